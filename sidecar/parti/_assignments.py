@@ -6,7 +6,7 @@
 Invariants:
     - An epoch starts only when every earlier epoch of its partition has been released here, also
       those of an attachment that broke.
-    - `Released` leaves only when no handler of the epoch runs or will run.
+    - `Released` leaves only when no handler or companion of the epoch runs or will run.
     - `on_revoked` is called exactly once for every `on_assigned` that returned, and only then.
     - When `on_assigned` raises, the epoch is released without starting, logged and counted;
       where the partition goes next is the cluster's decision.
@@ -22,6 +22,7 @@ from typing import Any, Literal
 from google.protobuf.message import DecodeError
 
 from parti import _limits as limits
+from parti._companions import Companion
 from parti._errors import Executed, Reason, UnknownOutcome
 from parti._handler import AsyncCallback
 from parti._lanes import Lane, Runners
@@ -40,6 +41,7 @@ class Assignment:
 
     __slots__ = (
         "accepting",
+        "companions",
         "cut",
         "ending",
         "epoch",
@@ -69,6 +71,7 @@ class Assignment:
         self.released = False
         self.error = ""  # what on_assigned raised
         self.starting: asyncio.Task[None] | None = None  # waits, or on_assigned runs
+        self.companions: tuple[asyncio.Task[None], ...] = ()
         self.predecessor: Assignment | None = None
         self.idle: asyncio.Future[None] | None = None
         self.gone: asyncio.Future[None] | None = None
@@ -97,6 +100,25 @@ class Assignment:
         await asyncio.wait({self.gone})
 
 
+class Tenure:
+    """What a companion sees of one epoch of one partition."""
+
+    def __init__(self, assignment: Assignment, runners: Runners) -> None:
+        self.partition = assignment.partition
+        self.epoch = assignment.epoch
+        self.assignment = assignment
+        self.runners = runners
+
+    def may_run(self) -> bool:
+        """Whether work may begin now: the lease lives, and this epoch is not ending."""
+        return not self.assignment.ending and boottime_ms() < self.runners.lease_until_ms
+
+    async def leased(self) -> None:
+        """Wait until work may begin; the end of the epoch cancels the companion that waits."""
+        while not self.may_run():
+            await self.runners.prolonged.wait()
+
+
 class Ownership:
     """What outlives an attachment: callbacks, and epochs that are not released yet."""
 
@@ -105,6 +127,7 @@ class Ownership:
     ) -> None:
         self.on_assigned = on_assigned
         self.on_revoked = on_revoked
+        self.companions: list[Companion] = []
         self.unreleased: dict[int, Assignment] = {}  # the newest of each partition
         self.tasks: set[asyncio.Task[None]] = set()
         self.callbacks = asyncio.Semaphore(limits.CALLBACKS_MAX)
@@ -267,6 +290,10 @@ class Assignments:
         if not assignment.ending:
             assignment.accepting = True
             self._outbox.start(assignment.partition, assignment.epoch)
+            assignment.companions = tuple(
+                self._spawn(companion.accompany(Tenure(assignment, self._runners)))
+                for companion in self._ownership.companions
+            )
 
     def _end(self, assignment: Assignment, *, cut: bool) -> None:
         """Stop accepting and, if cut, running; release when nothing runs any more."""
@@ -283,8 +310,10 @@ class Assignments:
         assignment.ending = True
         self._runners.ending.add((assignment.partition, assignment.epoch))
         self._runners.look_again()
+        for companion in assignment.companions:
+            companion.cancel()
         quiet = assignment.open_count == 0 and assignment.starting is None
-        if quiet and self._ownership.on_revoked is None:
+        if quiet and not assignment.companions and self._ownership.on_revoked is None:
             self._release(assignment)
         else:
             self._spawn(self._finish(assignment))
@@ -294,6 +323,8 @@ class Assignments:
             await asyncio.wait({assignment.starting})
         if assignment.predecessor is not None:
             await assignment.predecessor.wait_released()
+        if assignment.companions:
+            await asyncio.wait(assignment.companions)
         await assignment.wait_idle()
         if assignment.taken:
             await self._call_back(self._ownership.on_revoked, assignment, "on_revoked")

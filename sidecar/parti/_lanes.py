@@ -89,6 +89,7 @@ class Runners:
 
     def __init__(self, handler: Handler, threads: Executor, counts: WorkerCounts) -> None:
         self._lease_until_ms = 0  # fails closed: nothing starts before a lease has come
+        self.prolonged = asyncio.Event()  # wakes those who wait, with every lease
         self.crash = Crash()
         self.payload_bytes_max = limits.GRPC_MESSAGE_BYTES_MAX // 2  # until a sidecar says it
         self.ending: set[tuple[int, int]] = set()  # partitions and epochs: nothing more starts
@@ -106,6 +107,10 @@ class Runners:
         self._log_after_ms = 0
         self._slice_until_ms = 0  # of the running turn of the loop; 0: it has just begun
         self._closed = False
+
+    @property
+    def lease_until_ms(self) -> int:
+        return self._lease_until_ms
 
     def schedule(self, lane: Lane) -> None:
         """Put a lane with messages in line; call `wake` afterwards."""
@@ -129,6 +134,8 @@ class Runners:
     def prolong(self, lease_until_ms: int) -> None:
         """Take over a new lease, whether or not it is over already."""
         self._lease_until_ms = lease_until_ms
+        self.prolonged.set()
+        self.prolonged.clear()
         self.look_again()
 
     def look_again(self) -> None:

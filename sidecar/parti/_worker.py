@@ -13,6 +13,7 @@ from datetime import timedelta
 from types import TracebackType
 from typing import Any, Self
 
+from parti import _companions as companions
 from parti import _limits as limits
 from parti import _transport as transport
 from parti._arguments import as_text, check_function, seconds, seconds_or_none, whole
@@ -221,6 +222,15 @@ class Worker:
             logger.error("the worker has ended: %r", error)
 
     async def _serve(self) -> None:
+        ownership = self._ownership
+        async with companions.opened(ownership.companions, self.address, self._stopping):
+            try:
+                await self._stay_attached()
+            finally:
+                if ownership.companions:  # they wind up with what they have opened
+                    await ownership.wait_released(limits.CLOSE_MS_MAX / 1000)
+
+    async def _stay_attached(self) -> None:
         """Attach, again and again, until stopped or refused for good."""
         sidecar = Sidecar(self.address)
         backoff = transport.Backoff()
