@@ -1,6 +1,6 @@
 """Metrics for Prometheus: read from plain counters at scrape time, never written per message.
 
-A metric is one row of a table (`metrics_catalog`): name, kind, help, labels and a function that
+A metric is one row of a table (`catalog`): name, kind, help, labels and a function that
 reads its samples from the sources. The same table makes the exposition and the documentation.
 
 Names begin with `parti_` and end with their unit; counters end with `_total`.

@@ -1,0 +1,96 @@
+"""Metrics of partitions, members and moves."""
+
+from __future__ import annotations
+
+from parti_shard.state_machine.commands import Rejection
+from parti_sidecar.metrics.catalog.rows import (
+    counter,
+    from_zero,
+    gauge,
+    histogram,
+    of_member,
+    of_member_by,
+)
+from parti_sidecar.metrics.exposition import (
+    HistogramValue,
+    MemberReading,
+    Sample,
+)
+
+_REJECTIONS = tuple(each.name.lower() for each in Rejection if each is not Rejection.NONE)
+
+
+def _handovers(member: MemberReading) -> list[Sample]:
+    return [
+        ((kind,), HistogramValue(seconds.bounds, seconds))
+        for kind, seconds in member.table.handovers.items()
+    ]
+
+
+def _imbalance(member: MemberReading) -> list[Sample]:
+    total = sum(member.member_loads)
+    if total <= 0:
+        return []
+    return [((), max(member.member_loads) * len(member.member_loads) / total)]
+
+
+OWNERSHIP = (
+    histogram(
+        "parti_handover_seconds",
+        "How long a partition that moved here was without an owner that serves.",
+        of_member_by(_handovers),
+        "kind",
+    ),
+    counter(
+        "parti_partition_unowned_seconds_total",
+        "Seconds without an owner that serves, summed over partitions; as this member's table "
+        "says (of the cluster: the leader's).",
+        of_member(lambda member: member.table.unowned_seconds(member.now_ms)),
+    ),
+    counter(
+        "parti_moves_total",
+        "Partitions granted to this member (of the cluster: the sum).",
+        of_member_by(
+            lambda member: [((cause.label,), n) for cause, n in member.table.moves.items()]
+        ),
+        "cause",
+    ),
+    gauge("parti_partitions", "Partitions of the cluster.", of_member(lambda m: m.partitions)),
+    gauge(
+        "parti_partitions_owned",
+        "Partitions this member owns.",
+        of_member(lambda m: m.partitions_owned),
+    ),
+    gauge(
+        "parti_partitions_free", "Partitions nobody owns.", of_member(lambda m: m.partitions_free)
+    ),
+    gauge(
+        "parti_partitions_revoking",
+        "Partitions their owner is handing over.",
+        of_member(lambda member: member.partitions_revoking),
+    ),
+    gauge("parti_members", "Members of the cluster.", of_member(lambda member: member.members)),
+    gauge("parti_level", "What members write (`parti level`).", of_member(lambda m: m.level)),
+    gauge("parti_level_newest", "What it could write.", of_member(lambda m: m.newest_level)),
+    gauge(
+        "parti_load_imbalance_ratio",
+        "Largest load of a member over the mean; the leader's.",
+        of_member_by(_imbalance),
+    ),
+    histogram(
+        "parti_table_propagation_seconds",
+        "From the proposal of a grant to its arrival here, by the wall clocks of both.",
+        of_member(lambda member: HistogramValue(member.table.lag.bounds, member.table.lag)),
+    ),
+    gauge(
+        "parti_lease_margin_seconds",
+        "Until this member's lease ends; 0 without a lease.",
+        of_member(lambda member: member.lease_margin_ms / 1000),
+    ),
+    counter(
+        "parti_commands_rejected_total",
+        "Table commands that no longer applied when they were reached; harmless.",
+        of_member_by(lambda member: from_zero(_REJECTIONS, member.commands_rejected)),
+        "reason",
+    ),
+)
