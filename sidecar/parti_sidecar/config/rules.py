@@ -16,7 +16,7 @@ import msgspec
 
 from parti_shard.limits import CoordinatorTimes
 from parti_sidecar.config.kinds import split_address
-from parti_sidecar.config.settings import Mode, SidecarConfig
+from parti_sidecar.config.settings import Mode, Role, SidecarConfig
 
 TICKS_PER_LEASE_MIN = 4  # renewals leave with ticks, and two may be lost
 HEARTBEATS_PER_ELECTION_MIN = 3  # two heartbeats may be lost before an election
@@ -147,6 +147,12 @@ def _overtime_has_mode(config: SidecarConfig) -> str | None:
     return None
 
 
+def _router_has_no_worker(config: SidecarConfig) -> str | None:
+    if config.worker_url and config.role is Role.ROUTER:
+        return "worker_url needs role worker: a router owns no partitions"
+    return None
+
+
 def _voters_are_odd(config: SidecarConfig) -> str | None:
     if config.voters_max % 2:
         return None
@@ -173,6 +179,7 @@ RULES: tuple[Rule, ...] = (
     Rule(frozenset({"bootstrap", "join"}), _bootstrap_or_join),
     Rule(frozenset({"bootstrap", "handover_ms"}), _handover_ends_before_the_move),
     Rule(frozenset({"mode", "available_for_ms"}), _overtime_has_mode),
+    Rule(frozenset({"worker_url", "role"}), _router_has_no_worker),
     Rule(frozenset({"voters_max"}), _voters_are_odd),
     _fits(TICKS_PER_LEASE_MIN, "tick_ms", "lease_ttl_ms"),
     _multiple_of_tick("heartbeat_ms"),

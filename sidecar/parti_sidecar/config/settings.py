@@ -46,6 +46,7 @@ from parti_sidecar.config.kinds import (
     join_address,
     split_address,
 )
+from parti_sidecar.config.worker_url import UrlPath, WorkerUrl
 
 _LEASE = LeaseTimes()
 _ROUTER = RouterLimits()
@@ -71,6 +72,14 @@ class Mode(StrEnum):
 
     STRICT = "strict"
     AVAILABLE = "available"
+
+
+class WorkerOrder(StrEnum):
+    """Which messages an application that is an HTTP server gets one at a time."""
+
+    PARTITION = "partition"
+    KEY = "key"
+    NONE = "none"
 
 
 def _setting(kind: Kind, help_text: str, *, default: Any = MISSING) -> Any:
@@ -201,6 +210,33 @@ class SidecarConfig:
         "a worker that says nothing for so long, though asked, is given up: frozen, or its event "
         "loop is blocked",
         default=_ROUTER.worker_silence_ms,
+    )
+    worker_url: str = _setting(
+        WorkerUrl(),
+        "the application is an HTTP server and gets each message as a POST here: "
+        "http://127.0.0.1:8080/messages or unix:SOCKET:/messages; empty: a worker attaches by gRPC",
+        default="",
+    )
+    worker_concurrency: int = _setting(
+        Number(1, 4_096), "with worker_url: messages at once, over all partitions", default=64
+    )
+    worker_order: WorkerOrder = _setting(
+        Choice(WorkerOrder),
+        "with worker_url: one message at a time for each partition, for each key, or no order",
+        default=WorkerOrder.PARTITION,
+    )
+    worker_timeout_ms: int = _ms(
+        30_000, "with worker_url: a request is given up after this time, and its epoch ends"
+    )
+    worker_health_path: str = _setting(
+        UrlPath(),
+        "with worker_url: must answer a GET with 2xx, or the application gets no partitions",
+        default="",
+    )
+    worker_partitions_path: str = _setting(
+        UrlPath(),
+        "with worker_url: PUT and DELETE of PATH/7 tell that partition 7 comes and goes",
+        default="",
     )
     payload_bytes_max: int = _setting(
         Number(1, PAYLOAD_BYTES_LIMIT, "BYTES"),

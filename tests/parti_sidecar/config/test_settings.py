@@ -177,6 +177,10 @@ def test_the_longest_socket_path_is_taken() -> None:
 
 CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
     (
+        {"worker_url": "127.0.0.1:8080", "role": Role.ROUTER},
+        "worker_url needs role worker: a router owns no partitions",
+    ),
+    (
         {"data_dir": Path("/d"), "app_socket": "/d/app.sock"},
         "app_socket (/d/app.sock) must not lie in data_dir, among the state of the member",
     ),
