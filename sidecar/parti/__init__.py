@@ -26,6 +26,8 @@ from parti._errors import (
     UnknownOutcome,
     WorkerReplaced,
 )
+from parti._handler import GiveBack
+from parti._keys import partition_of
 from parti._locks import Election, Lock, LockLost
 from parti._sync import SyncClient
 from parti._sync_kv import SyncElection, SyncKv, SyncLock
@@ -46,6 +48,7 @@ __all__ = [
     "ClientCounts",
     "Election",
     "Executed",
+    "GiveBack",
     "HandlerFailed",
     "Location",
     "Lock",
@@ -67,4 +70,5 @@ __all__ = [
     "WorkerCounts",
     "WorkerReplaced",
     "kv",
+    "partition_of",
 ]

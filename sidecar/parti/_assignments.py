@@ -27,7 +27,7 @@ from parti._errors import Executed, Reason, UnknownOutcome
 from parti._handler import AsyncCallback
 from parti._lanes import Lane, Runners
 from parti._outbox import Outbox
-from parti._values import Message, WorkerCounts, boottime_ms
+from parti._values import EpochEnd, Message, WorkerCounts, boottime_ms
 from parti_proto import app_pb2
 from parti_wire import chains
 
@@ -43,6 +43,7 @@ class Assignment:
         "accepting",
         "companions",
         "cut",
+        "end",
         "ending",
         "epoch",
         "error",
@@ -67,6 +68,7 @@ class Assignment:
         self.taken = False  # on_assigned has returned
         self.accepting = False  # Started was said, nothing has ended it
         self.ending = False
+        self.end = EpochEnd()  # the same, as handlers see it
         self.cut = False
         self.released = False
         self.error = ""  # what on_assigned raised
@@ -132,6 +134,8 @@ class Ownership:
         self.tasks: set[asyncio.Task[None]] = set()
         self.callbacks = asyncio.Semaphore(limits.CALLBACKS_MAX)
         self.counts = WorkerCounts()
+        self.cluster_id = ""  # both as the sidecar said them last
+        self.partition_count = 0
 
     async def wait_released(self, timeout_s: float) -> None:
         """Wait for what still winds up; cancel what does not end in time."""
@@ -241,6 +245,7 @@ class Assignments:
                 now_ms + timeout_ms if timeout_ms else 0,
                 message_id,
                 chain,
+                assignment.end,
             )
             if chain and self._waits_for(message):
                 self._refuse(message_id, Reason.INVALID_ARGUMENT, chains.refusal(partition))
@@ -308,6 +313,8 @@ class Assignments:
         if assignment.ending:
             return
         assignment.ending = True
+        assignment.end.begin()
+        self._runners.end_pauses(assignment)
         self._runners.ending.add((assignment.partition, assignment.epoch))
         self._runners.look_again()
         for companion in assignment.companions:

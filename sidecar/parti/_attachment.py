@@ -45,6 +45,7 @@ class Attachment:
         self.assignments = Assignments(
             ownership, self.outbox, self.runners, concurrency, hello.credits
         )
+        self._ownership = ownership
         self._hello = hello
         self._on_welcome: Callable[[], None] = lambda: None
         self._stream: FrameStream | None = None
@@ -86,6 +87,8 @@ class Attachment:
             raise UnknownOutcome("the first frame has no welcome", Reason.MALFORMED_FRAME)
         transport.check_welcome(frame.welcome)
         self.runners.payload_bytes_max = frame.welcome.payload_bytes_max
+        self._ownership.cluster_id = frame.welcome.cluster_id
+        self._ownership.partition_count = frame.welcome.partitions
         self.welcomed = True
         self._stream = stream
         took_s = asyncio.get_running_loop().time() - stream.connected_s

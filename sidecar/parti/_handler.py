@@ -9,8 +9,10 @@ import inspect
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from concurrent.futures import Executor
+from datetime import timedelta
 from typing import Any, TypeVar, cast
 
+from parti._arguments import seconds
 from parti._chain import CALLER
 from parti._values import Message
 
@@ -27,6 +29,19 @@ def is_async(function: Callable[..., object]) -> bool:
     """Tell whether calling it gives something to await."""
     call = getattr(function, "__call__", None)  # noqa: B004 - of an object with async __call__
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(call)
+
+
+class GiveBack(Exception):  # noqa: N818 - a request, not a failure
+    """Raised by a handler to say: this message has not begun and has had no effect.
+
+    The message keeps its place in the order. If its partition is ending, it runs at the next
+    owner; otherwise the handler gets it again in `after` seconds. If that is past its deadline,
+    the sender gets `NotExecuted` with the text `why`.
+    """
+
+    def __init__(self, why: str = "", *, after: float | timedelta = 0.05) -> None:
+        super().__init__(why)
+        self.after = max(0.001, seconds(after, "pause"))  # never a loop without a pause
 
 
 class NotStartedError(Exception):

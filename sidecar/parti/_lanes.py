@@ -27,6 +27,7 @@ from parti import _limits as limits
 from parti._chain import CALLER, Callers
 from parti._errors import Executed, Reason
 from parti._handler import (
+    GiveBack,
     Handler,
     HandlerResult,
     NotStartedError,
@@ -101,6 +102,7 @@ class Runners:
         self._loop = asyncio.get_running_loop()
         self._ready: deque[Lane] = deque()
         self._unleased: list[Lane] = []  # scheduled, waiting for a lease
+        self._paused: dict[Lane, asyncio.TimerHandle] = {}  # scheduled, after a GiveBack
         self._idle: list[asyncio.Future[None]] = []
         self._tasks: set[asyncio.Task[None]] = set()
         self._waking = False  # a runner is about to look at the ready lanes
@@ -144,6 +146,12 @@ class Runners:
         self._unleased.clear()
         self.wake()
 
+    def end_pauses(self, assignment: Assignment) -> None:
+        """Let what was given back go on to the next owner now."""
+        for lane in assignment.lanes.values():
+            if lane in self._paused:
+                self._resume(lane)
+
     def close(self) -> None:
         """End the runners that are idle; the others end with their cancelled lanes."""
         self._closed = True
@@ -171,7 +179,7 @@ class Runners:
             self._idle.append(idle)
             await idle
 
-    async def _run_lane(self, lane: Lane) -> None:
+    async def _run_lane(self, lane: Lane) -> None:  # noqa: C901 - calls cost every message
         """Run the messages of a lane until there are none, or no lease."""
         queue, assignment = lane.queue, lane.assignment
         handler = self._handler
@@ -194,6 +202,9 @@ class Runners:
             except NotStartedError:
                 queue.appendleft(message)
                 continue
+            except GiveBack as request:
+                if self._pause(lane, message, request):
+                    return
             except Exception as error:  # noqa: BLE001 - whatever the application raises
                 self._failed(assignment, message, error)
             except asyncio.CancelledError as error:
@@ -204,6 +215,24 @@ class Runners:
             if assignment.ending:
                 assignment.check_idle()
         _leave(lane)
+
+    def _pause(self, lane: Lane, message: Message, request: GiveBack) -> bool:
+        """Keep a message that was given back first in its lane; False: it was refused instead."""
+        self._counts.given_back += 1
+        assignment = lane.assignment
+        if assignment.ending or request.after >= message.remaining:
+            reason = Reason.STALE_EPOCH if assignment.ending else Reason.DEADLINE_EXCEEDED
+            assignment.outbox.fail(message.id, reason, Executed.NO, _text_of(request))
+            return False
+        lane.queue.appendleft(message)
+        lane.runner = None
+        self._paused[lane] = self._loop.call_later(request.after, self._resume, lane)
+        return True
+
+    def _resume(self, lane: Lane) -> None:
+        self._paused.pop(lane).cancel()
+        self._ready.append(lane)
+        self.wake()
 
     def _may_start(self, message: Message) -> bool:
         """Whether its partition is ours and somebody waits for its reply; asked in any thread."""

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import enum
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 # The clock that leases and deadlines are measured with: it counts through suspend where there
 # is one that does, as the sidecar's.
@@ -36,6 +37,30 @@ class Outgoing:
     idempotent: bool = False
 
 
+class EpochEnd:
+    """Whether an epoch is ending; all its messages share one."""
+
+    __slots__ = ("_event", "begun")
+
+    def __init__(self, begun: bool = False) -> None:  # noqa: FBT001, FBT002 - as pickle calls it
+        self.begun = begun
+        self._event: asyncio.Event | None = None  # few epochs are ever waited for
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Handlers copy messages and pass them to other processes; a loop cannot go along."""
+        return EpochEnd, (self.begun,)
+
+    def begin(self) -> None:
+        self.begun = True
+        if self._event is not None:
+            self._event.set()
+
+    async def wait(self) -> None:
+        if not self.begun:
+            self._event = self._event or asyncio.Event()
+            await self._event.wait()
+
+
 @dataclass(slots=True)
 class Message:
     """One message for the handler.
@@ -54,6 +79,19 @@ class Message:
     deadline_ms: int = 0
     id: int = 0
     chain: str = field(default="", repr=False, compare=False)  # who waits for the reply
+    _end: EpochEnd = field(default_factory=EpochEnd, repr=False, compare=False)
+
+    @property
+    def ending(self) -> bool:
+        """True when the partition is leaving this worker, and its move waits for this handler.
+
+        A handler that has not begun its work may then raise `GiveBack`.
+        """
+        return self._end.begun
+
+    async def until_ending(self) -> None:
+        """Return when `ending` has become true: for handlers that wait for something else."""
+        await self._end.wait()
 
     @property
     def remaining(self) -> float:
@@ -70,6 +108,7 @@ class WorkerCounts:
     attaches: int = 0  # connections to a sidecar
     handler_failures: int = 0
     callback_failures: int = 0  # on_assigned or on_revoked raised
+    given_back: int = 0  # a handler raised GiveBack
 
 
 class ClientCounts(NamedTuple):

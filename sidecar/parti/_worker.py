@@ -38,7 +38,7 @@ class Worker:
     the loop and stops cleanly on SIGTERM and SIGINT.
 
     The handler gets a `Message` and returns the reply: bytes, str or nothing. What it raises
-    reaches the sender as `HandlerFailed`. Plain functions run in threads.
+    reaches the sender as `HandlerFailed`, except `GiveBack`. Plain functions run in threads.
 
     Messages run one after the other per partition (default), per key, or all at once ("free"). A
     handler may send messages itself. One that awaits the reply of its own partition, or of a
@@ -124,6 +124,16 @@ class Worker:
             return {}
         owned = self._attachment.assignments.by_partition.values()
         return {one.partition: one.epoch for one in owned if one.accepting}
+
+    @property
+    def partition_count(self) -> int:
+        """How many partitions the cluster has; 0 until attached, known in every callback."""
+        return self._ownership.partition_count
+
+    @property
+    def cluster_id(self) -> str:
+        """The cluster's id; empty until attached. Epochs of different clusters do not compare."""
+        return self._ownership.cluster_id
 
     @property
     def counts(self) -> WorkerCounts:

@@ -3,13 +3,12 @@
 It speaks the real protocol over a real loopback port, but is a cluster of one member without
 Raft, leases of its own or other peers: it owns every partition and does what the test says.
 Its key-value store (`store`) is a real one that nobody shares.
-Keys map to partitions by another hash than in a real cluster.
+Keys map to partitions as in a real cluster.
 """
 
 from __future__ import annotations
 
 import asyncio
-import hashlib
 from bisect import insort
 from collections import deque
 from collections.abc import Callable
@@ -17,8 +16,9 @@ from operator import attrgetter
 from types import TracebackType
 from typing import Final, Self
 
-from parti._arguments import bounded, checked_key, whole
+from parti._arguments import bounded, whole
 from parti._errors import Executed, Reason
+from parti._keys import PARTITIONS_MAX, partition_of
 from parti._limits import PROTOCOL_VERSION, TIMEOUT_MS_MAX
 from parti._values import boottime_ms
 from parti.testing._service import Server
@@ -29,7 +29,6 @@ from parti_sidecar.app_api.stream_transports import Wire
 from parti_wire import chains
 
 MEMBER_ID: Final = 1
-PARTITIONS_MAX: Final = 65_536
 DEFAULT_TIMEOUT_MS: Final = 30_000
 PARKED_PER_PARTITION_MAX: Final = 4_096
 SWEEP_EVERY_S: Final = 0.01
@@ -51,6 +50,7 @@ class FakeSidecar:
         payload_bytes_max: int = 1 << 20,
         protocol_version: int = PROTOCOL_VERSION,
         store_bytes_max: int = 32 << 20,
+        cluster_id: str = "fake",
     ) -> None:
         """Prepare a cluster of one member.
 
@@ -60,6 +60,7 @@ class FakeSidecar:
             payload_bytes_max: larger payloads are refused.
             protocol_version: spoken to clients and workers.
             store_bytes_max: how much the key-value store may hold.
+            cluster_id: told to clients and workers.
         """
         self.partitions = bounded(partitions, "number of partitions", 1, PARTITIONS_MAX)
         self.received_count = 0
@@ -68,7 +69,7 @@ class FakeSidecar:
         self.store = FakeStore(store_bytes_max)
         self._welcome = app_pb2.Welcome(
             protocol_version=protocol_version,
-            cluster_id="fake",
+            cluster_id=cluster_id,
             member_id=MEMBER_ID,
             member_name="fake-0",
             partitions=partitions,
@@ -226,9 +227,8 @@ class FakeSidecar:
         return self._epochs[partition]
 
     def partition_of(self, key: bytes | str) -> int:
-        """Return the partition that a key belongs to in this fake."""
-        digest = hashlib.blake2b(checked_key(key), digest_size=8).digest()
-        return int.from_bytes(digest, "little") % self.partitions
+        """Return the partition that a key belongs to."""
+        return partition_of(key, self.partitions)
 
     def _check(self, partition: int) -> None:
         bounded(partition, "partition", 0, self.partitions - 1)

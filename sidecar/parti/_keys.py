@@ -1,0 +1,17 @@
+"""Which partition a key belongs to: the hash that every sidecar and every language uses."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from xxhash import xxh3_64_intdigest
+
+from parti._arguments import bounded, checked_key
+
+PARTITIONS_MAX: Final = 65_536
+
+
+def partition_of(key: bytes | str, partitions: int) -> int:
+    """Return the partition of a key in a cluster with so many partitions, without asking it."""
+    count = bounded(partitions, "number of partitions", 1, PARTITIONS_MAX)
+    return xxh3_64_intdigest(checked_key(key)) % count
