@@ -20,6 +20,7 @@ from parti_shard.member.member import Member
 from parti_shard.state_machine.commands import DescribeMember, Intent, Pin, SetIntent, SetPolicy
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
+from parti_sidecar.admin_api.declared_items import declare_items
 from parti_sidecar.admin_api.levels import (
     level_reply,
     old_leader,
@@ -46,6 +47,7 @@ from parti_sidecar.admin_api.troubles import errors_at
 from parti_sidecar.app_api.table_messages import checked_partition, member_name, table_of
 from parti_sidecar.app_api.unary_sends import SendRequest, UnarySends
 from parti_sidecar.host.host import Host
+from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.membership.drain import remaining
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.rpc.deadlines import timeout_ms_of
@@ -252,6 +254,12 @@ class AdminService:
         command = raise_ordered(member)
         await self._host.propose(command)
         return admin_pb2.RaiseLevelReply(level=command.level)
+
+    async def declare_items(
+        self, request: admin_pb2.DeclareItemsRequest, context: grpc.aio.ServicerContext
+    ) -> admin_pb2.DeclareItemsReply:
+        timeout_ms = timeout_ms_of(context.time_remaining())
+        return await declare_items(KvCalls(self._host), request, timeout_ms)
 
     async def ping(
         self, request: admin_pb2.PingRequest, context: grpc.aio.ServicerContext

@@ -38,6 +38,7 @@ ROLES: Final[Mapping[str, Role]] = {
     "Admin.SetPolicy": Role.OPERATOR,
     "Admin.SetMember": Role.OPERATOR,
     "Admin.ForceNewQuorum": Role.OPERATOR,
+    "Admin.DeclareItems": Role.OPERATOR,
     "Admin.RaiseLevel": Role.OPERATOR,
     "Peer.StreamPort": Role.MEMBER,
     "Peer.SnapshotOffset": Role.MEMBER,

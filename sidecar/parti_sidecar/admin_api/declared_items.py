@@ -1,0 +1,67 @@
+"""`Admin.DeclareItems`: makes the declared items of the store those of a list.
+
+A mark is written and deleted in one transaction with its item. So a call that was cut short leaves
+nothing that the next one would not find, and items without a mark are never removed.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+from parti_common import items
+from parti_kv.commands import Op
+from parti_kv.store import KvStore
+from parti_kv.txn import Action, Txn, TxnOp
+from parti_proto import admin_pb2
+from parti_shard.errors import Reason, refuse
+from parti_sidecar.kv_api.calls import KvCalls, Write
+
+
+async def declare_items(
+    calls: KvCalls, request: admin_pb2.DeclareItemsRequest, timeout_ms: int
+) -> admin_pb2.DeclareItemsReply:
+    """Write what differs. Removals come first: they make room in a full store."""
+    wanted = _wanted(request)
+    store = await calls.read(timeout_ms)
+    removed = [key for key in _declared(store) if key not in wanted]
+    written = [key for key, value in wanted.items() if not _stands(store, key, value)]
+    actions: list[Action] = []
+    for key in removed:
+        actions += Action(TxnOp.DELETE, key), Action(TxnOp.DELETE, items.mark_of(key))
+    for key in written:
+        actions += Action(TxnOp.PUT, key, wanted[key]), Action(TxnOp.PUT, items.mark_of(key))
+    for start in range(0, len(actions), items.BATCH_ITEMS):
+        txn = Txn(then=tuple(actions[start : start + items.BATCH_ITEMS]))
+        await calls.write(Write(Op.TXN, b"", txn=txn), timeout_ms)
+    return admin_pb2.DeclareItemsReply(written=len(written), removed=len(removed))
+
+
+def _wanted(request: admin_pb2.DeclareItemsRequest) -> dict[bytes, bytes]:
+    if len(request.items) > items.DECLARED_MAX:
+        text = f"{len(request.items)} items are declared, the limit is {items.DECLARED_MAX}"
+        refuse(Reason.INVALID_ARGUMENT, text)
+    wanted: dict[bytes, bytes] = {}
+    for item in request.items:
+        try:
+            key = items.key_of(items.prefix_of(item.set), item.name)
+            data = json.loads(item.data or "null")
+            value = items.value_of(items.ItemSpec(item.name, item.weight or 1, data))
+        except (ValueError, RecursionError) as error:
+            refuse(Reason.INVALID_ARGUMENT, f"item {item.name[:80]!r} of {item.set!r}: {error}")
+        if key in wanted:
+            refuse(Reason.INVALID_ARGUMENT, f"item {item.name!r} of {item.set!r} is declared twice")
+        wanted[key] = value
+    return wanted
+
+
+def _declared(store: KvStore) -> Iterator[bytes]:
+    after = None
+    while marks := store.page(items.DECLARED_PREFIX, after, items.DECLARED_MAX).items:
+        yield from (items.marked_by(mark.key) for mark in marks)
+        after = marks[-1].key
+
+
+def _stands(store: KvStore, key: bytes, value: bytes) -> bool:
+    record, mark = store.get(key), store.get(items.mark_of(key))
+    return record is not None and record.value == value and mark is not None
