@@ -74,7 +74,7 @@ def _without_versions(path: Path) -> str:
 def main() -> None:
     """Run the tool."""
     if "--check" not in sys.argv[1:]:
-        pinned = re.search(r"^grpcio-tools==(\S+)$", PINS.read_text(), re.MULTILINE)
+        pinned = re.search(r"^grpcio-tools==(\S+)", PINS.read_text(), re.MULTILINE)
         assert pinned is not None, "the oldest that pyproject.toml allows"
         if metadata.version("grpcio-tools") != pinned[1]:
             raise SystemExit(f"needs grpcio-tools {pinned[1]}: `make proto` installs it first")

@@ -439,6 +439,32 @@ class RaiseLevelReply(_message.Message):
     level: int
     def __init__(self, level: _Optional[int] = ...) -> None: ...
 
+class DeclaredItem(_message.Message):
+    __slots__ = ("set", "name", "weight", "data")
+    SET_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    WEIGHT_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    set: str
+    name: str
+    weight: int
+    data: str
+    def __init__(self, set: _Optional[str] = ..., name: _Optional[str] = ..., weight: _Optional[int] = ..., data: _Optional[str] = ...) -> None: ...
+
+class DeclareItemsRequest(_message.Message):
+    __slots__ = ("items",)
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    items: _containers.RepeatedCompositeFieldContainer[DeclaredItem]
+    def __init__(self, items: _Optional[_Iterable[_Union[DeclaredItem, _Mapping]]] = ...) -> None: ...
+
+class DeclareItemsReply(_message.Message):
+    __slots__ = ("written", "removed")
+    WRITTEN_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_FIELD_NUMBER: _ClassVar[int]
+    written: int
+    removed: int
+    def __init__(self, written: _Optional[int] = ..., removed: _Optional[int] = ...) -> None: ...
+
 class PingRequest(_message.Message):
     __slots__ = ("partition",)
     PARTITION_FIELD_NUMBER: _ClassVar[int]

@@ -109,6 +109,11 @@ class AdminStub:
                 request_serializer=parti_dot_v1_dot_admin__pb2.RaiseLevelRequest.SerializeToString,
                 response_deserializer=parti_dot_v1_dot_admin__pb2.RaiseLevelReply.FromString,
                 _registered_method=True)
+        self.DeclareItems = channel.unary_unary(
+                '/parti.v1.Admin/DeclareItems',
+                request_serializer=parti_dot_v1_dot_admin__pb2.DeclareItemsRequest.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_admin__pb2.DeclareItemsReply.FromString,
+                _registered_method=True)
         self.Ping = channel.unary_unary(
                 '/parti.v1.Admin/Ping',
                 request_serializer=parti_dot_v1_dot_admin__pb2.PingRequest.SerializeToString,
@@ -223,6 +228,14 @@ class AdminServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DeclareItems(self, request, context):
+        """Make the declared items those of this list. Items that were added in another way stay. A call
+        that fails may have done a part; the same call again does the rest.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Ping(self, request, context):
         """Send one empty message through the whole path; the answer names the owner and the time.
         """
@@ -307,6 +320,11 @@ def add_AdminServicer_to_server(servicer, server):
                     servicer.RaiseLevel,
                     request_deserializer=parti_dot_v1_dot_admin__pb2.RaiseLevelRequest.FromString,
                     response_serializer=parti_dot_v1_dot_admin__pb2.RaiseLevelReply.SerializeToString,
+            ),
+            'DeclareItems': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeclareItems,
+                    request_deserializer=parti_dot_v1_dot_admin__pb2.DeclareItemsRequest.FromString,
+                    response_serializer=parti_dot_v1_dot_admin__pb2.DeclareItemsReply.SerializeToString,
             ),
             'Ping': grpc.unary_unary_rpc_method_handler(
                     servicer.Ping,
@@ -719,6 +737,33 @@ class Admin:
             '/parti.v1.Admin/RaiseLevel',
             parti_dot_v1_dot_admin__pb2.RaiseLevelRequest.SerializeToString,
             parti_dot_v1_dot_admin__pb2.RaiseLevelReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeclareItems(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/parti.v1.Admin/DeclareItems',
+            parti_dot_v1_dot_admin__pb2.DeclareItemsRequest.SerializeToString,
+            parti_dot_v1_dot_admin__pb2.DeclareItemsReply.FromString,
             options,
             channel_credentials,
             insecure,
