@@ -114,6 +114,11 @@ class AdminStub:
                 request_serializer=parti_dot_v1_dot_admin__pb2.DeclareItemsRequest.SerializeToString,
                 response_deserializer=parti_dot_v1_dot_admin__pb2.DeclareItemsReply.FromString,
                 _registered_method=True)
+        self.Split = channel.unary_unary(
+                '/parti.v1.Admin/Split',
+                request_serializer=parti_dot_v1_dot_admin__pb2.SplitRequest.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_admin__pb2.SplitReply.FromString,
+                _registered_method=True)
         self.Ping = channel.unary_unary(
                 '/parti.v1.Admin/Ping',
                 request_serializer=parti_dot_v1_dot_admin__pb2.PingRequest.SerializeToString,
@@ -236,6 +241,15 @@ class AdminServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Split(self, request, context):
+        """Multiply the number of partitions. Answers when the split has begun; GetStatus shows the rest.
+        The same call again is fine. INVALID_ARGUMENT: not a multiple. CONFLICT: the cluster is at
+        level 1, another split is under way, or a worker does not follow splits.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Ping(self, request, context):
         """Send one empty message through the whole path; the answer names the owner and the time.
         """
@@ -325,6 +339,11 @@ def add_AdminServicer_to_server(servicer, server):
                     servicer.DeclareItems,
                     request_deserializer=parti_dot_v1_dot_admin__pb2.DeclareItemsRequest.FromString,
                     response_serializer=parti_dot_v1_dot_admin__pb2.DeclareItemsReply.SerializeToString,
+            ),
+            'Split': grpc.unary_unary_rpc_method_handler(
+                    servicer.Split,
+                    request_deserializer=parti_dot_v1_dot_admin__pb2.SplitRequest.FromString,
+                    response_serializer=parti_dot_v1_dot_admin__pb2.SplitReply.SerializeToString,
             ),
             'Ping': grpc.unary_unary_rpc_method_handler(
                     servicer.Ping,
@@ -764,6 +783,33 @@ class Admin:
             '/parti.v1.Admin/DeclareItems',
             parti_dot_v1_dot_admin__pb2.DeclareItemsRequest.SerializeToString,
             parti_dot_v1_dot_admin__pb2.DeclareItemsReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Split(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/parti.v1.Admin/Split',
+            parti_dot_v1_dot_admin__pb2.SplitRequest.SerializeToString,
+            parti_dot_v1_dot_admin__pb2.SplitReply.FromString,
             options,
             channel_credentials,
             insecure,

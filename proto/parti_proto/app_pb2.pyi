@@ -109,25 +109,27 @@ class LocateReply(_message.Message):
     def __init__(self, partition: _Optional[_Union[PartitionState, _Mapping]] = ..., owner_name: _Optional[str] = ..., table_index: _Optional[int] = ...) -> None: ...
 
 class PartitionState(_message.Message):
-    __slots__ = ("partition", "owner", "epoch", "phase", "target")
+    __slots__ = ("partition", "owner", "epoch", "phase", "target", "unborn")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
+    UNBORN_FIELD_NUMBER: _ClassVar[int]
     partition: int
     owner: int
     epoch: int
     phase: Phase
     target: int
-    def __init__(self, partition: _Optional[int] = ..., owner: _Optional[int] = ..., epoch: _Optional[int] = ..., phase: _Optional[_Union[Phase, str]] = ..., target: _Optional[int] = ...) -> None: ...
+    unborn: bool
+    def __init__(self, partition: _Optional[int] = ..., owner: _Optional[int] = ..., epoch: _Optional[int] = ..., phase: _Optional[_Union[Phase, str]] = ..., target: _Optional[int] = ..., unborn: _Optional[bool] = ...) -> None: ...
 
 class WatchTableRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
 class TableEvent(_message.Message):
-    __slots__ = ("table_index", "partitions", "whole", "changed", "member_names")
+    __slots__ = ("table_index", "partitions", "whole", "changed", "member_names", "former_partitions")
     class MemberNamesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -140,12 +142,14 @@ class TableEvent(_message.Message):
     WHOLE_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     MEMBER_NAMES_FIELD_NUMBER: _ClassVar[int]
+    FORMER_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     table_index: int
     partitions: int
     whole: bool
     changed: _containers.RepeatedCompositeFieldContainer[PartitionState]
     member_names: _containers.ScalarMap[int, str]
-    def __init__(self, table_index: _Optional[int] = ..., partitions: _Optional[int] = ..., whole: _Optional[bool] = ..., changed: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., member_names: _Optional[_Mapping[int, str]] = ...) -> None: ...
+    former_partitions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, table_index: _Optional[int] = ..., partitions: _Optional[int] = ..., whole: _Optional[bool] = ..., changed: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., member_names: _Optional[_Mapping[int, str]] = ..., former_partitions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class StreamAddressRequest(_message.Message):
     __slots__ = ()
@@ -198,16 +202,18 @@ class WorkerFrame(_message.Message):
     def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., started: _Optional[_Iterable[_Union[Started, _Mapping]]] = ..., results: _Optional[_Union[Results, _Mapping]] = ..., released: _Optional[_Iterable[_Union[Released, _Mapping]]] = ..., closing: _Optional[bool] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "name", "credits", "partition_credits")
+    __slots__ = ("protocol_version", "name", "credits", "partition_credits", "follows_splits")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     CREDITS_FIELD_NUMBER: _ClassVar[int]
     PARTITION_CREDITS_FIELD_NUMBER: _ClassVar[int]
+    FOLLOWS_SPLITS_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     name: str
     credits: int
     partition_credits: int
-    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ...) -> None: ...
+    follows_splits: bool
+    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ..., follows_splits: _Optional[bool] = ...) -> None: ...
 
 class Started(_message.Message):
     __slots__ = ("partition", "epoch")
@@ -266,12 +272,28 @@ class Lease(_message.Message):
     def __init__(self, until_boottime_ms: _Optional[int] = ..., written_boottime_ms: _Optional[int] = ...) -> None: ...
 
 class Assign(_message.Message):
-    __slots__ = ("partition", "epoch")
+    __slots__ = ("partition", "epoch", "partitions", "former_partitions", "ancestors")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    FORMER_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    ANCESTORS_FIELD_NUMBER: _ClassVar[int]
     partition: int
     epoch: int
-    def __init__(self, partition: _Optional[int] = ..., epoch: _Optional[int] = ...) -> None: ...
+    partitions: int
+    former_partitions: _containers.RepeatedScalarFieldContainer[int]
+    ancestors: _containers.RepeatedCompositeFieldContainer[Ancestor]
+    def __init__(self, partition: _Optional[int] = ..., epoch: _Optional[int] = ..., partitions: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., ancestors: _Optional[_Iterable[_Union[Ancestor, _Mapping]]] = ...) -> None: ...
+
+class Ancestor(_message.Message):
+    __slots__ = ("partition", "epoch", "partitions")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    epoch: int
+    partitions: int
+    def __init__(self, partition: _Optional[int] = ..., epoch: _Optional[int] = ..., partitions: _Optional[int] = ...) -> None: ...
 
 class Revoke(_message.Message):
     __slots__ = ("partition", "epoch", "within_ms")

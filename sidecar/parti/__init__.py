@@ -28,6 +28,7 @@ from parti._errors import (
 )
 from parti._handler import GiveBack
 from parti._keys import partition_of
+from parti._lineage import Ancestor, Lineage
 from parti._locks import Election, Lock, LockLost
 from parti._sync import SyncClient
 from parti._sync_kv import SyncElection, SyncKv, SyncLock
@@ -44,12 +45,14 @@ from parti._values import (
 from parti._worker import Worker
 
 __all__ = [
+    "Ancestor",
     "Client",
     "ClientCounts",
     "Election",
     "Executed",
     "GiveBack",
     "HandlerFailed",
+    "Lineage",
     "Location",
     "Lock",
     "LockLost",

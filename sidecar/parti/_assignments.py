@@ -5,7 +5,7 @@
 
 Invariants:
     - An epoch starts only when every earlier epoch of its partition has been released here, also
-      those of an attachment that broke.
+      those of an attachment that broke, and those of its ancestors from before their split.
     - `Released` leaves only when no handler or companion of the epoch runs or will run.
     - `on_revoked` is called exactly once for every `on_assigned` that returned, and only then.
     - When `on_assigned` raises, the epoch is released without starting, logged and counted;
@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Literal
 
 from google.protobuf.message import DecodeError
@@ -26,6 +26,7 @@ from parti._companions import Companion
 from parti._errors import Executed, Reason, UnknownOutcome
 from parti._handler import AsyncCallback
 from parti._lanes import Lane, Runners
+from parti._lineage import AsyncOnAssigned, Lineage, lineage_of
 from parti._outbox import Outbox
 from parti._values import EpochEnd, Message, WorkerCounts, boottime_ms
 from parti_proto import app_pb2
@@ -50,6 +51,7 @@ class Assignment:
         "gone",
         "idle",
         "lanes",
+        "lineage",
         "open_count",
         "outbox",
         "partition",
@@ -59,8 +61,9 @@ class Assignment:
         "taken",
     )
 
-    def __init__(self, partition: int, epoch: int, outbox: Outbox) -> None:
-        self.partition = partition
+    def __init__(self, lineage: Lineage, epoch: int, outbox: Outbox) -> None:
+        self.partition = lineage.partition
+        self.lineage = lineage
         self.epoch = epoch
         self.outbox = outbox
         self.lanes: dict[bytes | int | None, Lane] = {}  # those with messages
@@ -108,6 +111,7 @@ class Tenure:
     def __init__(self, assignment: Assignment, runners: Runners) -> None:
         self.partition = assignment.partition
         self.epoch = assignment.epoch
+        self.lineage = assignment.lineage
         self.assignment = assignment
         self.runners = runners
 
@@ -125,7 +129,7 @@ class Ownership:
     """What outlives an attachment: callbacks, and epochs that are not released yet."""
 
     def __init__(
-        self, *, on_assigned: AsyncCallback | None, on_revoked: AsyncCallback | None
+        self, *, on_assigned: AsyncOnAssigned | None, on_revoked: AsyncCallback | None
     ) -> None:
         self.on_assigned = on_assigned
         self.on_revoked = on_revoked
@@ -136,6 +140,17 @@ class Ownership:
         self.counts = WorkerCounts()
         self.cluster_id = ""  # both as the sidecar said them last
         self.partition_count = 0
+
+    def predecessor_of(self, lineage: Lineage) -> Assignment | None:
+        """Return the newest unreleased epoch that held these keys; it waits for the older ones."""
+        found = self.unreleased.get(lineage.partition)
+        for ancestor in lineage.ancestors:
+            if found is not None:
+                break
+            found = self.unreleased.get(ancestor.partition)
+            while found is not None and found.epoch >= ancestor.epoch:
+                found = found.predecessor
+        return found
 
     async def wait_released(self, timeout_s: float) -> None:
         """Wait for what still winds up; cancel what does not end in time."""
@@ -167,18 +182,21 @@ class Assignments:
         self._credits_max = credits_max
         self._delivered_count = 0
 
-    def assign(self, partition: int, epoch: int) -> None:
+    def assign(self, order: app_pb2.Assign) -> None:
         """Take a partition over, once its former epoch is released."""
+        partition, epoch = order.partition, order.epoch
         if self.closing:
             self._outbox.release(partition, epoch)
             return
-        predecessor = self._ownership.unreleased.get(partition)
+        lineage = lineage_of(order, self._ownership.partition_count)
+        self._ownership.partition_count = max(self._ownership.partition_count, lineage.partitions)
+        predecessor = self._ownership.predecessor_of(lineage)
         current = self.by_partition.get(partition)
         if current is not None and current.epoch >= epoch:
             raise UnknownOutcome("an epoch was assigned twice", Reason.MALFORMED_FRAME)
         if current is not None:  # granted anew without a Revoke: the old epoch is over
             self._end(current, cut=True)
-        assignment = Assignment(partition, epoch, self._outbox)
+        assignment = Assignment(lineage, epoch, self._outbox)
         assignment.predecessor = predecessor
         self.by_partition[partition] = assignment
         self._ownership.unreleased[partition] = assignment
@@ -285,7 +303,8 @@ class Assignments:
     async def _start(self, assignment: Assignment) -> None:
         if assignment.predecessor is not None:
             await assignment.predecessor.wait_released()
-        if await self._call_back(self._ownership.on_assigned, assignment, "on_assigned"):
+        on_assigned = self._ownership.on_assigned
+        if await self._call_back(on_assigned, assignment, "on_assigned", assignment.lineage):
             self._accept(assignment)
         else:
             self._end(assignment, cut=False)
@@ -351,7 +370,11 @@ class Assignments:
             assignment.gone.set_result(None)
 
     async def _call_back(
-        self, callback: AsyncCallback | None, assignment: Assignment, name: str
+        self,
+        callback: Callable[..., Awaitable[None]] | None,
+        assignment: Assignment,
+        name: str,
+        *more: Lineage,
     ) -> bool:
         """Call the application; tell whether it returned."""
         if callback is None:
@@ -359,7 +382,7 @@ class Assignments:
         try:
             async with self._ownership.callbacks:
                 with self._runners.callers.calling(assignment):
-                    await callback(assignment.partition, assignment.epoch)
+                    await callback(assignment.partition, assignment.epoch, *more)
         except (Exception, asyncio.CancelledError) as error:
             task = asyncio.current_task()
             if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():

@@ -143,7 +143,7 @@ class Attachment:
             until_ms, written_ms = lease.until_boottime_ms, lease.written_boottime_ms
             self.runners.prolong(self._clock.here(until_ms, written_ms, boottime_ms()))
         for assign in frame.assign:
-            assignments.assign(assign.partition, assign.epoch)
+            assignments.assign(assign)
         if frame.HasField("deliver"):
             assignments.deliver(frame.deliver)
         for cancel in frame.cancel:

@@ -21,6 +21,7 @@ from parti._assignments import Concurrency, Ownership
 from parti._attachment import Attachment
 from parti._errors import NotExecuted, PartiError, Reason
 from parti._handler import Callback, Handler, async_callback
+from parti._lineage import Lineage, OnAssigned, async_on_assigned, takes_lineage
 from parti._loop import run_with_best_loop, running_loop
 from parti._loop_watch import LoopWatch
 from parti._sidecar import Sidecar
@@ -63,7 +64,7 @@ class Worker:
         concurrency: Concurrency = "partition",
         credits: int = 1_024,  # noqa: A002 - the protocol's word
         partition_credits: int | None = None,
-        on_assigned: Callback | None = None,
+        on_assigned: OnAssigned | None = None,
         on_revoked: Callback | None = None,
         name: str | None = None,
         drain_timeout: float | timedelta = 30.0,
@@ -78,7 +79,8 @@ class Worker:
             credits: messages taken at once, over all partitions; at most 65,536.
             partition_credits: of them at most so many of one partition; never above `credits`;
                 default 256, or `credits` if that is less.
-            on_assigned: called before the first message of an epoch.
+            on_assigned: called before the first message of an epoch. If it has a parameter named
+                `lineage`, it is also told which keys the partition holds; a split requires that.
             on_revoked: called after the last message of an epoch.
             name: shown to people; default host and process id.
             drain_timeout: seconds that `stop` waits for partitions to be handed over.
@@ -108,9 +110,10 @@ class Worker:
         # Threads of their own: no partition's move waits for the messages of others.
         self._callback_threads = ThreadPoolExecutor(limits.CALLBACKS_MAX, "parti-callback")
         self._ownership = Ownership(
-            on_assigned=async_callback(on_assigned, self._callback_threads),
+            on_assigned=async_on_assigned(on_assigned, self._callback_threads),
             on_revoked=async_callback(on_revoked, self._callback_threads),
         )
+        self._follows_splits = on_assigned is None or takes_lineage(on_assigned)
         self._attachment: Attachment | None = None
         self._changed = asyncio.Event()  # attached, or ended
         self._stopping = asyncio.Event()
@@ -129,6 +132,18 @@ class Worker:
     def partition_count(self) -> int:
         """How many partitions the cluster has; 0 until attached, known in every callback."""
         return self._ownership.partition_count
+
+    def lineage(self, partition: int) -> Lineage:
+        """Return which keys a partition holds here, in its handlers and callbacks.
+
+        Raises KeyError for a partition that is not here.
+        """
+        assignment = self._ownership.unreleased[partition]
+        while (older := assignment.predecessor) and older.partition == partition:
+            if older.released:
+                break
+            assignment = older  # only the oldest epoch runs; the newer ones wait for it
+        return assignment.lineage
 
     @property
     def cluster_id(self) -> str:
@@ -284,7 +299,9 @@ class Worker:
         stopping.cancel()
 
     def _hello(self) -> Any:
-        return transport.hello(self.name, self.credits, self.partition_credits)
+        hello = transport.hello(self.name, self.credits, self.partition_credits)
+        hello.follows_splits = self._follows_splits
+        return hello
 
     async def _run_until_signal(self) -> None:
         loop = asyncio.get_running_loop()

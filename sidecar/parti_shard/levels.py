@@ -34,6 +34,7 @@ LEVELS: Final = {
         (
             "members say with their sessions which level their program can",
             "a program that cannot follow the cluster's level gets no session",
+            "the number of partitions can be multiplied",
         ),
     ),
 }

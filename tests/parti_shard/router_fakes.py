@@ -28,6 +28,7 @@ from parti_shard.messages.batches import (
     WorkerResults,
 )
 from parti_shard.state_machine.policy import Policy
+from parti_shard.state_machine.splits import Splits
 
 ME, OTHER, THIRD = MemberId(1), MemberId(2), MemberId(3)
 CLIENT = StreamId(7)
@@ -57,6 +58,7 @@ class FakeTable:
 
     def __post_init__(self) -> None:
         count = self.partitions
+        self.splits = Splits(count)
         self.owner = [NO_MEMBER] * count
         self.session = [NO_SESSION] * count
         self.epoch = [NO_EPOCH] * count

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 from bisect import insort
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from operator import attrgetter
 from types import TracebackType
 from typing import Final, Self
@@ -25,7 +25,10 @@ from parti.testing._service import Server
 from parti.testing._store import FakeStore
 from parti.testing._streams import ClientStream, Routed, Sink, WorkerStream, error_detail
 from parti_proto import app_pb2, errors_pb2
+from parti_shard.ids import Epoch, PartitionId
+from parti_shard.state_machine.splits import Splits, split_problem
 from parti_sidecar.app_api.stream_transports import Wire
+from parti_sidecar.app_api.table_messages import add_lineage
 from parti_wire import chains
 
 MEMBER_ID: Final = 1
@@ -77,6 +80,7 @@ class FakeSidecar:
             in_flight_max=in_flight_max,
         )
         self._epochs = [0] * partitions
+        self.splits = Splits(self.partitions)
         self._free: set[int] = set()  # revoked, and not assigned again
         self._parked: dict[int, deque[Routed]] = {}
         self._in_flight: dict[Sink, int] = {}
@@ -179,6 +183,8 @@ class FakeSidecar:
     async def assign(self, partition: int, timeout: float = 10.0) -> int:  # noqa: ASYNC109
         """Give a partition to the worker under a new epoch; return the epoch."""
         self._check(partition)
+        if partition in self.splits.unborn:
+            raise ValueError(f"partition {partition} begins when its parent is split")
         self._free.discard(partition)
         worker = self._worker
         if worker is not None:
@@ -191,6 +197,23 @@ class FakeSidecar:
         """Revoke a partition and assign it again; return the new epoch."""
         await self.revoke(partition, timeout)
         return await self.assign(partition, timeout)
+
+    async def split(self, partitions: int, *, only: Iterable[int] | None = None) -> None:
+        """Multiply the partitions to this number. `only` these parents are divided, if given;
+        the same call again goes on. A revoked parent is divided when it is assigned.
+        """
+        if whole(partitions, "number of partitions") != self.partitions:
+            problem = split_problem(self.partitions, partitions)
+            if problem or self.splits.pending:
+                raise ValueError(problem or f"the split to {self.partitions} is not over")
+            self.splits.begin(partitions)
+            self._epochs += [0] * (partitions - self.partitions)
+            self._free.update(self.splits.unborn)
+            self.partitions = self._welcome.partitions = partitions
+        for parent in sorted(self.splits.pending - self._free) if only is None else only:
+            await self.move(parent)
+        if self._worker is not None:
+            await self.wait_started()
 
     def cut_off(self, partition: int) -> None:
         """Cancel a partition at the worker: what runs becomes unknown."""
@@ -228,7 +251,7 @@ class FakeSidecar:
 
     def partition_of(self, key: bytes | str) -> int:
         """Return the partition that a key belongs to."""
-        return partition_of(key, self.partitions)
+        return self.splits.holder(partition_of(key, self.partitions))
 
     def _check(self, partition: int) -> None:
         bounded(partition, "partition", 0, self.partitions - 1)
@@ -351,6 +374,7 @@ class FakeSidecar:
             owner=0 if free else MEMBER_ID,
             epoch=self._epochs[partition],
             phase=app_pb2.PHASE_FREE if free else app_pb2.PHASE_OWNED,
+            unborn=partition in self.splits.unborn,
         )
 
     async def wait_table(self, seen_index: int) -> int:
@@ -370,14 +394,31 @@ class FakeSidecar:
 
     def _assign(self, worker: WorkerStream, partitions: list[int]) -> None:
         self.table_index += 1
+        for parent in sorted(self.splits.pending.intersection(partitions)):
+            partitions += self._divide(parent)
         for partition in partitions:
             self._epochs[partition] += 1
             worker.held[partition] = self._epochs[partition]
             worker.started.pop(partition, None)
             worker.revoking.discard(partition)
         assigns = [app_pb2.Assign(partition=one, epoch=self._epochs[one]) for one in partitions]
+        for assign in assigns:
+            add_lineage(assign, self.splits)
         worker.say(app_pb2.SidecarFrame(assign=assigns))
         self._changed.set()
+
+    def _divide(self, parent: PartitionId) -> list[PartitionId]:
+        children = self.splits.divide(parent, Epoch(self._epochs[parent] + 1))
+        self._free.difference_update(children)
+        for child in children:
+            self._epochs[child] = self._epochs[parent]
+        for message in self._parked.pop(parent, ()):
+            message.partition = self.partition_of(message.key) if message.key else parent
+            self._put_back(message)
+        return children
+
+    def _put_back(self, message: Routed) -> None:
+        insort(self._parked.setdefault(message.partition, deque()), message, key=attrgetter("seq"))
 
     def _take_back(self, worker: WorkerStream) -> None:
         held = worker.held.items()
@@ -396,8 +437,7 @@ class FakeSidecar:
             given_back = detail is not None and detail.reason == errors_pb2.REASON_STALE_EPOCH
             if given_back and message.partition in worker.revoking:
                 if message.deadline < float("inf"):  # else it was answered
-                    parked = self._parked.setdefault(message.partition, deque())
-                    insort(parked, message, key=attrgetter("seq"))
+                    self._put_back(message)
             else:
                 self._settle(message, payload, detail)
         for partition in list(self._parked):  # any of them may have waited for the credits

@@ -153,6 +153,7 @@ class Server:
             event = app_pb2.TableEvent(
                 table_index=seen_index,
                 partitions=self._fake.partitions,
+                former_partitions=self._fake.splits.counts[:-1],
                 whole=not known,
                 changed=changed,
                 member_names={1: "fake-0"},

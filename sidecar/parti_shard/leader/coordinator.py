@@ -29,7 +29,7 @@ from parti_shard.leader.load_meter import LoadMeter
 from parti_shard.leader.proposals import Proposals
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, judge, receivers
-from parti_shard.placement.planning import Circumstances, Plan, PlannedMove, make_plan
+from parti_shard.placement.planning import Circumstances, Plan, PlannedMove, make_plan, may_split
 from parti_shard.placement.troubled import Wandering, judge_troubled, taken_by_nobody
 from parti_shard.protocol.member_frames import Renew, RenewRefusal
 from parti_shard.state_machine.command_codec import COMMANDS_MAX
@@ -144,6 +144,8 @@ class Coordinator:
         """Follow what was applied; call it after every applied entry or group of entries."""
         if not self._leading:
             return
+        if len(self._load.loads) != self._table.partitions:
+            self._load.begin(self._table.partitions, now_ms)
         for partition in partitions:
             self._proposals.settle(partition)
             self._follow(partition, now_ms)
@@ -235,7 +237,8 @@ class Coordinator:
             assert not any(kept), kept
             return
         phases = self._table.phase
-        assert self._free == {p for p, phase in enumerate(phases) if phase == Phase.FREE}
+        free = {p for p, phase in enumerate(phases) if phase == Phase.FREE}
+        assert self._free == free - self._table.splits.unborn.keys()
         revoking = {p for p, phase in enumerate(phases) if phase == Phase.REVOKING}
         assert self._revoking.keys() == revoking, (self._revoking, revoking)
 
@@ -243,6 +246,8 @@ class Coordinator:
 
     def _follow(self, partition: PartitionId, now_ms: int) -> None:
         table = self._table
+        if partition in table.splits.unborn:
+            return
         phase = table.phase[partition]
         self._free.discard(partition)
         self._revoking.pop(partition, None)
@@ -384,6 +389,8 @@ class Coordinator:
         revoking = table.phase[partition] == Phase.REVOKING
         heir = table.target[partition] if revoking else table.owner[partition]
         cause = table.history[partition][-1].cause if revoking else Cause.WORKER_REPLACED
+        if cause is Cause.SPLIT and may_split(self._standings.get(heir)):
+            return self._grant(partition, heir, cause)
         if heir in self._receivers:
             next_heir = self.wandering.heir(partition, heir, self._receivers, now_ms)
             if revoking or next_heir == heir:
@@ -459,6 +466,8 @@ class Coordinator:
             return False
         if partition in self._released or self._proposals.of(partition) is not None:
             return False
+        if move.cause is Cause.SPLIT:
+            return partition in table.splits.pending
         return not move.target or move.target in self._receivers
 
     def _tell(self, now_ms: int, line: str) -> None:

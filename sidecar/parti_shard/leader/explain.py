@@ -21,6 +21,10 @@ def explain(
 
     `errors`: what the applications said that could not take it.
     """
+    parent = table.splits.unborn.get(partition)
+    if parent is not None:
+        waits = f"Partition {partition} begins when partition {parent} is split."
+        return f"{waits} {explain(table, coordinator, parent)}"
     sentences = [_state(table, partition)]
     if table.phase[partition] == Phase.FREE:
         sentences.extend(_why_nobody(table, coordinator))
@@ -51,6 +55,8 @@ def _state(table: Table, partition: PartitionId) -> str:
         return f"{owner} owns partition {partition} under epoch {epoch} {since}."
     target = table.target[partition]
     goes = f"is to hand it over to {_name(table, target)}" if target else "is to let it go"
+    if target == table.owner[partition]:
+        goes = "is to let it go and take it again"
     return f"{owner} owns partition {partition} under epoch {epoch} and {goes} {since}."
 
 

@@ -40,6 +40,7 @@ class Router:
         self._intake = Intake(self._core, self._gate)
         self._owner = Owner(self._core, self._gate, self._intake)
         self._origin = Origin(self._core)
+        self.worker_follows_splits = True  # of the newest worker, which may come back
 
     def take_dirty(self) -> list[Destination]:
         """Who got something to take since the last call, in that order: replays depend on it."""
@@ -155,9 +156,12 @@ class Router:
         credits: int,  # noqa: A002 - the protocol's word
         partition_credits: int,
         now_ms: int,
+        *,
+        follows_splits: bool = True,
     ) -> None:
         """Cuts off a previous one. Raises MalformedFrameError if it offers no credits."""
         self._owner.attach(worker, name, credits, partition_credits, now_ms)
+        self.worker_follows_splits = follows_splits
         self._run_local(now_ms)
 
     def detach_worker(self, worker: WorkerId, now_ms: int) -> None:
@@ -180,6 +184,7 @@ class Router:
     def table_changed(self, partitions: Iterable[PartitionId], now_ms: int) -> None:
         """After entries were applied, before any other input: the rows of these changed."""
         changed = list(partitions)
+        self._origin.dispatch.dividing.notice(changed)
         self._owner.table_changed(changed, now_ms)
         self._run_local(now_ms)
         self._origin.dispatch.table_changed(changed, now_ms)

@@ -12,6 +12,7 @@ from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.outboxes import Destination
 from parti_shard.state_machine.policy import Policy
+from parti_shard.state_machine.splits import Splits
 
 STORY_LINES_MAX: Final = 32
 
@@ -44,6 +45,8 @@ class TableView(Protocol):
     def members(self) -> Mapping[MemberId, MemberView]: ...
     @property
     def policy(self) -> Policy: ...
+    @property
+    def splits(self) -> Splits: ...
 
 
 # Everything that `RouterStats.hit` is told.

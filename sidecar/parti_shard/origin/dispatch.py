@@ -8,17 +8,19 @@ table stands, after a pause, by one message first.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Final
 
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import NO_MEMBER, NO_SESSION, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.messages.batches import ForwardBatch
 from parti_shard.messages.context import Core
+from parti_shard.origin.dividing import Dividing
 from parti_shard.origin.lanes import Lane, OwnerLink
 from parti_shard.origin.outcomes import Outcomes
 from parti_shard.origin.outgoing import DONE, QUEUED, SENT, Outgoing
 from parti_shard.origin.parking import Parking
+from parti_shard.origin.validation import Entrance
 from parti_shard.state_machine.table_state import OWNED, REVOKING
 
 NOT_SENT_IN_TIME: Final = Failure(
@@ -37,13 +39,14 @@ _OWNER_LOST: Final = Failure(
 class Dispatch:
     """Routes lanes over links. `links` are the open ones; `local` leads to the own intake."""
 
-    def __init__(self, core: Core, outcomes: Outcomes, lanes: Mapping[int, Lane]) -> None:
+    def __init__(self, core: Core, outcomes: Outcomes, entrance: Entrance) -> None:
         self._core = core
         self._outcomes = outcomes
-        self._lanes = lanes
+        self._lanes = entrance.lanes
         self.local = OwnerLink(core.me)
         self.links: dict[MemberId, OwnerLink] = {core.me: self.local}
         self.parking = Parking(core)
+        self.dividing = Dividing(core, entrance, self.parking)
         self.held: dict[Lane, None] = {}
         self.probing: dict[Lane, None] = {}
 
@@ -52,6 +55,11 @@ class Dispatch:
     def refresh(self, lane: Lane, now_ms: int) -> None:
         """Find the way of a lane anew and send what waits for it."""
         lane.link = None
+        parent = self.dividing.awaited_by(lane) if self.dividing.lanes else None
+        if parent is not None:
+            if not parent.unsettled:
+                self.refresh_all([*self.dividing.divide(parent, now_ms), lane], now_ms)
+            return
         link = self._route(lane, now_ms)
         if link is None:
             return

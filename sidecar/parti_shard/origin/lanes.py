@@ -60,6 +60,7 @@ class Lane:
         "hold_index",
         "hold_until_ms",
         "link",
+        "modulus",
         "parked",
         "parked_bytes",
         "partition",
@@ -70,8 +71,9 @@ class Lane:
         "window",
     )
 
-    def __init__(self, partition: PartitionId, window: int) -> None:
+    def __init__(self, partition: PartitionId, window: int, modulus: int) -> None:
         self.partition = partition
+        self.modulus = modulus  # by which its oldest messages were sorted in; see `dividing.py`
         self.link: OwnerLink | None = None
         self.window = window
         self.unsettled = 0

@@ -67,7 +67,7 @@ class Origin:
         self._outcomes = Outcomes(core)
         self.clients: dict[StreamId, ClientStream] = {}
         self.entrance = Entrance(core)
-        self.dispatch = Dispatch(core, self._outcomes, self.entrance.lanes)
+        self.dispatch = Dispatch(core, self._outcomes, self.entrance)
         self.parking = self.dispatch.parking
         self.pace = Pace(core)
 
@@ -110,6 +110,9 @@ class Origin:
         messages = self.pace.take(client)
         for message in messages:
             message.seq, message.state = self.entrance.next_seq(), QUEUED
+        if self._core.table.splits.born:
+            for message in messages:
+                self.entrance.sort_anew(message)
         self._send(messages, now_ms)
 
     def _send(self, messages: list[Outgoing], now_ms: int) -> None:

@@ -54,6 +54,7 @@ class Entrance:
     def _checked(self, client: ClientStream, batch: SendBatch, now_ms: int) -> list[Outgoing]:
         limits, lanes, in_flight = self._core.limits, self.lanes, client.in_flight
         partitions, digest = self._core.table.partitions, xxhash.xxh3_64_intdigest
+        unborn = self._core.table.splits.unborn
         key_max, payload_max = limits.key_bytes_max, limits.payload_bytes_max
         headers_max, all_headers, headers = limits.headers_bytes_max, batch.headers, b""
         room = limits.client_in_flight_max - len(in_flight)
@@ -67,6 +68,8 @@ class Entrance:
         for index, (client_id, partition, key, payload, timeout_ms) in enumerate(rows):
             if key and partition == BY_KEY and len(key) <= key_max:
                 target = digest(key) % partitions
+                if unborn:
+                    target = unborn.get(target, target)
             elif key or partition >= partitions:
                 self.refuse(client, client_id, target_problem(partition, key, partitions, limits))
                 continue
@@ -85,9 +88,7 @@ class Entrance:
             if room <= 0 or size_bytes > room_bytes:
                 self._overloaded(client, client_id, count_hit=room <= 0)
                 continue
-            lane = lanes.get(target)
-            if lane is None:
-                lane = lanes[target] = Lane(PartitionId(target), limits.partition_window)
+            lane = lanes.get(target) or self.lane(PartitionId(target))
             if timer is None or timeout_ms != timed_ms:
                 timed_ms = timeout_ms
                 allowed_ms = min(timeout_ms or limits.default_timeout_ms, limits.timeout_ms_max)
@@ -105,6 +106,21 @@ class Entrance:
         self._seq = seq
         client.in_flight_bytes = all_bytes - room_bytes
         return messages
+
+    def lane(self, partition: PartitionId) -> Lane:
+        lane = self.lanes.get(partition)
+        if lane is None:
+            window, splits = self._core.limits.partition_window, self._core.table.splits
+            lane = self.lanes[partition] = Lane(partition, window, splits.modulus(partition))
+        return lane
+
+    def sort_anew(self, message: Outgoing) -> None:
+        """Give a message that has waited the lane of its key, which a split may have changed."""
+        if message.key:
+            message.partition = self._core.table.splits.holder(
+                xxhash.xxh3_64_intdigest(message.key)
+            )
+            message.lane = self.lane(message.partition)
 
     def next_seq(self) -> int:
         """The place behind all messages that are on their way."""

@@ -16,6 +16,7 @@ from typing import Final, cast
 
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import NO_EPOCH, Epoch, MemberId, PartitionId, StreamId
+from parti_shard.limits import PARTITIONS_MAX
 from parti_shard.messages.arrival import Arrival
 from parti_shard.messages.batches import ForwardBatch
 from parti_shard.messages.context import Core
@@ -120,14 +121,27 @@ class Intake:
                 self.put((item,), now_ms)
             else:
                 self._core.stats.arrived += 1
-                self.refuse(item, self._gate.refusal(Reason.LEASE_EXPIRED, item.partition))
+                self._refuse_for_now(item)
+
+    def _refuse_for_now(self, item: Arrival) -> None:
+        """Ownership cannot be proven yet. A table that lags behind a split lacks the partition."""
+        if item.partition < self._core.table.partitions:
+            failure = self._gate.refusal(Reason.LEASE_EXPIRED, item.partition)
+        else:
+            text = f"member {self._core.me} does not know partition {item.partition} yet"
+            retry_ms = self._core.limits.refusal_retry_ms
+            failure = Failure(Reason.LEASE_EXPIRED, Executed.NO, text, retry_ms)
+        self.refuse(item, failure)
 
     def _consider(self, item: Arrival, now_ms: int) -> None:
         """Not plainly admissible: refuse, answer (a ping), or let it wait."""
         partition = item.partition
-        if partition >= self._core.table.partitions:
+        if partition >= PARTITIONS_MAX:
             text = f"partition {partition}, cluster has {self._core.table.partitions}"
             self.refuse(item, Failure(Reason.BAD_PARTITION, Executed.NO, text))
+            return
+        if partition >= self._core.table.partitions:
+            self._refuse_for_now(item)
             return
         holding = self.holding(partition)
         if self._may_wait(holding, item, now_ms):

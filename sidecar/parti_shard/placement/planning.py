@@ -29,7 +29,7 @@ class Plan(msgspec.Struct, frozen=True):
 
     targets: dict[PartitionId, MemberId]
     orphans: list[PlannedMove]
-    urgent: list[PlannedMove]  # manual moves and drains: limited
+    urgent: list[PlannedMove]  # manual moves, drains and splits: limited
     improving: list[PlannedMove]  # rebalancing: coalesced, limited
 
 
@@ -51,7 +51,22 @@ def make_plan(table: Table, given: Circumstances) -> Plan:
     plan = Plan(targets, [], [], [])
     for partition, target in targets.items():
         _sort_in(table, given, plan, partition, target)
+    plan.urgent.extend(_splits(table, given, {move.partition for move in plan.urgent}))
     return plan
+
+
+def may_split(standing: Standing | None) -> bool:
+    """A split gives an owner no keys that it did not have, so a cordon does not forbid it."""
+    return standing in (Standing.RECEIVES, Standing.CORDONED)
+
+
+def _splits(table: Table, given: Circumstances, moving: set[PartitionId]) -> list[PlannedMove]:
+    """Move each parent to its own owner, unless it moves anyway: every grant divides it."""
+    return [
+        PlannedMove(parent, table.owner[parent], table.owner[parent], Cause.SPLIT)
+        for parent in sorted(table.splits.pending - moving)
+        if table.phase[parent] == Phase.OWNED and may_split(given.standings[table.owner[parent]])
+    ]
 
 
 def _problem(table: Table, given: Circumstances) -> Problem:
@@ -65,6 +80,8 @@ def _problem(table: Table, given: Circumstances) -> Problem:
     pins = {p: member for p, member in table.pins.items() if member in receives}
     partitions, current, last = [], [], []
     for partition in map(PartitionId, range(table.partitions)):
+        if partition in table.splits.unborn:
+            continue
         owner = table.owner[partition]
         if table.session[partition] in given.ended or partition in given.released:
             owner = NO_MEMBER

@@ -34,13 +34,14 @@ from parti_shard.state_machine.commands import (
     Revoke,
     SetIntent,
     SetPolicy,
+    Split,
 )
 from parti_shard.state_machine.policy import STRATEGIES, Policy
 
 COMMANDS_MAX = CoordinatorTimes().commands_per_entry_max
 
 _OPEN, _CLOSE, _EXPIRE, _GRANT, _REVOKE, _RELEASE, _INTENT, _PIN, _POLICY = range(1, 10)
-_DESCRIBE, _REQUIRE, _RAISE = range(10, 13)
+_DESCRIBE, _REQUIRE, _RAISE, _SPLIT = range(10, 14)
 
 _HEADER = Struct("<BQI")  # level, at_unix_ms, count
 _OPEN_FIELDS = Struct("<QQQIB")  # member, previous session, nonce, capacity, router only
@@ -53,6 +54,7 @@ _DESCRIBE_FIELDS = Struct("<BQI")  # kind, member, capacity; the zone follows
 _REQUIRE_FIELDS = Struct("<BQ")
 _PIN_FIELDS = Struct("<BIQ")
 _RAISE_FIELDS = Struct("<BB")
+_SPLIT_FIELDS = Struct("<BI")
 _POLICY_FIELDS = Struct("<BBIIIIBIIB")
 _MEMBER_FIELDS = Struct("<BQ")  # level, member
 
@@ -283,6 +285,7 @@ _ENCODERS: dict[type[Command], tuple[int, Callable[[Any, int], bytes]]] = {
     Pin: (1, lambda command, _: _PIN_FIELDS.pack(_PIN, command.partition, command.member)),
     SetPolicy: (1, lambda command, _: bytes((_POLICY,)) + encode_policy(command.policy)),
     Raise: (1, _encode_raise),  # ahead of its level, see there
+    Split: (2, lambda command, _: _SPLIT_FIELDS.pack(_SPLIT, command.partitions)),
 }
 
 _DECODERS: dict[int, Callable[[Reader], Command]] = {
@@ -298,4 +301,5 @@ _DECODERS: dict[int, Callable[[Reader], Command]] = {
     _PIN: _decode_pin,
     _POLICY: _decode_policy,
     _RAISE: lambda reader: Raise(reader.fields(_RAISE_FIELDS)[1]),
+    _SPLIT: lambda reader: Split(reader.fields(_SPLIT_FIELDS)[1]),
 }

@@ -38,6 +38,7 @@ class Cause(LeveledEnum):
     NO_WORKER = 6  # its owner has no worker
     MANUAL = 7  # pinned by a person
     WORKER_REPLACED = 8  # same owner, but another worker process needs another epoch
+    SPLIT = 9, 2  # same owner, but some of its keys go to its children
 
     @property
     def label(self) -> str:
@@ -77,7 +78,8 @@ class Grant(msgspec.Struct, frozen=True):
     """Give a partition to a session under epoch `expect_epoch` + 1.
 
     For a partition that is not FREE it may be proposed only after its holder has released exactly
-    `expect_epoch`.
+    `expect_epoch`. A partition that waits for a split is divided by its next grant, whatever the
+    cause: its children go to the same session under the same epoch.
     """
 
     partition: PartitionId
@@ -150,6 +152,12 @@ class Raise(msgspec.Struct, frozen=True):
     level: int
 
 
+class Split(msgspec.Struct, frozen=True):
+    """Begin to multiply the partitions, to this number. See `splits.py` and `Grant`."""
+
+    partitions: int
+
+
 Command: TypeAlias = (
     OpenSession
     | CloseSession
@@ -163,6 +171,7 @@ Command: TypeAlias = (
     | SetPolicy
     | Require
     | Raise
+    | Split
 )
 
 FORWARDABLE = (OpenSession, CloseSession, SetIntent, DescribeMember, Pin, SetPolicy, Require)
@@ -186,6 +195,8 @@ class Rejection(LeveledEnum):
     CONFIG_CHANGED = 12  # since the index that was required; the value is the index of the change
     OWNS_PARTITIONS = 13  # a session hands over what it owns before it is closed
     WRONG_LEVEL = 14, 2  # not the next one, or a program that cannot the one of the value
+    SPLIT_UNDER_WAY = 15, 2
+    NOT_A_MULTIPLE = 16, 2
 
 
 class Outcome(msgspec.Struct, frozen=True):

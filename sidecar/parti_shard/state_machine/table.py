@@ -6,6 +6,7 @@ and is counted. Invariants:
 
 - The epoch of a partition never falls, and rises by one with each grant (G2); by nothing else, but
   that a cluster which goes on without its quorum skips those that it cannot know of.
+- A child of a split begins above every epoch under which its parent held its keys.
 - FREE has no owner, session and target. OWNED and REVOKING belong to the open session of exactly
   one member. Only REVOKING has a target.
 - A member has at most one open session, and session ids are never used twice.
@@ -25,6 +26,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from parti_shard.ids import (
+    NO_EPOCH,
     NO_MEMBER,
     NO_SESSION,
     Epoch,
@@ -54,9 +56,11 @@ from parti_shard.state_machine.commands import (
     Revoke,
     SetIntent,
     SetPolicy,
+    Split,
 )
 from parti_shard.state_machine.history import CHANGES_KEPT, Change, PartitionChange
 from parti_shard.state_machine.policy import Policy
+from parti_shard.state_machine.splits import split_problem
 from parti_shard.state_machine.table_codec import decode_state, encode_state, refuse_rollback
 from parti_shard.state_machine.table_state import Phase, TableState
 
@@ -178,6 +182,7 @@ class Table(TableState):
         other = decode_state(data)
         refuse_rollback(self, other)
         self.cluster_id, self.partitions = other.cluster_id, other.partitions
+        self.splits = other.splits
         self.lease_ttl_ms, self.level = other.lease_ttl_ms, other.level
         self.owner[:], self.session[:] = other.owner, other.session
         self.epoch[:], self.phase[:] = other.epoch, other.phase
@@ -287,18 +292,51 @@ class Table(TableState):
 
     def _grant(self, command: Grant) -> Outcome:
         partition = command.partition
-        if partition >= self.partitions:
+        if partition >= self.partitions or partition in self.splits.unborn:
             return Outcome(Rejection.BAD_PARTITION)
         if self.epoch[partition] != command.expect_epoch:
             return Outcome(Rejection.WRONG_EPOCH, self.epoch[partition])
         if self.sessions.get(command.session) != command.member:
             return Outcome(Rejection.UNKNOWN_SESSION)
+        self._give(partition, command, command.cause)
+        if partition in self.splits.pending:
+            self._divide(partition, command)
+        return _OK
+
+    def _give(self, partition: PartitionId, command: Grant, cause: Cause) -> None:
         self.epoch[partition] = Epoch(command.expect_epoch + 1)
         self.owner[partition] = command.member
         self.session[partition] = command.session
         self.phase[partition] = Phase.OWNED
         self.target[partition] = NO_MEMBER
-        self._note(partition, Change.GRANTED, command.cause)
+        self._note(partition, Change.GRANTED, cause)
+
+    def _divide(self, parent: PartitionId, command: Grant) -> None:
+        """Keys that were pinned to a member stay pinned to it."""
+        for child in self.splits.divide(parent, self.epoch[parent]):
+            self._give(child, command, Cause.SPLIT)
+            if parent in self.pins:
+                self.pins.setdefault(child, self.pins[parent])
+
+    def _split(self, command: Split) -> Outcome:
+        before, more = self.partitions, command.partitions - self.partitions
+        if not more:
+            return _OK
+        if split_problem(before, command.partitions):
+            return Outcome(Rejection.NOT_A_MULTIPLE, before)
+        if self.splits.pending:
+            return Outcome(Rejection.SPLIT_UNDER_WAY, before)
+        self.splits.begin(command.partitions)
+        self.partitions = command.partitions
+        self.owner += [NO_MEMBER] * more
+        self.session += [NO_SESSION] * more
+        self.epoch += [NO_EPOCH] * more
+        self.phase += [Phase.FREE] * more
+        self.target += [NO_MEMBER] * more
+        self.history += [()] * more
+        self._changed.update(map(PartitionId, range(before, self.partitions)))
+        self.roster_revision += 1
+        self._config_changed()
         return _OK
 
     def _revoke(self, command: Revoke) -> Outcome:
@@ -393,4 +431,5 @@ _HANDLERS: dict[type[Command], Callable[[Table, Any], Outcome]] = {
     SetPolicy: Table._set_policy,  # noqa: SLF001
     Require: Table._require,  # noqa: SLF001
     Raise: Table._raise,  # noqa: SLF001
+    Split: Table._split,  # noqa: SLF001
 }

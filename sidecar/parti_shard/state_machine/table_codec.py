@@ -7,6 +7,7 @@ members. What is read back is checked as a whole; a damaged snapshot is refused,
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import pairwise
 from struct import Struct
 
 from parti_shard.errors import Failure, MalformedFrameError, PartiError, Reason
@@ -17,6 +18,7 @@ from parti_shard.packing import Reader, pack_text, read_enum, read_flag
 from parti_shard.state_machine.command_codec import encode_policy, read_policy
 from parti_shard.state_machine.commands import Cause, Intent, MemberRecord
 from parti_shard.state_machine.history import CHANGES_KEPT, Change, PartitionChange
+from parti_shard.state_machine.splits import Splits, split_problem
 from parti_shard.state_machine.table_state import Phase, TableState
 
 _FORMAT_OF_LEVEL_1 = 2  # and one more with each level: a snapshot says at which it was written
@@ -69,6 +71,8 @@ def encode_state(state: TableState) -> bytes:
     if changes:
         fields = zip(*changes, strict=True)
         parts.extend(_pack(c, column) for c, column in zip(_CHANGE_COLUMNS, fields, strict=True))
+    if state.level >= 2:
+        parts.append(_encode_splits(state.splits))
     return b"".join(parts)
 
 
@@ -94,6 +98,8 @@ def decode_state(data: bytes) -> TableState:
             state.sessions[record.session] = member
     _read_pins(reader, state)
     _read_columns(reader, state)
+    if reader.level >= 2:
+        state.splits = _read_splits(reader, partitions)
     reader.end()
     _prove(state, members)
     return state
@@ -112,11 +118,13 @@ def refuse_rollback(mine: TableState, other: TableState) -> None:
     """Refuse a snapshot that would make a member forget what it has applied."""
     if not mine.cluster_id:
         return
-    if (mine.cluster_id, mine.partitions) != (other.cluster_id, other.partitions):
+    if (mine.cluster_id, mine.splits.counts[0]) != (other.cluster_id, other.splits.counts[0]):
         raise RollbackError(f"a snapshot of cluster {other.cluster_id}, this is {mine.cluster_id}")
     if other.applied_index < mine.applied_index:
         raise RollbackError(f"a snapshot of index {other.applied_index}, behind mine")
-    if any(theirs < own for own, theirs in zip(mine.epoch, other.epoch, strict=True)):
+    if other.splits.counts[: len(mine.splits.counts)] != mine.splits.counts:
+        raise RollbackError(f"a snapshot that lacks the split to {mine.partitions} partitions")
+    if any(theirs < own for own, theirs in zip(mine.epoch, other.epoch, strict=False)):
         raise RollbackError("a snapshot in which an epoch falls")
 
 
@@ -161,6 +169,29 @@ def _read_member(reader: Reader) -> tuple[MemberId, MemberRecord]:
         joined_index=joined,
     )
     return MemberId(member), record
+
+
+def _encode_splits(splits: Splits) -> bytes:
+    """The former counts, then for each split the epoch at which each parent was divided, or 0."""
+    former = splits.counts[:-1]
+    parts = [bytes((len(former),)), _pack("I", former)]
+    for count in former:
+        first_children = map(PartitionId, range(count, 2 * count))
+        parts.append(_pack("Q", (splits.born.get(child, 0) for child in first_children)))
+    return b"".join(parts)
+
+
+def _read_splits(reader: Reader, partitions: int) -> Splits:
+    counts = [*reader.column("I", reader.byte()), partitions]
+    splits = Splits(counts[0])
+    for before, after in pairwise(counts):
+        if not before or split_problem(before, after) or splits.pending:
+            raise MalformedFrameError(f"a split from {before} to {after} that cannot be")
+        splits.begin(after)
+        for parent, epoch in enumerate(reader.column("Q", before)):
+            if epoch:
+                splits.divide(PartitionId(parent), Epoch(epoch))
+    return splits
 
 
 def _read_pins(reader: Reader, state: TableState) -> None:

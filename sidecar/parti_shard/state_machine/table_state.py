@@ -15,11 +15,13 @@ from parti_shard.ids import (
     PartitionId,
     SessionId,
 )
+from parti_shard.keys import partition_of
 from parti_shard.levels import FIRST_LEVEL
 from parti_shard.limits import PARTITIONS_MAX
 from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.history import CHANGES_KEPT, PartitionChange
 from parti_shard.state_machine.policy import Policy
+from parti_shard.state_machine.splits import Splits
 
 
 class Phase(IntEnum):
@@ -55,6 +57,7 @@ class TableState:
         "policy",
         "session",
         "sessions",
+        "splits",
         "target",
     )
 
@@ -62,6 +65,7 @@ class TableState:
         assert 0 <= partitions <= PARTITIONS_MAX, f"{partitions} partitions"
         self.cluster_id = cluster_id
         self.partitions = partitions
+        self.splits = Splits(partitions)
         self.policy = policy
         self.lease_ttl_ms = lease_ttl_ms
         self.level = FIRST_LEVEL  # what may be written; every cluster is founded at the first one
@@ -80,6 +84,19 @@ class TableState:
         self.sessions: dict[SessionId, MemberId] = {}  # the open ones
         self.next_session = SessionId(1)
 
+    def partition_of(self, key: bytes, epoch: int = NO_EPOCH) -> PartitionId:
+        """Return the partition that holds a key now, or that held it under `epoch`."""
+        partition = self.splits.holder(partition_of(key, self.partitions))
+        if epoch and partition in self.splits.born:
+            for ancestor in self.splits.ancestors(partition):
+                if epoch < ancestor.epoch:
+                    partition = ancestor.partition
+        return partition
+
+    def count_free(self) -> int:
+        """Count the partitions that lack an owner; unborn ones need none."""
+        return self.phase.count(Phase.FREE) - len(self.splits.unborn)
+
     def last_owner(self, partition: PartitionId) -> MemberId:
         """Return the owner, or for a FREE partition the one it had last; 0 if it never had any."""
         history = self.history[partition]
@@ -97,6 +114,10 @@ class TableState:
         for partition in map(PartitionId, range(self.partitions)):
             self._check_partition(partition)
         assert all(member in self.members for member in self.pins.values()), self.pins
+        splits = self.splits
+        assert splits.counts[-1] == self.partitions, splits.counts
+        assert all(self.phase[child] == Phase.FREE for child in splits.unborn), "owned, yet unborn"
+        assert all(self.epoch[child] >= first for child, first in splits.born.items())
 
     def story(self, partition: PartitionId) -> list[str]:
         """Return the last changes of a partition as lines, oldest first."""

@@ -87,7 +87,10 @@ def _fill_partitions(status: admin_pb2.Status, member: Member) -> None:
     table = member.table
     status.partitions = table.partitions
     status.partitions_owned = table.owner.count(member.me)
-    status.partitions_free = table.phase.count(Phase.FREE)
+    status.partitions_free = table.count_free()
+    status.partitions_unsplit = len(table.splits.pending)
+    status.former_partitions.extend(table.splits.counts[:-1])
+    status.worker_ignores_splits = not member.router.worker_follows_splits
     status.partitions_revoking = table.phase.count(Phase.REVOKING)
 
 

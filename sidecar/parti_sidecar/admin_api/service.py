@@ -17,7 +17,14 @@ from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.leader.explain import explain
 from parti_shard.member.member import Member
-from parti_shard.state_machine.commands import DescribeMember, Intent, Pin, SetIntent, SetPolicy
+from parti_shard.state_machine.commands import (
+    DescribeMember,
+    Intent,
+    Pin,
+    SetIntent,
+    SetPolicy,
+    Split,
+)
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
 from parti_sidecar.admin_api.declared_items import declare_items
@@ -43,6 +50,7 @@ from parti_sidecar.admin_api.requests import (
     partitions_from,
     policy_from,
 )
+from parti_sidecar.admin_api.splits import check_level, check_number, check_workers
 from parti_sidecar.admin_api.troubles import errors_at
 from parti_sidecar.app_api.table_messages import checked_partition, member_name, table_of
 from parti_sidecar.app_api.unary_sends import SendRequest, UnarySends
@@ -260,6 +268,23 @@ class AdminService:
     ) -> admin_pb2.DeclareItemsReply:
         timeout_ms = timeout_ms_of(context.time_remaining())
         return await declare_items(KvCalls(self._host), request, timeout_ms)
+
+    async def split(
+        self, request: admin_pb2.SplitRequest, context: grpc.aio.ServicerContext
+    ) -> admin_pb2.SplitReply:
+        member = self._member()
+        if not self._calls.leads_here(context):
+            if old_leader(member) is not None:  # it does not know this call
+                check_level(member.table)
+            return await self._calls.carry(PREFIX + "Split", request, admin_pb2.SplitReply, context)
+        before = member.table.partitions
+        if request.partitions != before:
+            check_number(member.table, request.partitions)
+            if not request.force:
+                await check_workers(self._host, member)
+            if not request.dry_run:
+                await self._host.propose(Split(request.partitions))
+        return admin_pb2.SplitReply(partitions_before=before)
 
     async def ping(
         self, request: admin_pb2.PingRequest, context: grpc.aio.ServicerContext

@@ -40,9 +40,17 @@ async def errors_at(host: Host, members: Iterable[MemberId]) -> dict[MemberId, E
 async def _errors_at(host: Host, member: MemberId) -> Errors:
     if member == host.me and host.member is not None:
         return {each: trouble.error for each, trouble in host.member.router.troubles().items()}
+    status = await status_at(host, member)
+    if status is None:
+        return {}
+    return {PartitionId(each.partition): each.error for each in status.troubles}
+
+
+async def status_at(host: Host, member: MemberId) -> admin_pb2.Status | None:
+    """Ask another member for its status; None if it does not answer."""
     address = host.address_of(member)
     if not address:
-        return {}
+        return None
     async with open_channel(address, Purpose.CALLS, host.credentials) as channel:
         ask = channel.unary_unary(
             STATUS_METHOD,
@@ -50,7 +58,9 @@ async def _errors_at(host: Host, member: MemberId) -> Errors:
             response_deserializer=admin_pb2.Status.FromString,
         )
         try:
-            status = await ask(admin_pb2.GetStatusRequest(), timeout=ASK_TIMEOUT_S)
+            status: admin_pb2.Status = await ask(
+                admin_pb2.GetStatusRequest(), timeout=ASK_TIMEOUT_S
+            )
         except grpc.aio.AioRpcError:
-            return {}
-    return {PartitionId(each.partition): each.error for each in status.troubles}
+            return None
+    return status

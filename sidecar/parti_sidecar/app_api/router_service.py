@@ -61,7 +61,8 @@ class RouterService:
         self, request: app_pb2.SendRequest, context: grpc.aio.ServicerContext
     ) -> app_pb2.SendReply:
         """Route one message and wait for its answer."""
-        partition = target_partition(request, table_of(self._host))
+        table = table_of(self._host)
+        partition = target_partition(request, table)
         message = SendRequest(
             partition=BY_KEY if request.key else partition,
             key=request.key,
@@ -77,6 +78,8 @@ class RouterService:
         finally:
             self._sending -= 1
             self._check_left()
+        if request.key:  # a split may have moved it meanwhile
+            partition = table.partition_of(request.key, outcome.epoch)
         return app_pb2.SendReply(payload=outcome.payload, partition=partition, epoch=outcome.epoch)
 
     async def send_stream(self, context: grpc.aio.ServicerContext) -> None:

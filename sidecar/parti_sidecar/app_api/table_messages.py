@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from parti_proto import app_pb2
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import NO_MEMBER, MemberId, PartitionId
-from parti_shard.keys import partition_of
+from parti_shard.state_machine.splits import Splits
 from parti_shard.state_machine.table import Table
 from parti_sidecar.host.host import NOT_READY, Host
 
@@ -37,7 +37,7 @@ def target_partition(request: object, table: Table) -> PartitionId:
         return checked_partition(request.partition, table)
     if not request.key:
         refuse(Reason.EMPTY_KEY, "the key has no bytes")
-    return partition_of(request.key, table.partitions)
+    return table.partition_of(request.key)
 
 
 def checked_partition(partition: int, table: Table) -> PartitionId:
@@ -56,7 +56,17 @@ def partition_state(table: Table, partition: PartitionId) -> app_pb2.PartitionSt
         epoch=table.epoch[partition],
         phase=int(table.phase[partition]),  # type: ignore[arg-type]  # same numbers
         target=table.target[partition],
+        unborn=partition in table.splits.unborn,
     )
+
+
+def add_lineage(assign: app_pb2.Assign, splits: Splits) -> None:
+    """Say which keys the partition's present epoch holds, and who held them before."""
+    partition = PartitionId(assign.partition)
+    *former, assign.partitions = splits.counts_of(partition)
+    assign.former_partitions.extend(former)
+    for one in splits.ancestors(partition):
+        assign.ancestors.add(partition=one.partition, epoch=one.epoch, partitions=one.partitions)
 
 
 async def whole_table(table: Table) -> app_pb2.TableEvent:
@@ -64,12 +74,13 @@ async def whole_table(table: Table) -> app_pb2.TableEvent:
     event = app_pb2.TableEvent(
         table_index=table.applied_index, partitions=table.partitions, whole=True
     )
+    event.former_partitions.extend(table.splits.counts[:-1])
     for member, record in table.members.items():
         event.member_names[member] = record.name
-    for start in range(0, table.partitions, SLICE_PARTITIONS):
+    for start in range(0, event.partitions, SLICE_PARTITIONS):
         if start:
             await asyncio.sleep(0)
-        end = min(start + SLICE_PARTITIONS, table.partitions)
+        end = min(start + SLICE_PARTITIONS, event.partitions)
         event.changed.extend(partition_state(table, PartitionId(p)) for p in range(start, end))
     return event
 
@@ -77,6 +88,7 @@ async def whole_table(table: Table) -> app_pb2.TableEvent:
 def changed_table(table: Table, changed: Iterable[PartitionId]) -> app_pb2.TableEvent:
     """The partitions that changed, as they are now."""
     event = app_pb2.TableEvent(table_index=table.applied_index, partitions=table.partitions)
+    event.former_partitions.extend(table.splits.counts[:-1])
     named: set[MemberId] = set()
     for partition in changed:
         event.changed.append(partition_state(table, partition))

@@ -20,6 +20,7 @@ from parti_shard.member.router import Router
 from parti_shard.messages.outboxes import WORKER, Destination
 from parti_sidecar.app_api.router_service import make_welcome
 from parti_sidecar.app_api.stream_transports import ATTACH, GrpcWire, Wire
+from parti_sidecar.app_api.table_messages import add_lineage, table_of
 from parti_sidecar.host.host import NOT_READY, Host
 from parti_sidecar.rpc.frame_codec import sidecar_frame, worker_input
 from parti_sidecar.rpc.grpc_streams import first_frame
@@ -84,7 +85,14 @@ class AttachedWorker:
         """Give it to the router."""
         credits_, partition_credits = hello.credits, hello.partition_credits
         now_ms = self._host.now_ms()
-        self._router.attach_worker(self._worker, hello.name, credits_, partition_credits, now_ms)
+        self._router.attach_worker(
+            self._worker,
+            hello.name,
+            credits_,
+            partition_credits,
+            now_ms,
+            follows_splits=hello.follows_splits,
+        )
         self._host.add_writer(self._destination, self._wire.wake)
         self._name = hello.name
         event(_log, "worker attached", worker=self._name)
@@ -118,7 +126,11 @@ class AttachedWorker:
             self._left_because = output.closed
             self._wire.finish()
         self._meter.frame_out(ATTACH, len(output.deliver.ids) if output.deliver is not None else 0)
-        return sidecar_frame(output)
+        frame = sidecar_frame(output)
+        if output.assign:
+            for assign in frame.assign:
+                add_lineage(assign, table_of(self._host).splits)
+        return frame
 
     def close(self) -> None:
         """The stream is over."""

@@ -25,7 +25,7 @@ def cluster_page(member: Member | None, name: str, state: str) -> ClusterPage:
         term=member.replica.raw.term,
         table_index=table.applied_index,
         partitions=table.partitions,
-        partitions_free=table.phase.count(Phase.FREE),
+        partitions_free=table.count_free(),
         partitions_revoking=table.phase.count(Phase.REVOKING),
         members=tuple(_row(member, each, record) for each, record in table.members.items()),
     )
@@ -70,7 +70,7 @@ def reading(member: Member, table_meter: TableMeter, watchers: int, now_ms: int)
         lease_margin_ms=max(0, lease_until_ms - now_ms),
         partitions=table.partitions,
         partitions_owned=table.owner.count(member.me),
-        partitions_free=table.phase.count(Phase.FREE),
+        partitions_free=table.count_free(),
         partitions_revoking=table.phase.count(Phase.REVOKING),
         members=len(table.members),
         level=table.level,

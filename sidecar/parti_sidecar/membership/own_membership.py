@@ -153,6 +153,8 @@ class OwnMembership:
         if self.cluster_id:
             member = self._host.member
             known = member.table.partitions if member is not None else 0
+            if member is not None and partitions in member.table.splits.counts:
+                known = partitions  # the cluster has been split since
             initial_state.check_same(self.cluster_id, known, cluster_id, partitions)
             return cluster_id
         founder = NewMember(self.me, config.name, self._advertised, config.zone)

@@ -40,6 +40,7 @@ ROLES: Final[Mapping[str, Role]] = {
     "Admin.ForceNewQuorum": Role.OPERATOR,
     "Admin.DeclareItems": Role.OPERATOR,
     "Admin.RaiseLevel": Role.OPERATOR,
+    "Admin.Split": Role.OPERATOR,
     "Peer.StreamPort": Role.MEMBER,
     "Peer.SnapshotOffset": Role.MEMBER,
     "Peer.Snapshot": Role.MEMBER,

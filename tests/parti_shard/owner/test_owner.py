@@ -265,7 +265,7 @@ def test_an_origin_that_reads_no_answers_is_cut_off() -> None:
 
 def test_a_partition_out_of_range_is_refused() -> None:
     bench = serving()
-    bench.arrive(forward(b"a", epoch=1, first=1, partition=77))
+    bench.arrive(forward(b"a", epoch=1, first=1, partition=77_777))
     assert bench.answers() == {1: "BAD_PARTITION/NO"}
 
 

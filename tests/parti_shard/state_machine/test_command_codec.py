@@ -47,6 +47,7 @@ from parti_shard.state_machine.commands import (
     Revoke,
     SetIntent,
     SetPolicy,
+    Split,
 )
 from parti_shard.state_machine.policy import Policy, Strategy
 
@@ -104,7 +105,7 @@ def test_a_batch_survives(at_unix_ms: int, commands: list[Command]) -> None:
 
 def test_every_command_is_in_the_round_trip() -> None:
     drawn = {OpenSession, CloseSession, ExpireSession, Grant, Revoke, Release, SetIntent, Pin}
-    assert set(get_args(Command)) == drawn | {SetPolicy, DescribeMember, Require, Raise}
+    assert set(get_args(Command)) == drawn | {SetPolicy, DescribeMember, Require, Raise, Split}
     assert len(fields(Policy)) == 10
 
 

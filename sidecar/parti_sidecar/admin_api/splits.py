@@ -1,0 +1,65 @@
+"""Whether a split may begin. It cannot be undone, so whatever is in doubt is refused."""
+
+from __future__ import annotations
+
+import asyncio
+
+from parti_shard.errors import Reason, refuse
+from parti_shard.ids import MemberId
+from parti_shard.member.member import Member
+from parti_shard.state_machine.splits import split_problem
+from parti_shard.state_machine.table import Table
+from parti_sidecar.admin_api.troubles import status_at
+from parti_sidecar.host.host import Host
+
+NAMED_MAX = 5  # members in one refusal
+
+
+def check_level(table: Table) -> None:
+    """Raise PartiError while members of version 0.1 may still come back."""
+    if table.level < 2:
+        text = (
+            f"a split needs level 2, and the cluster is at level {table.level}: `parti level` "
+            "says when it rises, `parti level raise` raises it now"
+        )
+        refuse(Reason.CONFLICT, text)
+
+
+def check_number(table: Table, partitions: int) -> None:
+    """Raise PartiError unless this table can grow to so many partitions now."""
+    problem = split_problem(table.partitions, partitions)
+    if problem:
+        refuse(Reason.INVALID_ARGUMENT, problem)
+    check_level(table)
+    if table.splits.pending:
+        text = (
+            f"the split to {table.partitions} partitions is not over: "
+            f"{len(table.splits.pending)} of {table.splits.counts[-2]} are still to be divided"
+        )
+        refuse(Reason.CONFLICT, text)
+
+
+async def check_workers(host: Host, member: Member) -> None:
+    """Raise PartiError if a worker might miss state that it keeps by partition, or a fence."""
+    records = sorted(member.table.members.items(), key=lambda each: each[1].name)
+    owners = {each: one.name for each, one in records if one.session and not one.router_only}
+    found = await asyncio.gather(*(_doubt(host, member, *owner) for owner in owners.items()))
+    doubts = [doubt for doubt in found if doubt]
+    if doubts:
+        more = f"; and {len(doubts) - NAMED_MAX} more" if len(doubts) > NAMED_MAX else ""
+        text = (
+            f"{'; '.join(doubts[:NAMED_MAX])}{more}. A split moves keys to new partitions, so "
+            "each worker needs an SDK of 0.2 or later, and its on_assigned a parameter `lineage`. "
+            "Force the split only if the application keeps no state and no fence by partition"
+        )
+        refuse(Reason.CONFLICT, text)
+
+
+async def _doubt(host: Host, member: Member, other: MemberId, name: str) -> str:
+    ignores = not member.router.worker_follows_splits
+    if other != member.me:
+        status = await status_at(host, other)
+        if status is None:
+            return f"{name} could not be asked about its worker"
+        ignores = status.worker_ignores_splits
+    return f"the worker of {name} does not follow splits" if ignores else ""
