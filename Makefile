@@ -39,13 +39,13 @@ test: verify ## All checks and all tests; those of pure machines beside those th
 verify: $(STAMP) ## Formatting, lint, types, walls between packages, generated code and pages
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
-	@$(MAKE) --jobs=2 --output-sync --no-print-directory collected types collected-pure generated released
+	@$(MAKE) --jobs=2 --output-sync --no-print-directory collected types collected-pure generated programs
 
 # Collecting compiles all tests: once here, not in each worker.
 COLLECT := $(BIN)/python -m pytest --collect-only -qqq
 SHOWN_IF_WRONG = > $(VENV)/$@ || { cat $(VENV)/$@; false; }
 
-.PHONY: collected collected-pure types generated released
+.PHONY: collected collected-pure types generated programs
 collected:
 	$(COLLECT) $(PURE:%=--ignore=%) $(SHOWN_IF_WRONG)
 
@@ -67,8 +67,9 @@ generated:
 	@$(BIN)/python -m pytest -q tests/surface -k still_holds $(SHOWN_IF_WRONG)
 
 # Tests would make them as well, but have a time limit.
-released:
+programs:
 	$(BIN)/python -m tests.released.programs
+	$(BIN)/python -m tests.programs
 
 unit: quick pure process ## All tests but those on Kubernetes
 

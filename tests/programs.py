@@ -1,0 +1,112 @@
+"""Servers and tools that tests run for real, and how a new machine gets each of them.
+
+    subprocess.Popen([program("redis-server"), "--port", port])
+
+`make verify` installs what is missing, for tests have a time limit. Where a program cannot be had
+its tests are skipped and say why; `PARTI_PROGRAMS_REQUIRED=1` makes that a failure.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from tests.kube.testbed.commands import TestbedError, run, say
+from tests.kube.testbed.host import apt_get
+from tests.kube.testbed.layout import cache_folder
+from tests.optional import cannot
+
+REQUIRED: Final = "PARTI_PROGRAMS_REQUIRED"
+BUILD_S: Final = 1_200.0
+
+
+@dataclass(frozen=True, slots=True)
+class Packaged:
+    """A program of the distribution; `elsewhere` is a pattern for one that is not on the PATH."""
+
+    package: str
+    elsewhere: str = ""
+
+    def get(self, name: str) -> Path:
+        if found := self._find(name):
+            return found
+        if os.geteuid() or not shutil.which("apt-get"):
+            raise TestbedError(f"install the package {self.package}")
+        say(f"installing {self.package}")
+        apt_get("update")
+        apt_get("install", "--yes", "--no-install-recommends", self.package)
+        if found := self._find(name):
+            return found
+        raise TestbedError(f"the package {self.package} does not have it")
+
+    def _find(self, name: str) -> Path | None:
+        if on_path := shutil.which(name):
+            return Path(on_path)
+        return max(Path("/").glob(self.elsewhere), default=None) if self.elsewhere else None
+
+
+@dataclass(frozen=True, slots=True)
+class Built:
+    """A program that `build` puts into an empty folder, under its name: once for each version."""
+
+    version: str
+    build: Callable[[Path], object]
+
+    def get(self, name: str) -> Path:
+        home = cache_folder().with_name("programs") / f"{name}-{self.version}"
+        home.parent.mkdir(parents=True, exist_ok=True)
+        with Path(f"{home}.lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)  # whoever builds it has a deadline
+            if not (home / ".whole").exists():
+                say(f"building {name} {self.version}")
+                shutil.rmtree(home, ignore_errors=True)
+                home.mkdir()
+                self.build(home)
+                (home / ".whole").touch()
+        return home / name
+
+
+def go_module(module: str, version: str) -> Built:
+    def build(home: Path) -> None:
+        environment = {**os.environ, "GOBIN": str(home), "CGO_ENABLED": "0"}
+        command = ["go", "install", "-trimpath", f"{module}@{version}"]
+        run(command, environment=environment, folder=home, deadline_s=BUILD_S)
+
+    return Built(version, build)
+
+
+PROGRAMS: Final[dict[str, Packaged | Built]] = {
+    "redis-server": Packaged("redis-server"),
+    "postgres": Packaged("postgresql", "usr/lib/postgresql/*/bin/postgres"),
+    "socat": Packaged("socat"),
+    "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
+    "chromium": Packaged("chromium"),
+}
+
+
+@cache
+def program(name: str) -> Path:
+    """Where a program is; the test is skipped where it cannot be had."""
+    try:
+        return PROGRAMS[name].get(name)
+    except (TestbedError, OSError) as error:
+        cannot(f"{name} cannot be had: {error}", demanded_by=REQUIRED)
+
+
+if __name__ == "__main__":
+    for each in PROGRAMS:
+        try:
+            program(each)
+        except pytest.skip.Exception as reason:
+            sys.stderr.write(f"tests will be skipped: {reason}\n")
+        except pytest.fail.Exception as reason:
+            sys.exit(str(reason))
