@@ -19,7 +19,11 @@ import tempfile
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-TARGETS = {"dev": "sidecar,operator,dev", "sidecar": "sidecar", "operator": "operator"}
+TARGETS = {
+    "dev": "sidecar,operator,nats,redis,kafka,postgres,dev",
+    "sidecar": "sidecar",
+    "operator": "operator",
+}
 SBOM_TOOL = "cyclonedx-bom>=7"
 TIMEOUT_S = 600
 
