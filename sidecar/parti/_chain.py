@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final, Protocol
 
+from parti._tracing import with_trace
 from parti_proto import app_pb2
 from parti_wire import chains
 
@@ -24,13 +25,13 @@ CALLER: ContextVar[Callable[[], str] | None] = ContextVar("parti-caller", defaul
 
 
 def with_chain(headers: bytes, bytes_max: int) -> bytes:
-    """Add the chain to the serialized headers of a message that is sent now, if they have room."""
+    """Add chain and trace to the serialized headers of a message that is sent now, if they fit."""
     caller = CALLER.get()
     chain = caller() if caller is not None else ""
-    if not chain:
-        return headers
-    longer = headers + app_pb2.Headers(values={chains.HEADER: chain}).SerializeToString()
-    return longer if len(longer) <= bytes_max else headers
+    if chain:
+        longer = headers + app_pb2.Headers(values={chains.HEADER: chain}).SerializeToString()
+        headers = longer if len(longer) <= bytes_max else headers
+    return with_trace(headers, bytes_max)
 
 
 class Waiting(Protocol):

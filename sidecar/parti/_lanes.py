@@ -35,6 +35,7 @@ from parti._handler import (
     in_context,
     payload_of,
 )
+from parti._tracing import join_trace
 from parti._values import LEASE_CLOCK, Message, WorkerCounts, boottime_ms
 from parti_wire import chains
 
@@ -198,7 +199,10 @@ class Runners:
                 continue
             try:
                 lane.message = message
-                result = await in_context(self._context.copy(), handler(message))
+                context = self._context.copy()
+                if message.headers:
+                    context.run(join_trace, message.headers)
+                result = await in_context(context, handler(message))
             except NotStartedError:
                 queue.appendleft(message)
                 continue

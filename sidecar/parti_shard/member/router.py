@@ -12,6 +12,7 @@ from collections.abc import Iterable
 
 from parti_shard.ids import Epoch, MemberId, PartitionId, SessionId, StreamId, WorkerId
 from parti_shard.limits import RouterLimits
+from parti_shard.member.observer import Observer
 from parti_shard.member.router_invariants import check_intake, check_origin
 from parti_shard.messages.batches import (
     ForwardBatch,
@@ -21,7 +22,7 @@ from parti_shard.messages.batches import (
     WorkerOutput,
 )
 from parti_shard.messages.context import Core, RouterStats, TableView
-from parti_shard.messages.outboxes import Destination, ResultOutbox
+from parti_shard.messages.outboxes import CLIENT, INBOUND, WORKER, Destination, ResultOutbox
 from parti_shard.origin.origin import Origin
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.intake import Intake
@@ -41,6 +42,7 @@ class Router:
         self._owner = Owner(self._core, self._gate, self._intake)
         self._origin = Origin(self._core)
         self.worker_follows_splits = True  # of the newest worker, which may come back
+        self.observers: list[Observer] = []
 
     def take_dirty(self) -> list[Destination]:
         """Who got something to take since the last call, in that order: replays depend on it."""
@@ -73,16 +75,22 @@ class Router:
 
     def close_client(self, stream: StreamId, now_ms: int) -> None:
         self._origin.close_client(stream, now_ms)
+        for observer in self.observers:
+            observer.closed(CLIENT, stream)
         self._run_local(now_ms)
 
     def abandon(self, stream: StreamId, client_id: int, now_ms: int) -> None:
         """Forget one message of a client."""
         self._origin.abandon(stream, client_id, now_ms)
+        for observer in self.observers:
+            observer.abandoned(stream, client_id)
         self._run_local(now_ms)
 
     def client_frame(self, stream: StreamId, batch: SendBatch, now_ms: int) -> None:
         """Raises MalformedFrameError: the stream must end."""
         self._origin.frame(stream, batch, now_ms)
+        for observer in self.observers:
+            observer.entered(stream, batch, self._origin.clients[stream].in_flight)
         self._run_local(now_ms)
 
     def take_client(self, stream: StreamId) -> ResultBatch | None:
@@ -93,6 +101,8 @@ class Router:
         batch = self._take(client.outbox)
         if batch is not None:
             client.answers_taken(len(batch.ids), unread_bytes - client.outbox.size_bytes)
+            for observer in self.observers:
+                observer.answered(CLIENT, stream, batch.ids, batch.failures)
         if client.outbox.ids:
             self._core.dirty[client.destination] = None
         return batch
@@ -131,10 +141,14 @@ class Router:
 
     def close_inbound(self, stream: StreamId, now_ms: int) -> None:  # noqa: ARG002 - as its like
         self._intake.close_stream(stream)
+        for observer in self.observers:
+            observer.closed(INBOUND, stream)
         self._owner.wake_for_messages()
 
     def inbound_frame(self, stream: StreamId, batch: ForwardBatch, now_ms: int) -> None:
         """Raises MalformedFrameError: the stream must end."""
+        for observer in self.observers:
+            observer.passing(INBOUND, stream, batch)
         self._intake.arrive(stream, batch, now_ms)
         self._owner.wake_for_messages()
 
@@ -143,6 +157,9 @@ class Router:
         if inbound is None:
             return None
         batch = self._take(inbound.outbox)
+        if batch is not None:
+            for observer in self.observers:
+                observer.answered(INBOUND, stream, batch.ids, batch.failures)
         if inbound.outbox.ids:
             self._core.dirty[inbound.destination] = None
         return batch
@@ -166,16 +183,24 @@ class Router:
 
     def detach_worker(self, worker: WorkerId, now_ms: int) -> None:
         self._owner.detach(worker, now_ms)
+        for observer in self.observers:
+            observer.closed(WORKER, worker)
         self._run_local(now_ms)
 
     def worker_input(self, worker: WorkerId, frame: WorkerInput, now_ms: int) -> None:
         """Raises MalformedFrameError: the stream must end."""
         self._owner.input(worker, frame, now_ms)
+        if frame.results is not None:
+            for observer in self.observers:
+                observer.answered(WORKER, worker, frame.results.ids, frame.results.failures)
         self._run_local(now_ms)
 
     def take_worker(self, worker: WorkerId, now_ms: int) -> WorkerOutput | None:
         """Messages are admitted here and nowhere else."""
         out = self._owner.take(worker, now_ms)
+        if out is not None and out.deliver is not None:
+            for observer in self.observers:
+                observer.passing(WORKER, worker, out.deliver)
         self._run_local(now_ms)
         return out
 
