@@ -23,12 +23,14 @@ from itertools import takewhile
 
 from msgspec.structs import replace
 
+from parti_kv.store import KvStore
 from parti_shard.ids import NO_MEMBER, Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.leader.debounce import Coalescing
 from parti_shard.leader.load_meter import LoadMeter
 from parti_shard.leader.proposals import Proposals
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, judge, receivers
+from parti_shard.placement.item_weights import ItemWeights
 from parti_shard.placement.planning import Circumstances, Plan, PlannedMove, make_plan, may_split
 from parti_shard.placement.troubled import Wandering, judge_troubled, taken_by_nobody
 from parti_shard.protocol.member_frames import Renew, RenewRefusal
@@ -56,7 +58,7 @@ class CoordinatorStats:
 class Coordinator:
     """Pure; one per process, idle while another member leads."""
 
-    def __init__(self, table: Table, keeper: LeaseKeeper) -> None:
+    def __init__(self, table: Table, keeper: LeaseKeeper, store: KvStore | None = None) -> None:
         self._table = table
         self._keeper = keeper
         self._leading = False
@@ -75,6 +77,7 @@ class Coordinator:
         self._window = Coalescing()
         self._proposals = Proposals()
         self._load = LoadMeter()
+        self._items = ItemWeights(KvStore() if store is None else store)
         self.wandering = Wandering()
         self._story: deque[str] = deque(maxlen=STORY_LINES_MAX)
         self.stats = CoordinatorStats()
@@ -101,6 +104,7 @@ class Coordinator:
         self._urgent_stale = False
         self._receivers = frozenset()
         self.wandering.clear()
+        self._items.clear()
         for kept in (
             self._reports,
             self._standings,
@@ -173,6 +177,8 @@ class Coordinator:
         self._proposals.expire(now_ms)
         self._cool_down(now_ms)
         if self._load.turn(now_ms) and self._table.policy.load_aware:
+            self._window.note(now_ms)
+        if self._items.step(self._table.partitions):
             self._window.note(now_ms)
         self._stop_overdue(now_ms)
         batches: list[list[Command]] = []
@@ -310,6 +316,7 @@ class Coordinator:
             released=released,
             cooling=frozenset(self._cooling) if respect_cooldown else frozenset(),
             load=self._load.loads if self._table.policy.load_aware else None,
+            weights=self._items.sums,
         )
         return make_plan(self._table, given)
 
@@ -438,7 +445,7 @@ class Coordinator:
     def _improvement_due_ms(self) -> int | None:
         """Return when to rebalance; None while something keeps it from being done."""
         policy = self._table.policy
-        if not policy.rebalance or self._free or self._urgent:
+        if not policy.rebalance or self._free or self._urgent or not self._items.complete:
             return None
         if policy.load_aware and not self._load.measured:
             return None

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from parti_kv.store import KvStore
 from parti_raft.replica import Replica
 from parti_shard.errors import Failure, MalformedFrameError, Reason
 from parti_shard.ids import LogIndex, MemberId, PartitionId
@@ -71,6 +72,7 @@ class Leadership:
     def __init__(
         self,
         table: Table,
+        store: KvStore,
         replica: Replica,
         send: Callable[[MemberId, Frame], None],
         wall_unix_ms: Callable[[], int],
@@ -78,7 +80,7 @@ class Leadership:
     ) -> None:
         self.raising = raising
         self.keeper = LeaseKeeper(LeaseTimes())
-        self.coordinator = Coordinator(table, self.keeper)
+        self.coordinator = Coordinator(table, self.keeper, store)
         self.voters = Voters(table, replica)
         self._table = table
         self._replica = replica

@@ -101,7 +101,9 @@ class Member:
             me, settings.profile, nonce, removal_grace_ms=settings.removal_grace_ms
         )
         raising = Raising(me, self.table, settings.profile.level, settings.level_after_ms)
-        self.leadership = Leadership(self.table, self.replica, self._send, wall_unix_ms, raising)
+        self.leadership = Leadership(
+            self.table, self.store, self.replica, self._send, wall_unix_ms, raising
+        )
         self.kv = KvAccess(
             me,
             self.store,

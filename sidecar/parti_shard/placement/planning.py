@@ -41,6 +41,7 @@ class Circumstances(msgspec.Struct, frozen=True):
     released: AbstractSet[PartitionId] = frozenset()  # by owners that cannot have them again
     cooling: frozenset[PartitionId] = frozenset()  # moved lately
     load: list[int] | None = None
+    weights: list[int] | None = None  # of named items
 
 
 def make_plan(table: Table, given: Circumstances) -> Plan:
@@ -102,7 +103,20 @@ def _problem(table: Table, given: Circumstances) -> Problem:
         pins=pins,
         load=[given.load[p] for p in partitions] if given.load else None,
         reluctant=given.cooling,
+        weights=_weights(table, given.weights, partitions),
     )
+
+
+def _weights(
+    table: Table, sums: list[int] | None, partitions: list[PartitionId]
+) -> list[int] | None:
+    """A parent carries the items of its children until it is split."""
+    if sums is None or len(sums) != table.partitions:  # a split has just begun
+        return None
+    carried = list(sums)
+    for child, parent in table.splits.unborn.items():
+        carried[parent] += sums[child]
+    return [carried[partition] for partition in partitions]
 
 
 def _sort_in(

@@ -14,8 +14,11 @@ import msgspec
 from parti_shard.ids import NO_MEMBER, MemberId, PartitionId
 from parti_shard.placement.balanced import Slots, balance
 from parti_shard.placement.balanced_by_load import balance_load
+from parti_shard.placement.balanced_by_weight import balance_weights
 from parti_shard.placement.hash_ring import place_on_bounded_ring, place_on_ring
 from parti_shard.state_machine.policy import Strategy
+
+LOAD_OF_WEIGHT = 10  # load is counted over ten seconds: a weight is a message a second
 
 
 class Problem(msgspec.Struct, frozen=True):
@@ -28,6 +31,7 @@ class Problem(msgspec.Struct, frozen=True):
     pins: dict[PartitionId, MemberId] = msgspec.field(default_factory=dict)
     load: list[int] | None = None  # messages per time; None: all partitions weigh the same
     reluctant: frozenset[PartitionId] = frozenset()  # moved lately: others move first
+    weights: list[int] | None = None  # the sums of named items; None: there are none
 
 
 def place(strategy: Strategy, problem: Problem) -> list[MemberId]:
@@ -53,9 +57,14 @@ def imbalance_percent(problem: Problem, placed: list[MemberId]) -> int:
 
 def _balanced(problem: Problem, chosen: list[MemberId]) -> list[MemberId]:
     slots = Slots(chosen, problem.current, problem.last, problem.capacity)
-    if problem.load is not None and any(problem.load):
-        return balance_load(slots, problem.load)
+    load, weights = problem.load, problem.weights
+    if load is not None and weights is not None:
+        load = [own + LOAD_OF_WEIGHT * weight for own, weight in zip(load, weights, strict=True)]
+    if load is not None and any(load):
+        return balance_load(slots, load)
     reluctant = [partition in problem.reluctant for partition in problem.partitions]
+    if weights is not None:
+        return balance_weights(slots, weights, reluctant)
     return balance(slots, reluctant)
 
 

@@ -1,0 +1,102 @@
+"""Balanced placement by the declared weights of items.
+
+Partitions with items are placed first, by weight. The others then even out the counts, so that a
+few items do not crowd all other keys onto one member. Weights have no noise, so the band is
+narrower than that of measured load. Every move leaves both members lighter than the giver was:
+planning ends, and a plan that was carried out asks for no further move.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+
+from msgspec.structs import replace
+
+from parti_shard.ids import NO_MEMBER, MemberId
+from parti_shard.placement.balanced import Slots, balance
+
+UNEVEN_PERCENT = 105  # of the lightest member: up to here nothing moves
+
+
+def balance_weights(slots: Slots, weights: list[int], reluctant: list[bool]) -> list[MemberId]:
+    """Return an owner for each partition; `reluctant` ones with items stay where they are."""
+    scales = _Scales(slots.capacity)
+    placed = list(slots.chosen)
+    orphans = []
+    for slot, weight in enumerate(weights):
+        if not weight:
+            continue
+        member = placed[slot] or slots.current[slot]
+        if member not in slots.capacity:
+            orphans.append(slot)
+        elif placed[slot] or reluctant[slot]:
+            placed[slot] = member
+            scales.add(member, weight)
+        else:
+            scales.put(member, weight, slot)
+    for slot in sorted(orphans, key=lambda slot: -weights[slot]):
+        scales.put(scales.lightest(), weights[slot], slot)
+    scales.even_out()
+    for member, pieces in scales.movable.items():
+        for _, slot in pieces:
+            placed[slot] = member
+    return balance(replace(slots, chosen=placed), reluctant)
+
+
+class _Scales:
+    """What each member carries, and the members in the order of that per capacity."""
+
+    def __init__(self, capacity: dict[MemberId, int]) -> None:
+        self._capacity = capacity
+        self._carried = dict.fromkeys(capacity, 0)
+        self._order = sorted(map(self._rank, capacity))
+        self.movable: dict[MemberId, list[tuple[int, int]]] = {member: [] for member in capacity}
+
+    def lightest(self) -> MemberId:
+        return self._order[0][-1]
+
+    def add(self, member: MemberId, weight: int) -> None:
+        del self._order[bisect_left(self._order, self._rank(member))]
+        self._carried[member] += weight
+        insort(self._order, self._rank(member))
+
+    def put(self, member: MemberId, weight: int, slot: int) -> None:
+        self.add(member, weight)
+        insort(self.movable[member], (weight, slot))
+
+    def even_out(self) -> None:
+        while True:
+            taker = self.lightest()
+            giver, position = self._next_move(taker)
+            if not giver:
+                return
+            weight, slot = self.movable[giver].pop(position)
+            self.add(giver, -weight)
+            self.put(taker, weight, slot)
+
+    def _next_move(self, taker: MemberId) -> tuple[MemberId, int]:
+        """Find the heaviest member that has a partition worth moving."""
+        for level, _, giver in reversed(self._order):
+            if level * 100 <= self._level(taker) * UNEVEN_PERCENT:
+                break
+            after, position = min(self._offers(giver, taker), default=(level, 0))
+            if after < level:
+                return giver, position
+        return NO_MEMBER, 0
+
+    def _offers(self, giver: MemberId, taker: MemberId) -> list[tuple[float, int]]:
+        """The two partitions nearest to what makes both equal, with the higher level afterwards."""
+        pieces, gives, takes = self.movable[giver], self._capacity[giver], self._capacity[taker]
+        ideal = (self._carried[giver] * takes - self._carried[taker] * gives) // (gives + takes)
+        above = bisect_left(pieces, (ideal + 1, 0))
+        return [
+            (max(self._level(giver, -pieces[at][0]), self._level(taker, pieces[at][0])), at)
+            for at in (above - 1, above)
+            if 0 <= at < len(pieces)
+        ]
+
+    def _level(self, member: MemberId, more: int = 0) -> float:
+        return (self._carried[member] + more) / self._capacity[member]
+
+    def _rank(self, member: MemberId) -> tuple[float, int, MemberId]:
+        return self._level(member), -self._capacity[member], member

@@ -1,0 +1,106 @@
+"""The weights of named items, summed per partition, as the leader reads them from its store.
+
+The sums are not replicated: each leader reads all items once and then follows the store's changes.
+Both happen in bounded steps, so that 100,000 items never hold up a lease.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+
+from parti_kv.store import KvStore
+from parti_kv.values import NO_REVISION
+from parti_shard.keys import partition_of
+
+# As in `parti_common.items`, which pure code may not import; a test compares them.
+PREFIX: Final = b"parti/items/"
+WEIGHT_MAX: Final = 1_000_000
+STEP_KEYS: Final = 1_000
+
+
+class _Value(msgspec.Struct, frozen=True):
+    weight: Annotated[int, msgspec.Meta(ge=1, le=WEIGHT_MAX)] = 1
+
+
+_decode = msgspec.json.Decoder(_Value).decode
+
+
+class ItemWeights:
+    """Pure; it only reads the store."""
+
+    def __init__(self, store: KvStore) -> None:
+        self._store = store
+        self._weights: dict[bytes, int] = {}  # a deletion does not say what the item weighed
+        self._sums: list[int] = []
+        self._followed = NO_REVISION
+        self._read_to: bytes | None = None
+        self.complete = False  # every item has been read
+
+    @property
+    def sums(self) -> list[int] | None:
+        """The weight of each partition; None without items."""
+        return self._sums if self._weights else None
+
+    def clear(self) -> None:
+        """Forget everything; the next step begins to read."""
+        self._weights = {}
+        self._sums = []
+        self._read_to = None
+        self.complete = False
+
+    def step(self, partitions: int) -> bool:
+        """Come closer to the store; tell whether a sum may have changed."""
+        store = self._store
+        same = len(self._sums) == partitions
+        if same and self.complete and self._followed == store.revision:
+            return False
+        changed = False
+        if not same or self._followed < store.history.floor:
+            changed = bool(self._weights)
+            self.clear()
+            self._sums = [0] * partitions
+        if self._weights:
+            changed |= self._follow()
+        else:  # one look for a first item is cheaper than a look at every change
+            self._followed, self._read_to, self.complete = store.revision, None, False
+        if not self.complete:
+            changed |= self._read()
+        return changed
+
+    def _follow(self) -> bool:
+        """Changes older than a page that was read do no harm: the newer ones follow them."""
+        store = self._store
+        changed: list[bool] = []
+        while self._followed < store.revision and len(changed) < STEP_KEYS:
+            changes, reached = store.history.after(self._followed, PREFIX, STEP_KEYS)
+            # A lock takes a revision and is no change.
+            self._followed = store.revision if reached == self._followed else reached
+            changed += [self._set(change.key, change.value) for change in changes]
+        return any(changed)
+
+    def _read(self) -> bool:
+        page = self._store.page(PREFIX, self._read_to, STEP_KEYS)
+        for key, record in page.items:
+            self._set(key, record.value)
+            self._read_to = key
+        self.complete = not page.more
+        return bool(page.items)
+
+    def _set(self, key: bytes, value: bytes | None) -> bool:
+        difference = -self._weights.pop(key, 0)
+        if value is not None:
+            self._weights[key] = weight = _weight_of(value)
+            difference += weight
+        name = key[len(PREFIX) :].partition(b"/")[2]
+        self._sums[partition_of(name, len(self._sums))] += difference
+        return difference != 0
+
+
+def _weight_of(value: bytes) -> int:
+    """Any client can write the key, and nothing that it writes may end the leader."""
+    try:
+        return _decode(value).weight
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return 1
