@@ -27,6 +27,9 @@ from parti._errors import (
     WorkerReplaced,
 )
 from parti._handler import GiveBack
+from parti._items.runs import Item
+from parti._items.sets import ItemSet
+from parti._items.sync_sets import SyncItemSet
 from parti._keys import partition_of
 from parti._lineage import Ancestor, Lineage
 from parti._locks import Election, Lock, LockLost
@@ -43,6 +46,7 @@ from parti._values import (
     WorkerCounts,
 )
 from parti._worker import Worker
+from parti_common.items import ItemSpec
 
 __all__ = [
     "Ancestor",
@@ -52,6 +56,9 @@ __all__ = [
     "Executed",
     "GiveBack",
     "HandlerFailed",
+    "Item",
+    "ItemSet",
+    "ItemSpec",
     "Lineage",
     "Location",
     "Lock",
@@ -65,6 +72,7 @@ __all__ = [
     "Reply",
     "SyncClient",
     "SyncElection",
+    "SyncItemSet",
     "SyncKv",
     "SyncLock",
     "TableChange",

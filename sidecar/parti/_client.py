@@ -26,6 +26,7 @@ from parti._arguments import (
 )
 from parti._chain import with_chain
 from parti._errors import NotExecuted, PartiError, Reason
+from parti._items.sets import ItemSet
 from parti._kv import Kv
 from parti._link import Link
 from parti._locks import Election, Lock
@@ -109,6 +110,10 @@ class Client:
         if self._kv is None:
             self._kv = Kv(self._open_sidecar())
         return self._kv
+
+    def items(self, name: str, *, timeout: float | timedelta = 30.0) -> ItemSet:
+        """Return a set of named items; `timeout` is that of each request to the store."""
+        return ItemSet(self.kv, name, timeout)
 
     def lock(
         self, name: bytes | str, *, value: bytes | str = b"", ttl: float | timedelta | None = None

@@ -51,6 +51,14 @@ PING_ANSWER_MS: Final = 2_000  # a sidecar that was silent for 5 s has this long
 CLOSE_MS_MAX: Final = 1_000
 GRPC_MESSAGE_BYTES_MAX: Final = 16 << 20
 
+# Named items at a worker.
+ITEM_READ_BATCH: Final = 256  # items of a partition that are read, and then started, together
+ITEM_READS_MAX: Final = 4  # such batches of one set at once
+ITEM_LIST_MS: Final = 5_000  # a worker waits so long for the names before it attaches all the same
+ITEM_PAUSE_MS: Final = 100  # after a failure: doubled each time, jittered
+ITEM_PAUSE_MS_MAX: Final = 30_000
+ITEM_END_MS: Final = 5_000  # a coroutine that has not ended by then is cancelled again
+
 # Worker.
 WORKER_SLICE_MS: Final = 5  # handlers that never suspend run so long before the loop turns
 CALLBACKS_MAX: Final = 64  # on_assigned / on_revoked that run at once

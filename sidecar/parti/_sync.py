@@ -12,6 +12,8 @@ from typing import Self
 
 from parti._client import Client
 from parti._errors import PartiError
+from parti._items.sets import ItemSet
+from parti._items.sync_sets import SyncItemSet
 from parti._kv import Kv
 from parti._locks import Election, Lock
 from parti._sync_kv import SyncElection, SyncKv, SyncLock
@@ -119,6 +121,10 @@ class SyncClient:
     def kv(self) -> SyncKv:
         """The replicated key-value store."""
         return SyncKv(self._running(), self._store())
+
+    def items(self, name: str, *, timeout: float | timedelta = 30.0) -> SyncItemSet:
+        """Return a set of named items: `client.items("tenants").add("acme")`."""
+        return SyncItemSet(self._running(), ItemSet(self._store(), name, timeout))
 
     def lock(
         self, name: bytes | str, *, value: bytes | str = b"", ttl: float | timedelta | None = None

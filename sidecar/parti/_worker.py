@@ -8,10 +8,11 @@ import os
 import signal
 import socket
 import threading
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Self, TypeVar
 
 from parti import _companions as companions
 from parti import _limits as limits
@@ -21,14 +22,22 @@ from parti._assignments import Concurrency, Ownership
 from parti._attachment import Attachment
 from parti._errors import NotExecuted, PartiError, Reason
 from parti._handler import Callback, Handler, async_callback
+from parti._items.each import Each, register
+from parti._items.runs import ItemFunction
 from parti._lineage import Lineage, OnAssigned, async_on_assigned, takes_lineage
 from parti._loop import run_with_best_loop, running_loop
 from parti._loop_watch import LoopWatch
 from parti._sidecar import Sidecar
 from parti._threads import gevent_monkey
-from parti._values import WorkerCounts
+from parti._values import Message, WorkerCounts
 
 logger = logging.getLogger("parti.worker")
+
+ForItems = TypeVar("ForItems", bound=ItemFunction)
+
+
+async def _no_handler(_message: Message) -> None:
+    raise LookupError("this worker has no handler for messages")
 
 
 class Worker:
@@ -58,7 +67,7 @@ class Worker:
 
     def __init__(  # noqa: PLR0913 - settings, by keyword
         self,
-        handler: Handler,
+        handler: Handler = _no_handler,
         address: str | None = None,
         *,
         concurrency: Concurrency = "partition",
@@ -73,7 +82,7 @@ class Worker:
         """Prepare a worker.
 
         Args:
-            handler: `async def handle(message)` or a plain function.
+            handler: `async def handle(message)` or a plain function; not needed for `each` alone.
             address: of the sidecar; default `$PARTI_ADDRESS`, then 127.0.0.1:5100.
             concurrency: what runs one after the other: "partition", "key" or nothing ("free").
             credits: messages taken at once, over all partitions; at most 65,536.
@@ -155,6 +164,22 @@ class Worker:
         """What has happened so far."""
         return self._ownership.counts
 
+    def each(self, items: str) -> Callable[[ForItems], ForItems]:
+        """Decorate `async def run(item)`, which then runs for each item of a set that is here.
+
+        It is cancelled when the item is removed or gets new data, when its partition leaves, and
+        when the lease ends. If it raises, it is called again after a growing pause.
+        """
+        name = as_text(items, "name of the set")
+
+        def decorate(function: ForItems) -> ForItems:
+            if self._started:
+                raise RuntimeError("give a worker its functions for items before it starts")
+            register(self._ownership, name, function)
+            return function
+
+        return decorate
+
     async def __aenter__(self) -> Self:
         """Start serving; does not wait for the sidecar (`ready` does)."""
         self._start()
@@ -235,6 +260,8 @@ class Worker:
     def _start(self) -> asyncio.Task[None]:
         if self._started:
             raise RuntimeError("a worker runs once")
+        if self._handler is _no_handler and set(map(type, self._ownership.companions)) != {Each}:
+            raise TypeError("a worker needs a handler, unless it only runs items (`each`)")
         check_threads()
         self._started = True
         self._running = asyncio.get_running_loop().create_task(self._serve(), name="parti-worker")

@@ -29,6 +29,7 @@ _COMMANDS = {
     "locate": ("messages", "locate", "Where a key or partition lives now."),
     "watch": ("messages", "watch", "Print every change of ownership until Ctrl-C."),
     "kv": ("kv", "kv", "Read and change the replicated key-value store."),
+    "items": ("items", "items", "Add, remove and find named items."),
     "lock": ("lock", "lock", "Run a command while holding a lock of the cluster."),
     "drain": ("change", "drain", "Hand over all partitions of a member."),
     "cordon": ("change", "cordon", "Give a member no more partitions."),
@@ -102,9 +103,9 @@ def root() -> None:
 
     MEMBER is a name, a member id, or the beginning of an id as `parti members` prints it.
     --addr is the admin API of any member (or PARTI_ADMIN, port 5102), but for send, locate, watch,
-    kv and lock the app API of a sidecar (or PARTI_ADDRESS, port 5100).
+    kv, items and lock the app API of a sidecar (or PARTI_ADDRESS, port 5100).
 
-    `-o json` prints one JSON document on stdout (send, ping, watch, kv watch and kv list: one per
+    `-o json` prints one JSON document on stdout (send, ping, watch, kv watch and lists: one per
     line); member ids in it are strings of 16 hex digits. Messages for people go to stderr.
 
     Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect, 130 ended by Ctrl-C; lock: that

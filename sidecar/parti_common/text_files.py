@@ -21,7 +21,11 @@ class NotTextError(ValueError):
 
 def read_text(path: Path) -> str:
     """The text of a file, with line ends as here. Raises OSError and NotTextError."""
-    data = path.read_bytes()
+    return decode_text(path.read_bytes())
+
+
+def decode_text(data: bytes) -> str:
+    """The same of a file's bytes. Raises NotTextError."""
     encoding = next((name for mark, name in _MARKS if data.startswith(mark)), _unmarked(data))
     try:
         text = data.decode(encoding)

@@ -1,0 +1,126 @@
+"""The coroutine of one item: called again when it fails, never resumed without the lease."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+import types
+from collections.abc import Awaitable, Callable, Coroutine, Generator
+from dataclasses import dataclass
+from typing import Any
+
+from parti import _limits as limits
+from parti._values import WorkerCounts, boottime_ms
+
+logger = logging.getLogger("parti.items")
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """An item at its owner. `epoch` is its fencing token: it rises from owner to owner."""
+
+    name: str
+    partition: int = 0
+    epoch: int = 1
+    data: Any = None
+
+
+ItemFunction = Callable[[Item], Awaitable[object]]
+
+
+class Job:
+    """The application's function for the items of one set."""
+
+    def __init__(self, set_name: str, function: ItemFunction, counts: WorkerCounts) -> None:
+        self.set_name = set_name
+        self.function = function
+        self._counts = counts
+        self._log_after_ms = 0
+
+    def failed(self, item: Item, error: BaseException) -> None:
+        """Count it; log it, but not every time."""
+        self._counts.item_failures += 1
+        if (now_ms := boottime_ms()) >= self._log_after_ms:
+            self._log_after_ms = now_ms + limits.FAILURE_LOG_EVERY_MS
+            text = "item %r of %s failed (failure %d of this worker)"
+            logger.error(text, item.name, self.set_name, self._counts.item_failures, exc_info=error)
+
+
+class Run:
+    """One version of one item under one epoch."""
+
+    __slots__ = ("_again", "_item", "_job", "_may_run", "task", "version")
+
+    def __init__(self, job: Job, item: Item, version: object, may_run: Callable[[], bool]) -> None:
+        self.version = version
+        self._job = job
+        self._item = item
+        self._may_run = may_run
+        self._again: asyncio.TimerHandle | None = None
+        self.task = asyncio.create_task(self._run(), name=f"parti-item {job.set_name}/{item.name}")
+
+    @property
+    def stopped(self) -> bool:
+        """Whether it was told to end, as opposed to having returned by itself."""
+        return self._again is not None
+
+    def stop(self) -> None:
+        """Cancel it once, so that it can clean up."""
+        if not self.stopped and not self.task.done():
+            self._cancel()
+            self.task.add_done_callback(self._ended)
+
+    def _cancel(self) -> None:
+        if self.stopped:  # libraries swallow cancellations, and the partition waits
+            logger.warning("%s has not ended and is cancelled again", self.task.get_name())
+        self.task.cancel()
+        self._again = self.task.get_loop().call_later(limits.ITEM_END_MS / 1000, self._cancel)
+
+    def _ended(self, _task: asyncio.Task[None]) -> None:
+        assert self._again is not None
+        self._again.cancel()
+
+    async def _run(self) -> None:
+        await self._while_leased(self._until_it_returns())
+
+    async def _until_it_returns(self) -> None:
+        pause_ms = limits.ITEM_PAUSE_MS
+        while True:
+            began_ms = boottime_ms()
+            if await self._call() or self.stopped:
+                return
+            if boottime_ms() - began_ms > limits.ITEM_PAUSE_MS_MAX:
+                pause_ms = limits.ITEM_PAUSE_MS
+            await asyncio.sleep(pause_ms * random.uniform(0.5, 1.0) / 1000)  # noqa: S311 - jitter
+            pause_ms = min(2 * pause_ms, limits.ITEM_PAUSE_MS_MAX)
+
+    async def _call(self) -> bool:
+        """Call the application; tell whether it returned."""
+        try:
+            await self._job.function(self._item)
+        except (Exception, asyncio.CancelledError) as error:
+            if isinstance(error, asyncio.CancelledError) and self.task.cancelling():
+                raise
+            self._job.failed(self._item, error)
+            return False
+        return True
+
+    @types.coroutine
+    def _while_leased(self, work: Coroutine[Any, Any, None]) -> Generator[Any, Any, None]:
+        """Ask before each step: after a freeze the item's timers are due before the lease's."""
+        resume: Callable[[Any], Any] = work.send
+        value: Any = None
+        while True:
+            try:
+                if self.stopped or self._may_run():
+                    waits_for = resume(value)
+                else:
+                    self.stop()
+                    waits_for = None  # the task delivers the cancellation in its next step
+            except StopIteration:
+                return
+            try:
+                resume, value = work.send, (yield waits_for)
+            except BaseException as error:  # noqa: BLE001 - it is the work's to see
+                resume, value = work.throw, error

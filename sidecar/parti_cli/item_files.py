@@ -1,0 +1,118 @@
+"""Lists of items in files: a name on each line, a table with a header, or JSON.
+
+Where a file could mean two things it is refused: a wrong guess would add thousands of wrong items.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from parti_common.items import ItemSpec, check_name, value_of
+from parti_common.quantities import UnclearNumberError, read_quantity
+from parti_common.typed_text import bare, trimmed
+
+_SEPARATORS: Final = "\t;,|"
+_COLUMNS: Final = frozenset({"name", "weight", "data"})
+_LISTED: Final = frozenset({"partition", "owner"})  # what `parti items list` adds
+_PREAMBLE: Final = re.compile(r'\A(?:"?sep=."?|#TYPE .*)$', re.MULTILINE)  # Excel, PowerShell
+
+_Rows = Iterator[tuple[str, Any]]  # where each stands, and its fields
+
+
+def read_items(text: str, weight: int = 1, data: Any = None) -> list[ItemSpec]:
+    """Read all items; `weight` and `data` are for those that name none. Raises ValueError."""
+    found: dict[str, ItemSpec] = {}
+    for where, fields in _rows(_PREAMBLE.sub("", text)):
+        try:
+            item = _item(fields if isinstance(fields, dict) else {"name": fields}, weight, data)
+        except ValueError as error:
+            raise ValueError(f"{where}: {error}") from None
+        if found.setdefault(item.name, item) != item:
+            raise ValueError(f"{where}: {item.name!r} is listed before with other values")
+    return list(found.values())
+
+
+def read_json(text: str, where: str) -> Any:
+    """Read JSON. Raises ValueError, which begins with `where`."""
+    try:
+        return json.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise ValueError(f"{where} is not JSON: {error}") from None
+
+
+def _rows(text: str) -> _Rows:
+    lines = [
+        (f"line {number}", trimmed(line))
+        for number, line in enumerate(text.split("\n"), 1)
+        if trimmed(line)
+    ]
+    first = lines[0][1] if lines else ""
+    if first.startswith("["):
+        return ((f"entry {at}", one) for at, one in enumerate(read_json(text, "the list"), 1))
+    if first.startswith("{"):
+        return ((where, read_json(line, where)) for where, line in lines)
+    for separator in _SEPARATORS:
+        if "name" in (bare(title).lower() for title in first.split(separator)):
+            return _table(text, separator)
+    return _names(lines)
+
+
+def _names(lines: list[tuple[str, str]]) -> _Rows:
+    for where, line in lines:
+        if line == "#" or line.startswith("# "):
+            continue
+        if bare(line) == line and any(separator in line for separator in _SEPARATORS):
+            raise ValueError(
+                f"{where} seems to have columns: begin the file with a header such as "
+                "name,weight, or put a name with such characters in quotes"
+            )
+        yield where, bare(line)
+
+
+def _table(text: str, separator: str) -> _Rows:
+    reader = csv.reader(io.StringIO(text), delimiter=separator, skipinitialspace=True, strict=True)
+    rows = filter(any, ([trimmed(cell) for cell in row] for row in reader))
+    try:
+        titles = [bare(title).lower() for title in next(rows)]
+        if twice := [title for title in titles if title and titles.count(title) > 1]:
+            raise ValueError(f"the header has the column {twice[0]!r} twice")
+        for row in rows:
+            where = f"line {reader.line_num}"
+            if any(row[len(titles) :]):
+                raise ValueError(f"{where} has more columns than the header")
+            fields = {title: cell for title, cell in zip(titles, row, strict=False) if cell}
+            fields.pop("", None)  # the row numbers of a data frame
+            if "data" in fields:
+                fields["data"] = read_json(fields["data"], f"{where}: the data")
+            yield where, fields
+    except csv.Error as error:
+        raise ValueError(f"line {reader.line_num}: {error}") from None
+
+
+def _item(given: Mapping[str, Any], weight: int, data: Any) -> ItemSpec:
+    fields = {title.lower(): value for title, value in given.items() if value is not None}
+    if unknown := fields.keys() - _COLUMNS - _LISTED:
+        raise ValueError(f"{min(unknown)!r} is none of name, weight and data")
+    name = fields.get("name")
+    if type(name) not in (str, int):
+        raise ValueError("the name is missing" if name is None else f"{name!r} is not a name")
+    if "weight" in fields:
+        weight = _weight(str(fields["weight"]))
+    item = ItemSpec(check_name(str(name)), weight, fields.get("data", data))
+    value_of(item)  # refuses here, where the line is known
+    return item
+
+
+def _weight(text: str) -> int:
+    try:
+        number = read_quantity(text, {})
+    except UnclearNumberError as error:
+        raise ValueError(f"the weight {error}") from None
+    if number is None or number != int(number):
+        raise ValueError(f"the weight must be a whole number, not {text!r}")
+    return int(number)

@@ -1,0 +1,118 @@
+"""`parti items`, and the files that it reads."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner, Result
+
+from parti import ItemSpec, Worker
+from parti.testing import FakeSidecar
+from parti_cli.item_files import read_items
+from parti_cli.main import root
+
+
+@pytest.fixture
+async def fake() -> AsyncIterator[FakeSidecar]:
+    async with FakeSidecar(partitions=4) as made:
+        yield made
+
+
+async def run(fake: FakeSidecar, line: str, stdin: str | bytes | None = None) -> Result:
+    arguments = [*line.split(), "--addr", fake.address]
+    return await asyncio.to_thread(CliRunner().invoke, root, arguments, input=stdin)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'name,weight\n"Müller, Inc.",1200\n007,\n',
+        "\nWeight ; NAME ;\n1 200;Müller, Inc.;\n;;\n1,0;007",
+        "sep=;\nname;weight\nMüller, Inc.;1200\n007",
+        '#TYPE Tenant\n"Name","Weight"\n"Müller, Inc.","1200"\n"007","1"',
+        ',name,weight\n0,"Müller, Inc.",1200.0\n1,007,1.0',
+        "name\tweight\nMüller, Inc.\t1200\n007\t1\n007\t1",
+        '[{"Name": "Müller, Inc.", "weight": 1200},\n "007"]',
+        '{"name": "Müller, Inc.", "weight": 1200}\n\n{"name": "007", "data": null}',
+    ],
+)
+def test_the_same_items_however_they_were_saved(text: str) -> None:
+    assert read_items(text) == [ItemSpec("Müller, Inc.", 1200), ItemSpec("007")]
+
+
+def test_a_name_on_each_line() -> None:
+    found = read_items('# tenants\n a b \n\n"c, d"\n#general\n', weight=3)
+    assert found == [ItemSpec("a b", 3), ItemSpec("c, d", 3), ItemSpec("#general", 3)]
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("a\nb,5", "line 2 seems to have columns"),
+        ("name,wieght\na,5", "line 2: 'wieght' is none of"),
+        ("name,name\na,b", "twice"),
+        ("name,weight\na,1,5", "line 2 has more columns"),
+        ("name;weight\na;1,000", "may mean 1000 or 1"),
+        ("name;weight\na;1,5", "whole number"),
+        ("name,weight\na,0", "line 2: the weight of 'a'"),
+        ("name,weight\n,2", "the name is missing"),
+        ("name,weight\na,1\na,2", "line 3: 'a' is listed before"),
+        ("name,data\na,{", "line 2: the data is not JSON"),
+        ('name\n"a\nb', "unexpected end"),
+        ("[[]]", r"entry 1: \[\] is not a name"),
+    ],
+)
+def test_what_is_unclear_is_refused_with_its_place(text: str, words: str) -> None:
+    with pytest.raises(ValueError, match=words):
+        read_items(text)
+
+
+async def test_add_list_explain_remove(fake: FakeSidecar, tmp_path: Path) -> None:
+    path = tmp_path / "tenants.txt"
+    path.write_bytes("".join(f"é{number}\r\n" for number in range(1_100)).encode("utf-16"))
+    assert (await run(fake, f"items add t -f {path}")).stdout == "1100 added, 0 replaced\n"
+    added = await run(fake, 'items add t é1 acme --weight 5 --data {"a":1} -o json')
+    assert json.loads(added.stdout) == {"added": 1, "replaced": 1}
+    assert (await run(fake, "items list")).stdout.split()[3:] == ["t", "1101", "1109"]
+    told = json.loads((await run(fake, "items explain t acme -o json")).stdout)
+    assert (told["weight"], told["data"], told["declared"]) == (5, {"a": 1}, False)
+    assert told["partition"] == fake.partition_of("acme")
+    listed = (await run(fake, "items list t -o json")).stdout
+    await run(fake, "items add copy -f -", listed)
+    assert (await run(fake, "items list copy -o json")).stdout == listed
+    assert (await run(fake, "items remove t x -f -", listed)).stdout == "1101 removed, 1 absent\n"
+
+
+async def test_the_list_is_right_in_the_middle_of_a_split(fake: FakeSidecar) -> None:
+    await run(fake, "items add t -f -", "\n".join(map(str, range(50))))
+    async with Worker(print, fake.address):
+        await fake.wait_started()
+        await fake.split(12, only=[1])
+        listed = await run(fake, "items list t --owner fake-0 -o json")
+    rows = list(map(json.loads, listed.stdout.splitlines()))
+    assert all(row["partition"] == fake.partition_of(row["name"]) for row in rows)
+    assert {row["partition"] for row in rows} == {0, 1, 2, 3, 5, 9}
+
+
+async def test_failures_name_their_cause(fake: FakeSidecar, tmp_path: Path) -> None:
+    await run(fake, "kv put parti/declared-items/t/eu -", b"")
+    for line, stdin, code, words in (
+        ("add t", b"", 2, "at least one"),
+        ("add a/b x", b"", 2, "cannot name a set"),
+        ("add t x --data {", b"", 2, "--data is not JSON"),
+        (f"add t -f {tmp_path}", b"", 2, "cannot read"),
+        ("add t -f -", b"a\nM\xfcller", 2, "line 2 is not in UTF-8"),
+        ("add t -f -", b"PK\x03\x04", 2, "as CSV"),
+        ("add t x eu", b"", 1, "spec.items"),
+        ("remove t x", b"", 1, "no such item"),
+        ("explain t x", b"", 1, "no such item"),
+        ("list t --owner m9", b"", 1, "no member m9"),
+    ):
+        result = await run(fake, f"items {line}", stdin)
+        assert result.exit_code == code, result.output
+        assert words in result.stderr
+    assert fake.store.revision == 1
