@@ -1,18 +1,19 @@
 """Single messages on their way through the router, as one shared stream.
 
 `Router.Send` and pings have no stream of their own. All of them share one pseudo stream here:
-what arrives in one turn of the loop enters the router as one batch, and each caller waits for one
-future. The router bounds the unanswered messages of a stream, so of all these together, and gives
+what arrives in one turn of the loop enters the router as one batch, and each caller is told one
+outcome. The router bounds the unanswered messages of a stream, so of all these together, and gives
 every message an outcome by its deadline: nothing here waits for ever.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 
 import msgspec
 
-from parti_shard.errors import PartiError
+from parti_shard.errors import Failure, PartiError
 from parti_shard.ids import StreamId
 from parti_shard.member.router import Router
 from parti_shard.messages.batches import SendBatch
@@ -34,7 +35,7 @@ class SendRequest(msgspec.Struct, frozen=True):
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """How it went; failures are raised instead."""
+    """The reply to a message that succeeded."""
 
     epoch: int
     payload: bytes
@@ -48,32 +49,52 @@ class UnarySends:
         self._router: Router | None = None
         self._stream = StreamId(0)
         self._last_id = 0
-        self._waiting: dict[int, asyncio.Future[Outcome]] = {}
+        self._waiting: dict[int, Callable[[Outcome | Failure], None]] = {}
         self._batch = SendBatch([], [], [], [], [])
 
     async def send(self, message: SendRequest) -> Outcome:
         """Route one message. Raises PartiError with its failure."""
-        if self._router is None:
-            self._open()
-        self._last_id += 1
-        message_id = self._last_id
-        loop = asyncio.get_running_loop()
-        if not self._batch.ids:
-            loop.call_soon(self._flush)
-        self._append(message_id, message)
-        outcome: asyncio.Future[Outcome] = loop.create_future()
-        self._waiting[message_id] = outcome
+        future: asyncio.Future[Outcome | Failure] = asyncio.get_running_loop().create_future()
+        message_id = self.submit(
+            message, lambda outcome: None if future.done() else future.set_result(outcome)
+        )
         try:
-            return await outcome
+            outcome = await future
         except asyncio.CancelledError:
             self._abandon(message_id)
             raise
-        finally:
-            self._waiting.pop(message_id, None)
+        if isinstance(outcome, Failure):
+            raise PartiError(outcome)
+        return outcome
+
+    def submit(self, message: SendRequest, tell: Callable[[Outcome | Failure], None]) -> int:
+        """Route one message and give its id; `tell` is called once, later. Raises PartiError."""
+        if self._router is None:
+            self._open()
+        message_id = self._last_id = self._last_id + 1
+        if not self._batch.ids:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._append(message_id, message)
+        self._waiting[message_id] = tell
+        return message_id
+
+    def give_up(self, failure: Failure) -> None:
+        """Tell this to all who wait."""
+        waiting, self._waiting = self._waiting, {}
+        for message_id, tell in waiting.items():
+            self._abandon(message_id)
+            tell(failure)
+
+    def partition_of(self, key: bytes, epoch: int) -> int:
+        """Where the message of a key ran that was answered under this epoch."""
+        member = self._host.member
+        assert member is not None
+        return member.table.partition_of(key, epoch)
 
     def _abandon(self, message_id: int) -> None:
         """The caller is gone: its message leaves room for those of others."""
         assert self._router is not None
+        self._waiting.pop(message_id, None)
         self._router.abandon(self._stream, message_id, self._host.now_ms())
         self._host.settle()
 
@@ -117,12 +138,12 @@ class UnarySends:
         assert self._router is not None
         while (batch := self._router.take_client(self._stream)) is not None:
             for position, message_id in enumerate(batch.ids):
-                outcome = self._waiting.get(message_id)
-                if outcome is None or outcome.done():
+                tell = self._waiting.pop(message_id, None)
+                if tell is None:
                     continue
                 failure = batch.failures.get(position)
                 if failure is None:
                     epoch = batch.epochs[position] if batch.epochs else 0
-                    outcome.set_result(Outcome(epoch, batch.payloads[position]))
+                    tell(Outcome(epoch, batch.payloads[position]))
                 else:
-                    outcome.set_exception(PartiError(failure))
+                    tell(failure)

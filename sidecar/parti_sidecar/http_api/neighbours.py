@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from ipaddress import IPv6Address, ip_address
 from urllib.parse import urlsplit
 
-from parti_sidecar.http_api.server import HttpRequest
+from parti_sidecar.http_api.exchange import HttpRequest
 
 
 def why_stranger(request: HttpRequest) -> str:
     """Why this peer is not one of this machine; empty if it is."""
-    if not _is_loopback(request.peer):
+    if not is_loopback(request.peer):
         return "only for this machine: ask through the loopback address"
-    name = _named_host(request)
-    if name != "localhost" and not _is_loopback(name):
+    name = _named_host(request.headers.get("host", ""))
+    if name != "localhost" and not is_loopback(name):
         return "the name in the Host header is not of this machine"
     site = request.headers.get("sec-fetch-site", "none")
     if "origin" in request.headers or site not in ("none", "same-origin"):
@@ -21,15 +22,17 @@ def why_stranger(request: HttpRequest) -> str:
     return ""
 
 
-def _named_host(request: HttpRequest) -> str:
+@lru_cache(16)
+def _named_host(header: str) -> str:
     """What the Host header calls this machine."""
     try:
-        return urlsplit(f"//{request.headers.get('host', '')}").hostname or ""
+        return urlsplit(f"//{header}").hostname or ""
     except ValueError:  # half an IPv6 address
         return ""
 
 
-def _is_loopback(host: str) -> bool:
+@lru_cache(16)
+def is_loopback(host: str) -> bool:
     try:
         address = ip_address(host)
     except ValueError:

@@ -261,6 +261,11 @@ class OwnMembership:
             self._preparing = self._host.spawn(self._leaving.prepare(), "preparing to stop")
         return await asyncio.shield(self._preparing)
 
+    async def drain_begun(self) -> None:
+        """Wait until this process hands its partitions over, or has none. The caller times it."""
+        member = self._host.member
+        await self._outcomes.until(lambda: member is None or member.session.draining)
+
     async def hand_over_partitions(self) -> None:
         """The first half of leaving: what others ask of this member is still answered."""
         if self._leaving is not None:

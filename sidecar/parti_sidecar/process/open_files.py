@@ -12,6 +12,7 @@ import resource
 
 from parti_common.logs import event
 from parti_sidecar.config.connections import Connections
+from parti_sidecar.http_api.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX
 
 FILES_WANTED = 65_536
 # Disk, logs, the loop, gRPC's threads, the HTTP port, and links to about 20 other members.
@@ -50,3 +51,10 @@ def connections_for(
             client_streams_max=found.client_streams,
         )
     return found
+
+
+def http_connections_for(files: int, others: Connections) -> int:
+    """How many programs of this machine may connect by HTTP: they get the files that are left."""
+    calls = (others.peer_calls + others.admin_calls) * FILES_BEHIND_DOOR
+    taken = others.client_streams + others.client_calls + others.peer_streams + calls
+    return max(CONNECTIONS_MAX, min(LOCAL_CONNECTIONS_MAX, files - FILES_RESERVED - taken))

@@ -15,6 +15,7 @@ from parti_sidecar.app_api.unary_sends import UnarySends
 from parti_sidecar.config.settings import Role, SidecarConfig
 from parti_sidecar.host.host import Host
 from parti_sidecar.http_api.data import DataPaths
+from parti_sidecar.http_api.drain_hook import DrainHook
 from parti_sidecar.http_api.pages import SidecarView, sidecar_routes
 from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.kv_api.calls import KvCalls
@@ -24,7 +25,7 @@ from parti_sidecar.metrics.exposition import MemberReading, Sources, exposition,
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.process.address_file import BoundAddresses
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiServers, ApiSettings
-from parti_sidecar.process.open_files import connections_for, raise_limit
+from parti_sidecar.process.open_files import connections_for, http_connections_for, raise_limit
 from parti_sidecar.process.supervisor import Supervisor
 from parti_sidecar.rpc.doors import Doors
 from parti_sidecar.rpc.tls import Tls
@@ -67,8 +68,16 @@ class Sidecar:
         self._meters = meters
         self._supervisor = supervisor
         self._apis: ApiServers | None = None
-        self._data_paths = DataPaths(KvCalls(driver), UnarySends(driver))
-        self._http = self._make_http()
+        files = raise_limit()
+        if config.worker_url:
+            files -= min(config.worker_concurrency, files // 2)
+        self._connections = connections_for(
+            files, config.client_streams_max, behind_doors=tls is not None
+        )
+        callers_max = http_connections_for(files, self._connections)
+        self._http = HttpServer(callers_max, config.payload_bytes_max)
+        self._data_paths = DataPaths(KvCalls(driver), UnarySends(driver), self._http.local.held_max)
+        self._add_routes(self._http)
 
     async def start(self) -> BoundAddresses:
         config = self._config
@@ -91,9 +100,7 @@ class Sidecar:
                 version=VERSION,
                 workers_refused_because=_workers_refused_because(config.role),
                 advertise_stream_port=config.advertise_stream_port,
-                connections=connections_for(
-                    raise_limit(), config.client_streams_max, behind_doors=self._tls is not None
-                ),
+                connections=self._connections,
                 doors=self._new_doors(),
             ),
             self._meters.rpc,
@@ -122,9 +129,8 @@ class Sidecar:
             return None
         return Doors(self._tls, self._config.data_dir / SOCKETS, self._meters.doors)
 
-    def _make_http(self) -> HttpServer:
+    def _add_routes(self, server: HttpServer) -> None:
         # The server counts its answers, and the page that shows them is one of its routes.
-        server = HttpServer()
         sources = Sources(
             member=self._driver.reading,
             rpc=self._meters.rpc,
@@ -138,7 +144,8 @@ class Sidecar:
         guarded = self._tls is not None
         server.add_routes(sidecar_routes(self._driver, pages, guarded=guarded))
         server.add_routes(self._data_paths.routes)
-        return server
+        hook = DrainHook(self._driver.membership, self._config.drain_ms, server.spawn)
+        server.add_routes(hook.routes)
 
 
 def _workers_refused_because(role: Role) -> str:

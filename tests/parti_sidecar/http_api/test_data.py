@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import http.client
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 
 import pytest
@@ -13,20 +13,22 @@ import pytest
 from parti_kv.commands import ANY_REVISION
 from parti_kv.limits import VALUE_BYTES_MAX
 from parti_kv.store import KvStore
-from parti_shard.errors import Executed, Failure, PartiError, Reason
+from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import BY_KEY
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
 from parti_sidecar.config.kinds import split_address
-from parti_sidecar.http_api.data import DataPaths, _failed
+from parti_sidecar.http_api.data import DataPaths
+from parti_sidecar.http_api.exchange import failure_response
 from parti_sidecar.http_api.neighbours import why_stranger
 from parti_sidecar.http_api.server import (
-    CONNECTIONS_HELD_MAX,
     CONNECTIONS_MAX,
     HttpRequest,
     HttpServer,
 )
 from parti_sidecar.kv_api.calls import KvCalls
 from tests.parti_sidecar.driver_world import drivers, until
+
+CONNECTIONS_HELD_MAX = 48
 
 Reply = tuple[int, dict[str, str], bytes]
 
@@ -37,13 +39,16 @@ class Sends(UnarySends):
     def __init__(self) -> None:
         self.sent: list[SendRequest] = []
 
-    async def send(self, message: SendRequest) -> Outcome:
+    def submit(self, message: SendRequest, tell: Callable[[Outcome | Failure], None]) -> int:
         self.sent.append(message)
         if message.payload == b"fail":
-            raise PartiError(Failure(Reason.NO_WORKER, Executed.NO, "nobody there"))
-        if message.payload == b"slow":
-            await asyncio.Event().wait()
-        return Outcome(7, b"reply to " + message.payload)
+            tell(Failure(Reason.NO_WORKER, Executed.NO, "nobody there"))
+        elif message.payload != b"slow":
+            tell(Outcome(7, b"reply to " + message.payload))
+        return len(self.sent)
+
+    def partition_of(self, key: bytes, epoch: int) -> int:
+        return len(key)
 
 
 @dataclass
@@ -74,8 +79,8 @@ class Bench:
 async def bench(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bench]:
     async with drivers(monkeypatch) as world:
         run = await world.found()
-        server, sends = HttpServer(), Sends()
-        paths = DataPaths(KvCalls(run.driver), sends)
+        server, sends = HttpServer(CONNECTIONS_MAX), Sends()
+        paths = DataPaths(KvCalls(run.driver), sends, server.local.held_max)
         server.add_routes(paths.routes)
         address = await server.start("127.0.0.1:0")
         try:
@@ -254,7 +259,7 @@ async def _ask_slowly(address: str) -> tuple[asyncio.StreamReader, asyncio.Strea
     ],
 )
 def test_every_reason_has_its_status(reason: Reason, status: int) -> None:
-    assert _failed(Failure(reason)).status == status
+    assert failure_response(Failure(reason)).status == status
 
 
 async def test_the_largest_value_fits_and_a_larger_one_does_not(bench: Bench) -> None:

@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from parti_sidecar.config.kinds import split_address
+from parti_sidecar.http_api import connection as http_connection
 from parti_sidecar.http_api import server as http
 from parti_sidecar.http_api.pages import ClusterPage, MemberRow, sidecar_routes
 from parti_sidecar.http_api.server import HttpBindError, HttpRequest, HttpResponse, HttpServer
@@ -230,18 +231,18 @@ async def test_a_slow_handler_is_given_up(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 async def test_a_slow_request_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "REQUEST_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(http_connection, "REQUEST_TIMEOUT_S", 0.05)
     async with serving() as (_, address):
         assert (await talk(address, b"GET / HTTP/1.1\r\nHost:"))[0] == 408
 
 
 async def test_an_answer_nobody_takes_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "ANSWER_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(http_connection, "ANSWER_TIMEOUT_S", 0.05)
     async with serving() as (server, address), asyncio.timeout(DEADLINE_S):
         reader, writer = await asyncio.open_connection(*split_address(address), limit=1)
         writer.write(b"GET /large HTTP/1.1\r\nHost: x\r\n\r\n")
         await until(lambda: server.answers["/large", 200] == 1)
-        await until(lambda: not server._connections)
+        await until(lambda: not server.connections)
         received = 0
         with contextlib.suppress(ConnectionError):
             while chunk := await reader.read(1 << 20):
@@ -255,9 +256,9 @@ async def test_a_slow_caller_gets_the_rest_of_the_last_answer() -> None:
         with socket.socket() as caller:
             caller.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
             caller.connect(split_address(address))
-            await until(lambda: bool(server._connections))
-            (connection,) = server._connections.values()
-            held = connection._writer.get_extra_info("socket")
+            await until(lambda: bool(server.connections))
+            (connection,) = server.connections
+            held = connection._transport.get_extra_info("socket")
             held.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
             caller.sendall(b"GET /page HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
             await until(lambda: server.answers["/page", 200] == 1)
@@ -272,14 +273,14 @@ async def test_the_rest_of_an_answer_nobody_takes_holds_no_socket(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """What is left is little enough for the server to go on, and more than the kernel takes."""
-    monkeypatch.setattr(http, "ANSWER_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(http_connection, "ANSWER_TIMEOUT_S", 0.05)
     with socket.socket() as caller:
         caller.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
         async with serving() as (server, address), asyncio.timeout(DEADLINE_S):
             caller.connect(split_address(address))
-            await until(lambda: bool(server._connections))
-            (connection,) = server._connections.values()
-            held = connection._writer.get_extra_info("socket")
+            await until(lambda: bool(server.connections))
+            (connection,) = server.connections
+            held = connection._transport.get_extra_info("socket")
             held.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
             caller.sendall(b"GET /page HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
             await until(lambda: server.answers["/page", 200] == 1)
@@ -287,37 +288,35 @@ async def test_the_rest_of_an_answer_nobody_takes_holds_no_socket(
 
 
 async def test_a_silent_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "REQUEST_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(http_connection, "REQUEST_TIMEOUT_S", 0.05)
     async with serving() as (_, address), asyncio.timeout(DEADLINE_S):
         reader, writer = await asyncio.open_connection(*split_address(address))
         assert await reader.read() == b""
         writer.close()
 
 
-async def test_connections_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "CONNECTIONS_MAX", 1)
+async def test_connections_are_bounded() -> None:
     async with serving() as (server, address), asyncio.timeout(DEADLINE_S):
+        server.local.connections_max = 1
         _, first = await asyncio.open_connection(*split_address(address))
         first.write(b"GET /sleep HTTP/1.1\r\nHost: x\r\n\r\n")
-        await until(lambda: any(not each.owes_a_request for each in server._connections.values()))
+        await until(lambda: any(not each.owes_a_request for each in server.connections))
         reader, second = await asyncio.open_connection(*split_address(address))
         assert await reader.read() == b""
         assert server.connections_refused == 1
         first.close()
         second.close()
-        for task in server._connections:
-            task.cancel()
-        await until(lambda: not server._connections)
+        for each in server.connections:
+            each.abort()
+        await until(lambda: not server.connections)
         assert (await get(address, "/healthz"))[0] == 200
 
 
-async def test_whoever_says_nothing_makes_room_for_a_probe(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(http, "CONNECTIONS_MAX", 2)
+async def test_whoever_says_nothing_makes_room_for_a_probe() -> None:
     async with serving() as (server, address), asyncio.timeout(DEADLINE_S):
+        server.local.connections_max = 2
         silent = [await asyncio.open_connection(*split_address(address)) for _ in range(2)]
-        await until(lambda: len(server._connections) == 2)
+        await until(lambda: len(server.connections) == 2)
         assert (await get(address, "/healthz"))[0] == 200
         assert await silent[0][0].read() == b"", "the oldest went"
         for _, writer in silent:
@@ -325,13 +324,11 @@ async def test_whoever_says_nothing_makes_room_for_a_probe(
         assert server.connections_refused == 0
 
 
-async def test_where_many_are_held_an_answer_ends_its_connection(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(http, "CONNECTIONS_HELD_MAX", 1)
+async def test_where_many_are_held_an_answer_ends_its_connection() -> None:
     async with serving() as (server, address):
+        server.local.connections_max = 2
         _, idle = await asyncio.open_connection(*split_address(address))
-        await until(lambda: len(server._connections) == 1)
+        await until(lambda: len(server.connections) == 1)
         status, headers, _ = await talk(address, b"GET /echo HTTP/1.1\r\nHost: x\r\n\r\n")
         assert (status, headers["connection"]) == (200, "close")
         idle.close()
@@ -340,7 +337,7 @@ async def test_where_many_are_held_an_answer_ends_its_connection(
 async def test_stop_ends_connections_and_leaves_no_task() -> None:
     async with serving() as (server, address):
         reader, writer = await asyncio.open_connection(*split_address(address))
-        await until(lambda: len(server._connections) == 1)
+        await until(lambda: len(server.connections) == 1)
         await server.stop()
         async with asyncio.timeout(DEADLINE_S):
             assert await reader.read() == b""

@@ -1,0 +1,265 @@
+"""One connection to the HTTP port, served in callbacks of the event loop.
+
+It has one request with a handler at a time. The next one begins when the caller has taken the
+answer, and nothing is read while a whole request waits. Whenever the connection waits for the
+caller it has a `deadline`, which the server looks at.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import Counter
+from collections.abc import AsyncGenerator, Coroutine
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Any, Protocol, cast
+
+from parti_shard.errors import Executed, Failure, Reason
+from parti_sidecar.http_api.exchange import (
+    HttpRequest,
+    HttpResponse,
+    failure_response,
+    plain_response,
+)
+from parti_sidecar.http_api.request_reader import HEAD_BYTES_MAX, RequestReader
+
+REQUEST_TIMEOUT_S = 10.0  # also how long a new connection may stay silent
+ANSWER_TIMEOUT_S = 10.0
+UNANSWERED_BYTES_MAX = 64 << 20  # of the requests of one group of callers
+OTHER_ROUTE = "other"  # unknown paths share one counter: a scanner must not make metrics
+
+_STATUS_LINES = {each.value: f"HTTP/1.1 {each.value} {each.phrase}\r\n" for each in HTTPStatus}
+_NO_ROOM = Failure(Reason.OVERLOADED, Executed.NO, "too many bytes of requests wait for an answer")
+
+
+@dataclass(slots=True)
+class Callers:
+    """A group of callers with limits of its own, so that one group cannot shut out the other."""
+
+    connections_max: int
+    idle_s: float
+    connections: dict[Connection, None] = field(default_factory=dict)  # the oldest first
+    unanswered_bytes: int = 0
+
+    @property
+    def held_max(self) -> int:
+        """Above it a connection ends after its answer, which leaves room for probes."""
+        return self.connections_max * 3 // 4
+
+
+class Server(Protocol):
+    """What a connection needs of the server."""
+
+    answers: Counter[tuple[str, int]]
+    body_bytes_max: int
+
+    def admit(self, connection: Connection, peer: str) -> Callers | None: ...
+    def dispatch(self, request: HttpRequest, connection: Connection) -> None: ...
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]: ...
+
+
+class Connection(asyncio.Protocol):
+    """See the module's docstring."""
+
+    _transport: asyncio.Transport
+    _callers: Callers
+    _reader: RequestReader
+
+    def __init__(self, server: Server) -> None:
+        self._server = server
+        self._now = asyncio.get_running_loop().time
+        self.deadline = self._now() + REQUEST_TIMEOUT_S
+        self.route = OTHER_ROUTE  # of the request that is being answered
+        self._admitted = False
+        self._handling = False
+        self._advancing = False
+        self._is_head = False
+        self._last = False  # no request is taken after the present one
+        self._caller_done = False
+        self._paused = False
+        self._counted_bytes = 0
+        self._blocked: asyncio.Event | None = None  # while the caller does not read
+        self._streaming: asyncio.Task[None] | None = None
+
+    @property
+    def owes_a_request(self) -> bool:
+        """Whether there is no whole request to answer."""
+        return not self._handling and self._blocked is None
+
+    def abort(self) -> None:
+        """End it without waiting for bytes that nobody takes."""
+        self._callers.connections.pop(self, None)
+        self._transport.abort()
+
+    def expire(self) -> None:
+        """The caller has let the deadline pass."""
+        if self.owes_a_request and not self._last and self._reader.within_request:
+            self._reader.refusal = plain_response(HTTPStatus.REQUEST_TIMEOUT)
+            self._advance()
+        else:
+            self.abort()
+
+    # -- called by the transport
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        peer = str((transport.get_extra_info("peername") or ("",))[0])
+        callers = self._server.admit(self, peer)
+        if callers is None:
+            transport.close()
+            return
+        self._admitted, self._callers = True, callers
+        self._reader = RequestReader(peer, self._server.body_bytes_max)
+
+    def data_received(self, data: bytes) -> None:
+        if self._last:
+            return
+        reader = self._reader
+        self._counted_bytes += len(data)
+        self._callers.unanswered_bytes += len(data)
+        reader.feed(data)
+        if not reader.requests:
+            self._part_received()
+        if not self._handling and self._blocked is None:
+            self._advance()
+        elif not self._paused:
+            self._paused = True
+            self._transport.pause_reading()
+
+    def eof_received(self) -> bool:
+        """A caller that has only closed its own half still gets its answers."""
+        self._caller_done = True
+        if self._streaming is not None:
+            self.abort()
+        elif not self._handling:
+            self._advance()
+        return True
+
+    def pause_writing(self) -> None:
+        self._blocked = asyncio.Event()
+        self.deadline = self._now() + ANSWER_TIMEOUT_S
+
+    def resume_writing(self) -> None:
+        blocked, self._blocked = self._blocked, None
+        if blocked is not None:
+            blocked.set()
+        if self._handling:
+            self.deadline = math.inf
+        else:
+            asyncio.get_running_loop().call_soon(self._answered)  # the transport is amid a write
+
+    def connection_lost(self, _error: Exception | None) -> None:
+        if not self._admitted:
+            return
+        self._callers.connections.pop(self, None)
+        self._reader.close()
+        if self._streaming is not None:
+            self._streaming.cancel()
+        self._count(0)
+
+    # -- requests and answers
+
+    def _part_received(self) -> None:
+        reader = self._reader
+        if not self._handling:
+            self.deadline = min(self.deadline, self._now() + REQUEST_TIMEOUT_S)
+        is_large = len(reader.body) > HEAD_BYTES_MAX
+        if is_large and self._callers.unanswered_bytes > UNANSWERED_BYTES_MAX:
+            reader.refusal = failure_response(_NO_ROOM)
+            reader.body.clear()
+
+    def _count(self, held_bytes: int) -> None:
+        self._callers.unanswered_bytes += held_bytes - self._counted_bytes
+        self._counted_bytes = held_bytes
+
+    def _advance(self) -> None:
+        """Begin what is next. A loop, since handlers may respond before they return."""
+        reader, transport = self._reader, self._transport
+        self._advancing = True
+        while not self._handling and self._blocked is None and not transport.is_closing():
+            if reader.requests and not self._last:
+                request, more = reader.requests.popleft()
+                self._handling, self._last, self.deadline = True, not more, math.inf
+                self._is_head = request.method == "HEAD"
+                self._server.dispatch(request, self)
+            elif reader.refusal is not None and not self._last:
+                self.route, self._last, self._is_head = OTHER_ROUTE, True, False
+                self.respond(reader.refusal)
+            else:
+                self._await_caller()
+                break
+        self._advancing = False
+
+    def _await_caller(self) -> None:
+        reader, transport = self._reader, self._transport
+        self._count(len(reader.body))
+        if self._caller_done or (self._last and reader.refusal is None and not self._paused):
+            self.deadline = self._now() + ANSWER_TIMEOUT_S
+            transport.close()
+            return
+        if self._paused:
+            self._paused = False
+            transport.resume_reading()
+        if self._last:
+            self._linger()
+        elif reader.awaits_continue:
+            reader.awaits_continue = False
+            transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+
+    def _linger(self) -> None:
+        """The caller may still write. Closing now would reset it, and it could lose the answer."""
+        self.deadline = self._now() + ANSWER_TIMEOUT_S
+        try:
+            self._transport.write_eof()
+        except OSError:
+            self.abort()
+
+    def respond(self, response: HttpResponse) -> None:
+        """Answer the request that was dispatched last."""
+        self._server.answers[self.route, response.status] += 1
+        if self._transport.is_closing():
+            return
+        if response.stream is not None or len(self._callers.connections) > self._callers.held_max:
+            self._last = True
+        head = _head(response, last=self._last)
+        self._transport.write(head if self._is_head else head + response.body)
+        if response.stream is not None and not self._is_head and not self._caller_done:
+            self._streaming = self._server.spawn(self._stream(response.stream))
+            return
+        self._handling = False
+        self._answered()
+
+    def _answered(self) -> None:
+        if self._blocked is None and not self._handling and not self._transport.is_closing():
+            self.deadline = self._now() + self._callers.idle_s
+            if not self._advancing:
+                self._advance()
+
+    async def _stream(self, pieces: AsyncGenerator[bytes, None]) -> None:
+        try:
+            async with aclosing(pieces):
+                async for piece in pieces:
+                    if self._transport.is_closing():
+                        break
+                    self._transport.write(piece)
+                    if self._blocked is not None:
+                        await self._blocked.wait()
+        finally:
+            self._streaming = None
+            self.deadline = self._now() + ANSWER_TIMEOUT_S
+            self._transport.close()
+
+
+def _head(response: HttpResponse, *, last: bool) -> bytes:
+    """A streamed answer has no length: it ends with its connection."""
+    lines = f"content-length: {len(response.body)}\r\n" if response.stream is None else ""
+    for name, value in response.headers:
+        lines += f"{name}: {value}\r\n"
+    if last:
+        lines += "connection: close\r\n"
+    return (
+        f"{_STATUS_LINES[response.status]}content-type: {response.content_type}\r\n"
+        f"cache-control: no-store\r\n{lines}\r\n"
+    ).encode("latin-1")

@@ -1,0 +1,68 @@
+"""`GET /wait-for-drain`: the preStop hook of an application that ends at SIGTERM.
+
+Kubernetes runs the hooks of all containers at once, and signals each container when its own hook
+has ended. This one ends when the sidecar's hook has handed the partitions over. The kubelet calls
+it from outside the pod, so it is open to all: it changes nothing, and few may wait.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from http import HTTPStatus
+from typing import Any, Protocol
+
+from parti_sidecar.http_api.exchange import (
+    Direct,
+    HttpRequest,
+    MixedRoutes,
+    Respond,
+    json_response,
+    plain_response,
+)
+
+# If no drain begins, only the application's container restarts. The sidecar's hook has to start
+# Python first, which takes seconds under a low CPU limit.
+BEGIN_S = 5.0
+WAITING_MAX = 16
+
+
+class Draining(Protocol):
+    """What the hook asks of the membership."""
+
+    async def drain_begun(self) -> None: ...
+    async def hand_over_partitions(self) -> None: ...
+
+
+class DrainHook:
+    """The kubelet never cancels a hook, so it is answered after `drain_ms` at the latest."""
+
+    def __init__(
+        self, member: Draining, drain_ms: int, spawn: Callable[[Coroutine[Any, Any, None]], object]
+    ) -> None:
+        self.routes: MixedRoutes = {"/wait-for-drain": {"GET": Direct(self._take)}}
+        self._member = member
+        self._drain_s = drain_ms / 1000
+        self._spawn = spawn
+        self._waiting = 0
+
+    def _take(self, _request: HttpRequest, respond: Respond) -> None:
+        if self._waiting >= WAITING_MAX:
+            respond(plain_response(HTTPStatus.TOO_MANY_REQUESTS))
+            return
+        self._waiting += 1
+        self._spawn(self._answer(respond))
+
+    async def _answer(self, respond: Respond) -> None:
+        state = "not begun"
+        try:
+            async with asyncio.timeout(self._drain_s):
+                async with asyncio.timeout(BEGIN_S):
+                    await self._member.drain_begun()
+                state = "running"
+                await self._member.hand_over_partitions()  # it has begun, so this only waits
+                state = "ended"
+        except TimeoutError:
+            pass
+        self._waiting -= 1
+        respond(json_response(HTTPStatus.OK, {"drain": state}))

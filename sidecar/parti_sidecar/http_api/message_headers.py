@@ -1,0 +1,75 @@
+"""A message's own headers in HTTP, in both directions.
+
+`Content-Type`, the trace headers and `ce-*` keep their names and values. Any other header `tenant`
+is `Parti-H-Tenant`, with a percent-encoded value. So no sender can give the application a header
+that the sidecar or HTTP itself gives a meaning to, such as `Parti-Epoch`.
+"""
+
+from __future__ import annotations
+
+import string
+from collections.abc import Mapping
+from functools import lru_cache
+from urllib.parse import quote, unquote_to_bytes
+
+from parti_proto import app_pb2
+from parti_shard.limits import RouterLimits
+from parti_sidecar.http_api.exchange import BINARY
+
+_OWN, _CLOUD_EVENT = "parti-h-", "ce-"
+_PREFIXES = (_OWN, _CLOUD_EVENT)
+_DISPENSABLE = ("baggage", "tracestate")
+_STANDARD = frozenset({"content-type", "traceparent", *_DISPENSABLE})
+_BYTES_MAX = RouterLimits().headers_bytes_max
+_PRINTABLE = f"{string.punctuation} "
+_UNESCAPED = _PRINTABLE.replace("%", "")
+_CACHED = 32  # most messages of an application have the same few headers
+
+
+def from_http(headers: Mapping[str, str]) -> bytes:
+    """The serialized headers for the message of a request."""
+    taken = [(name, headers[name]) for name in _travelling(tuple(headers))]
+    return _serialized(tuple(taken)) if taken else b""
+
+
+@lru_cache(_CACHED)
+def _travelling(names: tuple[str, ...]) -> list[str]:
+    return [name for name in names if name in _STANDARD or name.startswith(_PREFIXES)]
+
+
+@lru_cache(_CACHED)
+def _serialized(taken: tuple[tuple[str, str], ...]) -> bytes:
+    headers = app_pb2.Headers()
+    for name, value in taken:
+        raw = value.encode("latin-1")
+        if name.startswith(_OWN):
+            headers.values[_text(unquote_to_bytes(name[len(_OWN) :]))] = _text(
+                unquote_to_bytes(raw)
+            )
+        else:
+            headers.values[name] = _text(raw)
+    for name in _DISPENSABLE:  # libraries add them unasked: they must not make a message fail
+        if name in headers.values and headers.ByteSize() > _BYTES_MAX:
+            del headers.values[name]
+    return headers.SerializeToString()
+
+
+def _text(raw: bytes) -> str:
+    """Go and curl write UTF-8 into headers, Python and Node write Latin-1."""
+    try:
+        return raw.decode()
+    except UnicodeDecodeError:
+        return raw.decode("latin-1")
+
+
+@lru_cache(_CACHED)
+def to_http(serialized: bytes) -> bytes:
+    """The header lines for the request of a message. Raises protobuf's DecodeError."""
+    lines = {"content-type": BINARY}
+    for given, value in sorted(app_pb2.Headers.FromString(serialized).values.items()):
+        name = quote(given, safe="").lower()
+        if name in _STANDARD or name.startswith(_CLOUD_EVENT):
+            lines[name] = quote(value, safe=_PRINTABLE)
+        else:
+            lines[_OWN + name] = quote(value, safe=_UNESCAPED)
+    return "".join(f"{name}: {value}\r\n" for name, value in lines.items()).encode()

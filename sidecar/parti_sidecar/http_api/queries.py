@@ -1,0 +1,49 @@
+"""Reads the queries of URLs. What is wrong with one is raised as PartiError."""
+
+from __future__ import annotations
+
+from urllib.parse import unquote_plus
+
+from parti_shard.errors import Reason, refuse
+
+TIMEOUT_MS = 10_000  # without `timeout_ms` in the query
+
+Query = dict[str, str]
+
+
+def parse_query(text: str) -> Query:
+    """Of a name that comes twice the last value counts. `parse_qs` takes four times as long."""
+    escaped = "%" in text or "+" in text
+    query = {}
+    for pair in text.split("&"):
+        name, _, value = pair.partition("=")
+        if escaped:
+            name, value = unquote_plus(name), unquote_plus(value, errors="surrogateescape")
+        query[name] = value
+    return query
+
+
+def as_bytes(text: str) -> bytes:
+    """What the query said, also where it is no UTF-8."""
+    return text.encode(errors="surrogateescape")
+
+
+def required(query: Query, name: str) -> str:
+    if name not in query:
+        refuse(Reason.INVALID_ARGUMENT, f"missing {name}")
+    return query[name]
+
+
+def flag(query: Query, name: str) -> bool:
+    return query.get(name, "false").lower() in ("true", "1", "")
+
+
+def timeout_ms(query: Query, longest_ms: int) -> int:
+    given = query.get("timeout_ms")
+    return TIMEOUT_MS if given is None else min(max(number(given, "timeout_ms"), 1), longest_ms)
+
+
+def number(text: str, name: str) -> int:
+    if not (text.isascii() and text.isdigit() and len(text) <= 19):  # 64 bits
+        refuse(Reason.INVALID_ARGUMENT, f"{name} must be a number")
+    return int(text)

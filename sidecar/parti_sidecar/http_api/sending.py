@@ -1,0 +1,79 @@
+"""Single messages over HTTP: `POST /v1/send`, and `GET /send` for those who know other stores.
+
+The router gives every message an outcome by its deadline, so a request needs no timer here.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from http import HTTPStatus
+
+from parti_shard.errors import Failure, Reason, refuse
+from parti_shard.ids import BY_KEY
+from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
+from parti_sidecar.http_api import queries
+from parti_sidecar.http_api.exchange import (
+    BINARY,
+    HttpRequest,
+    HttpResponse,
+    Respond,
+    failure_response,
+    json_response,
+)
+from parti_sidecar.http_api.message_headers import from_http
+
+TIMEOUT_MS_MAX = 300_000  # a request keeps its place for so long, even if its caller has gone
+EITHER_TARGET = "give either key or partition"
+
+
+class Sending:
+    """Each method responds later, or raises PartiError before anything is sent."""
+
+    def __init__(self, sends: UnarySends) -> None:
+        self._sends = sends
+
+    def post(self, request: HttpRequest, respond: Respond) -> None:
+        partition, key, timeout_ms, idempotent = _addressed(request.query)
+
+        def answer(outcome: Outcome | Failure) -> None:
+            if isinstance(outcome, Failure):
+                respond(failure_response(outcome))
+                return
+            ran_in = self._sends.partition_of(key, outcome.epoch) if key else partition
+            told = (("parti-epoch", str(outcome.epoch)), ("parti-partition", str(ran_in)))
+            respond(HttpResponse(200, outcome.payload, BINARY, told))
+
+        headers = from_http(request.headers)
+        message = SendRequest(partition, key, request.body, timeout_ms, headers, idempotent)
+        self._sends.submit(message, answer)
+
+    def get(self, request: HttpRequest, respond: Respond) -> None:
+        query = queries.parse_query(request.query)
+        queries.required(query, "partition")
+        partition, key, timeout_ms, idempotent = _addressed(request.query)
+
+        def answer(outcome: Outcome | Failure) -> None:
+            if isinstance(outcome, Failure):
+                respond(failure_response(outcome))
+                return
+            text = outcome.payload.decode(errors="backslashreplace")
+            body = {"partition": partition, "epoch": outcome.epoch, "message": text}
+            respond(json_response(HTTPStatus.OK, body))
+
+        payload = queries.as_bytes(query.get("message", ""))
+        message = SendRequest(partition, key, payload, timeout_ms, idempotent=idempotent)
+        self._sends.submit(message, answer)
+
+
+@lru_cache(128)
+def _addressed(text: str) -> tuple[int, bytes, int, bool]:
+    """Partition, key and timeout that a query names, and whether the message is idempotent."""
+    query = queries.parse_query(text)
+    if ("key" in query) == ("partition" in query):
+        refuse(Reason.INVALID_ARGUMENT, EITHER_TARGET)
+    return (
+        BY_KEY if "key" in query else queries.number(query["partition"], "partition"),
+        queries.as_bytes(query.get("key", "")),
+        queries.timeout_ms(query, TIMEOUT_MS_MAX),
+        queries.flag(query, "idempotent"),
+    )
