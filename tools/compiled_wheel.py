@@ -1,0 +1,43 @@
+"""With `PARTI_COMPILE=1` a wheel carries compiled modules beside their sources.
+
+hatchling runs this whenever it builds a wheel. Without the variable the wheel is plain Python and
+needs no compiler. With it, a failure to compile fails the build.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+from typing import Any
+
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+
+
+def is_wanted() -> bool:
+    """Whether the environment asks for compiled modules."""
+    said = os.environ.get("PARTI_COMPILE", "").strip().lower()
+    if said not in {"", "0", "false", "1", "true"}:
+        raise ValueError(f"PARTI_COMPILE must be 1 or 0, not {said!r}")
+    return said in {"1", "true"}
+
+
+class CompiledWheel(BuildHookInterface):  # type: ignore[type-arg]  # its parameters vary by version
+    """Adds the extension modules, and tags the wheel for this Python and platform."""
+
+    def dependencies(self) -> list[str]:
+        """What an isolated build has to install besides hatchling."""
+        return list(self.config["compiler"]) if is_wanted() else []
+
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        """Compile. An editable install stays plain, so that edits take effect."""
+        if version == "editable" or not is_wanted():
+            return
+        folder = Path(self.root, "build", "compiled")
+        tool = Path(self.root, "tools", "compile_modules.py")
+        subprocess.run([sys.executable, tool, folder], check=True)
+        for path in folder.glob(f"parti*/**/*{sysconfig.get_config_var('EXT_SUFFIX')}"):
+            build_data["force_include"][str(path)] = path.relative_to(folder).as_posix()
+        build_data.update(pure_python=False, infer_tag=True)
