@@ -237,7 +237,6 @@ class Assignments:
         epochs = frame.epoch[:] or (0,) * count
         headers = parse_headers(frame) if frame.headers_at else None
         now_ms = boottime_ms()
-        lane_of, schedule = self._lane_of, self._runners.schedule
         by_partition = self.by_partition
         items = zip(ids, partitions, epochs, keys, payloads, timeouts, strict=True)
         for position, (message_id, partition, epoch, key, payload, timeout_ms) in enumerate(items):
@@ -269,10 +268,10 @@ class Assignments:
                 self._refuse(message_id, Reason.INVALID_ARGUMENT, chains.refusal(partition))
                 continue
             assignment.open_count += 1
-            lane = lane_of(assignment, message)
+            lane = self._lane_of(assignment, message)
             lane.queue.append(message)
             if not lane.scheduled:
-                schedule(lane)
+                self._runners.schedule(lane)
         self._runners.wake()
 
     def _waits_for(self, message: Message) -> bool:

@@ -142,13 +142,13 @@ class Attachment:
             lease = frame.lease
             until_ms, written_ms = lease.until_boottime_ms, lease.written_boottime_ms
             self.runners.prolong(self._clock.here(until_ms, written_ms, boottime_ms()))
-        for assign in frame.assign:
+        for assign in frame.assign[:]:  # a loop over the array itself ends by an exception
             assignments.assign(assign)
         if frame.HasField("deliver"):
             assignments.deliver(frame.deliver)
-        for cancel in frame.cancel:
+        for cancel in frame.cancel[:]:
             assignments.cancel(cancel.partition, cancel.epoch)
-        for revoke in frame.revoke:
+        for revoke in frame.revoke[:]:
             assignments.revoke(revoke.partition, revoke.epoch)
         if frame.closed and not assignments.closing:
             raise let_go(frame)

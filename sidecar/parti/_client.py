@@ -15,22 +15,18 @@ import grpc.aio
 from parti import _limits as limits
 from parti import _transport as transport
 from parti._arguments import (
-    checked,
     checked_key,
-    header_bytes,
     kind_of,
     seconds,
     seconds_or_none,
     send_timeout,
-    whole,
 )
-from parti._chain import with_chain
 from parti._errors import NotExecuted, PartiError, Reason
 from parti._items.sets import ItemSet
 from parti._kv import Kv
-from parti._link import Link
+from parti._link import Link, target_of
 from parti._locks import Election, Lock
-from parti._pending import BY_KEY, Item, MessageLimits
+from parti._pending import Item
 from parti._sidecar import Sidecar
 from parti._values import ClientCounts, Location, Outgoing, Phase, Reply, TableChange
 from parti_proto import app_pb2
@@ -59,7 +55,7 @@ class Client:
             retry: send again what is safe to send again.
         """
         self.address = transport.resolve_address(address)
-        self._retry = retry
+        self._retry = bool(retry)
         self._sidecar: Sidecar | None = None
         self._link: Link | None = None
         self._kv: Kv | None = None
@@ -163,22 +159,7 @@ class Client:
             HandlerFailed: it ran and the handler raised.
         """
         link = self._link or self._open_link()
-        loop = link.loop
-        future: asyncio.Future[Reply] = loop.create_future()
-        deadline = loop.time() + send_timeout(timeout)
-        payload_max, key_max, headers_max = link.pending.limits
-        link.offer(
-            Item(
-                partition_of(key, partition),
-                b"" if key is None else checked_key(key, key_max),
-                checked(payload, "payload", payload_max),
-                with_chain(header_bytes(headers, headers_max) if headers else b"", headers_max),
-                idempotent,
-                deadline,
-                future,
-            )
-        )
-        return await future
+        return await link.send(key, partition, payload, headers, timeout, idempotent)
 
     async def send_many(
         self,
@@ -199,7 +180,8 @@ class Client:
                 await batch.wait_for_room()
                 index = batch.add()
                 try:
-                    item = make_item(message, deadline, batch, index, link.pending.limits)
+                    item = item_of(link, message, deadline)
+                    item.batch, item.index = batch, index
                     if not link.pending.has_room(item, share=limits.BULK_SHARE):
                         await until_room(link, batch, item)
                     link.offer(item)
@@ -225,7 +207,7 @@ class Client:
         channel = self._open_sidecar().channel
         request = app_pb2.LocateRequest()
         timeout_s = seconds_or_none(timeout)
-        number = partition_of(key, partition)
+        number = target_of(key, partition)
         if key is None:
             request.partition = number
         else:
@@ -333,26 +315,12 @@ async def until_room(link: Link, batch: Batch, item: Item) -> None:
         await batch.wait_for_one()
 
 
-def make_item(
-    message: Outgoing, deadline: float, batch: Batch, index: int, sizes: MessageLimits
-) -> Item:
+def item_of(link: Link, message: Outgoing, deadline: float) -> Item:
     """Check one message of a `send_many` and make its item."""
     if not hasattr(message, "partition"):
         raise TypeError(f"each message must be an Outgoing, not {kind_of(message)}")
-    return Item(
-        partition_of(message.key, message.partition),
-        b"" if message.key is None else checked_key(message.key, sizes.key_bytes_max),
-        checked(message.payload, "payload", sizes.payload_bytes_max),
-        with_chain(
-            header_bytes(message.headers, sizes.headers_bytes_max) if message.headers else b"",
-            sizes.headers_bytes_max,
-        ),
-        message.idempotent,
-        deadline,
-        None,
-        batch,
-        index,
-    )
+    parts = message.key, message.partition, message.payload, message.headers, message.idempotent
+    return link.make_item(*parts, deadline)
 
 
 def each_of(messages: Iterable[Outgoing]) -> Iterable[Outgoing]:
@@ -360,18 +328,6 @@ def each_of(messages: Iterable[Outgoing]) -> Iterable[Outgoing]:
     if not isinstance(messages, Iterable):
         raise TypeError(f"a list of Outgoing is wanted, not {kind_of(messages)}")
     return messages
-
-
-def partition_of(key: bytes | str | None, partition: int | None) -> int:
-    """Return the partition to write into a frame; exactly one target must be given."""
-    if (key is None) == (partition is None):
-        raise NotExecuted("give either key or partition", Reason.BAD_TARGET)
-    if partition is None:
-        return BY_KEY
-    number = whole(partition, "partition")
-    if not 0 <= number < BY_KEY:
-        raise NotExecuted(f"partition {partition} does not exist", Reason.BAD_PARTITION)
-    return number
 
 
 def location(state: app_pb2.PartitionState, owner_name: str, table_index: int) -> Location:

@@ -92,7 +92,7 @@ def in_context(
             resume, value = work.throw, error
 
 
-def payload_of(result: HandlerResult) -> bytes:
+def payload_of(result: object) -> bytes:
     """Return the reply that a handler's result stands for."""
     if result is None:
         return b""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Sized
+from typing import ClassVar
 
 from parti import _limits as limits
 from parti._errors import NotExecuted, PartiError, Reason, UnknownOutcome
@@ -21,8 +22,8 @@ from parti_proto import kv_pb2, stream_pb2
 class KvLink(StreamKeeper):
     """Keeps one `KV.Stream` open from the first operation on."""
 
-    kind = stream_pb2.APP_STREAM_KIND_KV
-    logger = logging.getLogger("parti.kv")
+    kind: ClassVar[stream_pb2.AppStreamKind] = stream_pb2.APP_STREAM_KIND_KV
+    logger: ClassVar[logging.Logger] = logging.getLogger("parti.kv")
 
     def __init__(self, sidecar: Sidecar) -> None:
         super().__init__(sidecar)

@@ -255,17 +255,18 @@ class Pending:
             self._answer_writes(frame, now)
         if frame.read_id:
             self._answer_reads(frame)
-        for refused in frame.refused:
+        for refused in frame.refused[:]:
             self._refused(frame.session, refused, now)
 
     def _answer_writes(self, frame: kv_pb2.KvAnswers, now: float) -> None:
         owner = self._writes_of(frame.session)
         if owner is None:
             return
-        statuses = frame.status or (0,) * len(frame.seq)
-        results = dict(zip(frame.result_at, frame.result, strict=True))
+        seqs = frame.seq[:]
+        statuses = frame.status[:] or [kv_pb2.KV_STATUS_OK] * len(seqs)
+        results = dict(zip(frame.result_at[:], frame.result[:], strict=True))
         pop = owner.sent.pop
-        columns = zip(frame.seq, statuses, frame.revision, strict=True)
+        columns = zip(seqs, statuses, frame.revision[:], strict=True)
         for position, (seq, status, revision) in enumerate(columns):
             if status >= _REFUSED_FROM:
                 self._refused_write(owner, seq, status, now)
@@ -278,7 +279,11 @@ class Pending:
     def _answer_reads(self, frame: kv_pb2.KvAnswers) -> None:
         pop = self.reads_sent.pop
         for number, revision, created, value in zip(
-            frame.read_id, frame.read_revision, frame.read_created, frame.read_value, strict=True
+            frame.read_id[:],
+            frame.read_revision[:],
+            frame.read_created[:],
+            frame.read_value[:],
+            strict=True,
         ):
             read = pop(number, None)
             if read is not None and not read.future.done():

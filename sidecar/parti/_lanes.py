@@ -19,9 +19,10 @@ import asyncio
 import logging
 import time
 from collections import deque
+from collections.abc import Coroutine
 from concurrent.futures import Executor
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from parti import _limits as limits
 from parti._chain import CALLER, Callers
@@ -29,7 +30,6 @@ from parti._errors import Executed, Reason
 from parti._handler import (
     GiveBack,
     Handler,
-    HandlerResult,
     NotStartedError,
     async_handler,
     in_context,
@@ -202,7 +202,8 @@ class Runners:
                 context = self._context.copy()
                 if message.headers:
                     context.run(join_trace, message.headers)
-                result = await in_context(context, handler(message))
+                work: Coroutine[Any, Any, object] = handler(message)  # whatever it promises
+                result = await in_context(context, work)
             except NotStartedError:
                 queue.appendleft(message)
                 continue
@@ -297,7 +298,7 @@ class Runners:
         text = "its epoch was cut off while it ran"
         lane.assignment.outbox.fail(message.id, Reason.OWNER_LOST, Executed.UNKNOWN, text)
 
-    def _finish(self, assignment: Assignment, message: Message, result: HandlerResult) -> None:
+    def _finish(self, assignment: Assignment, message: Message, result: object) -> None:
         """Answer with what the handler returned."""
         if type(result) is bytes and len(result) <= self.payload_bytes_max:
             assignment.outbox.succeed(message.id, result)

@@ -8,22 +8,39 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Mapping
+from typing import ClassVar
 
 from parti import _limits as limits
 from parti import _transport as transport
+from parti._arguments import checked, checked_key, header_bytes, send_timeout, whole
+from parti._chain import with_chain
 from parti._errors import NotExecuted, PartiError, Reason, UnknownOutcome
-from parti._pending import NEVER, Item, MessageLimits, Pending
+from parti._pending import BY_KEY, NEVER, Item, MessageLimits, Pending
 from parti._sidecar import Sidecar, decoded
 from parti._stream_keeper import StreamKeeper
+from parti._values import Reply
 from parti_proto import app_pb2, stream_pb2
 from parti_wire.framing import FrameKind
+
+
+def target_of(key: object, partition: object) -> int:
+    """Return the partition to write into a frame; exactly one target must be given."""
+    if (key is None) == (partition is None):
+        raise NotExecuted("give either key or partition", Reason.BAD_TARGET)
+    if partition is None:
+        return BY_KEY
+    number = partition if type(partition) is int else whole(partition, "partition")
+    if not 0 <= number < BY_KEY:
+        raise NotExecuted(f"partition {partition} does not exist", Reason.BAD_PARTITION)
+    return number
 
 
 class Link(StreamKeeper):
     """Keeps one `Router.SendStream` open as long as the client lives."""
 
-    kind = stream_pb2.APP_STREAM_KIND_SEND
-    logger = logging.getLogger("parti.client")
+    kind: ClassVar[stream_pb2.AppStreamKind] = stream_pb2.APP_STREAM_KIND_SEND
+    logger: ClassVar[logging.Logger] = logging.getLogger("parti.client")
 
     def __init__(self, sidecar: Sidecar, *, retry: bool) -> None:
         super().__init__(sidecar)
@@ -34,6 +51,44 @@ class Link(StreamKeeper):
         self._changed = asyncio.Event()  # welcome or refusal changed
         self._sweep_at = NEVER
         self._sweep_timer: asyncio.TimerHandle | None = None
+
+    def send(
+        self,
+        key: object,
+        partition: object,
+        payload: object,
+        headers: Mapping[str, str] | None,
+        timeout: object,
+        idempotent: object,
+    ) -> asyncio.Future[Reply]:
+        """Do the work of `Client.send`. Wheels compile this class, but no public one."""
+        deadline = self.loop.time() + send_timeout(timeout)
+        item = self.make_item(key, partition, payload, headers, idempotent, deadline)
+        future: asyncio.Future[Reply] = self.loop.create_future()
+        item.future = future
+        self.offer(item)
+        return future
+
+    def make_item(
+        self,
+        key: object,
+        partition: object,
+        payload: object,
+        headers: Mapping[str, str] | None,
+        idempotent: object,
+        deadline: float,
+    ) -> Item:
+        """Check what the application gave. Nobody waits for the item yet."""
+        payload_max, key_max, headers_max = self.pending.limits
+        return Item(
+            target_of(key, partition),
+            b"" if key is None else checked_key(key, key_max),
+            checked(payload, "payload", payload_max),
+            with_chain(header_bytes(headers, headers_max) if headers else b"", headers_max),
+            bool(idempotent),
+            deadline,
+            None,
+        )
 
     def offer(self, item: Item) -> None:
         """Take a message over; its outcome reaches the item."""

@@ -24,7 +24,7 @@ class Outbox:
         self._payloads: list[bytes] = []
         self._errors: list[errors_pb2.ItemError] = []
         self._size_bytes = 0
-        self._full: deque[app_pb2.Results] = deque()  # results that fill a frame of their own
+        self._full: deque[app_pb2.WorkerFrame] = deque()  # they take no more results
         self._started: list[app_pb2.Started] = []
         self._released: list[app_pb2.Released] = []
         self._closing = False
@@ -32,12 +32,14 @@ class Outbox:
     def succeed(self, message_id: int, payload: bytes) -> None:
         """Answer a message."""
         self.results_count += 1
+        first = not self._ids
         self._ids.append(message_id)
         self._payloads.append(payload)
         self._size_bytes += len(payload)
         if self._size_bytes >= limits.FRAME_BYTES_TARGET:
             self._seal()
-        self._wake()
+        if first:
+            self._wake()
 
     def fail(self, message_id: int, reason: Reason, executed: Executed, text: str) -> None:
         """Answer a message with an error."""
@@ -69,21 +71,25 @@ class Outbox:
         """Return the next frame, or None when there is nothing to say."""
         if self._ids:
             self._seal()
-        frame = app_pb2.WorkerFrame(started=self._started)
-        something = bool(self._started)
-        self._started = []
-        if self._full:
-            frame.results.CopyFrom(self._full.popleft())
-            something = True
+        if not (self._full or self._started or self._released or self._closing):
+            return None
+        frame = self._full.popleft() if self._full else app_pb2.WorkerFrame()
+        if self._started:
+            frame.started.extend(self._started)
+            self._started = []
         if not self._full and (self._released or self._closing):
             frame.released.extend(self._released)
             frame.closing = self._closing
             self._released, self._closing = [], False
-            something = True
-        return frame if something else None
+        return frame
 
     def _seal(self) -> None:
-        results = app_pb2.Results(id=self._ids, payload=self._payloads, errors=self._errors)
-        self._full.append(results)
+        frame = app_pb2.WorkerFrame()
+        results = frame.results  # filled in place: payloads are copied once
+        results.id.extend(self._ids)
+        results.payload.extend(self._payloads)
+        if self._errors:
+            results.errors.extend(self._errors)
+        self._full.append(frame)
         self._ids, self._payloads, self._errors = [], [], []
         self._size_bytes = 0

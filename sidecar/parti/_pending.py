@@ -16,7 +16,7 @@ import asyncio
 import random
 from collections import deque
 from collections.abc import Iterable
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from parti import _limits as limits
 from parti._errors import (
@@ -34,6 +34,7 @@ BY_KEY: Final = 0xFFFFFFFF
 NEVER: Final = float("inf")
 ITEM_OVERHEAD_BYTES: Final = 24  # ids, timeout and tags of one item in a frame
 GRACE_S: Final = limits.ANSWER_GRACE_MS / 1000
+_NEW_TUPLE: Final[Any] = tuple.__new__  # skips the constructor of a NamedTuple, which is Python
 
 
 class MessageLimits(NamedTuple):
@@ -124,10 +125,10 @@ class Item:
             self.batch.settle(self.index, outcome)
         elif self.future.done():
             return
-        elif isinstance(outcome, PartiError):
-            self.future.set_exception(outcome)
-        else:
+        elif isinstance(outcome, tuple):
             self.future.set_result(outcome)
+        else:
+            self.future.set_exception(outcome)
 
 
 class Pending:
@@ -169,6 +170,8 @@ class Pending:
     def take_frame(self, now: float, in_flight_max: int) -> app_pb2.SendFrame | None:
         """Move what fits into one frame from queued to sent; None when nothing can go."""
         queued, sent = self.queued, self.sent
+        if not queued:
+            return None
         # Half of all at most: so two frames are on the way, and two processes work at a time.
         half = max(limits.FRAME_ITEMS_SPLIT, self.items_count // 2)
         room = min(limits.FRAME_ITEMS_MAX, half, in_flight_max - len(sent))
@@ -199,17 +202,14 @@ class Pending:
         """Settle what the frame answers; return what is to be sent again, with its pause."""
         ids = frame.id[:]
         count = len(ids)
-        epochs = frame.epoch[:] or (0,) * count
-        payloads = frame.payload[:] or (b"",) * count
+        epochs = frame.epoch[:] or [0] * count
+        payloads = frame.payload[:] or [b""] * count
         if len(epochs) != count or len(payloads) != count:
             raise UnknownOutcome("arrays of different length", Reason.MALFORMED_FRAME)
-        failed = {error.position: error.detail for error in frame.errors}
+        failed = {error.position: error.detail for error in frame.errors[:]}
         again: list[tuple[Item, float]] = []
-        pop = self.sent.pop
-        for position, (item_id, epoch, payload) in enumerate(
-            zip(ids, epochs, payloads, strict=True)
-        ):
-            item = pop(item_id, None)
+        for position, item_id in enumerate(ids):
+            item = self.sent.pop(item_id, None)
             if item is None or item.done:
                 continue
             if failed and position in failed:
@@ -221,7 +221,7 @@ class Pending:
                     again.append((item, pause_s))
                 continue
             self._forget(item)
-            item.deliver(Reply(payload, epoch))
+            item.deliver(_NEW_TUPLE(Reply, (payloads[position], epochs[position])))
         return again
 
     def requeue(self, item: Item) -> None:
@@ -343,14 +343,13 @@ def payload_too_large(size_bytes: int, pending: Pending) -> NotExecuted:
 
 def build_frame(items: list[Item], now: float) -> app_pb2.SendFrame:
     """Write items, none of them due, as parallel arrays; one of defaults only stays empty."""
-    by_key = any(item.key for item in items)
-    frame = app_pb2.SendFrame(
-        id=[item.id for item in items],
-        partition=[item.partition for item in items],
-        key=[item.key for item in items] if by_key else (),
-        payload=[item.payload for item in items],
-        timeout_ms=[int((item.deadline - now) * 1000) or 1 for item in items],
-    )
+    frame = app_pb2.SendFrame()
+    frame.id.extend([item.id for item in items])
+    frame.partition.extend([item.partition for item in items])
+    if any(item.key for item in items):
+        frame.key.extend([item.key for item in items])
+    frame.payload.extend([item.payload for item in items])
+    frame.timeout_ms.extend([int((item.deadline - now) * 1000) or 1 for item in items])
     for position, item in enumerate(items):
         if item.idempotent:
             frame.idempotent_at.append(position)

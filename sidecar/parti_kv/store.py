@@ -139,7 +139,7 @@ class KvStore:
         return None
 
     def _apply_writes(self, writes: Writes) -> Answers:
-        session = None
+        session: Session | None = None
         if writes.session:
             session = self.sessions.open.get(writes.session)
             if session is None:

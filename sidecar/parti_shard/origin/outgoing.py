@@ -6,7 +6,6 @@ once per message.
 
 from __future__ import annotations
 
-import copy
 from typing import TYPE_CHECKING, Final
 
 from parti_shard.messages.arrival import Arrival
@@ -73,10 +72,13 @@ class Outgoing(Arrival):
 
     def for_another_attempt(self) -> Outgoing:
         """A new record in place of this one, which a worker of this process may still hold."""
-        again = copy.copy(self)
+        parts = self.key, self.payload, self.headers  # `copy` cannot make a compiled class
+        again = Outgoing(
+            self.client, self.client_id, self.lane, self.seq, *parts, self.deadline_ms, self.timer
+        )
+        again.id, again.epoch, again.state = self.id, self.epoch, self.state
+        again.parked_ms, again.idempotent, again.ping = self.parked_ms, self.idempotent, self.ping
         again.uncertain = True
-        again.stream = None
-        again.intake_timer = None
         del self.timer[self]
         again.timer[again] = None
         again.client.in_flight[again.client_id] = again

@@ -4,7 +4,8 @@ A frame costs its Python objects, not its bytes: each array is copied out by one
 by one extend, nothing is done per item, and payloads, keys and headers are relayed as they are.
 Arrays that are empty mean the default for every item; any other difference in length is
 MalformedFrameError and names the array. Extending the arrays of a nested message in place costs
-half of building it apart and copying it in.
+half of building it apart and copying it in. Even an empty array costs a microsecond to touch, and
+more to loop over than to slice.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ def send_batch(frame: app_pb2.SendFrame) -> SendBatch:
         timeouts_ms=_checked(frame.timeout_ms[:], count, "timeout_ms"),
         idempotent_at=_positions(frame.idempotent_at[:], count, "idempotent_at"),
         headers=headers,
-        waiting=waiting_for(headers),
+        waiting=waiting_for(headers) if headers else {},
     )
 
 
@@ -96,12 +97,13 @@ def worker_input(frame: app_pb2.WorkerFrame) -> WorkerInput:
     """Read what a worker says after its Hello."""
     if frame.HasField("hello"):
         raise MalformedFrameError("hello is for the first frame only")
+    released = frame.released[:]
     return WorkerInput(
-        started=[(item.partition, item.epoch) for item in frame.started],
+        started=[(item.partition, item.epoch) for item in frame.started[:]],
         results=_worker_results(frame.results) if frame.HasField("results") else None,
-        released=[(item.partition, item.epoch) for item in frame.released],
+        released=[(item.partition, item.epoch) for item in released],
         closing=frame.closing,
-        errors={item.partition: item.error for item in frame.released if item.error},
+        errors={item.partition: item.error for item in released if item.error},
     )
 
 
@@ -136,34 +138,26 @@ def forward_results(batch: ResultBatch) -> peer_pb2.ForwardResults:
 
 def forward_frame(batch: ForwardBatch) -> peer_pb2.ForwardFrame:
     """Write messages for an owner."""
-    frame = peer_pb2.ForwardFrame(
-        id=batch.ids,
-        partition=batch.partitions,
-        epoch=batch.epochs,
-        key=batch.keys,
-        payload=batch.payloads,
-        timeout_ms=batch.timeouts_ms,
-        ping_at=batch.ping_at,
-    )
-    if batch.headers:
-        frame.headers_at.extend(batch.headers.keys())
-        frame.headers.extend(batch.headers.values())
+    frame = peer_pb2.ForwardFrame()
+    _fill_messages(frame, batch)
+    if batch.ping_at:
+        frame.ping_at.extend(batch.ping_at)
     return frame
 
 
 def sidecar_frame(output: WorkerOutput) -> app_pb2.SidecarFrame:
     """Write one frame for a worker."""
-    frame = app_pb2.SidecarFrame(
-        closed=output.closed,
-        closed_reason=int(output.closed_reason),  # type: ignore[arg-type]  # same numbers
-    )
+    frame = app_pb2.SidecarFrame()
+    if output.closed or output.closed_reason:
+        frame.closed = output.closed
+        frame.closed_reason = int(output.closed_reason)  # type: ignore[assignment]  # same numbers
     if output.lease_until_ms:
         frame.lease.until_boottime_ms = output.lease_until_ms
         frame.lease.written_boottime_ms = output.taken_ms
     for partition, epoch in output.assign:
         frame.assign.add(partition=partition, epoch=epoch)
     if output.deliver is not None:
-        _fill_deliver(frame.deliver, output.deliver)
+        _fill_messages(frame.deliver, output.deliver)
     for partition, epoch in output.cancel:
         frame.cancel.add(partition=partition, epoch=epoch)
     for partition, epoch, within_ms in output.revoke:
@@ -171,16 +165,16 @@ def sidecar_frame(output: WorkerOutput) -> app_pb2.SidecarFrame:
     return frame
 
 
-def _fill_deliver(deliver: app_pb2.Deliver, batch: ForwardBatch) -> None:
-    deliver.id.extend(batch.ids)
-    deliver.partition.extend(batch.partitions)
-    deliver.epoch.extend(batch.epochs)
-    deliver.key.extend(batch.keys)
-    deliver.payload.extend(batch.payloads)
-    deliver.timeout_ms.extend(batch.timeouts_ms)
+def _fill_messages(frame: app_pb2.Deliver | peer_pb2.ForwardFrame, batch: ForwardBatch) -> None:
+    frame.id.extend(batch.ids)
+    frame.partition.extend(batch.partitions)
+    frame.epoch.extend(batch.epochs)
+    frame.key.extend(batch.keys)
+    frame.payload.extend(batch.payloads)
+    frame.timeout_ms.extend(batch.timeouts_ms)
     if batch.headers:
-        deliver.headers_at.extend(batch.headers.keys())
-        deliver.headers.extend(batch.headers.values())
+        frame.headers_at.extend(batch.headers.keys())
+        frame.headers.extend(batch.headers.values())
 
 
 def _item_errors(failures: dict[int, Failure]) -> Iterable[errors_pb2.ItemError]:
