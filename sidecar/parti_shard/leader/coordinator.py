@@ -19,7 +19,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
-from itertools import takewhile
+from itertools import islice, takewhile
 
 from msgspec.structs import replace
 
@@ -27,14 +27,13 @@ from parti_kv.store import KvStore
 from parti_shard.ids import NO_MEMBER, Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.leader.debounce import Coalescing
 from parti_shard.leader.load_meter import LoadMeter
-from parti_shard.leader.proposals import Proposals
+from parti_shard.leader.proposals import GRANTS_AT_ONCE, Proposals, entries
 from parti_shard.leases.lease import LeaseKeeper
-from parti_shard.placement.eligibility import Report, Standing, judge, receivers
+from parti_shard.placement.eligibility import Report, Standing, judge, may_be_urgent, receivers
 from parti_shard.placement.item_weights import ItemWeights
 from parti_shard.placement.planning import Circumstances, Plan, PlannedMove, make_plan, may_split
 from parti_shard.placement.troubled import Wandering, judge_troubled, taken_by_nobody
 from parti_shard.protocol.member_frames import Renew, RenewRefusal
-from parti_shard.state_machine.command_codec import COMMANDS_MAX
 from parti_shard.state_machine.commands import Cause, Command, ExpireSession, Grant, Release, Revoke
 from parti_shard.state_machine.table import Phase, Table
 
@@ -68,6 +67,7 @@ class Coordinator:
         self._reasons: dict[MemberId, str] = {}
         self._roster_revision = -1
         self._free: set[PartitionId] = set()
+        self._homes: dict[PartitionId, MemberId] = {}  # the plan, while orphans wait their turn
         self._revoking: dict[PartitionId, int] = {}  # -> since when, as this leader saw it
         self._released: dict[PartitionId, tuple[SessionId, Epoch]] = {}
         self._cooling: dict[PartitionId, int] = {}  # -> since when; ascending
@@ -110,6 +110,7 @@ class Coordinator:
             self._standings,
             self._reasons,
             self._free,
+            self._homes,
             self._revoking,
             self._released,
             self._cooling,
@@ -184,7 +185,7 @@ class Coordinator:
         batches: list[list[Command]] = []
         for commands in (self._expire(now_ms), self._place(now_ms), self._move(now_ms)):
             self._proposals.add(commands, now_ms)
-            batches.extend(_entries(commands))
+            batches.extend(entries(commands))
         return batches
 
     def plan(self) -> list[PlannedMove]:
@@ -300,6 +301,7 @@ class Coordinator:
         self._reasons = reasons
         self._urgent_stale = True
         self._improving.clear()
+        self._homes.clear()
         self._window.note(now_ms)
 
     def _make_plan(
@@ -355,6 +357,8 @@ class Coordinator:
                 if isinstance(self._proposals.of(move.partition), Grant):
                     continue
                 commands.append(self._grant(move.partition, move.target, Cause.EXPIRED))
+                if len(commands) >= GRANTS_AT_ONCE:
+                    break  # the expiry frees the rest, and they follow as orphans
         self.stats.expired += len(over)
         self._tell(now_ms, f"expires sessions {over} with {len(commands) - len(over)} grants")
         return commands
@@ -369,9 +373,11 @@ class Coordinator:
         }
         commands: list[Command] = [a for a in answers.values() if isinstance(a, Grant)]
         homeless = {p: cause for p, cause in answers.items() if isinstance(cause, Cause)}
-        if self._receivers:
+        if homeless or not self._free:
+            self._homes.clear()
+        if self._receivers and self._proposals.room:
             free = (p for p in sorted(self._free) if self._proposals.of(p) is None)
-            homeless.update(dict.fromkeys(free, Cause.ORPHAN))
+            homeless.update(dict.fromkeys(islice(free, self._proposals.room), Cause.ORPHAN))
         if homeless:
             commands.extend(self._house(homeless))
             self.stats.orphans_placed += len(homeless)
@@ -407,7 +413,10 @@ class Coordinator:
 
     def _house(self, homeless: Mapping[PartitionId, Cause]) -> list[Command]:
         """Grant partitions to whom placement gives them; free those that nobody can have."""
-        table, targets = self._table, self._make_plan(released=homeless.keys()).targets
+        table, targets = self._table, self._homes
+        if not homeless.keys() <= targets.keys():
+            targets = self._make_plan(released=homeless.keys()).targets
+            self._homes = targets if len(self._free) > GRANTS_AT_ONCE else {}
         commands: list[Command] = []
         for partition, cause in homeless.items():
             target = targets.get(partition, NO_MEMBER)
@@ -427,7 +436,8 @@ class Coordinator:
     def _move(self, now_ms: int) -> list[Command]:
         if self._urgent_stale:
             self._urgent_stale = False
-            self._urgent = deque(self._make_plan().urgent)
+            needed = may_be_urgent(self._table, self._standings)
+            self._urgent = deque(self._make_plan().urgent if needed else ())
         self._plan_improvements(now_ms)
         if not (self._urgent or self._improving):
             return []
@@ -484,9 +494,3 @@ class Coordinator:
 def _said(report: Report) -> Report:
     """What standings depend on."""
     return replace(report, applied_index=LogIndex(0), at_ms=0)
-
-
-def _entries(commands: list[Command]) -> Iterable[list[Command]]:
-    """Cut a batch that is too long for one entry; an expiry stays with the first grants."""
-    for start in range(0, len(commands), COMMANDS_MAX):
-        yield commands[start : start + COMMANDS_MAX]

@@ -11,9 +11,12 @@ from collections.abc import Iterable
 from itertools import takewhile
 
 from parti_shard.ids import NO_MEMBER, PartitionId, SessionId
+from parti_shard.state_machine.command_codec import COMMANDS_MAX
 from parti_shard.state_machine.commands import Command, ExpireSession, Grant, Release, Revoke
 
 PROPOSAL_DEADLINE_MS = 5_000
+# Every member applies an entry in one turn of its loop, and renews no lease meanwhile.
+GRANTS_AT_ONCE = 2_048
 
 
 class Proposals:
@@ -35,6 +38,11 @@ class Proposals:
     @property
     def moving(self) -> int:
         return self._moving
+
+    @property
+    def room(self) -> int:
+        """How many more orphans may be granted now."""
+        return max(0, GRANTS_AT_ONCE - len(self._partitions))
 
     def add(self, commands: Iterable[Command], now_ms: int) -> None:
         until_ms = now_ms + PROPOSAL_DEADLINE_MS
@@ -84,6 +92,12 @@ class Proposals:
     def check_invariants(self) -> None:
         moving = sum(_is_move(command) for command, _ in self._partitions.values())
         assert moving == self._moving, (moving, self._moving)
+
+
+def entries(commands: list[Command]) -> Iterable[list[Command]]:
+    """Cut a batch that is too long for one entry; an expiry stays with the first grants."""
+    for start in range(0, len(commands), COMMANDS_MAX):
+        yield commands[start : start + COMMANDS_MAX]
 
 
 def _is_move(command: Command) -> bool:

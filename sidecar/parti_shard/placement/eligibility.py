@@ -9,6 +9,7 @@ import msgspec
 
 from parti_shard.ids import LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.state_machine.commands import Intent, MemberRecord
+from parti_shard.state_machine.table_state import TableState
 
 
 class Standing(IntEnum):
@@ -74,3 +75,10 @@ def receivers(standings: Mapping[MemberId, Standing]) -> frozenset[MemberId]:
     if found or Standing.UNHEARD in standings.values():
         return found
     return frozenset(m for m, standing in standings.items() if standing is Standing.CORDONED)
+
+
+def may_be_urgent(table: TableState, standings: Mapping[MemberId, Standing]) -> bool:
+    """Whether a plan could hold a manual move, a drain or a split; far cheaper than making one."""
+    shedding = {member for member, standing in standings.items() if standing is Standing.SHEDS}
+    pinned_away = any(table.owner[partition] != member for partition, member in table.pins.items())
+    return pinned_away or bool(table.splits.pending) or not shedding.isdisjoint(table.owner)

@@ -13,9 +13,10 @@ from parti_shard.placement.eligibility import Standing, receivers
 from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.commands import Cause
 from parti_shard.state_machine.table import Phase, Table
+from parti_shard.state_machine.table_state import REVOKING
 
 
-class PlannedMove(msgspec.Struct, frozen=True):
+class PlannedMove(msgspec.Struct, frozen=True, gc=False):
     """A partition that should go from one member (0: nobody) to another (0: nobody may)."""
 
     partition: PartitionId
@@ -50,8 +51,10 @@ def make_plan(table: Table, given: Circumstances) -> Plan:
     placed = place(table.policy.strategy, problem)
     targets = dict(zip(problem.partitions, placed, strict=True))
     plan = Plan(targets, [], [], [])
+    owners, sessions, ended = table.owner, table.session, given.ended
     for partition, target in targets.items():
-        _sort_in(table, given, plan, partition, target)
+        if not target or owners[partition] != target or sessions[partition] in ended:
+            _sort_in(table, given, plan, partition, target)
     plan.urgent.extend(_splits(table, given, {move.partition for move in plan.urgent}))
     return plan
 
@@ -80,13 +83,14 @@ def _problem(table: Table, given: Circumstances) -> Problem:
     keep = {member for member, standing in standings.items() if standing.keeps}
     pins = {p: member for p, member in table.pins.items() if member in receives}
     partitions, current, last = [], [], []
+    unborn, ended, released = table.splits.unborn, given.ended, given.released
     for partition in map(PartitionId, range(table.partitions)):
-        if partition in table.splits.unborn:
+        if partition in unborn:
             continue
         owner = table.owner[partition]
-        if table.session[partition] in given.ended or partition in given.released:
+        if table.session[partition] in ended or partition in released:
             owner = NO_MEMBER
-        elif table.phase[partition] == Phase.REVOKING:
+        elif table.phase[partition] == REVOKING:
             owner = table.target[partition]
         elif owner in keep and owner in receives:
             pins[partition] = owner
@@ -94,7 +98,7 @@ def _problem(table: Table, given: Circumstances) -> Problem:
             continue
         partitions.append(partition)
         current.append(owner if owner in receives else NO_MEMBER)
-        last.append(table.last_owner(partition))
+        last.append(table.owner[partition] or table.last_owner(partition))
     return Problem(
         partitions=partitions,
         current=current,
