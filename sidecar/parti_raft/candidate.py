@@ -52,5 +52,8 @@ _BOTH: dict[MessageType, Handler] = {
     MessageType.HEARTBEAT: _giving_way(on_heartbeat),
     MessageType.SNAP: _giving_way(on_snapshot),
 }
-CANDIDATE_HANDLERS = {**_BOTH, MessageType.VOTE_RESP: on_vote_response}
-PRE_CANDIDATE_HANDLERS = {**_BOTH, MessageType.PRE_VOTE_RESP: on_vote_response}
+CANDIDATE_HANDLERS: dict[MessageType, Handler] = {**_BOTH, MessageType.VOTE_RESP: on_vote_response}
+PRE_CANDIDATE_HANDLERS: dict[MessageType, Handler] = {
+    **_BOTH,
+    MessageType.PRE_VOTE_RESP: on_vote_response,
+}
