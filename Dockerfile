@@ -1,21 +1,30 @@
 # The images of parti. `--target sidecar` (the default) and `--target operator` are what a cluster
-# runs; `--target example` is an application. Nothing is compiled: wheels only.
+# runs; `--target example` is an application. Dependencies come as wheels only.
+# parti's busiest modules are compiled, which takes minutes; `--build-arg COMPILE=0` leaves that out.
 # They hold no shell script of ours and need no shell; they run as 65532 on a read-only root.
 # To build on one certain base: --build-arg BASE=python:3.11-slim@sha256:...
 # /opt/parti/sbom.json lists the packages in an image, with their versions and licences (CycloneDX).
 ARG BASE=python:3.11-slim
 
 FROM ${BASE} AS wheel
+ARG COMPILE=1
 WORKDIR /src
 COPY requirements/dev.txt ./
 RUN grep -E '^(hatchling|editables|packaging|pathspec|pluggy|trove-classifiers|tomlkit)==' dev.txt > build.txt \
+ && case "$COMPILE" in \
+    0) ;; \
+    1) grep -E '^(mypy|mypy-extensions|ast-serialize|librt|typing-extensions|setuptools|msgspec|types-protobuf|xxhash)==' dev.txt >> build.txt \
+       && apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev libpython3-dev ;; \
+    *) echo "COMPILE must be 1 or 0" >&2; false ;; \
+    esac \
  && python -m pip install --no-cache-dir --only-binary :all: -r build.txt
 COPY pyproject.toml README.md LICENSE ./
-COPY tools/package_readme.py tools/
+COPY tools/package_readme.py tools/compiled_wheel.py tools/compile_modules.py tools/
 COPY operator operator
 COPY sidecar sidecar
 COPY proto proto
-RUN python -m pip wheel --no-cache-dir --no-deps --no-build-isolation --wheel-dir /wheels .
+RUN PARTI_COMPILE="$COMPILE" python -m pip wheel --no-cache-dir --no-deps --no-build-isolation \
+    --wheel-dir /wheels .
 
 # What parti needs lies in a layer of its own, which stays the same from one version to the next: an
 # update fetches and unpacks parti alone.
@@ -57,6 +66,11 @@ FROM sbom AS operator-sbom
 COPY --from=operator-needs /opt/parti /opt/parti
 RUN /sbom/bin/cyclonedx-py environment --pyproject /pyproject.toml --output-reproducible \
     --no-validate --output-file /sbom.json /opt/parti/bin/python
+
+# For `--output`: the lists as files of a release.
+FROM scratch AS sboms
+COPY --from=sidecar-sbom /sbom.json /parti-sidecar.cdx.json
+COPY --from=operator-sbom /sbom.json /parti-operator.cdx.json
 
 FROM operator-needs AS operator-parti
 COPY --from=wheel /wheels /wheels

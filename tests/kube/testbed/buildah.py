@@ -90,6 +90,8 @@ def build(folder: Path, target: str, name: str, dockerfile: Path | None = None) 
         options = ["--pull-never", "--format", "docker", "--layers", "--network", "host"]
         options += ["--file", str(dockerfile), "--tag", name]
         options += ["--target", target] if target else []
+        if "ARG COMPILE" in dockerfile.read_text():  # it takes minutes, so tests have to ask
+            options += ["--build-arg", f"COMPILE={os.environ.get('PARTI_COMPILE') or 0}"]
         try:
             _buildah("build", *options, folder, deadline_s=BUILD_DEADLINE_S)
         finally:
