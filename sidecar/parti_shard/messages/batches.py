@@ -59,6 +59,7 @@ class WorkerResults:
     ids: list[int]
     payloads: list[bytes]
     failures: dict[int, Failure] = field(default_factory=dict)
+    by_sidecar: bool = False  # it has judged the failures itself: they are passed on as they are
 
 
 @dataclass(slots=True)

@@ -147,7 +147,7 @@ class Delivery:
             if stream is None or not stream.open:
                 self._count_unwanted(item)
             elif position in failures or len(payload) > payload_max:
-                self._fail(holding, item, failures.get(position), len(payload))
+                self._fail(holding, item, results, position)
             elif stream.outbox.size_bytes > unread_max:
                 self._core.stats.hit("answers_unread_bytes_max")
                 failure = answer_dropped(len(payload), stream.outbox.size_bytes)
@@ -169,12 +169,13 @@ class Delivery:
         else:
             self._core.stats.answers_dropped += 1
 
-    def _fail(self, holding: Holding, item: Arrival, failure: Failure | None, size: int) -> None:
+    def _fail(self, holding: Holding, item: Arrival, results: WorkerResults, position: int) -> None:
+        failure, size = results.failures.get(position), len(results.payloads[position])
         if failure is None:
             limit = self._core.limits.payload_bytes_max
             text = f"result of {size} bytes, limit {limit}"
             failure = Failure(Reason.PAYLOAD_TOO_LARGE, Executed.YES, text)
-        else:
+        elif not results.by_sidecar:
             over = holding.epoch != item.epoch or holding.stage is Stage.OVER
             failure = _of_application(failure, epoch_is_over=over)
         if failure.reason is not Reason.LEASE_EXPIRED:

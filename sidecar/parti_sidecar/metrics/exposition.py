@@ -8,6 +8,7 @@ Names begin with `parti_` and end with their unit; counters end with `_total`.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from http import HTTPStatus
@@ -127,6 +128,7 @@ class Sources(msgspec.Struct, frozen=True):
     http: HttpCounts
     doors: DoorStats = msgspec.field(default_factory=DoorStats)
     tls: Tls | None = None  # of a sidecar that has certificates
+    worker_requests: Counter[str] = msgspec.field(default_factory=Counter)
 
 
 class Readings(msgspec.Struct, frozen=True):

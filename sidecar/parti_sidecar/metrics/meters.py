@@ -66,6 +66,7 @@ class Meters:
     disk: DiskMeter = field(default_factory=DiskMeter)
     loop: LoopLagProbe = field(default_factory=LoopLagProbe)
     doors: DoorStats = field(default_factory=DoorStats)
+    worker_requests: Counter[str] = field(default_factory=Counter)  # over HTTP, by outcome
 
 
 class Handover(NamedTuple):

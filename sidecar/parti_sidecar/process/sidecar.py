@@ -68,6 +68,7 @@ class Sidecar:
         self._meters = meters
         self._supervisor = supervisor
         self._apis: ApiServers | None = None
+        self._bridge: asyncio.Task[None] | None = None
         files = raise_limit()
         if config.worker_url:
             files -= min(config.worker_concurrency, files // 2)
@@ -98,7 +99,7 @@ class Sidecar:
             ApiSettings(
                 config.router_limits,
                 version=VERSION,
-                workers_refused_because=_workers_refused_because(config.role),
+                workers_refused_because=_workers_refused_because(config),
                 advertise_stream_port=config.advertise_stream_port,
                 connections=self._connections,
                 doors=self._new_doors(),
@@ -106,6 +107,8 @@ class Sidecar:
             self._meters.rpc,
         )
         await self._driver.membership.start(config.advertised(bound.peer))
+        if config.worker_url:
+            self._start_bridge()
         return BoundAddresses(app=bound.app, peer=bound.peer, admin=bound.admin, http=http)
 
     async def drain(self) -> str:
@@ -119,10 +122,19 @@ class Sidecar:
         return left
 
     async def stop(self) -> None:
+        if self._bridge is not None:
+            self._bridge.cancel()
+            await asyncio.wait([self._bridge])
         await self._http.stop()
         if self._apis is not None:
             await self._apis.stop(grace_ms=STREAMS_END_MS)
         await self._driver.stop()
+
+    def _start_bridge(self) -> None:
+        from parti_sidecar.http_worker.bridge import Bridge  # noqa: PLC0415 - others save its memory
+
+        bridge = Bridge(self._config, self._driver, self._meters.worker_requests)
+        self._bridge = self._supervisor.spawn(bridge.run(), "HTTP worker")
 
     def _new_doors(self) -> Doors | None:
         if self._tls is None:
@@ -137,6 +149,7 @@ class Sidecar:
             disk=self._meters.disk,
             loop=self._meters.loop,
             http=server,
+            worker_requests=self._meters.worker_requests,
             doors=self._meters.doors,
             tls=self._tls,
         )
@@ -148,5 +161,7 @@ class Sidecar:
         server.add_routes(hook.routes)
 
 
-def _workers_refused_because(role: Role) -> str:
-    return "this sidecar only routes (role: router)" if role is Role.ROUTER else ""
+def _workers_refused_because(config: SidecarConfig) -> str:
+    if config.worker_url:
+        return f"the worker of this sidecar is the HTTP server at {config.worker_url} (worker_url)"
+    return "this sidecar only routes (role: router)" if config.role is Role.ROUTER else ""

@@ -105,6 +105,12 @@ PROCESS = (
         "Connections to the HTTP port closed because there were too many.",
         of_process(lambda sources: sources.http.connections_refused),
     ),
+    counter(
+        "parti_http_worker_requests_total",
+        "Requests to the application at worker_url: ok, busy, failed, too_large, lost, timed_out.",
+        of_process_by(lambda sources: [((str(k),), n) for k, n in sources.worker_requests.items()]),
+        "outcome",
+    ),
     gauge(
         "parti_loop_lag_worst_seconds",
         "Worst delay of the event loop of the last ten seconds.",

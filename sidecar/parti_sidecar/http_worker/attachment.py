@@ -1,0 +1,140 @@
+"""The time for which the router has the application as its worker: runs schedule and pool.
+
+Everything happens in turns. One turn takes all answers that have come, tells the router in one
+frame, takes what the router has, and writes the next requests.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+
+from parti_common.logs import event
+from parti_shard.member.member import Member
+from parti_shard.messages.outboxes import WORKER, Destination
+from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.host.host import Host
+from parti_sidecar.http_worker.pool import Pool
+from parti_sidecar.http_worker.schedule import Call, Schedule, credits_for
+
+TICK_S = 0.05
+FINISH_MS = 5_000  # a server that shuts down stops listening first, and still answers what it has
+
+_log = logging.getLogger(__name__)
+
+
+class Attachment:
+    """Attached while `run` runs."""
+
+    def __init__(
+        self, config: SidecarConfig, host: Host, member: Member, verdicts: Counter[str]
+    ) -> None:
+        self.pool: Pool[Call] = Pool(config, host.now_ms, self._wake)
+        self._config = config
+        self._host = host
+        self._member = member
+        self._verdicts = verdicts
+        self._schedule = Schedule(config)
+        self._worker = host.new_worker_id()
+        self._loop = asyncio.get_running_loop()
+        self._over: asyncio.Future[None] = self._loop.create_future()
+        self._due = False
+        self._leaves_because = ""
+        self._leaves_by_ms = 0
+
+    async def run(self) -> None:
+        """Serve until the application is gone or was given up."""
+        host, router, url = self._host, self._member.router, self._config.worker_url
+        # An application that loads partitions may not read Parti-Ancestors; only people know.
+        follows = not self._config.worker_partitions_path
+        credits_ = credits_for(self._config)
+        router.attach_worker(self._worker, url, *credits_, host.now_ms(), follows_splits=follows)
+        host.add_writer(Destination(WORKER, self._worker), self._wake)
+        event(_log, "worker attached", worker=url)
+        self._tick()
+        try:
+            await self._over
+        finally:
+            self._timer.cancel()
+            self._detach()
+            await self.pool.close()
+
+    def leave(self, because: str) -> None:
+        """Send nothing more, and detach when the running requests have ended."""
+        if not self._leaves_because:
+            self._leaves_because = because
+            self._leaves_by_ms = self._host.now_ms() + FINISH_MS
+
+    def _detach(self) -> None:
+        """In one step, so that no message is admitted behind one that was given back."""
+        host, now_ms = self._host, self._host.now_ms()
+        self._take_answers(now_ms)
+        self._schedule.give_back()
+        self._report(now_ms)
+        host.remove_writer(Destination(WORKER, self._worker))
+        self._member.router.detach_worker(self._worker, now_ms)
+        reason = self._leaves_because or "the sidecar ends"
+        event(_log, "worker left", worker=self._config.worker_url, reason=reason)
+        host.settle()
+
+    def _tick(self) -> None:
+        self._timer = self._loop.call_later(TICK_S, self._tick)
+        now_ms = self._host.now_ms()
+        self.pool.sweep(now_ms)
+        self._schedule.tick(now_ms)
+        self._wake()
+
+    def _wake(self) -> None:
+        if not self._due:
+            self._due = True
+            self._loop.call_soon(self._guarded_turn)
+
+    def _guarded_turn(self) -> None:
+        self._due = False
+        if not self._over.done():
+            try:
+                self._turn()
+            except Exception as error:  # noqa: BLE001 - nobody awaits a callback: `run` raises it
+                self._over.set_exception(error)
+
+    def _turn(self) -> None:
+        member, pool, now_ms = self._member, self.pool, self._host.now_ms()
+        self._take_answers(now_ms)
+        self._report(now_ms)
+        while (output := member.router.take_worker(self._worker, now_ms)) is not None:
+            cut = self._schedule.follow(output, member.table.splits, now_ms)
+            if cut:
+                pool.abort(cut)
+        if pool.refused:
+            self.leave("it refuses connections")
+        if not self._leaves_because:
+            self._send(now_ms)
+        if self._schedule.has_input:
+            self._wake()
+        self._host.settle()
+        if self._leaves_because and (not pool.busy or now_ms >= self._leaves_by_ms):
+            self._over.set_result(None)
+
+    def _take_answers(self, now_ms: int) -> None:
+        for call, answer in self.pool.take_ended():
+            self._verdicts[answer.verdict] += 1
+            self._schedule.ended(call, answer, now_ms)
+
+    def _report(self, now_ms: int) -> None:
+        if not self._schedule.has_input:
+            return
+        frame = self._schedule.take_input()
+        for partition, why in frame.errors.items():
+            event(_log, "partition given up", level=logging.WARNING, partition=partition, why=why)
+        self._member.router.worker_input(self._worker, frame, now_ms)
+
+    def _send(self, now_ms: int) -> None:
+        pool, schedule = self.pool, self._schedule
+        for _ in range(pool.room(now_ms)):
+            now_ms = self._host.now_ms()  # the lease counts at the moment of each request
+            leaving = schedule.next_request(now_ms)
+            if leaving is None:
+                break
+            pool.send(*leaving, now_ms)
+        pool.provide(schedule.waiting(now_ms))

@@ -1,0 +1,174 @@
+"""One connection to the application: it carries one request at a time, and reads the answer.
+
+Each request is told exactly one `Answer`, unless the connection is closed from this side.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from typing import cast
+
+import httptools
+
+from parti_common.clocks import wall_clock_unix_ms
+from parti_sidecar.config.worker_url import WorkerEndpoint
+from parti_sidecar.http_worker.answers import (
+    ERROR_BYTES_MAX,
+    Answer,
+    Verdict,
+    no_answer,
+    retry_after_ms,
+    verdict_of,
+)
+
+HEAD_BYTES_MAX = 64 << 10
+# What a dial raises when no process listens. Other errors say nothing about the application.
+NOBODY_LISTENS = (ConnectionRefusedError, FileNotFoundError)
+_FIRST_FINAL_STATUS = 200
+_BROKEN = no_answer(Verdict.LOST, "the application closed the connection before it had answered")
+
+
+class Connection(asyncio.Protocol):
+    """`tell` gets each answer, and None if the application ends the connection while it is idle.
+
+    The methods named `on_...` are called by the parser.
+    """
+
+    _transport: asyncio.Transport
+    _parser: httptools.HttpResponseParser
+
+    def __init__(self, tell: Callable[[Connection, Answer | None], None], bytes_max: int) -> None:
+        self.is_open = False
+        self.since_ms = 0  # for the pool: when it became idle or busy
+        self._tell = tell
+        self._bytes_max = bytes_max
+        self._asked = False
+        self._answer: Answer | None = None
+        self._keep = False
+        self._begin_answer()
+
+    def _begin_answer(self) -> None:
+        self._status = self._size_bytes = self._head_bytes = self._retry_after_ms = 0
+        self._parts: list[bytes] = []
+        self._has_length = False
+
+    def ask(self, request: bytes) -> None:
+        self._asked = True
+        self._transport.write(request)
+
+    def close(self) -> None:
+        if self.is_open:
+            self.is_open = False
+            self._transport.abort()
+
+    def _end(self, answer: Answer) -> None:
+        if self.is_open:
+            self.close()
+            self._tell(self, answer if self._asked else None)
+
+    # -- called by the transport
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        self._parser = httptools.HttpResponseParser(self)
+        self._parser.set_dangerous_leniencies(lenient_optional_cr_before_lf=True)  # for scripts
+        self.is_open = True
+
+    def data_received(self, data: bytes) -> None:
+        if not self._asked:  # such as a 408 before the server closes an idle connection
+            self._end(_BROKEN)
+            return
+        self._head_bytes += len(data)
+        try:
+            self._parser.feed_data(data)
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+            text = f"the answer of the application is not HTTP/1.1: {error}"
+            self._end(self._answer or no_answer(Verdict.LOST, text))
+            return
+        answer, self._answer = self._answer, None
+        if answer is None:
+            self._part_received()
+        elif self._keep and not self._transport.get_write_buffer_size():
+            self._asked = False
+            self._tell(self, answer)
+        else:
+            self._end(answer)
+
+    def eof_received(self) -> None:
+        """An answer without a length ends with its connection."""
+        self._end(self._whole() if self._status and not self._has_length else _BROKEN)
+
+    def connection_lost(self, _error: Exception | None) -> None:
+        self._end(_BROKEN)
+        del self._parser  # it refers back to this, and garbage is seldom collected
+
+    def _part_received(self) -> None:
+        if self._head_bytes > HEAD_BYTES_MAX:
+            text = f"the answer of the application has more than {HEAD_BYTES_MAX} bytes of headers"
+            self._end(no_answer(Verdict.LOST, text))
+        elif hasattr(socket, "TCP_QUICKACK"):
+            # Servers that write head and body apart hold the body back until the head is
+            # acknowledged, which the kernel would put off for 40 ms.
+            with suppress(OSError):  # a unix socket
+                held = self._transport.get_extra_info("socket")
+                held.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+
+    # -- called by the parser
+
+    def on_message_begin(self) -> None:
+        if self._answer is not None:  # it must never count for the next request
+            raise ValueError("a second answer")
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        name = name.lower()
+        if name in (b"content-length", b"transfer-encoding"):
+            self._has_length = True
+        elif name == b"retry-after":
+            self._retry_after_ms = retry_after_ms(value, wall_clock_unix_ms())
+
+    def on_headers_complete(self) -> None:
+        self._status, self._head_bytes = self._parser.get_status_code(), 0
+
+    def on_body(self, part: bytes) -> None:
+        """Too much is still read to its end: until then the handler may be running."""
+        if self._size_bytes <= self._bytes_max + ERROR_BYTES_MAX:
+            self._parts.append(part)
+        self._size_bytes += len(part)
+        self._head_bytes = 0
+
+    def on_message_complete(self) -> None:
+        if self._status >= _FIRST_FINAL_STATUS:
+            self._answer, self._keep = self._whole(), self._parser.should_keep_alive()
+        self._begin_answer()
+
+    def _whole(self) -> Answer:
+        verdict = verdict_of(self._status)
+        if self._size_bytes > self._bytes_max and verdict is Verdict.OK:
+            text = f"result of {self._size_bytes} bytes, limit {self._bytes_max}"
+            return Answer(Verdict.TOO_LARGE, self._status, text.encode())
+        return Answer(verdict, self._status, b"".join(self._parts), self._retry_after_ms)
+
+
+async def dial(endpoint: WorkerEndpoint, make: Callable[[], Connection]) -> Connection:
+    """Raises OSError. The caller times it."""
+    if endpoint.socket:
+        return (await asyncio.get_running_loop().create_unix_connection(make, endpoint.socket))[1]
+    if endpoint.host != "localhost":
+        return await _dial_tcp(endpoint.host, endpoint.port, make)
+    try:
+        return await _dial_tcp("127.0.0.1", endpoint.port, make)
+    except ConnectionRefusedError:
+        with suppress(OSError):  # servers differ in which family they take the name for
+            return await _dial_tcp("::1", endpoint.port, make)
+        raise
+
+
+async def _dial_tcp(host: str, port: int, make: Callable[[], Connection]) -> Connection:
+    transport, connection = await asyncio.get_running_loop().create_connection(make, host, port)
+    if transport.get_extra_info("sockname", ())[:2] == (host, port):
+        connection.close()  # the kernel chose that very port for this end: it met itself
+        raise ConnectionRefusedError
+    return connection

@@ -1,0 +1,133 @@
+"""The connections to the application. The one that was used last is used next.
+
+- None is used after `IDLE_MS` without work: a server that closes an idle connection just as a
+  request comes would make its outcome unknown.
+- One is always held, so that the end of the process is noticed without a message.
+- Few are dialled at a time, since some servers have a backlog of 5.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.config.worker_url import worker_endpoint
+from parti_sidecar.http_worker.answers import Answer, Verdict, no_answer
+from parti_sidecar.http_worker.connection import NOBODY_LISTENS, Connection, dial
+
+IDLE_MS = 500  # below the shortest limit that servers set in whole seconds
+DIALS_MAX = 4
+DIAL_TIMEOUT_S = 5.0
+DIAL_AGAIN_S = 0.05
+
+Tag = TypeVar("Tag")
+
+
+class Pool(Generic[Tag]):
+    """Gathers what happens, and calls `wake` so that its user comes to look."""
+
+    def __init__(
+        self, config: SidecarConfig, now_ms: Callable[[], int], wake: Callable[[], None]
+    ) -> None:
+        self.refused = False  # nobody listens any more
+        self.in_doubt = False  # a request or a dial ran out of time
+        self.answered_ms = 0
+        self.busy: dict[Connection, Tag] = {}  # the oldest first
+        self._idle: list[Connection] = []  # the oldest first
+        self._ended: list[tuple[Tag, Answer]] = []
+        self._dials: set[asyncio.Task[None]] = set()
+        self._hangups = 0  # of idle connections since the last sweep
+        self._config = config
+        self._endpoint = worker_endpoint(config.worker_url)
+        self._now_ms = now_ms
+        self._wake = wake
+
+    def room(self, now_ms: int) -> int:
+        """How many requests can leave now."""
+        idle = self._idle
+        while idle and now_ms - idle[0].since_ms >= IDLE_MS:
+            idle.pop(0).close()
+        return len(idle)
+
+    def send(self, tag: Tag, request: bytes, now_ms: int) -> None:
+        connection = self._idle.pop()
+        connection.since_ms = now_ms
+        self.busy[connection] = tag
+        connection.ask(request)
+
+    def take_ended(self) -> list[tuple[Tag, Answer]]:
+        ended, self._ended = self._ended, []
+        return ended
+
+    def provide(self, waiting: int) -> None:
+        """Dial for so many requests that found no room."""
+        if self._hangups > DIALS_MAX:
+            return  # a server that accepts and hangs up must not make this spin
+        held = len(self.busy) + len(self._idle)
+        wanted = min(max(waiting, 1 - held), DIALS_MAX, self._config.worker_concurrency - held)
+        for _ in range(wanted - len(self._dials)):
+            task = asyncio.create_task(self._dial(), name="dialling the application")
+            self._dials.add(task)
+            task.add_done_callback(self._dialled)
+
+    def sweep(self, now_ms: int) -> None:
+        """Give up the requests whose time is over."""
+        self._hangups = 0
+        timeout_ms = self._config.worker_timeout_ms
+        for connection in [each for each in self.busy if now_ms - each.since_ms >= timeout_ms]:
+            connection.close()
+            text = f"the application did not answer within worker_timeout_ms ({timeout_ms})"
+            self._ended.append((self.busy.pop(connection), no_answer(Verdict.TIMED_OUT, text)))
+            self.in_doubt = True
+
+    def abort(self, tags: set[Tag]) -> None:
+        """Hang up on these requests; nothing more is told of them."""
+        for connection in [each for each, tag in self.busy.items() if tag in tags]:
+            connection.close()
+            del self.busy[connection]
+
+    async def close(self) -> None:
+        for task in self._dials:
+            task.cancel()
+        for connection in (*self.busy, *self._idle):
+            connection.close()
+        await asyncio.gather(*self._dials, asyncio.sleep(0), return_exceptions=True)
+
+    async def _dial(self) -> None:
+        try:
+            async with asyncio.timeout(DIAL_TIMEOUT_S):
+                connection = await dial(self._endpoint, self._new_connection)
+        except NOBODY_LISTENS:
+            self.refused = True
+        except OSError:
+            self.in_doubt = True
+            await asyncio.sleep(DIAL_AGAIN_S)
+        else:
+            if connection.is_open:
+                connection.since_ms = self._now_ms()
+                self._idle.append(connection)
+
+    def _dialled(self, task: asyncio.Task[None]) -> None:
+        self._dials.discard(task)
+        self._wake()
+
+    def _new_connection(self) -> Connection:
+        return Connection(self._heard, self._config.payload_bytes_max)
+
+    def _heard(self, connection: Connection, answer: Answer | None) -> None:
+        if answer is None:
+            self._hangups += 1
+            if connection in self._idle:
+                self._idle.remove(connection)
+        else:
+            self._ended.append((self.busy.pop(connection), answer))
+        if answer is not None and answer.status:
+            self.answered_ms = connection.since_ms = self._now_ms()
+            if connection.is_open:
+                self._idle.append(connection)
+        else:
+            while self._idle:  # the process may be ending: the next request finds out by a dial
+                self._idle.pop().close()
+        self._wake()

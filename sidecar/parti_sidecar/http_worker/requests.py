@@ -1,0 +1,54 @@
+"""The requests that the application gets, as bytes."""
+
+from __future__ import annotations
+
+from urllib.parse import quote_from_bytes
+
+from parti_shard.ids import PartitionId
+from parti_shard.state_machine.splits import Splits
+from parti_sidecar.config.worker_url import WorkerEndpoint
+
+
+class EpochRequests:
+    """Those of one partition under one epoch. `splits` is read at once: it goes on changing."""
+
+    __slots__ = ("_count", "_headers", "_partition", "_post")
+
+    def __init__(
+        self, endpoint: WorkerEndpoint, partition: int, epoch: int, splits: Splits
+    ) -> None:
+        self._partition = PartitionId(partition)
+        self._count = splits.modulus(self._partition)
+        self._headers = (
+            f"Host: {endpoint.authority}\r\n"
+            f"Parti-Partition: {partition}\r\nParti-Epoch: {epoch}\r\n"
+        )
+        ancestors = ", ".join(
+            f"{each.partition};epoch={each.epoch};count={each.partitions}"
+            for each in splits.ancestors(self._partition)
+        )
+        if ancestors:
+            self._headers += f"Parti-Ancestors: {ancestors}\r\n"
+        self._post = f"POST {endpoint.path} HTTP/1.1\r\n{self._headers}".encode()
+
+    def message(self, key: bytes, header_lines: bytes, payload: bytes, timeout_ms: int) -> bytes:
+        if key:
+            escaped = key if key.isalnum() else quote_from_bytes(key, safe="").encode()
+            header_lines = b"Parti-Key: %b\r\n%b" % (escaped, header_lines)
+        parts = (self._post, header_lines, timeout_ms, len(payload), payload)
+        return b"%b%bParti-Timeout-Ms: %d\r\nContent-Length: %d\r\n\r\n%b" % parts
+
+    def notice(self, method: str, partitions_path: str, timeout_ms: int) -> bytes:
+        """The PUT or the DELETE of the partition."""
+        folder, mark, query = partitions_path.partition("?")
+        return (
+            f"{method} {folder.rstrip('/')}/{self._partition}{mark}{query} HTTP/1.1\r\n"
+            f"{self._headers}Parti-Partition-Count: {self._count}\r\n"
+            f"Parti-Timeout-Ms: {timeout_ms}\r\nContent-Length: 0\r\n\r\n"
+        ).encode()
+
+
+def probe(endpoint: WorkerEndpoint, health_path: str) -> bytes:
+    """Without a path it asks the server itself, which needs no route for that."""
+    line = f"GET {health_path}" if health_path else "OPTIONS *"
+    return f"{line} HTTP/1.1\r\nHost: {endpoint.authority}\r\nConnection: close\r\n\r\n".encode()
