@@ -87,12 +87,13 @@ class DevCluster:
 
     # --- the life of the cluster ---
 
-    def up(
+    def up(  # noqa: PLR0913 - all but one are named
         self,
         members: int,
         *,
         partitions: int = 64,
         worker: Sequence[str] = (),
+        http_path: str = "",
         reload: bool = False,
         base_port: int = 0,
         sidecar_arguments: Sequence[str] = (),
@@ -117,6 +118,7 @@ class DevCluster:
                 make_certificate(self.files.certificates)
                 arguments += ["--tls-dir", str(self.files.certificates)]
             state = ClusterState(partitions, arguments, list(worker), base_port)
+            state.http_path = http_path
             state.worker_directory = str(Path.cwd())
             self.files.save(state)
         try:
@@ -176,7 +178,8 @@ class DevCluster:
         """End worker and sidecar as Kubernetes does: each is asked, hands over and ends."""
         deadline = time.monotonic() + timeout_s
         member = self.member(name)
-        for part in (Part.WORKER, Part.SIDECAR):
+        parts = (Part.WORKER, Part.SIDECAR)
+        for part in reversed(parts) if member.worker_port else parts:  # a server cannot hand over
             self._signal_parts(member, part, signal.SIGTERM)
             self._signal_parts(member, part, signal.SIGCONT)  # a frozen one hears nothing
             self._await_end(member, part, deadline - time.monotonic())
@@ -362,6 +365,7 @@ class DevCluster:
             name = f"m{state.members_ever}"
             addresses = launching.planned_addresses(state.base_port, state.members_ever)
             member = MemberState(name, list(arguments), addresses)
+            member.worker_port = launching.planned_worker_port(state)
             state.members[name] = member
             member.sidecar = launching.start_sidecar(
                 self.files, state, member, command=self._sidecar_command, founding=founding

@@ -65,6 +65,7 @@ class MemberState:
     addresses: Addresses
     sidecar: Process | None = None
     worker: Process | None = None
+    worker_port: int = 0  # of a worker that is an HTTP server
 
 
 @dataclass(slots=True)
@@ -79,6 +80,7 @@ class ClusterState:
     members: dict[str, MemberState] = field(default_factory=dict)
     worker_directory: str = ""  # where the workers start; empty: where the command is given
     reloader: Process | None = None  # starts the workers again when their source changes
+    http_path: str = ""  # not empty: the workers are HTTP servers, and take messages here
 
     def tls_dir(self, member: MemberState) -> str:
         """Where the certificate for this member's admin API lies; empty: it wants none."""

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
+import random
+import socket
 import sys
 import time
 from collections.abc import Sequence
@@ -20,6 +23,7 @@ __all__ = [
     "import_path_environment",
     "log_tail",
     "planned_addresses",
+    "planned_worker_port",
     "start_reloader",
     "start_sidecar",
     "start_worker",
@@ -31,6 +35,8 @@ OWN_PROGRAM = (sys.executable, "-P", "-m")
 SIDECAR_COMMAND = (*OWN_PROGRAM, "parti_sidecar.main")
 _HOST = "127.0.0.1"
 _PORTS_PER_MEMBER = 10
+# Below the ports that the kernel gives away, which it might do while a worker is not running.
+_WORKER_PORTS = range(30_000, 32_768)
 _POLL_S = 0.02
 _TAIL_LINES = 8
 _TAIL_BYTES = 8192
@@ -41,6 +47,19 @@ def planned_addresses(base_port: int, number: int) -> Addresses:
     first = base_port + _PORTS_PER_MEMBER * (number - 1) if base_port else 0
     ports = [first + offset if first else 0 for offset in range(4)]
     return Addresses(*(f"{_HOST}:{port}" for port in ports))
+
+
+def planned_worker_port(state: ClusterState) -> int:
+    """Where the worker of the newest member is to listen; 0 unless it is an HTTP server."""
+    if not state.http_path:
+        return 0
+    if state.base_port:
+        return state.base_port + _PORTS_PER_MEMBER * (state.members_ever - 1) + 4
+    promised = {member.worker_port for member in state.members.values()}
+    for port in set(random.sample(_WORKER_PORTS, 100)) - promised:
+        with contextlib.suppress(OSError), socket.create_server((_HOST, port)):
+            return port
+    raise DevClusterError("no free port was found for the worker", hint="Use --base-port.")
 
 
 def start_sidecar(
@@ -59,6 +78,8 @@ def start_sidecar(
     flags = ["--name", member.name, "--data-dir", str(data), "--log-format", "human"]
     flags += ["--app-address", addresses.app, "--peer-address", addresses.peer]
     flags += ["--admin-address", addresses.admin, "--http-address", addresses.http]
+    if member.worker_port:
+        flags += ["--worker-url", f"localhost:{member.worker_port}{state.http_path}"]
     if founding:
         flags += ["--bootstrap", "--partitions", str(state.partitions)]
     else:
@@ -73,11 +94,12 @@ def start_sidecar(
 
 def start_worker(files: ClusterFiles, state: ClusterState, member: MemberState) -> Process:
     """Start the application beside its sidecar."""
+    port = {"PORT": str(member.worker_port)} if member.worker_port else {}
     try:
         return spawn(
             state.worker_command,
             log=files.log(member.name, "worker"),
-            environment=application_environment(member, state.tls_dir(member)),
+            environment=application_environment(member, state.tls_dir(member)) | port,
             directory=state.worker_directory or None,
         )
     except OSError as error:
@@ -104,6 +126,7 @@ def application_environment(member: MemberState, tls_dir: str = "") -> dict[str,
             "PARTI_ADDRESS": member.addresses.app,
             "PARTI_ADMIN": member.addresses.admin,
             "PARTI_MEMBER": member.name,
+            "PARTI_URL": f"http://{member.addresses.http}",
         }
     )
 

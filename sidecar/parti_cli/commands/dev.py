@@ -112,6 +112,22 @@ _in_directory_left = _on_cluster_in(partial(nearest_directory, remains_count=Tru
 @click.option("--partitions", type=Whole(1, 65536), default=64, show_default=True)
 @click.option("--worker", default="", metavar="CMD", help="Start this beside every sidecar.")
 @click.option(
+    "--http",
+    "http_path",
+    is_flag=False,
+    flag_value="/messages",
+    metavar="[PATH]",
+    help="The worker is an HTTP server: it listens on $PORT and gets each message as a POST to "
+    "PATH, by default /messages.",
+)
+@click.option(
+    "--set",
+    "settings",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="A setting for every sidecar, such as worker_order=key; may be repeated.",
+)
+@click.option(
     "--reload",
     is_flag=True,
     help="Start the workers again whenever a Python file below this folder changes, or a file that "
@@ -130,13 +146,15 @@ _in_directory_left = _on_cluster_in(partial(nearest_directory, remains_count=Tru
     help="Encrypt traffic between members, with a certificate that the program openssl makes.",
 )
 @_in_new_directory
-def up(
+def up(  # noqa: PLR0913 - one for each option
     cluster: DevCluster,
     members: int,
     partitions: int,
     worker: str,
     base_port: int,
     *,
+    http_path: str | None,
+    settings: tuple[str, ...],
     reload: bool,
     tls: bool,
 ) -> None:
@@ -152,13 +170,15 @@ def up(
     missing = missing_packages("sidecar")
     if missing:
         raise DevClusterError(extra_missing("sidecar", missing))
-    if reload and not command:
-        raise click.UsageError("--reload needs a --worker")
+    if (reload or http_path) and not command:
+        raise click.UsageError(f"{'--reload' if reload else '--http'} needs a --worker")
     with _interrupted_says("the new cluster has been ended"):
         cluster.up(
             members,
             partitions=partitions,
             worker=command,
+            http_path=f"/{http_path.removeprefix('/')}" if http_path else "",
+            sidecar_arguments=[word for each in settings for word in _as_flag(each)],
             reload=reload,
             base_port=base_port,
             tls=tls,
@@ -352,8 +372,8 @@ def down(cluster: DevCluster, *, wipe: bool) -> None:
 def run(cluster: DevCluster, member: str | None, command: tuple[str, ...]) -> None:
     """Run a program with the addresses of a sidecar: parti dev run -- python app.py.
 
-    Sets PARTI_ADDRESS (for the SDK and `parti send`), PARTI_ADMIN (for `parti stats` and the like)
-    and PARTI_MEMBER. Ends with the exit code of the program.
+    Sets PARTI_ADDRESS (for the SDK and `parti send`), PARTI_ADMIN (for `parti stats` and the like),
+    PARTI_URL (for HTTP) and PARTI_MEMBER. Ends with the exit code of the program.
     """
     running = cluster.running()
     if not running:
@@ -365,6 +385,13 @@ def run(cluster: DevCluster, member: str | None, command: tuple[str, ...]) -> No
         os.execvpe(command[0], command, environment)  # noqa: S606 - asked for
     except OSError as error:
         raise CliError(f"cannot run {command[0]}: {error.strerror}") from None
+
+
+def _as_flag(setting: str) -> list[str]:
+    """The sidecar judges name and value."""
+    name, equals, value = setting.partition("=")
+    flag = "--" + name.strip().lstrip("-").lower().replace("_", "-")
+    return [flag, value] if equals else [flag]
 
 
 def _tells_how_far(cluster: DevCluster) -> AbstractContextManager[None]:
