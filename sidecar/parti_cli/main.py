@@ -36,6 +36,7 @@ _COMMANDS = {
     "uncordon": ("change", "uncordon", "End a drain or cordon."),
     "remove": ("change", "remove", "Drain a member and take it out of the cluster."),
     "move": ("change", "move", "Move a partition to a member, or back to automatic placement."),
+    "split": ("split", "split", "Multiply the number of partitions of the running cluster."),
     "transfer-leader": ("change", "transfer_leader", "Hand Raft leadership over."),
     "member": ("member", "member", "Set what the cluster knows of a member."),
     "prepare-to-stop": (

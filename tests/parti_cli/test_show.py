@@ -15,7 +15,13 @@ RunJson = Callable[..., Any]
 
 def test_stats_sums_what_the_members_own(run_json: RunJson) -> None:
     document = run_json("stats")
-    assert document["partitions"] == {"total": 8, "owned": 7, "free": 1, "revoking": 0}
+    assert document["partitions"] == {
+        "total": 8,
+        "owned": 7,
+        "free": 1,
+        "revoking": 0,
+        "unsplit": 0,
+    }
     assert document["leader"] == f"{M1:016x}"
     assert (document["members"], document["ready"]) == (3, 3)
     assert document["member"]["member_id"] == f"{M1:016x}"

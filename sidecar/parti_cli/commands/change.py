@@ -26,7 +26,8 @@ _WAIT_TIMEOUT_S = 120.0
 _AUTOMATIC = "auto"
 
 
-def _wait_options(command: Callable[..., None]) -> Callable[..., None]:
+def wait_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add --no-wait and --wait-timeout."""
     no_wait = click.option(
         "--no-wait", is_flag=True, help="Only ask for it; do not wait until it is done."
     )
@@ -44,7 +45,7 @@ def _wait_options(command: Callable[..., None]) -> Callable[..., None]:
 
 @click.command()
 @click.argument("member")
-@_wait_options
+@wait_options
 @admin_options
 def drain(settings: Settings, member: str, *, no_wait: bool, wait_timeout_s: float) -> None:
     """Hand over all partitions of MEMBER and wait until it owns none.
@@ -65,7 +66,7 @@ def drain(settings: Settings, member: str, *, no_wait: bool, wait_timeout_s: flo
 
 @click.command()
 @click.argument("member")
-@_wait_options
+@wait_options
 @admin_options
 def remove(settings: Settings, member: str, *, no_wait: bool, wait_timeout_s: float) -> None:
     """Drain MEMBER, take it out of the cluster and wait until it is gone.
@@ -189,7 +190,7 @@ def _wait_until_empty(admin: AdminConnection, found: admin_pb2.Member, timeout_s
             said = left
         if left == 0:
             return
-        _sleep_until(deadline, f"{found.name} still owns {left} partitions")
+        sleep_until(deadline, f"{found.name} still owns {left} partitions")
 
 
 def _wait_until_left(
@@ -215,10 +216,11 @@ def _wait_until_gone(admin: AdminConnection, found: admin_pb2.Member, timeout_s:
         if now.partitions_owned != said:
             output.note(f"{found.name} owns {now.partitions_owned} partitions")
             said = now.partitions_owned
-        _sleep_until(deadline, f"{found.name} is still a member")
+        sleep_until(deadline, f"{found.name} is still a member")
 
 
-def _sleep_until(deadline: float, state: str) -> None:
+def sleep_until(deadline: float, state: str) -> None:
+    """Pause before the next look; past the deadline, fail with the state that was reached."""
     if time.monotonic() >= deadline:
         raise CliError(
             f"{state} and the time to wait is over",

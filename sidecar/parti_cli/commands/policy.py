@@ -60,7 +60,7 @@ def set_policy(settings: Settings, assignments: tuple[str, ...]) -> None:
 def bootstrap(settings: Settings, cluster_id: str, partitions: int) -> None:
     """Make the member at --addr, which has no state yet, the first of a new cluster.
 
-    Do this once, at one member; the others join it. The number of partitions is fixed for ever.
+    Do this once, at one member; the others join it. `parti split` adds partitions later.
     JSON: {cluster_id, partitions}.
     """
     request = admin_pb2.BootstrapRequest(cluster_id=cluster_id, partitions=partitions)

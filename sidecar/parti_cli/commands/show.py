@@ -35,8 +35,8 @@ def phase_name(phase: app_pb2.Phase) -> str:
 def stats(settings: Settings) -> None:
     """Show the cluster at a glance, seen by one member.
 
-    JSON: {cluster_id, incarnation, mode, partitions: {total, owned, free, revoking}, leader,
-    members, ready, member: {member_id, name, version, state, raft_role, term, commit_index,
+    JSON: {cluster_id, incarnation, mode, partitions: {total, owned, free, revoking, unsplit},
+    leader, members, ready, member: {member_id, name, version, state, raft_role, term, commit_index,
     applied_index, session, apply_lag, drained, lease_remaining_ms, worker_attached,
     parked_messages, in_flight_messages, tls: {mode, certificate_sha256, trusted_sha256,
     expires_unix_ms, plain_connections, outdated_streams, complaint} or null}}.
@@ -51,6 +51,8 @@ def stats(settings: Settings) -> None:
         return
     moving, free = status.partitions_revoking, status.partitions_free
     partitions = f"{status.partitions}: {owned} owned, {moving} moving, {free} free"
+    if status.partitions_unsplit:
+        partitions += f"; {status.partitions_unsplit} still to be split"
     output.fields(
         [
             ("cluster", f"{status.cluster_id or 'none yet'}  ({status.mode})"),
@@ -112,6 +114,7 @@ def _stats_json(
             "owned": owned,
             "free": status.partitions_free,
             "revoking": status.partitions_revoking,
+            "unsplit": status.partitions_unsplit,
         },
         "leader": _id_or_none(status.leader),
         "members": len(everyone),
@@ -212,7 +215,7 @@ def partitions(settings: Settings) -> None:
                 item.partition,
                 named(item.owner, names),
                 item.epoch,
-                phase_name(item.phase),
+                "awaits split" if item.unborn else phase_name(item.phase),
                 named(item.target, names),
             )
             for item in reply.partitions

@@ -75,6 +75,7 @@ def reading(member: Member, table_meter: TableMeter, watchers: int, now_ms: int)
         members=len(table.members),
         level=table.level,
         newest_level=member.leadership.raising.newest_level,
+        partitions_unsplit=len(table.splits.pending),
         member_loads=_loads(member),
         commands_rejected={
             reason.name.lower(): count for reason, count in table.rejections.items() if count

@@ -104,6 +104,7 @@ class MemberReading(msgspec.Struct, frozen=True):
     members: int
     level: int  # of the cluster
     newest_level: int  # that this program can
+    partitions_unsplit: int = 0
     member_loads: Sequence[float] = ()  # of members that may own partitions; on the leader
     commands_rejected: Mapping[str, int] = msgspec.field(default_factory=dict)  # by reason
 

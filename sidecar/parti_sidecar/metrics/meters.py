@@ -102,6 +102,7 @@ class TableMeter:
         """Begin with this table."""
         every = map(PartitionId, range(table.partitions))
         self._unowned = {each for each in every if table.phase[each] is not Phase.OWNED}
+        self._unowned.difference_update(table.splits.unborn)
         self._counted_to_ms = now_ms
 
     def changed(
@@ -117,7 +118,7 @@ class TableMeter:
         self._lease_ms = table.lease_ttl_ms * (1 + CLOCK_RATE_ERROR)
         newest_unix_ms = 0
         for partition in partitions:
-            if table.phase[partition] is Phase.OWNED:
+            if table.phase[partition] is Phase.OWNED or partition in table.splits.unborn:
                 self._unowned.discard(partition)
             else:
                 self._unowned.add(partition)

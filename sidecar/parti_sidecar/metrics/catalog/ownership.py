@@ -65,6 +65,11 @@ OWNERSHIP = (
         "parti_partitions_free", "Partitions nobody owns.", of_member(lambda m: m.partitions_free)
     ),
     gauge(
+        "parti_partitions_unsplit",
+        "Partitions that the split under way has still to divide.",
+        of_member(lambda member: member.partitions_unsplit),
+    ),
+    gauge(
         "parti_partitions_revoking",
         "Partitions their owner is handing over.",
         of_member(lambda member: member.partitions_revoking),
