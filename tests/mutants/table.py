@@ -13,6 +13,7 @@ from tests.mutants.ownership import OWNERSHIP
 from tests.mutants.raft_elections import RAFT_ELECTIONS
 from tests.mutants.raft_groups import RAFT_GROUPS
 from tests.mutants.raft_log import RAFT_LOG
+from tests.mutants.splits import SPLITS
 from tests.mutants.stores import STORES
 
 MUTANTS: Final = (
@@ -24,6 +25,7 @@ MUTANTS: Final = (
     *OWNERSHIP,
     *LEVELS,
     *MESSAGES,
+    *SPLITS,
     *STORES,
     *OPERATING,
 )

@@ -67,6 +67,12 @@ class FakeTable:
         for member in (ME, OTHER, THIRD):
             self.members[member] = FakeMember(SessionId(member * 100))
 
+    def split(self, partitions: int) -> None:
+        more, self.partitions = FakeTable(partitions - self.partitions), partitions
+        self.splits.begin(partitions)
+        for column in ("owner", "session", "epoch", "phase", "target"):
+            getattr(self, column).extend(getattr(more, column))
+
     def grant(self, partition: int, member: MemberId) -> None:
         self.applied_index = LogIndex(self.applied_index + 1)
         self.owner[partition] = member

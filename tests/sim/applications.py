@@ -102,6 +102,7 @@ class Worker(Application):
     def __init__(self, machine: Machine, rng: Random, name: str, manners: Manners) -> None:
         super().__init__(machine, rng, name)
         self.manners = manners
+        self._moduli: dict[Row, int] = {}
         self._epochs: dict[Row, Epoch] = {}
         self._lease_until_ms = 0
 
@@ -121,6 +122,8 @@ class Worker(Application):
             self._prolong(frame.lease.until_boottime_ms)
         for assign in frame.assign:
             self._assign((assign.partition, assign.epoch))
+            self._moduli[assign.partition, assign.epoch] = assign.partitions
+            self.world.fence_checks.assigned(assign, self.world.raft_checks.canon.table)
         if frame.HasField("deliver"):
             self._deliver(frame.deliver)
         for cancel in frame.cancel:
@@ -164,7 +167,7 @@ class Worker(Application):
         headers = dict(zip(deliver.headers_at, deliver.headers, strict=True))
         for position, (item_id, partition, number, uid) in enumerate(rows):
             key = deliver.key[position] if deliver.key else b""
-            assert not key or partition_of(key, self.world.plan.partitions) == partition, key
+            assert not key or partition_of(key, self._moduli[partition, number]) == partition, key
             assert headers.get(position, b"") == (uid if key else b""), f"headers of {uid!r}"
             epoch = self._epochs.get((partition, number))
             if epoch is None or epoch.revoked or epoch.cut:
@@ -275,7 +278,7 @@ class Client(Application):
         plan = self.world.plan
         if self.world.load_on:
             messages = self.rng.choice((1, 1, 2, 6))
-            partitions = [self.rng.randrange(plan.partitions) for _ in range(messages)]
+            partitions = [self.rng.randrange(plan.slots) for _ in range(messages)]
             self.send(partitions, self.rng.choice(plan.timeouts_ms), idempotent_share=0.3)
         self.after(self.rng.randint(*plan.send_every_us), self._work)
 
@@ -299,9 +302,9 @@ class Client(Application):
             self.world.message_checks.send(uid, target, idempotent=idempotent)
             self._waiting[self._last_id] = uid, done[position] if done else None
             frame.id.append(self._last_id)
-            by_key = self.rng.random() < BY_KEY
+            by_key = self.rng.random() < BY_KEY or target >= self.world.plan.partitions
             frame.partition.append(NO_PARTITION if by_key else target)
-            frame.key.append(key_of(target, self.world.plan.partitions) if by_key else b"")
+            frame.key.append(key_of(target, self.world.plan.slots) if by_key else b"")
             frame.payload.append(uid)
             if by_key:
                 frame.headers_at.append(position)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 class Sent:
     """One message of a client."""
 
-    partition: int
+    partition: int  # after the last split
     idempotent: bool
     origin: str = ""  # the run of the member that it entered at
     order: int = 0  # in which it entered there
@@ -64,16 +64,19 @@ class MessageChecks:
         rows = zip(batch.payloads, batch.partitions, batch.epochs, strict=True)
         for uid, partition, epoch in rows:
             message = self.sent[uid]
-            assert message.partition == partition, f"{uid!r} at the wrong partition {partition}"
+            assert process.member is not None
+            holder = process.member.table.splits.holder(message.partition)
+            assert holder == partition, f"{uid!r} at the wrong partition {partition}"
             assert message.executed is not Executed.NO or message.outcome in ("", "gone"), (
                 f"{uid!r} is admitted after its outcome: {message.story()}"
             )
             if not message.admissions and not overtime and not message.again:
-                self._in_order(uid, message)
+                for lane in sorted({message.partition, partition}):
+                    self._in_order(uid, message, lane)
             message.admissions.append((process.name, epoch))
 
-    def _in_order(self, uid: bytes, message: Sent) -> None:
-        lane = message.origin, message.partition
+    def _in_order(self, uid: bytes, message: Sent, partition: int) -> None:
+        lane = message.origin, partition
         last, other = self._last_order.get(lane, (0, b""))
         assert message.order > last, (
             f"{uid!r} is delivered after {other!r}:\n  {message.story()}\n"

@@ -29,18 +29,20 @@ _MAY_ADMIT = frozenset({Stage.GRANTED, Stage.ASSIGNED, Stage.STARTED})
 class OwnershipChecks:
     """All processes of one run. `live` are those that exist, frozen ones included."""
 
-    def __init__(self, *, overtime_allowed: bool) -> None:
+    def __init__(self, slots: int, *, overtime_allowed: bool) -> None:
+        self._slots = slots
         self._overtime_allowed = overtime_allowed
         self.live: dict[Process, Member] = {}
         self._epochs: list[Epoch] = []
         self._sessions: dict[SessionId, MemberId] = {}
         self._given_up: set[SessionId] = set()  # their members may have asked to have them closed
         self._owning: set[SessionId] = set()
-        self._admitted: dict[int, tuple[int, str]] = {}  # partition -> newest epoch, by whom
+        self._admitted: dict[int, tuple[int, str]] = {}  # slot -> newest epoch, by whom
         self._lease: dict[Process, tuple[SessionId, int]] = {}
 
-    def authority(self, process: Process, member: Member, partition: PartitionId) -> Epoch | None:
+    def authority(self, process: Process, member: Member, slot: int) -> Epoch | None:
         """The epoch under which this member may admit now, if it may."""
+        partition = member.table.splits.holder(slot)
         gate, intake = member.router._gate, member.router._intake
         if not gate.live(process.now_ms()) or not gate.mine(partition):
             return None
@@ -50,16 +52,20 @@ class OwnershipChecks:
         admits = gate.admits(partition, holding.epoch, process.now_ms())
         return holding.epoch if admits else None
 
-    def check_partitions(self, partitions: Iterable[PartitionId]) -> None:
-        for partition in partitions:
+    def _slots_of(self, table: Table, partition: int) -> range:
+        """Members may disagree on a split, so the rules are those of keys, not of partitions."""
+        return range(partition, self._slots, table.splits.modulus(PartitionId(partition)))
+
+    def check_partitions(self, table: Table, partitions: Iterable[PartitionId]) -> None:
+        for slot in (slot for each in partitions for slot in self._slots_of(table, each)):
             holders = [
                 (process.name, epoch)
                 for process, member in self.live.items()
-                if partition < member.table.partitions
+                if member.table.partitions
                 and not self.in_overtime(process)
-                and (epoch := self.authority(process, member, partition)) is not None
+                and (epoch := self.authority(process, member, slot)) is not None
             ]
-            assert len(holders) <= 1, f"partition {partition} has two owners: {holders}"
+            assert len(holders) <= 1, f"partition {slot} has two owners: {holders}"
 
     def in_overtime(self, process: Process) -> bool:
         """Whether it admits although its lease is over; in mode strict nobody does."""
@@ -79,20 +85,21 @@ class OwnershipChecks:
             self._lease[process] = lease
             table = member.table
             mine = [PartitionId(p) for p in range(table.partitions) if table.owner[p] == member.me]
-            self.check_partitions(mine)
+            self.check_partitions(table, mine)
         else:
-            self.check_partitions(changed)
+            self.check_partitions(member.table, changed)
 
     def first_applied(self, table: Table) -> None:
         """An entry takes effect for the first time anywhere."""
+        epochs = [table.epoch[table.splits.holder(slot)] for slot in range(self._slots)]
         if self._epochs:
-            for partition, (old, new) in enumerate(zip(self._epochs, table.epoch, strict=True)):
+            for partition, (old, new) in enumerate(zip(self._epochs, epochs, strict=True)):
                 assert new in (old, old + 1), f"partition {partition}: epoch {old}, then {new}"
-        self._epochs = list(table.epoch)
+        self._epochs = epochs
         for session in self._sessions.keys() - table.sessions.keys():
             self._session_over(session)
         self._sessions, self._owning = dict(table.sessions), set(table.session)
-        self.check_partitions(table.take_changed())
+        self.check_partitions(table, table.take_changed())
 
     def _session_over(self, session: SessionId) -> None:
         """Its lease is over, unless its member wished it to end and owned nothing under it."""
@@ -112,6 +119,12 @@ class OwnershipChecks:
         name = f"{process.name} worker {worker}"
         if self.in_overtime(process):
             return  # only the epoch tells the message from one of the next owner
+        table = self.live[process].table
+        for slot in self._slots_of(table, partition):
+            self._used(slot, epoch, name)
+        self.check_partitions(table, (PartitionId(partition),))
+
+    def _used(self, partition: int, epoch: int, name: str) -> None:
         newest, by = self._admitted.get(partition, (0, ""))
         assert epoch >= newest, (
             f"partition {partition}: {name} admits under epoch {epoch},"
@@ -121,4 +134,3 @@ class OwnershipChecks:
             f"partition {partition}: epoch {epoch} is used by {by} and {name}"
         )
         self._admitted[partition] = epoch, name
-        self.check_partitions((PartitionId(partition),))

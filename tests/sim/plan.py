@@ -9,6 +9,7 @@ from random import Random
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from parti_raft.replica_values import ReplicaLimits
 from parti_shard.limits import RouterLimits
@@ -58,6 +59,7 @@ DISTURBING: Final = (*FAULTS, "full restart")
 AVAILABLE_SHARE: Final = 0.1  # of the seeds run in mode available, which gives up G1 for a time
 UPGRADED_SHARE: Final = 0.25  # of the seeds mix old and new programs
 QUIET_SHARE: Final = 0.08  # of the seeds: operations only, and then nothing may fail
+SPLIT_SEEDS_FROM: Final = 10_000_000  # from here on each cluster multiplies its partitions twice
 # Most seeds are short, for many short ones meet more than few long ones; some things take long.
 TROUBLE_FOR_US: Final = (1 * S, 2 * S, 2 * S, 3 * S, 3 * S, 5 * S, 8 * S, 15 * S)
 PACES_US: Final = ((50 * MS, 500 * MS), (200 * MS, 2 * S), (1 * S, 4 * S))  # trouble to trouble
@@ -87,6 +89,12 @@ class Plan(msgspec.Struct, frozen=True):
     store_every_us: tuple[int, int] = (20 * MS, 300 * MS)
     # Each start of a machine draws an old or a new program, and the level rises after this time.
     level_after_ms: int | None = None
+    splits: tuple[int, ...] = ()  # the numbers that the partitions grow to
+
+    @property
+    def slots(self) -> int:
+        """The last number of partitions: keys of one slot stay together through every split."""
+        return max((self.partitions, *self.splits))
 
     @property
     def quiet(self) -> bool:
@@ -95,6 +103,18 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 def make_plan(seed: int) -> Plan:
+    plan = _drawn_plan(seed)
+    if seed < SPLIT_SEEDS_FROM:
+        return plan
+    first, *splits = Random(f"splits {seed}").choice(
+        ((1, 2, 6), (2, 6, 12), (3, 6, 12), (4, 8, 16))
+    )
+    return replace(
+        plan, partitions=first, splits=tuple(splits), trouble_for_us=3 * S, level_after_ms=None
+    )
+
+
+def _drawn_plan(seed: int) -> Plan:
     rng = Random(f"plan {seed}")
     members = rng.choice((3, 3, 3, 4, 5))
     troubles = _troubles(rng)

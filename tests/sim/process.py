@@ -18,6 +18,7 @@ from parti_shard.member.router import Router
 from parti_shard.messages.outboxes import CLIENT, WORKER, Destination
 from parti_shard.state_machine.commands import Command
 from parti_sidecar.admin_api.service import AdminService
+from parti_sidecar.app_api.table_messages import add_lineage
 from parti_sidecar.app_api.unary_sends import UnarySends
 from parti_sidecar.host.host import PeerHandshake
 from parti_sidecar.kv_api.service import KvService
@@ -205,7 +206,10 @@ class Process(Actor):
                 self.world.admitted(self, worker, output.deliver)
             if output.closed:
                 self.loop.call_soon(end.give_up)
-            return sidecar_frame(output).SerializeToString()
+            frame = sidecar_frame(output)
+            for assign in frame.assign:
+                add_lineage(assign, router._core.table.splits)
+            return frame.SerializeToString()
 
         def read(data: bytes) -> None:
             said = worker_input(app_pb2.WorkerFrame.FromString(data))

@@ -27,6 +27,7 @@ from tests.sim.coverage import gather
 from tests.sim.plan import Plan, make_plan
 from tests.sim.reached import Cells, recording
 from tests.sim.rpc import open_sim_channel
+from tests.sim.splitting import Splitting
 from tests.sim.timeline import MS, S
 from tests.sim.troubles import Troubles
 from tests.sim.world import World
@@ -155,7 +156,9 @@ def _stories(world: World) -> Iterable[str]:
         yield from (f"  leader: {line}" for line in member.coordinator.story()[-8:])
 
 
-def _what_is_misplaced(leader: Member) -> str:
+def _what_is_misplaced(leader: Member, partitions: int) -> str:
+    if leader.table.partitions != partitions:
+        return f"there are {leader.table.partitions} partitions"
     if not leader.coordinator.leading:
         return "the leader has not applied an entry of its term"
     moves = leader.coordinator.plan()
@@ -170,7 +173,9 @@ class _Run:
 
     def go(self, result: Result) -> None:
         world = self.world
-        Troubles(world)
+        troubles = Troubles(world)
+        if world.plan.splits:
+            Splitting(world, troubles)
         timeline = world.timeline
         timeline.run_until(world.plan.trouble_for_us)
         self._heal()
@@ -264,12 +269,12 @@ class _Run:
         if world.plan.level_after_ms is not None and table.level < NEWEST_LEVEL:
             return f"the level is {table.level}"
         (leader,) = (member for process, member in members if process.me in leaders)
-        return _what_is_misplaced(leader)
+        return _what_is_misplaced(leader, world.plan.slots)
 
     def _probe(self) -> None:
         """A fresh message to every partition through every member is answered."""
         unserved = {
-            machine.name: set(range(self.world.plan.partitions))
+            machine.name: set(range(self.world.plan.slots))
             for machine in self.world.machines
             if not machine.gone
         }

@@ -54,11 +54,14 @@ class Troubles:
     def _happen(self) -> None:
         if self.world.healthy:
             return
+        self._draw()
+        self._plan_next()
+
+    def _draw(self) -> None:
         name = self.rng.choice(self.world.plan.troubles)
         if _TROUBLES[name](self):
             self.world.counts["fault: " + name] += 1
             self.world.note(f"-- {name}")
-        self._plan_next()
 
     # -- helpers
 

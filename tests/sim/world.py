@@ -7,6 +7,7 @@ a phase in which everything must come right within a bounded time (liveness).
 from __future__ import annotations
 
 from collections import Counter, deque
+from collections.abc import Callable
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Final
@@ -29,6 +30,7 @@ from parti_sidecar.storage.base import Identity, StorageError, WriteBatch
 from parti_sidecar.storage.memory import MemoryStorage
 from tests.sim.applications import Client, Manners, Worker
 from tests.sim.coverage import of_member
+from tests.sim.fence_checks import FenceChecks
 from tests.sim.level_checks import LevelChecks
 from tests.sim.loops import ActorLoop
 from tests.sim.machine import Machine
@@ -68,9 +70,13 @@ class World:
         self.healthy = False  # nothing breaks any more
         self.workers_check_lease = plan.workers_check_lease
         self.message_checks = MessageChecks()
-        self.ownership_checks = OwnershipChecks(overtime_allowed=plan.available_for_ms > 0)
+        self.ownership_checks = OwnershipChecks(
+            plan.slots, overtime_allowed=plan.available_for_ms > 0
+        )
         self.store_checks = StoreChecks()
         self.level_checks = LevelChecks()
+        self.fence_checks = FenceChecks()
+        self.table_watchers: list[Callable[[Table], None]] = []
         self.machines: list[Machine] = []
         self.loops: list[ActorLoop] = []
         self._workers = 0
@@ -151,12 +157,13 @@ class World:
 
     def settings_of(self, machine: Machine, address: str) -> MemberSettings:
         plan = self.plan
+        usual_ms = 0 if plan.splits else LEVEL_AFTER_MS
         return MemberSettings(
             profile=Profile(machine.name, address, machine.zone, level=machine.newest_level),
             router=plan.router,
             replica=plan.replica,
             available_for_ms=plan.available_for_ms,
-            level_after_ms=LEVEL_AFTER_MS if plan.level_after_ms is None else plan.level_after_ms,
+            level_after_ms=usual_ms if plan.level_after_ms is None else plan.level_after_ms,
             # Elsewhere sessions are closed at once, whoever still sends.
             removal_grace_ms=REMOVAL_GRACE_MS if plan.quiet else 0,
         )
@@ -212,6 +219,8 @@ class World:
     def _first_applied(self, table: Table, index: int) -> None:
         self.ownership_checks.first_applied(table)
         self.store_checks.first_applied(self.raft_checks.canon.store)
+        for watcher in self.table_watchers:
+            watcher(table)
 
     def admitted(self, process: Process, worker: WorkerId, batch: ForwardBatch) -> None:
         for partition, epoch in dict.fromkeys(zip(batch.partitions, batch.epochs, strict=True)):

@@ -81,6 +81,7 @@ COMMAND = st.one_of(
     st.builds(SetPolicy, POLICY),
     st.builds(DescribeMember, U64, TEXT, U32),
     st.builds(Require, U64),
+    st.builds(Split, U32),
     st.just(Raise(NEWEST_LEVEL + 1)),
 )
 PAIRS = st.lists(st.tuples(PARTITION, U64), max_size=5).map(tuple)

@@ -1,0 +1,54 @@
+"""The leader moves each parent to its own owner, within the limit on moves."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from parti_shard.ids import MemberId, PartitionId
+from parti_shard.leader.explain import explain
+from parti_shard.state_machine.commands import Intent, Raise, Revoke, SetIntent, SetPolicy, Split
+from tests.parti_shard.leader.test_coordinator import POLICY, Scene, settled
+
+
+def splitting(intent: Intent = Intent.NONE) -> Scene:
+    scene = settled()
+    policy = SetPolicy(replace(POLICY, rebalance=False, load_aware=True))
+    scene.apply([Raise(2), policy, SetIntent(MemberId(1), intent), Split(12)])
+    return scene
+
+
+def test_no_more_parents_pause_at_once_than_the_policy_allows() -> None:
+    scene = splitting()
+    assert [type(each) for each in scene.turn()] == [Revoke] * POLICY.moves_in_flight_max
+    assert "when partition 1 is split" in explain(scene.table, scene.coordinator, PartitionId(9))
+
+
+def test_keys_stay_with_their_owner_even_if_it_is_cordoned() -> None:
+    scene = splitting(Intent.CORDON)
+    before = scene.table.owner[:4]
+    scene.settle()
+    assert scene.table.owner == before * 3
+
+
+def test_a_drain_divides_on_the_way() -> None:
+    scene = splitting(Intent.DRAIN)
+    assert sum(isinstance(each, Revoke) for each in scene.settle()) == 4
+    assert scene.table.owner == [2] * 12
+
+
+def test_a_parent_that_another_grant_divided_does_not_pause_again() -> None:
+    scene = splitting()
+    scene.renew(scene.table.owner[3], ((3, scene.table.epoch[3]),))
+    assert [each.partition for each in scene.settle() if isinstance(each, Revoke)] == [0, 1, 2]
+
+
+def test_a_new_leader_finishes_the_split() -> None:
+    scene = splitting()
+    scene.apply(scene.turn())
+    scene.coordinator.became_leader(scene.now_ms)
+    for member in (1, 2):
+        scene.renew(member)
+    for parent in (0, 1):
+        scene.renew(scene.table.owner[parent], ((parent, scene.table.epoch[parent]),))
+    scene.settle()
+    assert all(scene.table.owner)
