@@ -112,9 +112,11 @@ class Load:
         seed: int = 1,
         partitions: Sequence[int] = range(PARTITIONS),
         give_up_s: float | None = None,
+        by_key_share: float = BY_KEY_SHARE,
     ) -> None:
         """`give_up_s`: for how long outcomes are waited for in the end; None: for all of them."""
         self._give_up_s = give_up_s
+        self._by_key_share = by_key_share
         self._senders = list(senders)
         self._burst = per_s * BURST_EVERY_S
         self._timeout_s = timeout_s
@@ -166,7 +168,7 @@ class Load:
 
     def _launch(self, sender: Sender) -> None:
         partition = self._chance.choice(self._partitions)
-        by_key = self._chance.random() < BY_KEY_SHARE
+        by_key = self._chance.random() < self._by_key_share
         task = asyncio.create_task(
             sender.send(
                 partition=None if by_key else partition,
