@@ -15,7 +15,7 @@ All talk only to the sidecar of their own pod (`PARTI_ADDRESS`, default 127.0.0.
 scripts without asyncio there is `SyncClient`; for unit tests of applications `parti.testing`.
 """
 
-from parti import kv
+from parti import feeds, kv
 from parti._client import Client
 from parti._errors import (
     Executed,
@@ -80,6 +80,7 @@ __all__ = [
     "Worker",
     "WorkerCounts",
     "WorkerReplaced",
+    "feeds",
     "kv",
     "partition_of",
 ]

@@ -25,7 +25,7 @@ from parti import _limits as limits
 from parti._companions import Companion
 from parti._errors import Executed, Reason, UnknownOutcome
 from parti._handler import AsyncCallback
-from parti._lanes import Lane, Runners
+from parti._lanes import Lane, OnOutcome, Runners
 from parti._lineage import AsyncOnAssigned, Lineage, lineage_of
 from parti._outbox import Outbox
 from parti._values import EpochEnd, Message, WorkerCounts, boottime_ms
@@ -108,12 +108,13 @@ class Assignment:
 class Tenure:
     """What a companion sees of one epoch of one partition."""
 
-    def __init__(self, assignment: Assignment, runners: Runners) -> None:
+    def __init__(self, assignment: Assignment, runners: Runners, concurrency: Concurrency) -> None:
         self.partition = assignment.partition
         self.epoch = assignment.epoch
         self.lineage = assignment.lineage
         self.assignment = assignment
         self.runners = runners
+        self._concurrency = concurrency
 
     def may_run(self) -> bool:
         """Whether work may begin now: the lease lives, and this epoch is not ending."""
@@ -123,6 +124,27 @@ class Tenure:
         """Wait until work may begin; the end of the epoch cancels the companion that waits."""
         while not self.may_run():
             await self.runners.prolonged.wait()
+
+    def lane_name(self, message: Message) -> bytes | int | None:
+        """Messages with the same one run one after the other."""
+        if self._concurrency == "partition":
+            return None
+        return message.key if self._concurrency == "key" else message.id
+
+    def offer(self, message: Message, on_outcome: OnOutcome) -> bool:
+        """Run a message with an id of `Runners.offer_ids` among the delivered; False: too late."""
+        assignment, name = self.assignment, self.lane_name(message)
+        if assignment.ending:
+            return False
+        if (lane := assignment.lanes.get(name)) is None:
+            lane = assignment.lanes[name] = Lane(assignment, name)
+        self.runners.offered[message.id] = on_outcome
+        assignment.open_count += 1
+        lane.queue.append(message)
+        if not lane.scheduled:
+            self.runners.schedule(lane)
+            self.runners.wake()
+        return True
 
 
 class Ownership:
@@ -177,6 +199,7 @@ class Assignments:
         self._ownership = ownership
         self._outbox = outbox
         self._runners = runners
+        self._concurrency: Concurrency = concurrency
         self._by_key = concurrency == "key"
         self._free = concurrency == "free"
         self._credits_max = credits_max
@@ -314,7 +337,9 @@ class Assignments:
             assignment.accepting = True
             self._outbox.start(assignment.partition, assignment.epoch)
             assignment.companions = tuple(
-                self._spawn(companion.accompany(Tenure(assignment, self._runners)))
+                self._spawn(
+                    companion.accompany(Tenure(assignment, self._runners, self._concurrency))
+                )
                 for companion in self._ownership.companions
             )
 

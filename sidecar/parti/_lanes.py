@@ -6,7 +6,8 @@ the handler directly, message by message. Before it begins a lane it makes sure 
 runner is woken for the remaining ones. So handlers that do not suspend are all served by one
 task within one turn of the loop, and one that does suspends nobody but its own lane.
 
-There are never more busy runners than messages the worker granted credits for.
+There are never more busy runners than messages the worker granted credits for, and records
+that feeds have offered. Those have negative ids, and their outcome goes to the feed.
 
 While the lease is over nothing starts: lanes wait, without a runner, for the next lease or for the
 end of their epoch. Refusing what was delivered would break the order of messages, because what
@@ -16,10 +17,11 @@ comes behind may be on its way already, with a new lease.
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 import time
 from collections import deque
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, Final
@@ -45,6 +47,9 @@ if TYPE_CHECKING:
 logger = logging.getLogger("parti.worker")
 
 RUNNERS_IDLE_MAX: Final = 64
+
+# Hears of an offered message and what its handler raised. NotStartedError: its epoch ended first.
+OnOutcome = Callable[[Any, BaseException | None], None]
 
 
 class Crash:
@@ -96,6 +101,8 @@ class Runners:
         self.payload_bytes_max = limits.GRPC_MESSAGE_BYTES_MAX // 2  # until a sidecar says it
         self.ending: set[tuple[int, int]] = set()  # partitions and epochs: nothing more starts
         self._handler = async_handler(handler, threads, self._may_start)
+        self.offer_ids = itertools.count(-1, -1)
+        self.offered: dict[int, OnOutcome] = {}  # by the id of the message
         self.callers = Callers()
         self._context = copy_context()  # every message begins with these variables
         self._context.run(CALLER.set, self.callers.chain)
@@ -180,7 +187,7 @@ class Runners:
             self._idle.append(idle)
             await idle
 
-    async def _run_lane(self, lane: Lane) -> None:  # noqa: C901 - calls cost every message
+    async def _run_lane(self, lane: Lane) -> None:  # noqa: C901, PLR0912 - calls cost every message
         """Run the messages of a lane until there are none, or no lease."""
         queue, assignment = lane.queue, lane.assignment
         handler = self._handler
@@ -193,6 +200,9 @@ class Runners:
                 self._unleased.append(lane)
                 return
             message = queue.popleft()
+            if self.offered and message.id < 0:
+                await self._run_offered(lane, message)
+                continue
             deadline_ms = message.deadline_ms
             if assignment.ending or (deadline_ms and now_ms >= deadline_ms):
                 self._refuse(assignment, message)
@@ -221,13 +231,40 @@ class Runners:
                 assignment.check_idle()
         _leave(lane)
 
+    async def _run_offered(self, lane: Lane, message: Message) -> None:
+        assignment = lane.assignment
+        outcome: BaseException | None = None
+        try:
+            if assignment.ending:
+                outcome = NotStartedError()
+            else:
+                lane.message = message
+                await in_context(self._context.copy(), self._handler(message))
+        except NotStartedError:
+            lane.queue.appendleft(message)
+            return
+        except GiveBack as request:
+            self._counts.given_back += 1
+            outcome = request
+        except (Exception, asyncio.CancelledError) as error:
+            outcome = error
+            if assignment.cut:
+                forget_cancellation(lane)
+            elif _is_loop_ending(lane, error):
+                raise
+            else:
+                self._count_failure(message, error)
+        self.offered.pop(message.id)(message, outcome)
+        assignment.open_count -= 1
+        assignment.check_idle()
+
     def _pause(self, lane: Lane, message: Message, request: GiveBack) -> bool:
         """Keep a message that was given back first in its lane; False: it was refused instead."""
         self._counts.given_back += 1
         assignment = lane.assignment
         if assignment.ending or request.after >= message.remaining:
             reason = Reason.STALE_EPOCH if assignment.ending else Reason.DEADLINE_EXCEEDED
-            assignment.outbox.fail(message.id, reason, Executed.NO, _text_of(request))
+            assignment.outbox.fail(message.id, reason, Executed.NO, text_of(request))
             return False
         lane.queue.appendleft(message)
         lane.runner = None
@@ -272,7 +309,13 @@ class Runners:
         assignment.check_idle()
 
     def _failed(self, assignment: Assignment, message: Message, error: BaseException) -> None:
-        """Answer with what the handler raised; log it, but not every time."""
+        """Answer with what the handler raised."""
+        self._count_failure(message, error)
+        text = text_of(error)
+        assignment.outbox.fail(message.id, Reason.HANDLER_FAILED, Executed.YES, text)
+
+    def _count_failure(self, message: Message, error: BaseException) -> None:
+        """Log it too, but not every time."""
         self._counts.handler_failures += 1
         now_ms = time.monotonic_ns() // 1_000_000
         if now_ms >= self._log_after_ms:
@@ -283,8 +326,6 @@ class Runners:
                 self._counts.handler_failures,
                 exc_info=error,
             )
-        text = _text_of(error)
-        assignment.outbox.fail(message.id, Reason.HANDLER_FAILED, Executed.YES, text)
 
     def _interrupted(self, lane: Lane, message: Message, error: asyncio.CancelledError) -> None:
         """Tell our cancellation of a cut epoch from the loop's end and the handler's own doing."""
@@ -320,13 +361,18 @@ class Runners:
         self.crash.watch(task)
 
 
-def _text_of(error: BaseException) -> str:
+def text_of(error: BaseException) -> str:
     """Return what an error of the application says, in characters that can be sent."""
     try:
         text = f"{type(error).__name__}: {error}"
     except Exception:  # noqa: BLE001 - its own text is the application's code, too
         text = type(error).__name__
     return text.encode(errors="backslashreplace").decode()
+
+
+def _is_loop_ending(lane: Lane, error: BaseException) -> bool:
+    assert lane.runner is not None
+    return isinstance(error, asyncio.CancelledError) and lane.runner.cancelling() > 0
 
 
 def _leave(lane: Lane) -> None:

@@ -8,7 +8,7 @@ import os
 import signal
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from types import TracebackType
@@ -30,6 +30,8 @@ from parti._loop_watch import LoopWatch
 from parti._sidecar import Sidecar
 from parti._threads import gevent_monkey
 from parti._values import Message, WorkerCounts
+from parti.feeds import Feed, Source
+from parti.feeds._companion import Feeds
 
 logger = logging.getLogger("parti.worker")
 
@@ -70,6 +72,7 @@ class Worker:
         handler: Handler = _no_handler,
         address: str | None = None,
         *,
+        sources: Sequence[Source | Feed] = (),
         concurrency: Concurrency = "partition",
         credits: int = 1_024,  # noqa: A002 - the protocol's word
         partition_credits: int | None = None,
@@ -84,6 +87,7 @@ class Worker:
         Args:
             handler: `async def handle(message)` or a plain function; not needed for `each` alone.
             address: of the sidecar; default `$PARTI_ADDRESS`, then 127.0.0.1:5100.
+            sources: streams of brokers whose records the handler gets too; see `parti.feeds`.
             concurrency: what runs one after the other: "partition", "key" or nothing ("free").
             credits: messages taken at once, over all partitions; at most 65,536.
             partition_credits: of them at most so many of one partition; never above `credits`;
@@ -122,6 +126,8 @@ class Worker:
             on_assigned=async_on_assigned(on_assigned, self._callback_threads),
             on_revoked=async_callback(on_revoked, self._callback_threads),
         )
+        if sources:
+            self._ownership.companions.append(Feeds(sources, concurrency, partition_credits))
         self._follows_splits = on_assigned is None or takes_lineage(on_assigned)
         self._attachment: Attachment | None = None
         self._changed = asyncio.Event()  # attached, or ended

@@ -10,6 +10,7 @@ from parti_shard.state_machine.table import Phase
 from parti_sidecar.host.member_states import is_ready, raft_role
 from parti_sidecar.http_api.pages import ClusterPage, MemberRow
 from parti_sidecar.metrics.exposition import MemberReading, StoreReading
+from parti_sidecar.metrics.feeds import owned_checkpoints
 from parti_sidecar.metrics.meters import TableMeter
 
 
@@ -77,6 +78,9 @@ def reading(member: Member, table_meter: TableMeter, watchers: int, now_ms: int)
         newest_level=member.leadership.raising.newest_level,
         partitions_unsplit=len(table.splits.pending),
         member_loads=_loads(member),
+        feeds=owned_checkpoints(
+            member.store, lambda p: p < table.partitions and table.owner[p] == member.me
+        ),
         commands_rejected={
             reason.name.lower(): count for reason, count in table.rejections.items() if count
         },

@@ -26,6 +26,7 @@ from prometheus_client.core import (
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
+from parti_common.checkpoints import Checkpoint
 from parti_shard.member.router import RouterStats
 from parti_sidecar.http_api.server import Handler, HttpRequest, HttpResponse
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
@@ -106,6 +107,7 @@ class MemberReading(msgspec.Struct, frozen=True):
     newest_level: int  # that this program can
     partitions_unsplit: int = 0
     member_loads: Sequence[float] = ()  # of members that may own partitions; on the leader
+    feeds: Mapping[str, Sequence[Checkpoint]] = msgspec.field(default_factory=dict)  # owned ones
     commands_rejected: Mapping[str, int] = msgspec.field(default_factory=dict)  # by reason
 
 

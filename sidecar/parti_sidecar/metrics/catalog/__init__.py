@@ -9,6 +9,7 @@ with the first failure, and an alert would miss it.
 
 from __future__ import annotations
 
+from parti_sidecar.metrics.catalog.feeds import FEEDS
 from parti_sidecar.metrics.catalog.messages import GATE, MESSAGES
 from parti_sidecar.metrics.catalog.ownership import OWNERSHIP
 from parti_sidecar.metrics.catalog.process import PROCESS
@@ -22,6 +23,7 @@ CATALOG: tuple[MetricDefinition, ...] = (
     *MESSAGES,
     *GATE,
     *STORE,
+    *FEEDS,
     *RAFT,
     *PROCESS,
     *TLS_METRICS,

@@ -1,0 +1,54 @@
+"""The hashes by which brokers and their clients put a key into a partition."""
+
+from __future__ import annotations
+
+import functools
+import struct
+import zlib
+from collections.abc import Callable
+from typing import Final, Literal
+
+import xxhash
+
+KeyHash = Literal["xxh3", "fnv1a", "murmur2", "crc32"]
+
+KEYS_REMEMBERED: Final = 8_192  # hashing in Python costs as much as the rest of a record's way
+_WORD: Final = 0xFFFFFFFF
+_MURMUR: Final = 0x5BD1E995
+
+
+@functools.lru_cache(KEYS_REMEMBERED)
+def fnv1a(key: bytes) -> int:
+    """As `partition()` in subject transforms of NATS."""
+    value = 0x811C9DC5
+    for byte in key:
+        value = (value ^ byte) * 0x01000193 & _WORD
+    return value
+
+
+@functools.lru_cache(KEYS_REMEMBERED)
+def murmur2(key: bytes) -> int:
+    """As Kafka's Java client, with its seed and without the sign."""
+    whole = len(key) & ~3
+    value = 0x9747B28C ^ len(key)
+    for (word,) in struct.iter_unpack("<I", key[:whole]):
+        mixed = word * _MURMUR & _WORD
+        value = (value * _MURMUR ^ (mixed ^ mixed >> 24) * _MURMUR) & _WORD
+    if whole < len(key):
+        value = (value ^ int.from_bytes(key[whole:], "little")) * _MURMUR & _WORD
+    value = (value ^ value >> 13) * _MURMUR & _WORD
+    return (value ^ value >> 15) & 0x7FFFFFFF
+
+
+HASHES: Final[dict[str, Callable[[bytes], int]]] = {
+    "xxh3": xxhash.xxh3_64_intdigest,
+    "fnv1a": fnv1a,
+    "murmur2": murmur2,
+    "crc32": zlib.crc32,
+}
+
+
+def hash_named(name: str) -> Callable[[bytes], int]:
+    if name not in HASHES:
+        raise ValueError(f"key_hash must be one of {', '.join(HASHES)}, not {name!r}")
+    return HASHES[name]

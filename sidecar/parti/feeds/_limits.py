@@ -1,0 +1,27 @@
+"""The limits of feeds and their sources. Times in seconds, sizes in bytes or counts."""
+
+from __future__ import annotations
+
+from typing import Final
+
+# Of one partition: read and not done. A single larger record is taken alone.
+WINDOW_RECORDS_MAX: Final = 1_024
+WINDOW_BYTES_MAX: Final = 1 << 20
+FETCH_RECORDS_MAX: Final = 512
+FETCH_BYTES_MAX: Final = 1 << 20
+POSITION_CHARS_MAX: Final = 200
+
+# Every commit is an entry of the Raft log.
+COMMIT_EVERY_S_MIN: Final = 0.05
+COMMIT_EVERY_S_MAX: Final = 2.0
+CLUSTER_COMMITS_PER_S: Final = 200
+COMMIT_BYTES_TARGET: Final = 256 << 10
+COMMIT_S_MAX: Final = 5.0  # well within the time that a handover may take
+CUT_COMMIT_S_MAX: Final = 0.5  # the sidecar may be gone
+
+CALL_S_MAX: Final = 10.0  # of a broker, or of the application's database
+LOOK_EVERY_S: Final = 5.0  # at the lag, and for a position that a person has set
+REFUSED_PAUSE_S: Final = 5.0  # after what only a person can mend
+LOG_EVERY_S: Final = 1.0  # troubles of one feed
+CANCEL_AGAIN_S: Final = 0.2
+CANCELS_MAX: Final = 10

@@ -1,0 +1,34 @@
+"""What workers have noted about their feeds, read from the store at scrape time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from parti_common.checkpoints import PREFIX, Checkpoint, Slot, checkpoint_of, current, slot_of
+from parti_kv.limits import RANGE_ITEMS_MAX
+from parti_kv.store import KvStore
+
+PAGES_MAX = 64  # a scrape blocks the loop, and applications may keep keys of their own there
+
+
+def owned_checkpoints(store: KvStore, owns: Callable[[int], bool]) -> dict[str, list[Checkpoint]]:
+    """By feed. Each member tells of its own partitions, so the sum is the cluster's."""
+    found: dict[Slot, Checkpoint] = {}
+    after = None
+    for _ in range(PAGES_MAX):
+        page = store.page(PREFIX.encode(), after, RANGE_ITEMS_MAX)
+        for item in page.items:
+            slot = slot_of(item.key)
+            if (
+                slot
+                and owns(slot.partition)
+                and (one := checkpoint_of(item.record.value)) is not None
+            ):
+                found[slot] = one
+        if not page.more:
+            break
+        after = page.items[-1].key
+    by_feed: dict[str, list[Checkpoint]] = {}
+    for slot, checkpoint in current(found).items():
+        by_feed.setdefault(slot.feed, []).append(checkpoint)
+    return by_feed
