@@ -85,7 +85,7 @@ async def opened(
 
 
 @pytest.fixture
-def house(tmp_path: Path) -> Open:
+def house(tmp_path: Path, connections_end: None) -> Open:
     return functools.partial(opened, tmp_path)
 
 
