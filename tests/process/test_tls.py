@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from hashlib import sha256
 from pathlib import Path
@@ -12,9 +13,10 @@ from pathlib import Path
 import pytest
 
 from parti_cli.errors import CliError
+from parti_common.credentials import load_credentials
 from parti_operator.certificates import KeyPair
 from parti_proto import admin_pb2
-from tests.certificates import authority, folder
+from tests.certificates import CLUSTER, authority, folder
 from tests.process.history import Outcome, Sent
 from tests.process.load import Load, settled
 from tests.process.pods import Pod, bootstrap, join_flags, pods, wait_voters
@@ -199,3 +201,30 @@ async def test_the_leaders_log_names_who_asked_another_member(tmp_path: Path) ->
         ]
         assert sorted(map(len, calls)) == [1, 2], "one line at each member that it comes through"
         assert all('caller="parti:///admin (admin)"' in line for lines in calls for line in lines)
+
+
+@pytest.mark.usefixtures("connections_end")
+async def test_no_lease_is_lost_while_200_members_dial_at_once(tmp_path: Path) -> None:
+    """Each has three connections, and their handshakes run on the loop that renews all leases."""
+    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as everybody:
+        await ready_with(everybody, files := folder(tmp_path / "files", authority(), role=""))
+        await wait_voters(everybody[0], 3)
+        for pod in everybody:
+            await pod.wait(lambda pod=pod: pod.status().session > 0, lambda: "has no session")
+        sessions = [pod.status().session for pod in everybody]
+        context = load_credentials(files).client
+        host, _, port = everybody[0].peer.rpartition(":")
+
+        async def dial() -> None:
+            while True:
+                with suppress(ConnectionError):  # whoever waited too long is sent away
+                    _, writer = await asyncio.open_connection(
+                        host, int(port), ssl=context, server_hostname=CLUSTER
+                    )
+                    return writer.transport.abort()
+
+        async with asyncio.timeout(90):
+            await asyncio.gather(*(dial() for _ in range(200 * 3)))
+        after = [pod.status() for pod in everybody]
+        assert [status.session for status in after] == sessions
+        assert all(status.lease_remaining_ms > 0 for status in after)
