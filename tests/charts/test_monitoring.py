@@ -133,6 +133,14 @@ def test_every_alert_is_whole() -> None:
         assert alert["annotations"]["description"].endswith(".")
 
 
+def test_no_step_of_a_runbook_deletes_a_claim_without_the_check_of_the_majority() -> None:
+    page = (crd.ROOT / "docs" / "runbooks.md").read_text(encoding="utf-8")
+    steps = re.findall(r"^\d+\. .*(?:\n +.*)*", page, re.MULTILINE)
+    deleting = [step for step in steps if re.search(r"[Dd]elete\s+(its|the)\s+claim", step)]
+    assert deleting
+    assert [step for step in deleting if "#before-a-claim-is-deleted" not in step] == []
+
+
 def test_every_alert_has_a_section_in_the_runbooks_and_no_section_is_left_over() -> None:
     page = (crd.ROOT / "docs" / "runbooks.md").read_text(encoding="utf-8")
     links = {alert["annotations"]["runbook_url"] for _, alert in _alerts()}

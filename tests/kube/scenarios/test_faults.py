@@ -7,6 +7,22 @@ import pytest
 from tests.kube.scenarios.objects import NAME, SIDECAR, WORKER
 from tests.kube.scenarios.world import World
 
+# A client of the Service as the manual advises it: a short connect timeout, and another attempt.
+CLIENT = """
+import http.client, sys
+for _request in range(15):
+    for _attempt in range(30):
+        connection = http.client.HTTPConnection(sys.argv[1], 5103, timeout=0.3)
+        try:
+            connection.connect()
+        except OSError:
+            continue
+        connection.sock.settimeout(10)
+        connection.request("GET", "/healthz")
+        print(connection.getresponse().status)
+        break
+"""
+
 
 @pytest.fixture(scope="module", autouse=True)
 def _applied(world: World) -> None:
@@ -38,9 +54,13 @@ def test_the_successor_of_a_pod_deleted_by_force_waits_for_its_end(world: World)
 
 def test_a_node_without_power_is_left_and_comes_back(world: World) -> None:
     node = world.cluster.nodes().node(world.node_of(world.leader()))
+    other = next(pod for pod in world.pods() if pod["spec"]["nodeName"] != node.name)
+    ask = ("python", "-c", CLIENT, world.child("api/v1", "services", NAME)["spec"]["clusterIP"])
     with world.scenario("power off of the leader's node", graceful=False):
         node.kill()
         try:
+            said = world.kubectl.exec(other["metadata"]["name"], *ask, container=WORKER)
+            assert said.split() == ["200"] * 15, "while the Service still lists the dead pod"
             world.wait_owned_without(node.name)
         finally:
             node.start()
