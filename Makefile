@@ -95,16 +95,15 @@ process: $(STAMP) ## Tests of real processes: they measure time, so nothing of e
 
 # Leaves watches and proxies of the nodes silent for a minute: by `make scenarios`, not before others.
 OUTAGE := tests/kube/scenarios/test_outage.py
-# Waits minutes for the kubelets to bring other certificates into pods: by `make scenarios`, too.
-ENCRYPTION := tests/kube/scenarios/test_encryption.py
+# Some wait minutes for the kubelets to bring other certificates into pods: by `make scenarios`, too.
+KUBE_MARKS ?= not slow_on_kube
 # Of the tool alone; all that it can do, the scenarios have it do.
 TESTBED := tests/kube/test_testbed.py
 
 # Kubernetes' programs may keep four times the garbage: there is memory, and no processor time to waste.
 kube scenarios testbed: export GOGC := 400
 kube: $(STAMP) ## The tests that need Kubernetes: a cluster of three nodes on this machine, as root
-	$(BIN)/python -m pytest tests/kube --ignore=$(OUTAGE) --ignore=$(ENCRYPTION) \
-	  --ignore=$(TESTBED)
+	$(BIN)/python -m pytest tests/kube --ignore=$(OUTAGE) -m "$(KUBE_MARKS)" --ignore=$(TESTBED)
 
 scenarios: $(STAMP) ## Only parti under load, one trouble after the other, an outage of the API server too
 	$(BIN)/python -m pytest tests/kube/scenarios

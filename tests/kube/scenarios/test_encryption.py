@@ -1,8 +1,7 @@
 """A PartiCluster without a word about it has encrypted members that know every caller.
 
-One cluster under load all the time: what strangers and people reach of it, another CA, the way back
-to plain traffic and up again, with the leading operator killed in each step. A kubelet takes up to
-a minute and a half to renew the files of a pod, so each step does.
+One cluster under load all the time: what strangers and people reach of it, and another CA. The way
+from a released cluster to TLS and back is in `test_upgrade.py`.
 """
 
 from __future__ import annotations
@@ -12,6 +11,7 @@ import json
 import os
 import subprocess
 import sys
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
@@ -19,13 +19,12 @@ import yaml
 
 from parti_operator import names
 from parti_operator.certificates import authorities_of, is_signed_by
+from tests.kube.scenarios.encryption import STEPS_DEADLINE_S, encrypted, kill_operator, mode
 from tests.kube.scenarios.installation import Installation
-from tests.kube.scenarios.objects import NAME, WORKER
+from tests.kube.scenarios.objects import NAME, SIDECAR, WORKER
 from tests.kube.scenarios.world import World
 from tests.kube.testbed import programs
-from tools.render_manifests import NAMESPACE
 
-STEPS_DEADLINE_S = 600.0
 CA = "parti-operator-ca"
 COMMAND_DEADLINE_S = 90.0
 
@@ -49,25 +48,19 @@ for port in map(int, sys.argv[2:]):
             answer = b""
         print(port, way, "answers" if answer else "is silent")
 """
-
-
-def encrypted(world: World) -> tuple[str, str]:
-    """The condition."""
-    rows = {row["type"]: row for row in world.status().get("conditions", ())}
-    return rows["Encrypted"]["status"], rows["Encrypted"]["reason"]
-
-
-def mode(world: World) -> str:
-    """What members are told."""
-    found = world.child("api/v1", "configmaps", f"{NAME}-tls-mode")
-    return "" if found is None else str(found["data"]["mode"])
-
-
-def kill_operator(world: World, installation: Installation) -> None:
-    """The one that leads; another follows."""
-    holder = installation.holder()
-    world.kill_container(installation.pod(installation.leader()), "operator")
-    world.wait("another one to lead", lambda: installation.holder() not in {"", holder})
+# Says what the HTTP port answers to another pod, which claims to be of the same machine.
+SCAN = """
+import http.client, sys
+for call in sys.argv[2:]:
+    connection = http.client.HTTPConnection(sys.argv[1], 5103, timeout=10)
+    connection.request(*call.split(), headers={"Host": "localhost"})
+    print(connection.getresponse().status)
+"""
+OPEN = ("GET /startupz", "GET /healthz", "GET /readyz", "GET /metrics")
+CLOSED = (
+    *("GET /", "POST /v1/send?key=a", "GET /send?partition=0", "GET /get?key=a"),
+    *("GET /set?key=a&value=b", "GET /v1/kv/a", "PUT /v1/kv/a", "DELETE /v1/kv/a"),
+)
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -81,11 +74,15 @@ def test_members_are_encrypted_and_strangers_get_no_answer(world: World) -> None
     world.wait("encryption", lambda: encrypted(world) == ("True", "Encrypted"))
     assert mode(world) == "require"
     address = world.pod(f"{NAME}-1")["status"]["podIP"]
-    ports = ("5101", "5102", "5104")
+    ports = ("5100", "5101", "5102", "5104")
     ask = ("python", "-c", STRANGER, address, *ports)
     said = world.kubectl.exec(f"{NAME}-0", *ask, container=WORKER, deadline_s=90)
     expected = [f"{port} {way} is silent" for port in ports for way in ("plain", "tls")]
     assert said.splitlines() == expected
+    scan = ("python", "-c", SCAN, address, *OPEN, *CLOSED)
+    statuses = world.kubectl.exec(f"{NAME}-0", *scan, container=WORKER).split()
+    answered = dict(zip((*OPEN, *CLOSED), statuses, strict=True))
+    assert answered == dict.fromkeys(OPEN, "200") | dict.fromkeys(CLOSED, "403")
     fetch = f"import urllib.request as u; print(u.urlopen('http://{address}:5103/metrics').read())"
     metrics = world.kubectl.exec(f"{NAME}-0", "python", "-c", fetch, container=WORKER)
     assert "parti_tls_plain_connections 0.0" in metrics
@@ -156,52 +153,72 @@ def _parti(
     )
 
 
+def file_of(world: World, name: str) -> bytes:
+    """One of the members' Secret."""
+    data = world.child("api/v1", "secrets", f"{NAME}-tls")
+    assert data is not None
+    return base64.b64decode(data["data"][name])
+
+
+def ask_for_another_ca(world: World, installation: Installation) -> None:
+    """An operator that begins to lead looks at once, else it would within ten minutes."""
+    installation.kubectl("annotate", "secret", CA, f"{names.RENEW_CA_ANNOTATION}=true")
+    kill_operator(world, installation)
+    world.wait("both to be trusted", lambda: len(authorities_of(file_of(world, "ca.crt"))) == 2)
+
+
+def wait_one_ca(world: World) -> None:
+    world.wait(
+        "the former CA to go",
+        lambda: len(authorities_of(file_of(world, "ca.crt"))) == 1,
+        STEPS_DEADLINE_S,
+    )
+
+
+@pytest.mark.slow_on_kube
 @pytest.mark.timeout(900)
 def test_another_ca_comes_with_no_pod_replaced(world: World, installation: Installation) -> None:
-    def file(name: str) -> bytes:
-        data = world.child("api/v1", "secrets", f"{NAME}-tls")
-        assert data is not None
-        return base64.b64decode(data["data"][name])
-
-    first, processes = file("ca.crt"), world.processes()
-    annotate = ("annotate", "secret", CA, f"{names.RENEW_CA_ANNOTATION}=true")
-    world.cluster.kubectl.within(NAMESPACE)(*annotate)
+    first, processes = file_of(world, "ca.crt"), world.processes()
     with world.scenario("another CA, the leading operator killed in each step", graceful=True):
-        kill_operator(world, installation)
-        world.wait("both to be trusted", lambda: len(authorities_of(file("ca.crt"))) == 2)
+        ask_for_another_ca(world, installation)
         kill_operator(world, installation)
         world.wait(
             "the new one to sign",
-            lambda: not is_signed_by(file("tls.crt"), first),
+            lambda: not is_signed_by(file_of(world, "tls.crt"), first),
             STEPS_DEADLINE_S,
         )
         kill_operator(world, installation)
-        world.wait(
-            "the first one to go",
-            lambda: len(authorities_of(file("ca.crt"))) == 1,
-            STEPS_DEADLINE_S,
-        )
-    assert file("ca.crt") != first
+        wait_one_ca(world)
+    assert file_of(world, "ca.crt") != first
     assert world.processes() == processes
 
 
-@pytest.mark.timeout(1_800)
-def test_a_running_cluster_goes_to_plain_traffic_and_back(
+@pytest.mark.slow_on_kube
+@pytest.mark.timeout(900)
+def test_another_ca_waits_for_a_node_that_is_cut_off(
     world: World, installation: Installation
 ) -> None:
-    def reach(step: str) -> None:
-        world.wait(f"mode {step}", lambda: mode(world) == step, STEPS_DEADLINE_S)
-        kill_operator(world, installation)
+    """Messages on their way to that node may fail, as whenever a cable is cut."""
+    installation.install()  # containers that were killed often start again late
+    first = file_of(world, "ca.crt")
+    with_members = {pod["spec"]["nodeName"] for pod in world.pods()}
+    with_operators = {pod["spec"]["nodeName"] for pod in installation.pods()}
+    node = world.cluster.nodes().node(min(with_members - with_operators))
+    with world.scenario("another CA, a node cut off meanwhile", graceful=False):
+        node.cut()
+        try:
+            ask_for_another_ca(world, installation)
+            world.wait("the others to trust both", lambda: trust_both(world, but=node.name))
+            assert is_signed_by(file_of(world, "tls.crt"), first)
+        finally:
+            node.heal()
+        wait_one_ca(world)
+    assert not is_signed_by(file_of(world, "tls.crt"), first)
 
-    world.wait_whole()
-    world.wait("encryption", lambda: encrypted(world)[0] == "True", STEPS_DEADLINE_S)
-    with world.scenario("from TLS to plain, operator killed in each step", graceful=True):
-        world.apply(tls={"enabled": False})
-        reach("prefer")
-        reach("accept")
-        world.wait("the end", lambda: encrypted(world)[1] == "Disabled", STEPS_DEADLINE_S)
-    with world.scenario("from plain to TLS, operator killed in each step", graceful=True):
-        world.apply(tls={"enabled": True})
-        reach("prefer")
-        reach("require")
-        world.wait("the end", lambda: encrypted(world)[0] == "True", STEPS_DEADLINE_S)
+
+def trust_both(world: World, *, but: str) -> bool:
+    """Whether the members on all nodes but one have read today's `ca.crt`."""
+    digest = sha256(file_of(world, "ca.crt")).hexdigest()
+    pods = [pod["metadata"]["name"] for pod in world.pods() if pod["spec"]["nodeName"] != but]
+    ask = ("parti", "stats", "--output=json")
+    return all(digest in world.kubectl.exec(pod, *ask, container=SIDECAR) for pod in pods)

@@ -18,6 +18,7 @@ from tests.kube import parti_images
 from tests.kube.clusters import Cluster
 from tests.kube.parti_images import Images
 from tests.kube.proxy import Reader
+from tests.kube.scenarios.encryption import STEPS_DEADLINE_S, encrypted, kill_operator, mode
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import SIDECAR
 from tests.kube.scenarios.table import Table
@@ -41,6 +42,7 @@ class Fleet:
     """An operator that Helm installed, and two clusters."""
 
     kubeconfig: Path
+    operator: Installation
     former: str  # the released sidecar's image
     pinned: World
     free: World
@@ -75,7 +77,7 @@ def fleet(
             kubectl = stack.enter_context(scratch_namespace(cluster.kubectl))
             notes = tmp_path_factory.mktemp(name)
             worlds.append(World(cluster, kubectl, api, images, table, notes))
-        found = Fleet(cluster.kubeconfig, former, *worlds)
+        found = Fleet(cluster.kubeconfig, operator, former, *worlds)
         chart = source / "charts" / "parti"
         found.helm("install", "parti", chart, "--create-namespace", "--set=watch.all=true")
         try:
@@ -147,6 +149,27 @@ def test_a_sidecar_that_restarts_at_any_moment_of_a_roll_reads_its_own_settings(
     assert images_of(world) == {fleet.former}
     config_maps = {one["metadata"]["name"] for one in world.kubectl.items("configmaps")}
     assert names.config_map("orders") in config_maps
+
+
+@pytest.mark.slow_on_kube
+def test_a_released_cluster_goes_to_tls_and_back_before_the_rollback(fleet: Fleet) -> None:
+    world = fleet.free
+
+    def reach(step: str) -> None:
+        world.wait(f"mode {step}", lambda: mode(world) == step, STEPS_DEADLINE_S)
+        kill_operator(world, fleet.operator)
+
+    with world.scenario("made by 0.1: to TLS, operator killed in each step", graceful=True):
+        reach("accept")
+        world.apply(tls={"enabled": True})
+        reach("prefer")
+        reach("require")
+        world.wait("the end", lambda: encrypted(world)[0] == "True", STEPS_DEADLINE_S)
+    with world.scenario("back to plain, operator killed in each step", graceful=True):
+        world.apply(tls={"enabled": False})
+        reach("prefer")
+        reach("accept")
+        world.wait("the end", lambda: encrypted(world)[1] == "Disabled", STEPS_DEADLINE_S)
 
 
 def test_a_rollback_brings_the_former_sidecars_back(fleet: Fleet) -> None:
