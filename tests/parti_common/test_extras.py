@@ -12,11 +12,11 @@ WITHOUT_EXTRAS = """
 import sys
 from importlib import metadata
 
-for module in ("aiohttp", "google_crc32c", "h11", "kopf", "kubernetes", "uvloop"):
+for module in ("aiohttp", "google_crc32c", "httptools", "kopf", "kubernetes", "uvloop"):
     sys.modules[module] = None
 found = metadata.distribution
 def distribution(name):
-    if name in ("h11", "kopf"):
+    if name in ("httptools", "kopf"):
         raise metadata.PackageNotFoundError(name)
     return found(name)
 metadata.distribution = distribution
@@ -40,9 +40,9 @@ def run(code: str, program: str, *arguments: str, directory: Path) -> tuple[int,
 @pytest.mark.parametrize(
     ("program", "arguments", "code", "says"),
     [
-        ("parti_sidecar.main", ("--data-dir", "d"), 2, "'parti[sidecar]'` brings h11"),
+        ("parti_sidecar.main", ("--data-dir", "d"), 2, "'parti[sidecar]'` brings httptools"),
         ("parti_operator.main", (), 2, "'parti[operator]'` brings kopf"),
-        ("parti_cli.main", ("dev", "up"), 1, "'parti[sidecar]'` brings h11"),
+        ("parti_cli.main", ("dev", "up"), 1, "'parti[sidecar]'` brings httptools"),
     ],
 )
 def test_a_missing_extra_is_named(
