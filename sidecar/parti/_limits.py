@@ -57,6 +57,7 @@ ITEM_READS_MAX: Final = 4  # such batches of one set at once
 ITEM_LIST_MS: Final = 5_000  # a worker waits so long for the names before it attaches all the same
 ITEM_PAUSE_MS: Final = 100  # after a failure: doubled each time, jittered
 ITEM_PAUSE_MS_MAX: Final = 30_000
+ITEM_LEASE_READ_MS: Final = 2  # for reading a lease that came while the loop was busy
 ITEM_END_MS: Final = 5_000  # a coroutine that has not ended by then is cancelled again
 
 # Worker.

@@ -18,6 +18,7 @@ import pytest
 import parti
 from parti import _assignments, _limits
 from parti._items.names import Names
+from parti._items.runs import Job, Run
 from parti._kv import Kv
 from parti.testing import FakeSidecar
 from tests.test_docs import ROOT, blocks
@@ -190,6 +191,17 @@ async def test_an_item_takes_no_step_after_a_freeze(
     thawed.set()
     await eventually(lambda: not app.running)
     assert steps == []
+
+
+async def test_an_item_outlives_a_busy_loop_whose_lease_was_renewed() -> None:
+    leased, steps = iter([True, False, True, True]), []
+
+    async def work(_item: parti.Item) -> None:
+        await asyncio.sleep(0)
+        steps.append("went on")
+
+    await Run(Job("s", work, parti.WorkerCounts()), parti.Item("a"), 0, leased.__next__).task
+    assert steps == ["went on"]
 
 
 async def test_a_failing_item_is_called_again_and_one_that_returns_is_not(

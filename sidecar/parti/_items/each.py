@@ -86,6 +86,8 @@ class Each:
     async def _guard_lease(self, runners: Runners) -> None:
         """Cancel all items when the lease ends: a frozen sidecar cannot say so."""
         while True:
+            if runners.lease_until_ms <= boottime_ms():
+                await asyncio.sleep(limits.ITEM_LEASE_READ_MS / 1000)
             left_ms = runners.lease_until_ms - boottime_ms()
             if left_ms <= 0:
                 for share in self._shares.values():

@@ -106,18 +106,26 @@ class Run:
             return False
         return True
 
+    async def _hold(self) -> None:
+        """Stop, unless the loop was only busy and a new lease waits to be read."""
+        await asyncio.sleep(limits.ITEM_LEASE_READ_MS / 1000)
+        if not self._may_run():
+            self.stop()
+            await asyncio.sleep(0)  # the cancellation is raised here
+
     @types.coroutine
     def _while_leased(self, work: Coroutine[Any, Any, None]) -> Generator[Any, Any, None]:
         """Ask before each step: after a freeze the item's timers are due before the lease's."""
         resume: Callable[[Any], Any] = work.send
         value: Any = None
         while True:
+            while not (self.stopped or self._may_run()):
+                try:
+                    yield from self._hold().__await__()
+                except asyncio.CancelledError as error:
+                    resume, value = work.throw, error
             try:
-                if self.stopped or self._may_run():
-                    waits_for = resume(value)
-                else:
-                    self.stop()
-                    waits_for = None  # the task delivers the cancellation in its next step
+                waits_for = resume(value)
             except StopIteration:
                 return
             try:
