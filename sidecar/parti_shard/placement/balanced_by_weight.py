@@ -3,7 +3,7 @@
 Partitions with items are placed first, by weight. The others then even out the counts, so that a
 few items do not crowd all other keys onto one member. Weights have no noise, so the band is
 narrower than that of measured load. Every move leaves both members lighter than the giver was:
-planning ends, and a plan that was carried out asks for no further move.
+placement comes to rest and never swings back.
 """
 
 from __future__ import annotations
@@ -16,11 +16,15 @@ from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.placement.balanced import Slots, balance
 
 UNEVEN_PERCENT = 105  # of the lightest member: up to here nothing moves
+MOVES_MAX = 2_048  # of one plan, which runs on the leader's loop; the next plan goes on
+
+_Pieces = dict[MemberId, list[tuple[int, int]]]  # the weight and the slot of each partition
 
 
 def balance_weights(slots: Slots, weights: list[int], reluctant: list[bool]) -> list[MemberId]:
     """Return an owner for each partition; `reluctant` ones with items stay where they are."""
-    scales = _Scales(slots.capacity)
+    carried = dict.fromkeys(slots.capacity, 0)
+    movable: _Pieces = {member: [] for member in slots.capacity}
     placed = list(slots.chosen)
     orphans = []
     for slot, weight in enumerate(weights):
@@ -29,11 +33,13 @@ def balance_weights(slots: Slots, weights: list[int], reluctant: list[bool]) -> 
         member = placed[slot] or slots.current[slot]
         if member not in slots.capacity:
             orphans.append(slot)
-        elif placed[slot] or reluctant[slot]:
+            continue
+        carried[member] += weight
+        if placed[slot] or reluctant[slot]:
             placed[slot] = member
-            scales.add(member, weight)
         else:
-            scales.put(member, weight, slot)
+            movable[member].append((weight, slot))
+    scales = _Scales(slots.capacity, carried, movable)
     for slot in sorted(orphans, key=lambda slot: -weights[slot]):
         scales.put(scales.lightest(), weights[slot], slot)
     scales.even_out()
@@ -46,11 +52,13 @@ def balance_weights(slots: Slots, weights: list[int], reluctant: list[bool]) -> 
 class _Scales:
     """What each member carries, and the members in the order of that per capacity."""
 
-    def __init__(self, capacity: dict[MemberId, int]) -> None:
+    def __init__(
+        self, capacity: dict[MemberId, int], carried: dict[MemberId, int], movable: _Pieces
+    ) -> None:
         self._capacity = capacity
-        self._carried = dict.fromkeys(capacity, 0)
+        self._carried = carried
         self._order = sorted(map(self._rank, capacity))
-        self.movable: dict[MemberId, list[tuple[int, int]]] = {member: [] for member in capacity}
+        self.movable = {member: sorted(pieces) for member, pieces in movable.items()}
 
     def lightest(self) -> MemberId:
         return self._order[0][-1]
@@ -65,7 +73,7 @@ class _Scales:
         insort(self.movable[member], (weight, slot))
 
     def even_out(self) -> None:
-        while True:
+        for _ in range(MOVES_MAX):
             taker = self.lightest()
             giver, position = self._next_move(taker)
             if not giver:
