@@ -20,6 +20,7 @@ from typing import Final
 
 import pytest
 
+from tests import go_client
 from tests.kube.testbed.commands import TestbedError, run, say
 from tests.kube.testbed.host import apt_get
 from tests.kube.testbed.layout import cache_folder
@@ -87,6 +88,7 @@ def go_module(module: str, version: str) -> Built:
 PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "redis-server": Packaged("redis-server"),
     "postgres": Packaged("postgresql", "usr/lib/postgresql/*/bin/postgres"),
+    "grpc-go": Built(go_client.version(), go_client.build),
     "socat": Packaged("socat"),
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
     "chromium": Packaged("chromium"),

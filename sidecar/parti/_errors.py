@@ -141,11 +141,11 @@ class WorkerReplaced(NotExecuted):
 
 def error_from_detail(detail: ErrorDetail) -> PartiError:
     """Make the exception of a refusal the sidecar wrote into a frame or a status."""
-    from parti_common.error_details import exact_reason  # noqa: PLC0415 - only who has it needs gRPC
+    from parti_common import error_details  # noqa: PLC0415 - only who has it needs gRPC
 
     try:
-        reason = Reason(exact_reason(detail))
-        executed = Executed(detail.executed)
+        reason = Reason(error_details.exact_reason(detail))
+        executed = Executed(error_details.executed_of(detail))
     except ValueError:  # a newer sidecar: what is not understood is not known
         reason, executed = Reason.INTERNAL, Executed.UNKNOWN
     message = detail.message or reason.name.lower().replace("_", " ")

@@ -28,6 +28,13 @@ def exact_reason(detail: errors_pb2.ErrorDetail) -> int:
     return newer if newer and newer in errors_pb2.Reason.values() else detail.reason
 
 
+def executed_of(detail: errors_pb2.ErrorDetail) -> int:
+    """Give whether it ran. NO is also the default of a missing detail, which has no reason."""
+    if detail.reason == errors_pb2.REASON_OK and detail.executed == errors_pb2.EXECUTED_NO:
+        return errors_pb2.EXECUTED_UNKNOWN
+    return detail.executed
+
+
 def reason_name(detail: errors_pb2.ErrorDetail) -> str:
     """Name the reason; a newer sidecar may give one that this program does not know."""
     reason = exact_reason(detail)

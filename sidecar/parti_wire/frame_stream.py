@@ -321,6 +321,7 @@ class FrameStream(asyncio.Protocol):
         detail = self._side.detail_of(error)
         if self.served and _claims_too_much(detail):
             detail.executed = errors_pb2.EXECUTED_UNKNOWN
+            detail.not_executed = False
             error = self._side.error_from(detail)
         self.say(FrameKind.END, detail.SerializeToString())
         self._conclude(error)

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.status import INTERNAL_TEXT
@@ -359,3 +360,13 @@ async def test_a_close_sends_what_was_written() -> None:
             await raw.read()
         await user.stream.closed
         user.stream.close()
+
+
+@on_uvloop
+async def test_the_end_of_a_served_stream_does_not_invite_sending_again() -> None:
+    async with raw_stream() as (user, raw):
+        assert user.stream is not None
+        user.stream.served = True
+        user.stream.end(PartiError(Failure(Reason.OVERLOADED, Executed.NO)))
+        said = errors_pb2.ErrorDetail.FromString((await raw.read())[1])
+        assert (said.executed, said.not_executed) == (errors_pb2.EXECUTED_UNKNOWN, False)

@@ -164,7 +164,7 @@ class Server:
 
 async def abort(context: Any, reason: errors_pb2.Reason) -> None:
     """End a call with a reason; it was not executed."""
-    await abort_with(context, errors_pb2.ErrorDetail(reason=reason))
+    await abort_with(context, errors_pb2.ErrorDetail(reason=reason, not_executed=True))
 
 
 async def abort_with(context: Any, detail: errors_pb2.ErrorDetail) -> None:

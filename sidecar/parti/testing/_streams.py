@@ -51,6 +51,7 @@ def error_detail(
     return errors_pb2.ErrorDetail(
         reason=errors_pb2.Reason.Name(reason),
         executed=errors_pb2.Executed.Name(executed),
+        not_executed=executed is Executed.NO,
         message=text,
         retry_after_ms=retry_after_ms,
     )

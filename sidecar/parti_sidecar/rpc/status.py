@@ -14,7 +14,7 @@ import grpc
 import grpc.aio
 from google.rpc import status_pb2
 
-from parti_common.error_details import DETAILS_KEY, error_detail, exact_reason
+from parti_common.error_details import DETAILS_KEY, error_detail, exact_reason, executed_of
 from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import Epoch, LogIndex, MemberId
@@ -81,6 +81,7 @@ def detail_of(failure: Failure) -> errors_pb2.ErrorDetail:
         reason=int(reason),  # type: ignore[arg-type]  # same numbers; a test compares
         newer_reason=int(newer),  # type: ignore[arg-type]
         executed=int(failure.executed),  # type: ignore[arg-type]
+        not_executed=failure.executed is Executed.NO,
         retry_after_ms=failure.retry_after_ms,
         owner=failure.owner,
         epoch=failure.epoch,
@@ -94,7 +95,7 @@ def failure_from(detail: errors_pb2.ErrorDetail) -> Failure:
     reason = _REASONS.get(exact_reason(detail), Reason.INTERNAL)
     return Failure(
         reason=reason,
-        executed=_EXECUTED.get(detail.executed, Executed.UNKNOWN),
+        executed=_EXECUTED.get(executed_of(detail), Executed.UNKNOWN),
         message=detail.message,
         retry_after_ms=detail.retry_after_ms,
         owner=MemberId(detail.owner),
