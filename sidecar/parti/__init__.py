@@ -15,6 +15,8 @@ All talk only to the sidecar of their own pod (`PARTI_ADDRESS`, default 127.0.0.
 scripts without asyncio there is `SyncClient`; for unit tests of applications `parti.testing`.
 """
 
+from typing import TYPE_CHECKING
+
 from parti import feeds, kv
 from parti._client import Client
 from parti._errors import (
@@ -48,11 +50,27 @@ from parti._values import (
 from parti._worker import Worker
 from parti_common.items import ItemSpec
 
+if TYPE_CHECKING:
+    from parti.entities import Entity, EntityError, EntityWorker, field, shared
+else:
+
+    def __getattr__(name: str) -> object:
+        """Import entities for those who use them: every command of the CLI imports this module."""
+        if name not in {"Entity", "EntityError", "EntityWorker", "field", "shared"}:
+            raise AttributeError(f"module 'parti' has no attribute {name!r}")
+        from parti import entities  # noqa: PLC0415
+
+        return getattr(entities, name)
+
+
 __all__ = [
     "Ancestor",
     "Client",
     "ClientCounts",
     "Election",
+    "Entity",
+    "EntityError",
+    "EntityWorker",
     "Executed",
     "GiveBack",
     "HandlerFailed",
@@ -81,6 +99,8 @@ __all__ = [
     "WorkerCounts",
     "WorkerReplaced",
     "feeds",
+    "field",
     "kv",
     "partition_of",
+    "shared",
 ]

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncGenerator, Iterable, Mapping
 from datetime import timedelta
 from types import TracebackType
-from typing import Self
+from typing import TYPE_CHECKING, Self, TypeVar, cast
 
 import grpc
 import grpc.aio
@@ -30,6 +30,11 @@ from parti._pending import Item
 from parti._sidecar import Sidecar
 from parti._values import ClientCounts, Location, Outgoing, Phase, Reply, TableChange
 from parti_proto import app_pb2
+
+if TYPE_CHECKING:
+    from parti.entities._model.entity import Entity
+
+E = TypeVar("E", bound="Entity")
 
 
 class Client:
@@ -110,6 +115,30 @@ class Client:
     def items(self, name: str, *, timeout: float | timedelta = 30.0) -> ItemSet:
         """Return a set of named items; `timeout` is that of each request to the store."""
         return ItemSet(self.kv, name, timeout)
+
+    def entity(
+        self,
+        kind: type[E],
+        key: str,
+        *,
+        call_id: str | None = None,
+        timeout: float | timedelta = 30.0,
+    ) -> E:
+        """Stand for an entity: `await client.entity(Cart, "alice").add("apple")`.
+
+        Each call is sent until it is answered, and has one effect. It raises the entity's
+        `EntityError`, or what `send` raises.
+
+        Args:
+            kind: a subclass of `Entity`.
+            key: which one.
+            call_id: names the call, so that you can repeat it yourself: the same method of the
+                same entity under the same id gives its first answer and does not run again.
+            timeout: seconds for each call.
+        """
+        from parti.entities._model.proxy import Proxy  # noqa: PLC0415 - only for their users
+
+        return cast("E", Proxy(self.send, kind, key, call_id, timeout))
 
     def lock(
         self, name: bytes | str, *, value: bytes | str = b"", ttl: float | timedelta | None = None

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from types import TracebackType
-from typing import Self
+from typing import Any, Self
 
 from parti._client import Client
 from parti._errors import PartiError
@@ -125,6 +125,19 @@ class SyncClient:
     def items(self, name: str, *, timeout: float | timedelta = 30.0) -> SyncItemSet:
         """Return a set of named items: `client.items("tenants").add("acme")`."""
         return SyncItemSet(self._running(), ItemSet(self._store(), name, timeout))
+
+    def entity(
+        self,
+        kind: type[Any],
+        key: str,
+        *,
+        call_id: str | None = None,
+        timeout: float | timedelta = 30.0,
+    ) -> Any:
+        """Stand for an entity whose methods block; type checkers do not see them."""
+        from parti.entities._model.proxy import Proxy  # noqa: PLC0415 - only for their users
+
+        return Proxy(self._client.send, kind, key, call_id, timeout, self._running().call)
 
     def lock(
         self, name: bytes | str, *, value: bytes | str = b"", ttl: float | timedelta | None = None

@@ -15,7 +15,14 @@ from contextlib import suppress
 from inspect import Parameter
 from typing import Any, Final
 
-MODULES: Final = ("parti", "parti.kv", "parti.testing")
+MODULES: Final = (
+    "parti",
+    "parti.entities",
+    "parti.entities.stores",
+    "parti.entities.testing",
+    "parti.kv",
+    "parti.testing",
+)
 _OWN: Final = "parti"
 _PROTOCOLS: Final = frozenset(
     f"__{name}__"

@@ -1,0 +1,23 @@
+"""Entities: an object per key that lives at its partition's owner and is saved in your database.
+
+    class Cart(parti.Entity):
+        items: dict[str, int] = {}
+
+        async def add(self, item: str) -> int:
+            self.items[item] = self.items.get(item, 0) + 1
+            return self.items[item]
+
+    parti.EntityWorker(Cart, store="sqlite:///carts.db").run_forever()
+
+    await client.entity(Cart, "alice").add("apple")
+
+Databases are in `parti.entities.stores`, a cluster for unit tests in `parti.entities.testing`.
+"""
+
+from parti.entities._model.answers import EntityError
+from parti.entities._model.entity import Entity, field
+from parti.entities._model.methods import shared
+from parti.entities._runtime.common import EntityCounts
+from parti.entities._runtime.worker import EntityWorker
+
+__all__ = ["Entity", "EntityCounts", "EntityError", "EntityWorker", "field", "shared"]

@@ -1,0 +1,62 @@
+"""What an entity answers, and errors that reach the caller as what they are."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import msgspec
+from msgspec import Raw
+
+from parti.entities._model.wire import Reader, pack, to_json, within_limit
+
+_DECLARED: Final[dict[str, dict[str, type[EntityError]]]] = {}  # by name, then by module
+
+
+class EntityError(Exception):
+    """Base of errors that are answers: the turn changes nothing, and the caller gets the error.
+
+    Its arguments and attributes travel as plain values. A caller that has not imported the class
+    gets an `EntityError` with the class's name as its first argument.
+    """
+
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        _DECLARED.setdefault(cls.__name__, {})[cls.__module__] = cls
+
+
+class Answer(msgspec.Struct):
+    """The payload of a reply; it has one of the first five fields."""
+
+    ok: Raw = Raw()
+    error: tuple[str, list[Any]] | None = None
+    refused: str = ""  # it did not run, and never will
+    busy: str = ""  # it did not run: try again
+    unknown: str = ""  # it may have run: try again under the same id
+    attributes: dict[str, Any] = {}  # of the error
+    module: str = ""  # of the error, for classes of the same name
+
+    def raised(self) -> EntityError:
+        """Make the error again, without its constructor, whose arguments nobody knows."""
+        assert self.error is not None
+        name, arguments = self.error
+        known = _DECLARED.get(name, {})
+        kind = known.get(self.module) or next(iter(known.values()), EntityError)
+        error = kind.__new__(kind)
+        error.args = tuple(arguments) if kind.__name__ == name else (name, *arguments)
+        vars(error).update(self.attributes)
+        return error
+
+
+ANSWERS: Final = Reader(Answer)
+
+
+def answer(*, packed: bool, **fields: object) -> bytes:
+    """Encode an answer in the format of its call."""
+    return within_limit(pack(fields) if packed else to_json(fields), "answer")
+
+
+def error_answer(error: EntityError, *, packed: bool) -> bytes:
+    more: dict[str, object] = {"module": type(error).__module__} if packed else {}
+    if vars(error):
+        more["attributes"] = vars(error)
+    return answer(packed=packed, error=(type(error).__name__, error.args), **more)

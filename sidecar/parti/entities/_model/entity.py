@@ -1,0 +1,219 @@
+"""The base class of entities: what their methods can ask for."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import (
+    Any,
+    ClassVar,
+    Concatenate,
+    NamedTuple,
+    ParamSpec,
+    Self,
+    TypeVar,
+    TypeVarTuple,
+    cast,
+)
+
+from parti._arguments import seconds
+from parti.entities import _limits as limits
+from parti.entities._model import activity
+from parti.entities._model.kinds import NAME_ATTRIBUTE, Kind, kind_for
+from parti.entities._model.methods import Declared, Method
+from parti.entities._model.proxy import Proxy, Send
+from parti.entities._model.wire import Plan, checked_name, entity_key, pack, within_limit
+
+T = TypeVar("T")
+E = TypeVar("E", bound="Entity")
+P = ParamSpec("P")
+Ts = TypeVarTuple("Ts")
+
+
+class Surroundings(NamedTuple):
+    """What a worker gives its entities."""
+
+    now_ms: Callable[[], int]
+    send: Send
+
+
+def field(factory: Callable[[], T]) -> T:
+    """Declare a field whose default is made by a function, such as `list`."""
+    return dataclasses.field(default_factory=factory)
+
+
+class Entity:
+    """An object per key. Its annotated fields are saved; its public async methods can be called.
+
+    A method is a *turn* unless it is marked `@shared`. Turns of one entity run one after the
+    other. The state, the answer, the tells and the reminders of a turn are saved in one
+    transaction, or none of them if it raises.
+
+    Attributes that begin with an underscore are not saved and last until the entity goes to sleep;
+    tasks among them are cancelled then. `class Cart(Entity, name="cart")` sets the name under which
+    it is called and saved; the default is that of the class.
+    """
+
+    __slots__ = ("__dict__", "_parti_key", "_parti_surroundings")
+    _parti_key: str
+    _parti_surroundings: Surroundings
+
+    version: ClassVar[int] = 1
+
+    def __init_subclass__(cls, *, name: str | None = None) -> None:
+        super().__init_subclass__()
+        setattr(cls, NAME_ATTRIBUTE, checked_name(name or cls.__name__, "name of a kind"))
+        for title, member in inspect.getmembers_static(cls, inspect.isfunction):
+            layers = (member, inspect.unwrap(member))
+            if not title.startswith("_") and any(map(inspect.iscoroutinefunction, layers)):
+                setattr(cls, title, Declared(title, member))
+
+    def __new__(cls, *_args: object, **_kwargs: object) -> Self:
+        text = f"use client.entity({cls.__name__}, key), or parti.entities.testing.Sandbox"
+        raise TypeError(f"only its worker makes an entity: {text}")
+
+    @classmethod
+    def upgrade(cls, raw: dict[str, Any], version: int) -> dict[str, Any]:  # noqa: ARG003
+        """Return fields that were saved under an older `version` in today's form."""
+        return raw
+
+    @property
+    def key(self) -> str:
+        """Which entity of its kind this is."""
+        return self._parti_key
+
+    @property
+    def now(self) -> datetime:
+        """The time on the clock of reminders, which tests can set."""
+        return datetime.fromtimestamp(self._parti_surroundings.now_ms() / 1000, UTC)
+
+    @property
+    def missed_ticks(self) -> int:
+        """In the turn of a periodic reminder: how many more periods have passed without one."""
+        return _turn("missed_ticks").missed_ticks
+
+    def entity(
+        self,
+        kind: type[E],
+        key: str,
+        *,
+        call_id: str | None = None,
+        timeout: float | timedelta = 30.0,
+    ) -> E:
+        """Stand for an entity, as `Client.entity` does. A turn cannot call it."""
+        return cast("E", Proxy(self._parti_surroundings.send, kind, key, call_id, timeout))
+
+    def tell(
+        self,
+        method: Callable[Concatenate[Any, P], Awaitable[object]],
+        key: str,
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> None:
+        """Have a turn of an entity run once, after this turn is saved; nobody gets its result."""
+        turn, target = _turn("tell"), _method(method)
+        plan = _plan(turn, target, args, kwargs, self._parti_surroundings.now_ms())
+        turn.tells.append((target.kind, entity_key(key), plan))
+
+    def remind(
+        self,
+        method: Callable[[Self, *Ts], Awaitable[object]],
+        /,
+        *args: *Ts,
+        after: float | timedelta | None = None,
+        at: datetime | None = None,
+        every: float | timedelta | None = None,
+        name: str | None = None,
+    ) -> None:
+        """Have a turn of this entity run later, wherever the entity lives then.
+
+        Args:
+            method: as in `Cart.expire`.
+            *args: for the method.
+            after: seconds from now.
+            at: a time with a time zone, instead of `after`.
+            every: seconds between repeats; also until the first run, if nothing else says that.
+            name: a reminder replaces the one of the same name; default the method's name.
+        """
+        turn, target = _turn("remind"), _method(method, type(self))
+        every_ms = 0 if every is None else _milliseconds(every, "period")
+        if every is not None and every_ms < 1:
+            raise ValueError("the period of a reminder must be at least a millisecond")
+        after = every if after is None and at is None else after
+        at_ms = max(0, _moment_ms(self._parti_surroundings.now_ms(), after, at))
+        name = checked_name(target.name if name is None else name, "name of a reminder")
+        turn.reminders[name] = at_ms, _plan(turn, target, args, {}, at_ms, every_ms)
+
+    def cancel_reminder(self, which: str | Callable[..., Awaitable[object]]) -> None:
+        """Delete a reminder by its name or its method, if there is one."""
+        name = which if isinstance(which, str) else _method(which, type(self)).name
+        _turn("cancel_reminder").reminders[checked_name(name, "name of a reminder")] = None
+
+    def delete_state(self) -> None:
+        """Set all fields to their defaults and delete the entity's row; its reminders stay."""
+        turn, kind = _turn("delete_state"), kind_for(type(self))
+        vars(self).update(kind.values(kind.initial()))
+        turn.blank = kind.state_of(self)
+
+
+def make(kind: Kind, key: str, surroundings: Surroundings) -> Any:
+    """Return an entity without fields, whose `__init__` has not run."""
+    entity = object.__new__(kind.made_of)
+    entity._parti_key, entity._parti_surroundings = key, surroundings
+    return entity
+
+
+def _turn(what: str) -> activity.Turn:
+    turn = activity.current()
+    if isinstance(turn, activity.Turn):
+        return turn
+    raise RuntimeError(f"only a turn can use {what}, not a shared method or a task after its turn")
+
+
+def _method(given: object, own: type | None = None) -> Method:
+    owner, name = getattr(given, "declared", (None, ""))
+    if owner is None:
+        raise TypeError(f"name a public async method by its class, as Cart.expire, not {given!r}")
+    if own is not None and not issubclass(own, owner):
+        raise TypeError(f"a reminder runs a method of {own.__name__}, not of {owner.__name__}")
+    method = kind_for(own or owner).methods[name]
+    if method.shared:
+        raise TypeError(f"tells and reminders run turns, and {method.title} is shared")
+    return method
+
+
+def _plan(
+    turn: activity.Turn,
+    method: Method,
+    args: Sequence[object],
+    kwargs: Mapping[str, object],
+    at_ms: int,
+    every_ms: int = 0,
+) -> bytes:
+    arguments = method.write(args, kwargs)
+    method.read(*arguments, packed=True)  # later nobody would be there to hear of a mistake
+    plan = within_limit(pack(Plan(method.name, at_ms, *arguments, every_ms)), "call")
+    turn.size_bytes += len(plan) + limits.ROW_BYTES
+    if turn.size_bytes > limits.TURN_BYTES_MAX:
+        raise ValueError(f"the tells and reminders of a turn exceed {limits.TURN_BYTES_MAX} bytes")
+    return plan
+
+
+def _moment_ms(now_ms: int, after: float | timedelta | None, at: object) -> int:
+    if (after is None) == (at is None):
+        raise TypeError("a reminder needs `after`, `at` or `every`, and not both of the first two")
+    if after is not None:
+        return now_ms + _milliseconds(after, "delay")
+    if not isinstance(at, datetime) or at.utcoffset() is None:
+        raise ValueError(f"`at` must be a datetime with a time zone, not {at!r}")
+    return round(at.timestamp() * 1000)
+
+
+def _milliseconds(span: float | timedelta, what: str) -> int:
+    span_s = seconds(span, what)
+    if abs(span_s) > limits.SPAN_S_MAX:
+        raise ValueError(f"the {what} of a reminder must be below 1,000 years")
+    return round(span_s * 1000)

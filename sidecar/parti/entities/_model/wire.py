@@ -1,0 +1,118 @@
+"""Calls and values as bytes: MessagePack from the SDK, JSON from everybody else."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, Final
+
+import msgspec
+from msgspec import Raw
+
+from parti._arguments import as_text, checked_key
+from parti.entities import _limits as limits
+
+
+class Call(msgspec.Struct, omit_defaults=True):
+    """The payload of a message to an entity; the message's key is the entity's."""
+
+    call: str  # Kind.method
+    args: list[Raw] = []
+    kwargs: dict[str, Raw] = {}
+    id: str | int = ""
+    generated: bool = False  # nobody knows the id, so nobody repeats it after the deadline
+    until_ms: int = 0  # the deadline on the caller's wall clock
+    depth: int = 0  # how many shared calls wait for this one
+    due: str | None = None  # of a worker to itself: run the stored row of this name
+    bell_ms: int | None = None  # of a worker to another: a row with this time was stored
+
+
+class Plan(msgspec.Struct, omit_defaults=True):
+    """The call of a reminder or a tell, as it is stored."""
+
+    method: str
+    at_ms: int  # retries do not move it, so a period keeps its rhythm
+    args: list[Raw] = []
+    kwargs: dict[str, Raw] = {}
+    every_ms: int = 0
+    failures: int = 0
+
+    def tick(self, now_ms: int) -> tuple[int, Plan | None]:
+        """Return how many periods were missed, and the plan of the next run if there is one."""
+        if not self.every_ms:
+            return 0, None
+        missed = max(0, now_ms - self.at_ms) // self.every_ms
+        at_ms = self.at_ms + (missed + 1) * self.every_ms
+        return missed, msgspec.structs.replace(self, at_ms=at_ms, failures=0)
+
+
+def _plain(value: Any) -> Any:
+    if hasattr(value, "model_dump"):  # pydantic
+        return value.model_dump(mode="json", by_alias=True, round_trip=True)
+    raise TypeError(f"a value of type {type(value).__name__} cannot be sent or saved")
+
+
+def _typed(kind: Any, value: Any) -> Any:
+    if hasattr(kind, "model_validate_json"):
+        return kind.model_validate_json(to_json(value))
+    return value  # msgspec refuses it unless it is of that type
+
+
+pack: Final = msgspec.msgpack.Encoder(enc_hook=_plain).encode
+to_json: Final = msgspec.json.Encoder(enc_hook=_plain).encode
+
+
+class Reader:
+    """Decodes and checks values of one type."""
+
+    def __init__(self, kind: Any) -> None:
+        self._kind = kind
+        self.unpack = msgspec.msgpack.Decoder(kind, dec_hook=_typed).decode
+
+    def read(self, data: bytes | Raw, *, packed: bool) -> Any:
+        if packed:
+            return self.unpack(data)
+        return msgspec.json.decode(data, type=self._kind, dec_hook=_typed)
+
+
+ANY: Final = Reader(Any)
+PLANS: Final = Reader(Plan)
+_CALLS: Final = Reader(Call)
+
+
+def is_packed(data: bytes) -> bool:
+    """Tell a small map of MessagePack from JSON in any encoding."""
+    return b"\x80" <= data < b"\x90"
+
+
+def read_call(payload: bytes) -> Call:
+    """Decode a call; raises ValueError or msgspec's errors."""
+    packed = is_packed(payload)
+    if not packed:
+        payload = payload.decode(json.detect_encoding(payload)).encode()
+        # A misspelt "id" would silently let a repeated call run twice.
+        if unknown := msgspec.json.decode(payload, type=dict).keys() - Call.__struct_fields__:
+            raise ValueError(f"a call has call, args, kwargs and id, not {min(unknown)!r}")
+    call: Call = _CALLS.read(payload, packed=packed)
+    return call
+
+
+def entity_key(key: object) -> str:
+    """Return a key that can be routed and that every database can hold."""
+    text = as_text(key, "key of an entity")
+    if b"\0" in checked_key(text):
+        raise ValueError("the key of an entity cannot hold the character NUL")
+    return text
+
+
+def checked_name(name: object, what: str) -> str:
+    """Return the name of a kind or a reminder."""
+    text = as_text(name, what)
+    if not 0 < len(text.encode()) <= limits.NAME_BYTES_MAX or "\0" in text:
+        raise ValueError(f"the {what} must have 1 to {limits.NAME_BYTES_MAX} bytes, and no NUL")
+    return text
+
+
+def within_limit(data: bytes, what: str) -> bytes:
+    if len(data) > limits.VALUE_BYTES_MAX:
+        raise ValueError(f"the {what} has {len(data)} bytes, the limit is {limits.VALUE_BYTES_MAX}")
+    return data

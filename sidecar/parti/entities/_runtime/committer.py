@@ -1,0 +1,136 @@
+"""Group commit: the turns of all partitions that ended during one commit make the next one.
+
+Effects are saved in the order of their turns. A commit with an unknown outcome is repeated
+unchanged until the store answers; the tokens of its fences keep it from counting twice. When an
+effect is not saved, no later one of its holding is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+
+from parti.entities import _limits as limits
+from parti.entities._model.wire import pack
+from parti.entities._runtime.common import Common, StoreAwayError
+from parti.entities._runtime.holdings import Holdings
+from parti.entities._runtime.records import Effect, Holding, Outcome
+from parti.entities.stores import StoreRefusedError, Write
+
+
+class Committer:
+    """Saves effects. Each belongs to a message that waits, so the worker's credits bound them."""
+
+    def __init__(
+        self, common: Common, holdings: Holdings, on_saved: Callable[[Effect], None]
+    ) -> None:
+        self.trouble = ""  # why a commit is being repeated
+        self._common = common
+        self._holdings = holdings
+        self._on_saved = on_saved
+        self._queue: deque[Effect] = deque()
+        self._filled = asyncio.Event()
+
+    def add(self, effect: Effect) -> asyncio.Future[Outcome]:
+        holding = effect.cell.holding
+        effect.cell.unsaved = effect
+        if effect.receipt is not None and not holding.dropped:
+            holding.receipts.add(*effect.receipt)
+        if effect.due:
+            holding.agenda.changing(effect.due)
+        self._queue.append(effect)
+        self._filled.set()
+        return effect.outcome()
+
+    async def run(self) -> None:
+        while True:
+            await self._filled.wait()
+            await self._let_others_join()
+            batch, size_bytes = [], 0
+            while self._queue and size_bytes < limits.COMMIT_BYTES_TARGET:
+                batch.append(self._queue.popleft())
+                size_bytes += batch[-1].size_bytes
+            if not self._queue:
+                self._filled.clear()
+            await self._commit(batch)
+
+    async def _let_others_join(self) -> None:
+        """The messages of a frame begin one turn of the loop after the other: wait for the last."""
+        count = 0
+        while count < len(self._queue) < limits.BATCH_ITEMS_MAX:
+            count = len(self._queue)
+            await asyncio.sleep(0)
+
+    async def _commit(self, effects: list[Effect]) -> None:
+        groups: dict[Holding, list[Effect]] = {}
+        for effect in effects:
+            if effect.cell.holding.dropped:
+                effect.settle(Outcome.NOT_SAVED, "an earlier turn of its partition was not saved")
+            else:
+                groups.setdefault(effect.cell.holding, []).append(effect)
+        try:
+            tokens, otherwise = await self._write(groups)
+        except StoreRefusedError as error:
+            await self._isolate([one for group in groups.values() for one in group], str(error))
+            return
+        for holding, group in groups.items():
+            if holding.fence.token in tokens:
+                self._saved(holding, group)
+            else:
+                self._common.counts.fenced += 1
+                self._lost(group, otherwise, "the store did not confirm this owner's write")
+
+    async def _write(self, groups: dict[Holding, list[Effect]]) -> tuple[frozenset[int], Outcome]:
+        """Return the tokens of what is saved, and what is known of the rest."""
+        writes = [_merged(holding, group) for holding, group in groups.items()]
+        tokens, otherwise = frozenset[int](), Outcome.NOT_SAVED
+        while not all(holding.dropped for holding in groups):
+            try:
+                tokens = await self._common.ask(self._common.store.commit(writes))
+            except StoreAwayError as error:
+                if isinstance(error.__cause__, StoreRefusedError):
+                    if otherwise is Outcome.UNKNOWN:
+                        break  # the first attempt may yet arrive, so its tokens are used up
+                    raise error.__cause__ from None
+                self.trouble, otherwise = str(error), Outcome.UNKNOWN
+                await asyncio.sleep(limits.STORE_PAUSE_S)
+            else:
+                self._common.counts.commits += 1
+                break
+        self.trouble = ""
+        return tokens, otherwise
+
+    async def _isolate(self, effects: list[Effect], why: str) -> None:
+        """Halve a commit that the store refuses, until only the turn that causes it fails."""
+        if len(effects) == 1:
+            self._lost(effects, Outcome.REFUSED, why)
+        else:
+            await self._commit(effects[: len(effects) // 2])
+            await self._commit(effects[len(effects) // 2 :])
+
+    def _saved(self, holding: Holding, group: list[Effect]) -> None:
+        holding.fence = holding.fence._replace(token=holding.fence.token + 1)
+        self._common.counts.turns += len(group)
+        for effect in group:
+            if effect.due:
+                holding.agenda.saved()
+                self._on_saved(effect)
+            effect.settle(Outcome.SAVED)
+
+    def _lost(self, group: list[Effect], outcome: Outcome, why: str) -> None:
+        self._holdings.doubt(group[0].cell.holding, why)
+        for effect in group:
+            effect.settle(outcome, why)
+
+
+def _merged(holding: Holding, effects: list[Effect]) -> Write:
+    """Keep the last change of each row: one statement cannot change a row twice."""
+    write = Write(holding.fence)
+    for effect in effects:
+        write.states.update(effect.states)
+        write.due.update(effect.due)
+    if receipts := [effect.receipt for effect in effects if effect.receipt is not None]:
+        write.receipts = pack(receipts)
+        write.receipts_until_ms = max(until_ms for _, _, until_ms in receipts)
+    return write

@@ -1,0 +1,128 @@
+"""What all parts of a worker share: the store, the clock, counters and background tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import logging
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
+
+from parti.entities import _limits as limits
+from parti.entities.stores import Store
+
+logger = logging.getLogger("parti.entities")
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+@dataclass(slots=True)
+class EntityCounts:
+    """What happened to a worker of entities since it was made, and what it holds now."""
+
+    turns: int = 0  # that were saved
+    commits: int = 0
+    repeats: int = 0  # calls that were answered from a receipt
+    busy: int = 0  # calls that met a limit and were told to try again
+    due_failures: int = 0  # reminders and tells that raised
+    store_failures: int = 0
+    fenced: int = 0  # writes that the store's fence refused
+    awake: int = 0  # entities in memory now
+    receipt_bytes: int = 0  # in memory now
+
+
+class StoreAwayError(Exception):
+    """A call of the store failed, with an unknown outcome."""
+
+
+@dataclass
+class Common:
+    """The shared parts."""
+
+    store: Store
+    clock: Callable[[], float]
+    on_bug: Callable[[BaseException], None]
+    counts: EntityCounts = field(default_factory=EntityCounts)
+    _tasks: set[asyncio.Task[None]] = field(default_factory=set)
+    _quiet_until: dict[str, float] = field(default_factory=dict)
+
+    def now_ms(self) -> int:
+        return round(self.clock() * 1000)
+
+    async def ask(self, call: Awaitable[T]) -> T:
+        """Wait for a call of the store, but not for ever; raises StoreAwayError."""
+        try:
+            async with asyncio.timeout(limits.STORE_CALL_S_MAX):
+                return await call
+        except Exception as error:
+            self.counts.store_failures += 1
+            text = f"the store failed: {type(error).__name__}: {error}"
+            self.warn("store", text)
+            raise StoreAwayError(text) from error
+
+    def warn(self, subject: str, text: str, error: BaseException | None = None) -> None:
+        """Log, but not the same subject all the time."""
+        now = time.monotonic()
+        if now >= self._quiet_until.get(subject, now):
+            self._quiet_until[subject] = now + limits.LOG_EVERY_S
+            logger.warning(text, exc_info=error)
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Run work in the background, as part of no message; if it raises, the worker ends."""
+        task = asyncio.create_task(work, name="parti-entities", context=contextvars.Context())
+        self._tasks.add(task)
+        task.add_done_callback(self._ended)
+        return task
+
+    async def close(self) -> None:
+        while self._tasks:
+            for task in self._tasks:
+                task.cancel()
+            await asyncio.wait(self._tasks)
+        await self.store.close()
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled() and (error := task.exception()) is not None:
+            self.on_bug(error)
+
+
+class Batcher(Generic[T, R]):
+    """Puts the questions of one moment to the store in one call."""
+
+    def __init__(self, common: Common, call: Callable[[Sequence[T]], Awaitable[R]]) -> None:
+        self._common = common
+        self._call = call
+        self._waiting: list[tuple[T, asyncio.Future[R | StoreAwayError]]] = []
+        self._running = False
+
+    async def ask(self, item: T) -> R:
+        """Return the result of a call that began after this question; raises StoreAwayError."""
+        future: asyncio.Future[R | StoreAwayError] = asyncio.get_running_loop().create_future()
+        self._waiting.append((item, future))
+        if not self._running:
+            self._running = True
+            self._common.spawn(self._run())
+        result = await future
+        if isinstance(result, StoreAwayError):
+            raise StoreAwayError(str(result))
+        return result
+
+    async def _run(self) -> None:
+        while wanted := [pair for pair in self._waiting if not pair[1].done()]:
+            batch, self._waiting = (
+                wanted[: limits.BATCH_ITEMS_MAX],
+                wanted[limits.BATCH_ITEMS_MAX :],
+            )
+            result: R | StoreAwayError
+            try:
+                result = await self._common.ask(self._call([item for item, _ in batch]))
+            except StoreAwayError as error:
+                result = error
+            for _, future in batch:
+                if not future.done():
+                    future.set_result(result)
+        self._running = False

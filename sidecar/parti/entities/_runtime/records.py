@@ -1,0 +1,81 @@
+"""What a worker keeps of a partition, of an entity, and of a turn that is not saved yet."""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+from dataclasses import dataclass, field
+from typing import Any
+
+from parti.entities._runtime.agenda import Agenda
+from parti.entities._runtime.receipts import Receipt, Receipts
+from parti.entities.stores import Due, DueId, EntityId, Fence, Saved
+
+
+@dataclass(slots=True, eq=False)
+class Holding:
+    """A partition since it was taken in the store: memory is the store plus the unsaved effects.
+
+    When that is in doubt the holding is dropped as a whole, and the partition is taken again.
+    """
+
+    fence: Fence
+    buckets: int
+    receipts: Receipts
+    agenda: Agenda = field(default_factory=Agenda)
+    cells: dict[EntityId, Cell] = field(default_factory=dict)
+    dropped: bool = False
+
+    def holds(self, key_hash: int) -> bool:
+        return key_hash % self.fence.modulus == self.fence.partition
+
+
+@dataclass(slots=True, eq=False)
+class Cell:
+    """An entity that is awake. Its state is kept as bytes, so a failed turn leaves no trace."""
+
+    holding: Holding
+    id: EntityId
+    state: bytes = b""  # after the last turn, saved or not; empty until it is loaded
+    unknown: bytes = b""  # saved fields that this code does not have
+    in_store: bool = False  # the store has, or is about to get, exactly this state
+    instance: Any = None  # only if it has attributes that are not saved
+    unsaved: Effect | None = None  # the last one
+    users: int = 0
+    lock: asyncio.Lock | None = None  # while it has users
+
+
+class Outcome(enum.Enum):
+    """What became of an effect."""
+
+    SAVED = enum.auto()
+    NOT_SAVED = enum.auto()
+    UNKNOWN = enum.auto()
+    REFUSED = enum.auto()  # for its own data
+
+
+@dataclass(slots=True, eq=False)
+class Effect:
+    """All that one turn writes."""
+
+    cell: Cell
+    states: dict[EntityId, Saved | None] = field(default_factory=dict)
+    due: dict[DueId, Due | None] = field(default_factory=dict)
+    receipt: Receipt | None = None
+    size_bytes: int = 0
+    why: str = ""  # it was not saved
+    waiters: list[asyncio.Future[Outcome]] = field(default_factory=list)
+
+    def outcome(self) -> asyncio.Future[Outcome]:
+        """Return a future of the caller's own: cancelling it touches nobody else."""
+        future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
+        self.waiters.append(future)
+        return future
+
+    def settle(self, outcome: Outcome, why: str = "") -> None:
+        self.why = why
+        if self.cell.unsaved is self:
+            self.cell.unsaved = None
+        for future in self.waiters:
+            if not future.done():
+                future.set_result(outcome)

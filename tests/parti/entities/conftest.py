@@ -1,0 +1,43 @@
+"""Stores and a sandbox. Tests of real databases name them with `indirect=True`."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+
+import pytest
+
+from parti.entities.stores import store_at
+from parti.entities.stores.sqlite import MemoryStore
+from parti.entities.testing import Sandbox
+from tests.parti.entities import kinds
+from tests.parti.entities.tapped import Tapped
+from tests.postgres import Postgres, running_postgres
+
+
+@pytest.fixture(scope="session")
+def postgres() -> Iterator[Postgres]:
+    with running_postgres() as server:
+        yield server
+
+
+@pytest.fixture
+def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
+    database = getattr(request, "param", "")
+    if database == "postgres":
+        return str(request.getfixturevalue("postgres").fresh_url())
+    return database and f"sqlite:///{tmp_path}/entities.db"
+
+
+@pytest.fixture
+async def store(url: str) -> AsyncIterator[Tapped]:
+    tapped = Tapped(store_at(url) if url else MemoryStore())
+    yield tapped
+    await tapped.close()
+
+
+@pytest.fixture
+async def box(store: Tapped) -> AsyncIterator[Sandbox]:
+    kinds.GATES.clear()
+    async with Sandbox(kinds.Log, kinds.Diary, store=store, drain_timeout=5) as sandbox:
+        yield sandbox

@@ -1,0 +1,115 @@
+"""Reminders and tells: rhythm, failures, and who hears of them."""
+
+from __future__ import annotations
+
+from asyncio import gather
+from datetime import timedelta
+
+import pytest
+
+from parti.entities import _limits as limits
+from parti.entities._runtime.agenda import Agenda
+from parti.entities._runtime.turns import due_row
+from parti.entities.stores import Page
+from parti.entities.testing import Sandbox
+from tests.parti.entities.kinds import Diary, Log, lines_of
+from tests.parti.entities.tapped import Tapped, until
+
+
+class Ticker(Log):
+    trouble: str = ""
+
+    async def begin(self, trouble: str = "") -> None:
+        self.trouble = trouble
+        self.remind(Ticker.tick, at=self.now + timedelta(seconds=60), every=60)
+
+    async def mend(self) -> None:
+        self.trouble = ""
+
+    async def tick(self) -> None:
+        await self.add(f"missed {self.missed_ticks}")
+        if self.trouble:
+            await self.fail(declared=self.trouble == "declared")
+
+
+async def test_missed_ticks_run_once_and_the_rhythm_stays() -> None:
+    async with Sandbox(Ticker) as box:
+        ticker = box.entity(Ticker, "a")
+        await ticker.begin()
+        await box.restart(after=60_030)
+        await box.advance(29)
+        assert await ticker.read() == ["missed 999"]
+        await box.advance(1)
+        assert await ticker.read() == ["missed 999", "missed 0"]
+
+
+@pytest.mark.parametrize(("trouble", "failures", "runs"), [("bug", 2, 1), ("declared", 1, 0)])
+async def test_only_an_undeclared_error_is_retried(trouble: str, failures: int, runs: int) -> None:
+    async with Sandbox(Ticker) as box:
+        ticker = box.entity(Ticker, "a")
+        await ticker.begin(trouble)
+        for span in (60, 1, 1):
+            await box.advance(span)
+        assert box.worker.entity_counts.due_failures == failures
+        await ticker.mend()
+        await box.advance(1)
+        assert len(await ticker.read()) == runs
+        await box.advance(57)
+        assert len(await ticker.read()) == runs + 1
+
+
+async def test_a_tell_waits_for_code_that_knows_its_kind() -> None:
+    async with Sandbox(Diary) as box:
+        await box.entity(Diary, "a").pass_on("b")
+        await box.advance()
+        await box.restart(Diary, Log)
+        await box.advance(1)
+        assert await lines_of(box, ["b"]) == [["x"]]
+
+
+async def test_an_inherited_method_is_told_to_the_class_that_was_named(box: Sandbox) -> None:
+    await box.entity(Diary, "a").copy_to("b")
+    await box.advance()
+    assert await gather(box.entity(Diary, "b").read(), box.entity(Log, "b").read()) == [
+        ["copy"],
+        [],
+    ]
+
+
+@pytest.mark.parametrize(("bells", "look_s"), [(100, 3600), (0, 0.01)])
+async def test_a_bell_or_the_next_look_brings_a_tell(
+    monkeypatch: pytest.MonkeyPatch, bells: int, look_s: float
+) -> None:
+    monkeypatch.setattr(limits, "BELLS_MAX", bells)
+    monkeypatch.setattr(limits, "TIDY_EVERY_S", look_s)
+    async with Sandbox(Log) as box:
+        for key in "abcdefgh":
+            await box.entity(Log, "a").pass_on(key)
+        await until(lambda: box.worker.entity_counts.turns == 16)
+
+
+async def test_a_bug_in_a_store_ends_the_worker(box: Sandbox, store: Tapped) -> None:
+    async def nonsense(_: object) -> list[Page]:
+        return []
+
+    store.once["due"] = nonsense
+    box.worker._calls.scheduler.look_everywhere()
+    await until(lambda: not box.worker.partitions)
+    with pytest.raises(ValueError, match="shorter"):
+        await box.worker.stop()
+
+
+def test_a_row_is_not_claimed_from_a_look_that_began_before_its_change_was_saved() -> None:
+    agenda, row = Agenda(), due_row(("K", "a", "n"), 5, b"", 1)
+    page = Page([row], 9)
+    assert agenda.claim(page, 10, 10) == [row]
+    assert agenda.claim(page, 10, 10) == []
+    agenda.changing([row[:3]])
+    assert not agenda.claimed
+    agenda.begin_look()
+    agenda.saved()
+    agenda.release(row)
+    assert agenda.claim(page, 10, 10) == []
+    assert agenda.begin_look() == 9
+    assert agenda.claim(page, 1, 10) == [row]
+    assert agenda.begin_look() == 5, "a full page may have left rows of the same time"

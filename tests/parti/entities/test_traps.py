@@ -1,0 +1,223 @@
+"""Situations in which a call counts twice, is lost or stands still, on both databases."""
+
+from __future__ import annotations
+
+import asyncio
+from asyncio import ensure_future, gather
+
+import pytest
+
+import parti
+from parti.entities.stores import Fence
+from parti.entities.testing import Sandbox
+from tests.parti.entities.kinds import GATES, Log, lines_of
+from tests.parti.entities.tapped import Real, Tapped, execute, until
+
+pytestmark = pytest.mark.parametrize(
+    "url", ["sqlite", pytest.param("postgres", marks=pytest.mark.process)], indirect=True
+)
+KEYS = [f"k{number}" for number in range(48)]
+NO_POISON = {
+    "sqlite": "CREATE TRIGGER picky BEFORE INSERT ON parti_entity WHEN new.key = 'poison' "
+    "BEGIN SELECT raise(ABORT, 'picky'); END",
+    "postgr": "ALTER TABLE parti_entity ADD CONSTRAINT picky CHECK (key <> 'poison')",
+}
+
+
+async def take_away(store: Tapped, key: str) -> None:
+    """Do what the next owner does while this one is frozen."""
+    assert (await store.real.take("fake", [Fence(4, parti.partition_of(key, 4), 2, 7)])).tokens
+
+
+async def test_an_id_outlives_its_deadline_and_its_owner(box: Sandbox) -> None:
+    named = box.entity(Log, "a", call_id="order-1", timeout=30)
+    assert await named.add() == 1
+    await box.advance(290)
+    assert await named.add() == 1
+    await box.restart()
+    assert await named.add() == 1
+    await box.advance(60)
+    assert box.worker.entity_counts.receipt_bytes == 0
+    assert await named.add() == 2
+
+
+async def test_a_commit_whose_answer_is_lost_counts_once(box: Sandbox, store: Tapped) -> None:
+    gate = store.hold_answer("commit", lose=True)
+    unnamed = '{"call": "Log.pass_on", "args": ["b"]}'
+    sent = ensure_future(box.client.send(key="a", payload=unnamed))
+    await gate.reached.wait()
+    gate.open.set()
+    assert (await sent).payload == b'{"ok":null}'
+    await box.advance()
+    assert await lines_of(box, ["b"]) == [["x"]]
+
+
+async def test_a_commit_that_arrives_late_changes_nothing(box: Sandbox, store: Tapped) -> None:
+    late: list[Real] = []
+
+    async def stuck_on_the_way(real: Real) -> None:
+        late.append(real)
+        raise TimeoutError
+
+    store.once["commit"] = stuck_on_the_way
+    assert [await box.entity(Log, "a").add(line) for line in "12"] == [1, 2]
+    await late[0]()
+    await box.restart()
+    assert await lines_of(box, ["a"]) == [["1", "2"]]
+
+
+async def test_a_look_that_overlaps_a_deletion_runs_nothing(box: Sandbox, store: Tapped) -> None:
+    log = box.entity(Log, "a")
+    await box.advance()
+    saved = store.hold_answer("commit")
+    setting = ensure_future(log.add_later("too late", 0))
+    await saved.reached.wait()
+    look = store.hold_answer("due")
+    saved.open.set()
+    await gather(setting, look.reached.wait())
+    await log.cancel()
+    before = await log.read()
+    look.open.set()
+    await log.add_later("next", 0, "next")
+    await box.advance()
+    assert await log.read() == [*before, "next"]
+
+
+async def test_a_backlog_of_reminders_runs_once_each(box: Sandbox) -> None:
+    names = [f"{number:02}" for number in range(30)]
+    await gather(*(box.entity(Log, key).add_later(n, 60, n) for key in KEYS for n in names))
+    await box.restart(after=3600)
+    await box.worker.settle(100)
+    assert [sorted(lines) for lines in await lines_of(box, KEYS)] == [names] * len(KEYS)
+
+
+async def test_each_partition_looks_from_its_own_bound(
+    box: Sandbox, store: Tapped, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    away = box.sidecar.partition_of("a")
+    other = next(key for key in KEYS if box.sidecar.partition_of(key) != away)
+    await box.entity(Log, "a").add_later("old", 10)
+    await box.sidecar.revoke(away)
+    await box.advance(100)
+    monkeypatch.setattr(box.worker._calls.scheduler, "look_everywhere", lambda: None)
+    for _ in range(2):
+        store.calls.clear()
+        await box.entity(Log, other).add_later("new", 0)
+        await box.advance()
+    assert any(window.from_ms for windows, _ in store.calls["due"] for window in windows)
+    await box.sidecar.assign(away)
+    await box.advance()
+    assert await lines_of(box, ["a"]) == [["old"]]
+
+
+async def test_calls_that_wait_for_loading_keep_their_order(box: Sandbox, store: Tapped) -> None:
+    gate = store.hold_answer("load")
+    first = gather(*(box.entity(Log, "a").add(key) for key in KEYS[:24]))
+    await gate.reached.wait()
+    later = gather(*(box.entity(Log, "a").add(key) for key in KEYS[24:]))
+    await until(lambda: box.sidecar.running_count == len(KEYS))
+    gate.open.set()
+    await gather(first, later)
+    assert await lines_of(box, ["a"]) == [KEYS]
+
+
+async def test_changes_of_one_reminder_share_a_commit(box: Sandbox, store: Tapped) -> None:
+    log, gate = box.entity(Log, "a"), store.hold_call("commit")
+    first = ensure_future(log.add("0"))
+    await gate.reached.wait()
+    rest = gather(log.add_later("1", 5), log.cancel(), log.add_later("2", 5), log.add_slowly("g"))
+    await GATES["g"].reached.wait()
+    GATES["g"].open.set()
+    gate.open.set()
+    await gather(first, rest)
+    assert len(store.calls["commit"]) == 2
+    await box.advance(5)
+    assert await log.read() == ["0", "g", "2"]
+
+
+async def test_a_row_that_the_database_refuses_fails_alone(box: Sandbox, url: str) -> None:
+    await execute(url, NO_POISON[url[:6]])
+    calls = [box.entity(Log, key).add() for key in [*KEYS, "poison", *KEYS]]
+    (failed,) = (one for one in await gather(*calls, return_exceptions=True) if one not in {1, 2})
+    assert isinstance(failed, parti.HandlerFailed)
+    assert "picky" in str(failed)
+    assert await lines_of(box, ["poison", *KEYS]) == [[], *[["x", "x"]] * len(KEYS)]
+
+
+async def test_a_move_waits_only_for_the_turn_that_runs(box: Sandbox) -> None:
+    log, lines = box.entity(Log, "a"), [str(number) for number in range(150)]
+    calls = gather(log.add_slowly("g"), *map(log.add, lines))
+    await GATES["g"].reached.wait()
+    await until(lambda: box.sidecar.running_count == 151)
+    partition = box.sidecar.partition_of("a")
+    revoking = ensure_future(box.sidecar.revoke(partition))
+    await until(lambda: partition not in box.worker.partitions)
+    GATES["g"].open.set()
+    await revoking
+    assert box.sidecar.parked_count == 150
+    await box.sidecar.assign(partition)
+    await calls
+    assert await log.read() == ["g", *lines]
+
+
+async def test_a_former_owner_saves_and_answers_nothing(box: Sandbox, store: Tapped) -> None:
+    await take_away(store, "a")
+    call = ensure_future(box.entity(Log, "a").add())
+    await until(lambda: box.worker.counts.given_back)
+    assert not call.done()
+    assert await store.keys("Log") == []
+    await box.move("a")
+    assert await call == 1
+
+
+async def test_an_outcome_in_doubt_is_called_unknown(box: Sandbox, store: Tapped) -> None:
+    gate = store.hold_answer("commit", lose=True)
+    sent = ensure_future(box.client.send(key="a", payload='{"call": "Log.add", "id": 7}'))
+    await gate.reached.wait()
+    await take_away(store, "a")
+    gate.open.set()
+    assert (await sent).payload.startswith(b'{"unknown":')
+    await box.move("a")
+    assert await box.entity(Log, "a", call_id="7").add() == 1
+
+
+async def test_no_answer_shows_what_is_not_saved(box: Sandbox, store: Tapped) -> None:
+    named, gate = box.entity(Log, "a", call_id="1"), store.hold_call("commit")
+    calls = [ensure_future(named.add())]
+    await gate.reached.wait()
+    calls += [ensure_future(named.read()), ensure_future(named.add())]
+    await until(lambda: box.worker.entity_counts.repeats)
+    await lines_of(box, ["b"])  # its answer would come behind theirs
+    assert not any(call.done() for call in calls)
+    gate.open.set()
+    assert await gather(*calls) == [1, ["x"], 1]
+
+
+async def test_splits_keep_state_receipts_reminders_and_tells(box: Sandbox) -> None:
+    async def call_all() -> None:
+        named = [box.entity(Log, key, call_id="once") for key in KEYS]
+        assert await gather(*(log.add("first") for log in named)) == [1] * len(KEYS)
+        await gather(*(log.add_later("last", 100) for log in named))
+        await gather(*(box.entity(Log, KEYS[at - 1]).pass_on(key) for at, key in enumerate(KEYS)))
+
+    await call_all()
+    await box.sidecar.split(12, only=[1, 2])
+    await call_all()
+    await gather(box.sidecar.split(12), call_all())
+    await box.sidecar.split(24)
+    await call_all()
+    await box.advance()
+    await box.advance(100)
+    assert await lines_of(box, KEYS) == [["first", *"xxxx", "last"]] * len(KEYS)
+
+
+async def test_a_new_cluster_of_any_size_adopts_everything(store: Tapped) -> None:
+    async with Sandbox(Log, store=store, partitions=4) as old:
+        await old.move(KEYS[0])
+        await gather(*(old.entity(Log, key, call_id="1").add() for key in KEYS))
+        await gather(*(old.entity(Log, key).add_later("later", 3600) for key in KEYS))
+    await store.adopt("fake")
+    async with Sandbox(Log, store=store, partitions=6) as new:
+        await asyncio.gather(*(new.entity(Log, key, call_id="1").add() for key in KEYS))
+        await new.advance(3600)
+        assert await lines_of(new, KEYS) == [["x", "later"]] * len(KEYS)
