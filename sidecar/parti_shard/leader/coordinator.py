@@ -27,7 +27,7 @@ from parti_kv.store import KvStore
 from parti_shard.ids import NO_MEMBER, Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.leader.debounce import Coalescing
 from parti_shard.leader.load_meter import LoadMeter
-from parti_shard.leader.proposals import GRANTS_AT_ONCE, Proposals, entries
+from parti_shard.leader.proposals import GRANTS_AT_ONCE, Proposals, entries, moves_at_once
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, judge, may_be_urgent, receivers
 from parti_shard.placement.item_weights import ItemWeights
@@ -441,7 +441,7 @@ class Coordinator:
         self._plan_improvements(now_ms)
         if not (self._urgent or self._improving):
             return []
-        budget = self._table.policy.moves_in_flight_max - self._quick_moves(now_ms)
+        budget = moves_at_once(self._table) - self._quick_moves(now_ms)
         commands: list[Command] = []
         for moves in (self._urgent, self._improving):
             while moves and (budget > 0 or moves[0].target == NO_MEMBER):

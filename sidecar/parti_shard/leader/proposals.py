@@ -13,6 +13,7 @@ from itertools import takewhile
 from parti_shard.ids import NO_MEMBER, PartitionId, SessionId
 from parti_shard.state_machine.command_codec import COMMANDS_MAX
 from parti_shard.state_machine.commands import Command, ExpireSession, Grant, Release, Revoke
+from parti_shard.state_machine.table_state import TableState
 
 PROPOSAL_DEADLINE_MS = 5_000
 # Every member applies an entry in one turn of its loop, and renews no lease meanwhile.
@@ -98,6 +99,15 @@ def entries(commands: list[Command]) -> Iterable[list[Command]]:
     """Cut a batch that is too long for one entry; an expiry stays with the first grants."""
     for start in range(0, len(commands), COMMANDS_MAX):
         yield commands[start : start + COMMANDS_MAX]
+
+
+def moves_at_once(table: TableState) -> int:
+    """During a split one move may end in as many grants as the factor says."""
+    most = table.policy.moves_in_flight_max
+    if not table.splits.pending:
+        return most
+    factor = table.partitions // table.splits.counts[-2]
+    return min(most, max(1, GRANTS_AT_ONCE // factor))
 
 
 def _is_move(command: Command) -> bool:

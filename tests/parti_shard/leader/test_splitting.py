@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.leader.explain import explain
+from parti_shard.leader.proposals import GRANTS_AT_ONCE
 from parti_shard.state_machine.commands import Intent, Raise, Revoke, SetIntent, SetPolicy, Split
 from tests.parti_shard.leader.test_coordinator import POLICY, Scene, settled
 
@@ -52,3 +53,9 @@ def test_a_new_leader_finishes_the_split() -> None:
         scene.renew(scene.table.owner[parent], ((parent, scene.table.epoch[parent]),))
     scene.settle()
     assert all(scene.table.owner)
+
+
+def test_a_large_factor_divides_fewer_parents_at_once() -> None:
+    scene = settled()
+    scene.apply([Raise(2), Split(4 * GRANTS_AT_ONCE)])
+    assert len(scene.turn()) == 1

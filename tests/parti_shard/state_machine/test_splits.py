@@ -7,11 +7,12 @@ from struct import pack
 import pytest
 
 from parti_shard.errors import MalformedFrameError, PartiError
-from parti_shard.ids import LogIndex, MemberId, PartitionId
+from parti_shard.ids import NO_SESSION, LogIndex, MemberId, PartitionId
 from parti_shard.state_machine.command_codec import encode_batch
 from parti_shard.state_machine.commands import Pin, Raise, Rejection, Split
 from parti_shard.state_machine.table import Table
 from parti_shard.state_machine.table_codec import RollbackError
+from parti_sidecar.metrics.meters import TableMeter
 from tests.parti_shard.state_machine.test_table import do, grant, owned_table
 from tests.sim.applications import key_of
 
@@ -113,3 +114,10 @@ def test_a_damaged_split_is_refused(before: int, epoch: int) -> None:
     tail = pack("<I4Q", before, epoch, 0, 0, 0)
     with pytest.raises(MalformedFrameError):
         Table.empty().restore(splitting().snapshot()[: -len(tail)] + tail)
+
+
+def test_unborn_partitions_do_not_count_as_time_without_an_owner() -> None:
+    table, meter = splitting(), TableMeter(MemberId(1))
+    meter.attach(table, 0)
+    meter.changed(table, NO_SESSION, table.take_changed(), 1_000, 0)
+    assert meter.unowned_seconds(2_000) == 2 * table.count_free()

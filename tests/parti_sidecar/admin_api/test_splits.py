@@ -1,0 +1,31 @@
+"""A split is refused in words while another is under way or a worker cannot be asked."""
+
+from __future__ import annotations
+
+import pytest
+
+from parti_shard.errors import PartiError
+from parti_sidecar.admin_api import splits
+from tests.parti_shard.state_machine.test_splits import regrant, splitting
+from tests.parti_sidecar.driver_world import drivers, until
+
+
+def test_a_second_split_is_told_how_far_the_first_has_come() -> None:
+    table = splitting()
+    regrant(table, 0)
+    with pytest.raises(PartiError, match="3 of 4 are still to be divided"):
+        splits.check_number(table, 24)
+    regrant(table, 1, 2, 3)
+    splits.check_number(table, 24)
+
+
+async def test_a_member_that_does_not_answer_stops_a_split(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def silence(*_asked: object) -> None:
+        return None
+
+    monkeypatch.setattr(splits, "status_at", silence)
+    async with drivers(monkeypatch) as world:
+        run = await world.found(2)
+        await until(lambda: len(run.member.table.sessions) == 2)
+        with pytest.raises(PartiError, match="m2 could not be asked"):
+            await splits.check_workers(run.driver, run.member)
