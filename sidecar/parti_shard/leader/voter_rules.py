@@ -11,6 +11,8 @@ are away never take it below three: two live voters of three lose no acknowledge
 next failure, a single one could. The number grows and shrinks from odd to odd, by two members in
 one joint change: with two voters the death of either would stop the cluster, also of one that is
 dead already and not missed yet.
+
+Senders count for none of this. They get no vote, and are removed when they are dead.
 """
 
 from __future__ import annotations
@@ -39,6 +41,12 @@ class Candidate(msgspec.Struct, frozen=True):
     live: bool  # recently active
     session_open: bool
     owns_partitions: bool
+    sender: bool = False
+
+    @property
+    def eligible(self) -> bool:
+        """Whether it may have a vote, if it is well."""
+        return self.intent is not Intent.REMOVE and not self.sender
 
 
 class Membership(msgspec.Struct, frozen=True):
@@ -117,14 +125,15 @@ def _leaving(given: Membership) -> Action | None:
             if done:
                 return Remove(member)
             continue
-        if candidate.intent is not Intent.REMOVE:
+        if candidate.eligible:
             continue
         if member == given.leader:
             action = _hand_over(given)
         elif is_voter:
             action = _retire(given, member)
         else:
-            action = Remove(member) if done else None
+            goes = candidate.intent is Intent.REMOVE or _is_dead(given, member)
+            action = Remove(member) if goes and done else None
         if action is not None:
             return action
     return None
@@ -157,7 +166,7 @@ def _grow(given: Membership) -> Action | None:
 def _shrink(given: Membership) -> Action | None:
     """Fewer voters, because members left or the policy says so; deaths have their own rule."""
     known = (given.members[member] for member in given.conf.voters if member in given.members)
-    if any(candidate.intent is Intent.REMOVE for candidate in known):
+    if not all(candidate.eligible for candidate in known):
         return None
     return _demote(given) if len(given.conf.voters) > _fewest(given) else None
 
@@ -230,8 +239,7 @@ def _most_dispensable(given: Membership, leaving: tuple[MemberId, ...]) -> Membe
 
     def order(member: MemberId) -> tuple[bool, bool, int, int]:
         candidate = given.members[member]
-        stays = candidate.intent is not Intent.REMOVE
-        return (stays, candidate.live, -zones[candidate.zone], -member)
+        return (candidate.eligible, candidate.live, -zones[candidate.zone], -member)
 
     others = (member for member in rest if member != given.leader and member in given.members)
     return min(others, key=order, default=None)
@@ -252,7 +260,7 @@ def _target(given: Membership) -> int:
     able = sum(
         1
         for member, candidate in given.members.items()
-        if candidate.intent is not Intent.REMOVE
+        if candidate.eligible
         and not _is_dead(given, member)
         and (member in given.conf.voters or candidate.live)
     )
@@ -276,7 +284,7 @@ def _best_learner(
 
 def _may_vote(given: Membership, member: MemberId) -> bool:
     candidate = given.members.get(member)
-    return candidate is not None and candidate.live and candidate.intent is not Intent.REMOVE
+    return candidate is not None and candidate.live and candidate.eligible
 
 
 def _is_caught_up(given: Membership, member: MemberId) -> bool:
@@ -292,7 +300,7 @@ def _is_dead(given: Membership, member: MemberId) -> bool:
 
 def _is_away(given: Membership, member: MemberId) -> bool:
     candidate = given.members.get(member)
-    return candidate is None or not (candidate.live or candidate.intent is Intent.REMOVE)
+    return candidate is None or (candidate.eligible and not candidate.live)
 
 
 def _majority_lives(given: Membership, voters: tuple[MemberId, ...]) -> bool:

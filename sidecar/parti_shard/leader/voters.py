@@ -27,6 +27,7 @@ from parti_shard.leader.voter_rules import (
     TransferLeader,
     next_action,
 )
+from parti_shard.senders import is_sender
 from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.table import Table
 
@@ -136,6 +137,7 @@ class Voters:
             live=_proven(progress) and now_ms - active_at_ms < LIVE_FOR_MS,
             session_open=record.session != 0,
             owns_partitions=owns,
+            sender=is_sender(record.name),
         )
 
     def _carry_out(self, action: Action, now_ms: int) -> None:

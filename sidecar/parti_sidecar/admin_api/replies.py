@@ -14,6 +14,7 @@ from parti_shard.ids import NO_MEMBER, LogIndex, MemberId, PartitionId
 from parti_shard.leader.voter_rules import is_caught_up
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_shard.member.member import Member
+from parti_shard.senders import is_sender
 from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.table import Phase, Table
 from parti_sidecar.admin_api.requests import policy_message
@@ -127,6 +128,7 @@ def _member_row(
     return admin_pb2.Member(
         member_id=member,
         name=record.name,
+        sender=is_sender(record.name),
         address=record.address,
         zone=record.zone,
         session=record.session,

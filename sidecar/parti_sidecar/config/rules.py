@@ -15,6 +15,7 @@ from pathlib import Path
 import msgspec
 
 from parti_shard.limits import CoordinatorTimes
+from parti_shard.senders import SENDER_NAME_BYTES_MAX
 from parti_sidecar.config.kinds import split_address
 from parti_sidecar.config.settings import Mode, Role, SidecarConfig
 
@@ -128,6 +129,18 @@ def _bootstrap_or_join(config: SidecarConfig) -> str | None:
     return None
 
 
+def _sender_joins(config: SidecarConfig) -> str | None:
+    if config.role is Role.SENDER and not config.join:
+        return "role sender needs join: a member without a vote cannot begin a cluster"
+    return None
+
+
+def _sender_name_fits(config: SidecarConfig) -> str | None:
+    if config.role is Role.SENDER and len(config.name.encode()) > SENDER_NAME_BYTES_MAX:
+        return f"name must have at most {SENDER_NAME_BYTES_MAX} bytes with role sender"
+    return None
+
+
 def _handover_ends_before_the_move(config: SidecarConfig) -> str | None:
     # Only of a new cluster the deadline is known here; later it is a policy that people set.
     limit_ms = CoordinatorTimes().move_deadline_ms
@@ -148,7 +161,7 @@ def _overtime_has_mode(config: SidecarConfig) -> str | None:
 
 
 def _router_has_no_worker(config: SidecarConfig) -> str | None:
-    if config.worker_url and config.role is Role.ROUTER:
+    if config.worker_url and config.role is not Role.WORKER:
         return "worker_url needs role worker: a router owns no partitions"
     return None
 
@@ -177,6 +190,8 @@ RULES: tuple[Rule, ...] = (
     Rule(frozenset({"advertise_address", "peer_address"}), _advertised_is_reachable),
     Rule(frozenset({"app_socket", "data_dir"}), _socket_is_elsewhere),
     Rule(frozenset({"bootstrap", "join"}), _bootstrap_or_join),
+    Rule(frozenset({"role", "join"}), _sender_joins),
+    Rule(frozenset({"role", "name"}), _sender_name_fits),
     Rule(frozenset({"bootstrap", "handover_ms"}), _handover_ends_before_the_move),
     Rule(frozenset({"mode", "available_for_ms"}), _overtime_has_mode),
     Rule(frozenset({"worker_url", "role"}), _router_has_no_worker),

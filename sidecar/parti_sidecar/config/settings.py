@@ -28,6 +28,7 @@ from parti_shard.limits import (
     LeaseTimes,
     RouterLimits,
 )
+from parti_shard.senders import sender_name
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.config.kinds import (
     CAPACITY,
@@ -61,10 +62,11 @@ WORKER_SILENCE_MS_MIN = 2_000  # looked at every second
 
 
 class Role(StrEnum):
-    """Whether the member may own partitions."""
+    """Whether the member may own partitions, and whether it may vote."""
 
     WORKER = "worker"
     ROUTER = "router"
+    SENDER = "sender"
 
 
 class Mode(StrEnum):
@@ -176,7 +178,10 @@ class SidecarConfig:
         CAPACITY, "share of partitions compared with other members", default=100
     )
     role: Role = _setting(
-        Choice(Role), "a router only sends, a worker may own partitions", default=Role.WORKER
+        Choice(Role),
+        "a worker may own partitions; a router only sends; a sender is a router that never votes "
+        "and is removed when it has been silent",
+        default=Role.WORKER,
     )
     mode: Mode = _setting(
         Choice(Mode),
@@ -296,6 +301,11 @@ class SidecarConfig:
             object.__setattr__(self, "peer_stream_address", join_address(host, 0))
         if not self.advertise_address:
             object.__setattr__(self, "advertise_address", self.peer_address)
+
+    @property
+    def member_name(self) -> str:
+        """What the table calls this member."""
+        return sender_name(self.name) if self.role is Role.SENDER else self.name
 
     @property
     def router_limits(self) -> RouterLimits:

@@ -10,8 +10,10 @@ from typing import Protocol
 from parti_common.logs import event
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import MemberId
+from parti_shard.levels import FIRST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_shard.member.member import Member
+from parti_shard.senders import SENDERS_MAX, is_sender
 from parti_shard.state_machine.commands import Command, Intent, NewMember, SetIntent
 from parti_sidecar.host.host import Admission, Applicant
 from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow
@@ -70,6 +72,8 @@ class Admissions:
             refuse(Reason.UNKNOWN_MEMBER, "this member was removed from the cluster")
 
     async def _take_in(self, member: Member, applicant: Applicant) -> None:
+        if is_sender(applicant.name):
+            _check_sender_fits(member)
         await self._replace_namesake(member, applicant)
         new = NewMember(applicant.member, applicant.name, applicant.address, applicant.zone)
         await self._host.ask(lambda tag: member.admit(tag, new))
@@ -85,3 +89,12 @@ class Admissions:
                 refuse(Reason.CONFLICT, text)
             event(_log, "member lost its disk", member=record.name, id=f"{old:016x}")
             await self._host.propose(SetIntent(old, Intent.REMOVE))
+
+
+def _check_sender_fits(member: Member) -> None:
+    """Raises PartiError; the sender asks again."""
+    table = member.table
+    if sum(is_sender(record.name) for record in table.members.values()) >= SENDERS_MAX:
+        refuse(Reason.OVERLOADED, f"this cluster has {SENDERS_MAX} senders, which is the limit")
+    if table.level == FIRST_LEVEL and any(map(member.leadership.raising.is_old, table.members)):
+        refuse(Reason.CONFLICT, "a member runs parti 0.1, which would give a sender a vote")

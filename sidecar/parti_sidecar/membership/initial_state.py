@@ -77,11 +77,11 @@ def member_settings(config: SidecarConfig, advertised: str) -> MemberSettings:
     behind_bytes = max(config.snapshot_every_bytes, _BEHIND_BYTES_MIN)
     return MemberSettings(
         profile=Profile(
-            config.name,
+            config.member_name,
             advertised,
             config.zone,
             config.capacity,
-            router_only=config.role is Role.ROUTER,
+            router_only=config.role is not Role.WORKER,
             version=VERSION,
         ),
         router=config.router_limits,

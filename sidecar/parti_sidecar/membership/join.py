@@ -211,7 +211,7 @@ def joiner_of(
     """Who asks for the member that these settings describe; `cluster_id`: it was let in there."""
     request = join_request(
         me,
-        name=config.name,
+        name=config.member_name,
         address=advertised,
         zone=config.zone,
         cluster_id=cluster_id or config.cluster_id,

@@ -22,7 +22,7 @@ from parti_shard.member.member import Member
 from parti_shard.state_machine.commands import NewMember
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
-from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.config.settings import Role, SidecarConfig
 from parti_sidecar.host.host import Admission, Applicant
 from parti_sidecar.host.member_states import member_state
 from parti_sidecar.host.outcomes import Outcomes
@@ -148,6 +148,8 @@ class OwnMembership:
             refuse(Reason.WRONG_CLUSTER, f"this member is set to be of {config.cluster_id}")
         if self.removed:
             refuse(Reason.CONFLICT, REMOVED)
+        if config.role is Role.SENDER:
+            refuse(Reason.CONFLICT, "a sender has no vote, and cannot begin a cluster")
         if self._joiner is not None and not self.cluster_id:
             await self._joiner.stand_back()
         if self.cluster_id:

@@ -19,7 +19,8 @@ from parti_raft.config import RESERVED_IDS
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.ids import MemberId
 from parti_shard.levels import FIRST_LEVEL
-from parti_sidecar.config.kinds import LABEL, BadValueError, DialAddress, Kind
+from parti_shard.senders import SENDER_NAME_BYTES_MAX, given_name, is_sender
+from parti_sidecar.config.kinds import LABEL, BadValueError, DialAddress, Kind, Text
 from parti_sidecar.host.host import Applicant, Host, PeerHandshake
 from parti_sidecar.peer_api.doubles import Doubles
 from parti_sidecar.peer_api.handshake import Introduced, accept_handshake, check_speaker, this_run
@@ -34,6 +35,7 @@ ADDRESS_CHARS_MAX = 300
 JOIN_METHOD = "/parti.v1.Peer/Join"
 # What an applicant says of itself is held to what the settings of a member allow.
 _APPLICANT_KINDS: dict[str, Kind] = {"name": LABEL, "zone": LABEL, "address": DialAddress()}
+_SENDER_KINDS = {**_APPLICANT_KINDS, "name": Text(SENDER_NAME_BYTES_MAX)}
 
 _log = logging.getLogger(__name__)
 
@@ -176,9 +178,10 @@ def _check_applicant(request: peer_pb2.JoinRequest) -> None:
     """Refuse what no member can be: the log would carry it to everybody, for ever."""
     if request.member_id in RESERVED_IDS:
         refuse(Reason.INVALID_ARGUMENT, f"member_id {request.member_id:#x} is nobody's")
-    for setting, kind in _APPLICANT_KINDS.items():
+    kinds = _SENDER_KINDS if is_sender(request.name) else _APPLICANT_KINDS
+    for setting, kind in kinds.items():
         try:
-            kind.parse(getattr(request, setting))
+            kind.parse(given_name(request.name) if setting == "name" else getattr(request, setting))
         except BadValueError as error:
             refuse(Reason.INVALID_ARGUMENT, f"{setting} {error}")
     if not request.address:

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from parti_common.logs import event
 from parti_raft.types import MemberId
-from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.config.settings import Role, SidecarConfig
 from parti_sidecar.membership.forced_quorum import (
     OrderRefusedError,
     carry_out,
@@ -73,8 +73,9 @@ def note_removal(config: SidecarConfig) -> None:
 def _why_useless(config: SidecarConfig, stored: StoredState, new_id: MemberId) -> str:
     """Why nobody needs what is stored; empty if somebody may."""
     identity = stored.identity
+    rejoins = config.rejoin_after_removal or config.role is Role.SENDER
     # Who is set to bootstrap would not join anew, but found a second cluster.
-    if identity.removed and config.rejoin_after_removal and not config.bootstrap:
+    if identity.removed and rejoins and not config.bootstrap:
         return "was removed"
     if not identity.cluster_id and identity.member_id != new_id:
         return "had not become a member of a cluster"

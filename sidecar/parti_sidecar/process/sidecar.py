@@ -164,4 +164,6 @@ class Sidecar:
 def _workers_refused_because(config: SidecarConfig) -> str:
     if config.worker_url:
         return f"the worker of this sidecar is the HTTP server at {config.worker_url} (worker_url)"
-    return "this sidecar only routes (role: router)" if config.role is Role.ROUTER else ""
+    return (
+        f"this sidecar only routes (role: {config.role})" if config.role is not Role.WORKER else ""
+    )

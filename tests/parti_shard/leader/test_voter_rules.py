@@ -31,7 +31,7 @@ def given(
     """Build a membership from words such as `1 2a 3!`: id, zone, marks.
 
     `!` dead for long, `?` silent since a moment, `-` shall be removed, `*` owns partitions,
-    `<` lags behind.
+    `<` lags behind, `>` is a sender.
     """
     more.setdefault("voters_max", 5)
     members: dict[Any, Candidate] = {}
@@ -45,6 +45,7 @@ def given(
             live=not ("!" in marks or "?" in marks),
             session_open="*" in marks,
             owns_partitions="*" in marks,
+            sender=">" in marks,
         )
     transferring = more.pop("transferring", False)
     conf = ConfState(
@@ -121,3 +122,26 @@ CASES: list[tuple[Membership, Action | None]] = [
 @pytest.mark.parametrize(("membership", "action"), CASES)
 def test_the_next_action(membership: Membership, action: Action | None) -> None:
     assert next_action(membership) == action
+
+
+@pytest.mark.parametrize(
+    ("voters", "learners", "action"),
+    [
+        ("1", "2> 3>", None),
+        ("1", "2> 3 4", Promote((n(3), n(4)))),
+        ("1 2 3!", "4>", None),
+        ("1a 2a 3a", "4b>", None),
+        ("1-", "2>", None),
+        ("1 2", "3>", Demote((n(2),))),
+        ("1 2", "3>?", Demote((n(2),))),
+        ("1 2 3", "4>?", None),
+        ("1 2 3", "4>!*", None),
+        ("1 2 3", "4>!", Remove(n(4))),
+        ("1 2 3", "4>-", Remove(n(4))),
+        ("1 2 3>", "4", Replace(n(3), n(4))),  # a leader of 0.1 gave it the vote
+    ],
+)
+def test_senders_have_no_vote_and_go_when_they_are_dead(
+    voters: str, learners: str, action: Action | None
+) -> None:
+    assert next_action(given(voters, learners)) == action

@@ -1,0 +1,70 @@
+"""What keeps a sender out of a cluster, and from beginning one."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import replace
+
+import msgspec
+import pytest
+
+from parti_shard.errors import PartiError
+from parti_shard.ids import MemberId
+from parti_shard.senders import SENDER_NAME_BYTES_MAX, sender_name
+from parti_shard.state_machine.policy import Policy
+from parti_sidecar.config.kinds import LABEL, BadValueError
+from parti_sidecar.config.rules import contradictions
+from parti_sidecar.config.settings import Role
+from parti_sidecar.host.host import Applicant
+from parti_sidecar.membership import admission
+from tests.parti_sidecar.driver_world import FAST, DriverWorld, applicant, drivers
+
+
+@pytest.fixture
+async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverWorld]:
+    async with drivers(monkeypatch) as found:
+        yield found
+
+
+def sender(member: int) -> Applicant:
+    return msgspec.structs.replace(applicant(member), name=sender_name(f"web-{member}"))
+
+
+def test_nobody_can_be_given_the_name_of_a_sender() -> None:
+    with pytest.raises(BadValueError):
+        LABEL.parse(sender_name("web"))
+
+
+def test_a_sender_needs_a_cluster_to_join_and_room_in_its_name() -> None:
+    config = replace(FAST, role=Role.SENDER, name="x" * (SENDER_NAME_BYTES_MAX + 1))
+    said = " ".join(contradictions(config))
+    assert "role sender needs join" in said
+    assert f"at most {SENDER_NAME_BYTES_MAX} bytes with role sender" in said
+
+
+async def test_a_sender_cannot_be_told_to_begin_a_cluster(world: DriverWorld) -> None:
+    run = await world.start(1, role=Role.SENDER)
+    with pytest.raises(PartiError, match="cannot begin a cluster"):
+        await run.driver.membership.bootstrap("c", 4, Policy(), 2_000)
+
+
+async def test_senders_beyond_the_limit_stay_out_and_other_members_do_not(
+    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(admission, "SENDERS_MAX", 1)
+    membership = (await world.found()).driver.membership
+    await membership.admit(sender(5))
+    with pytest.raises(PartiError, match="which is the limit"):
+        await membership.admit(sender(6))
+    await membership.admit(applicant(7))
+
+
+async def test_senders_wait_until_no_member_is_left_that_would_give_them_a_vote(
+    world: DriverWorld,
+) -> None:
+    run = await world.found(2)
+    run.member.leadership.raising.heard(MemberId(2), 1)
+    with pytest.raises(PartiError, match="would give a sender a vote"):
+        await run.driver.membership.admit(sender(5))
+    run.member.leadership.raising.heard(MemberId(2), 2)
+    await run.driver.membership.admit(sender(5))
