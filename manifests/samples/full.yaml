@@ -57,6 +57,21 @@ spec:
   service:
     annotations:
       example/visible: "true"
+    type: NodePort
+    ports:
+      - {name: web, port: 80, targetPort: http, protocol: TCP, appProtocol: http, nodePort: 30080}
+  http:
+    port: 8081
+    container: app
+    path: /messages
+    concurrency: 128
+    order: key
+    timeout: 10s
+    healthPath: /healthz
+    partitionsPath: /partitions
+  tracing:
+    endpoint: http://collector.monitoring:4318
+    serviceName: orders-sidecar
   volumeClaimTemplates:
     - metadata:
         name: cache
@@ -160,8 +175,8 @@ spec:
               port: http
           lifecycle:
             preStop:
-              sleep:
-                seconds: 1
+              exec:
+                command: [sh, -c, "curl -s $PARTI_URL/wait-for-drain; flush"]
           securityContext:
             allowPrivilegeEscalation: false
             runAsNonRoot: true

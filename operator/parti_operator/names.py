@@ -60,6 +60,7 @@ PEER_PORT_NAME: Final = "parti-peer"
 ADMIN_PORT_NAME: Final = "parti-admin"
 HTTP_PORT_NAME: Final = "parti-http"
 PEER_STREAM_PORT_NAME: Final = "parti-stream"
+SIDECAR_PORT_NAMES: Final = (PEER_PORT_NAME, ADMIN_PORT_NAME, HTTP_PORT_NAME, PEER_STREAM_PORT_NAME)
 
 VOLUME_PREFIX: Final = "parti-"
 DATA_VOLUME: Final = f"{VOLUME_PREFIX}data"
@@ -76,6 +77,10 @@ TLS_VARIABLE: Final = "PARTI_TLS_DIR"
 ADDRESS_VARIABLE: Final = "PARTI_ADDRESS"  # read by the SDK
 POD_NAME_VARIABLE: Final = "PARTI_POD_NAME"
 APP_ADDRESS: Final = f"127.0.0.1:{APP_PORT}"
+URL_VARIABLE: Final = "PARTI_URL"  # where applications send over HTTP
+HTTP_URL: Final = f"http://127.0.0.1:{HTTP_PORT}"
+PORT_VARIABLE: Final = "PORT"  # where an HTTP application listens
+WAIT_FOR_DRAIN_PATH: Final = "/wait-for-drain"
 
 
 class ConditionType(StrEnum):

@@ -69,6 +69,10 @@ def _claim(name: str, size: str = "1Gi") -> dict[str, Any]:
 
 
 TAKEN = (
+    Creation("an HTTP server", {"http": {"port": 8080, "path": "/in", "timeout": "5s"}}),
+    Creation(
+        "a port outside", {"service": {"type": "NodePort", "ports": [{"name": "web", "port": 80}]}}
+    ),
     Creation("a volume of its own", {"volumeClaimTemplates": [_claim("cache"), _claim("files")]}),
     Creation("the smallest one", {}),
     Creation("all bounds, low", {"replicas": 1, "partitions": 1, "voters": 1}),
@@ -143,6 +147,19 @@ REFUSED_BY_SCHEMA = (
 )
 
 REFUSED_BY_RULES = (
+    Creation("a server at a port of the sidecar", {"http.port": 5103}, _TAKEN_PORTS, by_rule=True),
+    Creation(
+        "no time to answer",
+        {"http": {"port": 80, "timeout": "0s"}},
+        "http.timeout must lie between",
+        by_rule=True,
+    ),
+    Creation(
+        "all ports outside",
+        {"service.type": "LoadBalancer"},
+        "service.ports must say",
+        by_rule=True,
+    ),
     Creation("a long name", {}, "must have at most 52 characters", by_rule=True, name="a" * 53),
     Creation("a name with a digit first", {}, "must begin with a letter", by_rule=True, name="1a"),
     Creation("a name with a dot", {}, "must begin with a letter", by_rule=True, name="a.b"),

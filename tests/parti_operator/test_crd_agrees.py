@@ -26,6 +26,7 @@ OPAQUE = {
     "sidecar.resources",
     "sidecar.env[]",
     "service.annotations",
+    "service.ports[]",
     "monitoring.podMonitorLabels",
     "volumeClaimTemplates[]",
 }
@@ -34,6 +35,8 @@ EVERYTHING = {
     **FULL,
     "placement": {**FULL["placement"], "weightLabel": "example.com/weight"},
     "tls": {"enabled": True, "secretName": "orders-certificate"},
+    "http": {"port": 8081},
+    "tracing": {"endpoint": "http://collector:4318"},
 }
 
 
@@ -84,7 +87,7 @@ class Recorder(dict[str, Any]):
 
 def with_field(path: str, value: Any) -> dict[str, Any]:
     """A PartiCluster with one field set."""
-    resource = particluster()
+    resource = particluster(http={"port": 8080})
     *parents, last = path.replace("[]", "").split(".")
     section = resource["spec"]
     for name in parents:
@@ -145,7 +148,7 @@ def durations() -> list[tuple[str, Mapping[str, Any]]]:
 
 
 def test_there_are_durations_to_look_at() -> None:
-    assert len(durations()) == 9
+    assert len(durations()) == 10
 
 
 @pytest.mark.parametrize(

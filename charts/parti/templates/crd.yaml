@@ -135,6 +135,10 @@ spec:
                 - rule: duration(self.lease.ttl) < duration(self.timeouts.failure)
                   message: timeouts.failure must be longer than lease.ttl, because a pod is silent for a lease before anybody knows
                   fieldPath: .timeouts.failure
+                - rule: '!has(self.service.type) || self.service.type == ''ClusterIP'' || has(self.service.ports)'
+                  message: service.ports must say what is exposed outside the Kubernetes cluster
+                  fieldPath: .service.ports
+                  reason: FieldValueRequired
               properties:
                 replicas:
                   type: integer
@@ -428,6 +432,83 @@ spec:
                         priorityClassName:
                           type: string
                           description: Priority of the pods.
+                http:
+                  type: object
+                  required: [port]
+                  description: >-
+                    The application is an HTTP server, and the sidecar calls it for each message.
+                    Not set: it attaches by the SDK or gRPC. Needs a sidecar of 0.2 or later.
+                  properties:
+                    port:
+                      type: integer
+                      format: int32
+                      minimum: 1
+                      maximum: 65535
+                      description: Where the server listens on 127.0.0.1; its container gets it as PORT.
+                      x-kubernetes-validations:
+                        - rule: self < 5100 || self > 5104
+                          message: ports 5100 to 5104 of the pod belong to the sidecar
+                    container:
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      description: >-
+                        The server's container, which gets a preStop hook that waits for the drain.
+                        Not set: the only one, or the one that declares the port.
+                    path:
+                      type: string
+                      maxLength: 900
+                      pattern: ^/[!-"$-~]*$
+                      description: Where messages are posted; not set means /messages.
+                    concurrency:
+                      type: integer
+                      format: int32
+                      minimum: 1
+                      maximum: 4096
+                      description: Requests at a time in one pod; not set means 64.
+                    order:
+                      type: string
+                      enum: [partition, key, none]
+                      description: >-
+                        One request at a time for each partition, for each key, or no such limit; not
+                        set means partition.
+                    timeout:
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+(ms|s|m|h))+$
+                      description: How long the server may take to answer; not set means 30s.
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
+                          message: http.timeout must lie between 1ms and 1h
+                    healthPath:
+                      type: string
+                      maxLength: 900
+                      pattern: ^/[!-"$-~]*$
+                      description: A path that the sidecar probes; while that fails, the pod owns nothing.
+                    partitionsPath:
+                      type: string
+                      maxLength: 900
+                      pattern: ^/[!-"$-~]*$
+                      description: >-
+                        A path such as /partitions, below which PUT and DELETE tell the server of the
+                        partitions that it gains and loses.
+                tracing:
+                  type: object
+                  required: [endpoint]
+                  description: >-
+                    The sidecars export spans of messages whose traceparent is sampled. Needs a sidecar
+                    of 0.2 or later.
+                  properties:
+                    endpoint:
+                      type: string
+                      maxLength: 900
+                      pattern: ^https?://[!-~]+$
+                      description: URL of a collector that takes OTLP over HTTP, usually at port 4318.
+                    serviceName:
+                      type: string
+                      maxLength: 128
+                      pattern: ^[!-~]+$
+                      description: The service.name of the spans; not set means parti-sidecar.
                 placement:
                   type: object
                   default: {}
@@ -837,6 +918,55 @@ spec:
                       additionalProperties:
                         type: string
                       description: Annotations of the Service.
+                    type:
+                      type: string
+                      enum: [ClusterIP, NodePort, LoadBalancer]
+                      description: >-
+                        Not set means ClusterIP. The other types need service.ports, and carry no port
+                        of the sidecar.
+                    ports:
+                      type: array
+                      maxItems: 64
+                      x-kubernetes-list-type: map
+                      x-kubernetes-list-map-keys: [name]
+                      description: >-
+                        The application's ports, as in a Service. Not set: every port that a container
+                        declares, under its own number.
+                      items:
+                        type: object
+                        required: [name, port]
+                        properties:
+                          name:
+                            type: string
+                            maxLength: 63
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            description: Name of the port.
+                          port:
+                            type: integer
+                            format: int32
+                            minimum: 1
+                            maximum: 65535
+                            description: Number at the Service.
+                          targetPort:
+                            x-kubernetes-int-or-string: true
+                            anyOf:
+                              - type: integer
+                              - type: string
+                            description: Number or name at the pod; not set means the same number.
+                          protocol:
+                            type: string
+                            enum: [TCP, UDP, SCTP]
+                            description: Not set means TCP.
+                          appProtocol:
+                            type: string
+                            maxLength: 317
+                            description: What is spoken there, for proxies, such as kubernetes.io/h2c.
+                          nodePort:
+                            type: integer
+                            format: int32
+                            minimum: 1
+                            maximum: 65535
+                            description: Number at the nodes; if it is not set, Kubernetes chooses one.
                 names:
                   type: object
                   default: {}

@@ -14,6 +14,7 @@ from parti_operator.children.common import labels
 from parti_operator.children.config_map import config_hash, grace_period_s
 from parti_operator.children.sidecar_container import (
     USER_ID,
+    plain_variables,
     pod_name_variable,
     sidecar_container,
 )
@@ -33,7 +34,7 @@ def pod_template(
     template["metadata"] = _metadata(cluster, template.get("metadata", {}))
     pod = template["spec"]
     for container in pod["containers"]:
-        container["env"] = _variables(container.get("env", []))
+        _connect(cluster, container)
     sidecar = sidecar_container(cluster)
     own_volumes = _volumes(cluster, config_map)
     if tls_secret:
@@ -74,12 +75,28 @@ def _metadata(cluster: ClusterSpec, given: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _variables(given: list[dict[str, Any]]) -> list[dict[str, Any]]:
+def _connect(cluster: ClusterSpec, container: dict[str, Any]) -> None:
+    """Tell a container of its sidecar. A plain HTTP server ends at SIGTERM, so a hook holds that
+    signal back until the partitions are handed over.
+    """
+    http = cluster.http
+    more = {} if http is None else {names.URL_VARIABLE: names.HTTP_URL}
+    if http is not None and container["name"] == http.container:
+        more[names.PORT_VARIABLE] = str(http.port)
+        hook = {"httpGet": {"path": names.WAIT_FOR_DRAIN_PATH, "port": names.HTTP_PORT}}
+        container.setdefault("lifecycle", {}).setdefault("preStop", hook)
+    container["env"] = application_variables(container.get("env", []), more)
+
+
+def application_variables(
+    given: list[dict[str, Any]], more: Mapping[str, str]
+) -> list[dict[str, Any]]:
     """What the SDK reads, unless the user says otherwise; first, so that others may refer to it."""
     named = {variable.get("name") for variable in given}
     own = [
         {"name": names.ADDRESS_VARIABLE, "value": names.APP_ADDRESS},
         pod_name_variable(names.POD_NAME_VARIABLE),
+        *plain_variables(more.items()),
     ]
     return [*(variable for variable in own if variable["name"] not in named), *given]
 

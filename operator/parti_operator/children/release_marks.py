@@ -22,7 +22,11 @@ def asked_hash(cluster: ClusterSpec) -> str:
     the hash as it is.
     """
     times, sidecar, tls = cluster.timeouts, cluster.sidecar, cluster.tls
-    later = [[tls.enabled, tls.secret]] if tls.is_asked_for else []
+    later: list[object] = [[tls.enabled, tls.secret]] if tls.is_asked_for else []
+    if cluster.settings:
+        later.append(dict(cluster.settings))
+    if cluster.http is not None:
+        later.append(cluster.http.container)
     return digest(
         [
             cluster.template,

@@ -3,7 +3,8 @@
 The members' Service is headless and publishes addresses before pods are ready: a cluster that
 starts has no ready pod, and its members must find each other to become ready.
 The clients' Service carries the application's own ports, and two of the sidecar for people: the
-admin API (for the CLI through a port-forward) and the page with metrics.
+admin API (for the CLI through a port-forward) and the page with metrics. A Service that can be
+reached from outside does not carry those two.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import Any
 
 from parti_operator import names
 from parti_operator.children.common import child
-from parti_operator.spec import ClusterSpec
+from parti_operator.spec import ClusterSpec, ServiceType
 
 _SERVICE = ("v1", "Service")
 
@@ -41,10 +42,11 @@ def headless_service(cluster: ClusterSpec) -> dict[str, Any]:
 
 def client_service(cluster: ClusterSpec) -> dict[str, Any]:
     """One address for the ready pods: any of them takes a request and passes it to the owner."""
-    own = [
-        _port(names.ADMIN_PORT_NAME, names.ADMIN_PORT),
-        _port(names.HTTP_PORT_NAME, names.HTTP_PORT),
-    ]
+    named = [{**_port(each["name"], each["port"]), **each} for each in cluster.service_ports]
+    ports = named or list(application_ports(cluster.template["spec"]))
+    if cluster.service_type is ServiceType.CLUSTER_IP:
+        ports.append(_port(names.ADMIN_PORT_NAME, names.ADMIN_PORT))
+        ports.append(_port(names.HTTP_PORT_NAME, names.HTTP_PORT))
     return child(
         cluster.ref,
         kind=_SERVICE,
@@ -53,9 +55,9 @@ def client_service(cluster: ClusterSpec) -> dict[str, Any]:
         annotations=cluster.service_annotations,
         body={
             "spec": {
-                "type": "ClusterIP",
+                "type": cluster.service_type.value,
                 "selector": names.selector_labels(cluster.ref.name),
-                "ports": [*application_ports(cluster.template["spec"]), *own],
+                "ports": ports,
             }
         },
     )

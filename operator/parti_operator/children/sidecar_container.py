@@ -11,6 +11,7 @@ what the application's own init containers wait for.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 from parti_operator import names
@@ -35,7 +36,7 @@ def sidecar_container(cluster: ClusterSpec) -> dict[str, Any]:
         "imagePullPolicy": sidecar.image_pull_policy,
         "command": ["parti-sidecar"],
         "restartPolicy": "Always",
-        "env": [*_own_variables(cluster), *sidecar.env],
+        "env": [*_own_variables(cluster), *plain_variables(cluster.settings), *sidecar.env],
         "ports": [
             _port(names.PEER_PORT_NAME, names.PEER_PORT),
             _port(names.ADMIN_PORT_NAME, names.ADMIN_PORT),
@@ -58,6 +59,11 @@ def sidecar_container(cluster: ClusterSpec) -> dict[str, Any]:
 def pod_name_variable(name: str) -> dict[str, Any]:
     """A variable that holds the name of the pod."""
     return {"name": name, "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
+
+
+def plain_variables(values: Iterable[tuple[str, str]]) -> list[dict[str, Any]]:
+    """Variables whose values arrive as they are written: the kubelet expands `$(NAME)` and `$$`."""
+    return [{"name": name, "value": value.replace("$", "$$")} for name, value in values]
 
 
 def _own_variables(cluster: ClusterSpec) -> list[dict[str, Any]]:

@@ -14,6 +14,7 @@ from parti_operator import names
 from parti_operator.spec.problems import InvalidSpecError
 from parti_operator.spec.reading import Section
 from parti_operator.spec.rules import contradictions
+from parti_operator.spec.settings import read_http, read_settings
 from parti_operator.spec.template_rules import template_problems
 from parti_operator.spec.values import (
     VOTERS_ALLOWED,
@@ -26,6 +27,7 @@ from parti_operator.spec.values import (
     Rebalance,
     RebalanceMode,
     Retention,
+    ServiceType,
     Sidecar,
     Storage,
     Strategy,
@@ -115,7 +117,15 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         topology_spread=spec.choice("topologySpread", TopologySpread),
         paused=spec.flag("paused"),
         tls=read_tls(resource),
+        http=read_http(spec),
+        settings=tuple(read_settings(spec)),
+        service_type=_service_type(spec.section("service")),
+        service_ports=tuple(row.value for row in spec.section("service").objects("ports")),
     )
+
+
+def _service_type(section: Section) -> ServiceType:
+    return section.choice("type", ServiceType) if section.has("type") else ServiceType.CLUSTER_IP
 
 
 def _placement(section: Section) -> Placement:

@@ -14,7 +14,7 @@ from typing import Any
 from parti_operator import names
 from parti_operator.quantities import amount
 from parti_operator.spec.problems import Problem
-from parti_operator.spec.values import VOTERS_ALLOWED, ClusterSpec, Mode, Strategy
+from parti_operator.spec.values import VOTERS_ALLOWED, ClusterSpec, Mode, ServiceType, Strategy
 
 # The operator sets these for every member; another value breaks the cluster or founds a second one.
 RESERVED_VARIABLES = frozenset(
@@ -157,11 +157,30 @@ def _size_is_a_quantity(cluster: ClusterSpec) -> list[Problem]:
     return [Problem("spec.storage.size", f"must be a size such as 1Gi, not {size!r}")]
 
 
+def _service_has_ports(cluster: ClusterSpec) -> list[Problem]:
+    if cluster.service_type is ServiceType.CLUSTER_IP or cluster.service_ports:
+        return []
+    text = f"must say what a Service of the type {cluster.service_type} exposes"
+    return [Problem("spec.service.ports", text)]
+
+
+def _service_spares_the_sidecar(cluster: ClusterSpec) -> list[Problem]:
+    """Without TLS, whoever reaches the sidecar's ports may do everything."""
+    own = {*names.SIDECAR_PORTS, *names.SIDECAR_PORT_NAMES}
+    return [
+        Problem(f"spec.service.ports[{at}].{field}", f"{port[field]} is a port of the sidecar")
+        for at, port in enumerate(cluster.service_ports)
+        for field in ("name", "port", "targetPort")
+        if port.get(field) in own
+    ]
+
+
 def _variables_are_free(cluster: ClusterSpec) -> list[Problem]:
+    taken = RESERVED_VARIABLES | dict(cluster.settings).keys()
     return [
         Problem(f"spec.sidecar.env[{at}].name", f"{row.get('name')} is set by the operator")
         for at, row in enumerate(cluster.sidecar.env)
-        if row.get("name") in RESERVED_VARIABLES
+        if row.get("name") in taken
     ]
 
 
@@ -186,6 +205,8 @@ _RULES: tuple[Rule, ...] = (
     _load_needs_balanced,
     _weights_are_apart,
     _size_is_a_quantity,
+    _service_has_ports,
+    _service_spares_the_sidecar,
     _variables_are_free,
     _variables_are_distinct,
 )
@@ -231,4 +252,18 @@ def _budget_and_quorum(cluster: ClusterSpec) -> str:
     )
 
 
-_WARNINGS = (_host_network, _cluster_dns, _ephemeral_state, _budget_and_quorum)
+def _own_stop_hook(cluster: ClusterSpec) -> str:
+    if cluster.http is None:
+        return ""
+    name = cluster.http.container
+    server = next(each for each in _pod(cluster)["containers"] if each["name"] == name)
+    hook = (server.get("lifecycle") or {}).get("preStop")
+    if not hook or names.WAIT_FOR_DRAIN_PATH in str(hook):
+        return ""
+    return (
+        f"container {name} has a preStop hook of its own: let it begin with a GET of "
+        f"{names.HTTP_URL}{names.WAIT_FOR_DRAIN_PATH}, or messages fail when its pod ends"
+    )
+
+
+_WARNINGS = (_host_network, _cluster_dns, _ephemeral_state, _budget_and_quorum, _own_stop_hook)

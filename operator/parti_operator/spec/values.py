@@ -58,6 +58,22 @@ class TopologySpread(StrEnum):
     DISABLED = "disabled"
 
 
+class HttpOrder(StrEnum):
+    """Which requests to an HTTP application wait for each other."""
+
+    PARTITION = "partition"
+    KEY = "key"
+    NONE = "none"
+
+
+class ServiceType(StrEnum):
+    """From where the application's Service can be reached."""
+
+    CLUSTER_IP = "ClusterIP"
+    NODE_PORT = "NodePort"
+    LOAD_BALANCER = "LoadBalancer"
+
+
 @dataclass(frozen=True, slots=True)
 class ClusterRef:
     """Which PartiCluster; the uid tells it from an earlier one of the same name."""
@@ -140,6 +156,14 @@ class Tls:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Http:
+    """An application that takes its messages as an HTTP server."""
+
+    port: int
+    container: str  # that listens there
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Storage:
     """Where a member keeps its state."""
 
@@ -205,6 +229,10 @@ class ClusterSpec:
     topology_spread: TopologySpread
     paused: bool
     tls: Tls = Tls()
+    http: Http | None = None
+    settings: tuple[tuple[str, str], ...] = ()  # variables of the sidecar that fields stand for
+    service_type: ServiceType = ServiceType.CLUSTER_IP
+    service_ports: tuple[Mapping[str, Any], ...] = ()  # none: those of the containers
 
     def voters_for(self, replicas: int) -> int:
         """Voters of a cluster of so many members: as asked, or the most that they allow."""

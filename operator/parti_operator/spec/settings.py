@@ -1,0 +1,83 @@
+"""`spec.http` and `spec.tracing`: fields that become variables of the sidecar. Pure.
+
+They are no keys of the ConfigMap, for which an older sidecar would end. A field that is left out
+gives no variable: the sidecar's default holds, and pods that use none of this stay as they are.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from parti_operator import names
+from parti_operator.spec.reading import Section
+from parti_operator.spec.values import Http, HttpOrder
+
+_PORT_MAX: Final = 65_535
+_CONCURRENCY_MAX: Final = 4_096
+_TIMEOUT_MS_MAX: Final = 3_600_000
+_HTTP_TEXTS: Final = {
+    "healthPath": "PARTI_WORKER_HEALTH_PATH",
+    "partitionsPath": "PARTI_WORKER_PARTITIONS_PATH",
+}
+_TRACING_TEXTS: Final = {
+    "endpoint": "PARTI_TRACING_ENDPOINT",
+    "serviceName": "PARTI_TRACING_SERVICE_NAME",
+}
+
+
+def read_http(spec: Section) -> Http | None:
+    """Which container listens where; None if the application attaches by itself."""
+    if not spec.has("http"):
+        return None
+    http = spec.section("http")
+    containers = spec.section("template").section("spec").objects("containers")
+    return Http(port=_port(http), container=_container(http, containers))
+
+
+def read_settings(spec: Section) -> Iterator[tuple[str, str]]:
+    """Names and values of the variables."""
+    if spec.has("http"):
+        yield from _of_http(spec.section("http"))
+    if spec.has("tracing"):
+        yield from _texts(spec.section("tracing"), _TRACING_TEXTS)
+
+
+def _of_http(http: Section) -> Iterator[tuple[str, str]]:
+    path = http.text("path") if http.has("path") else ""
+    yield "PARTI_WORKER_URL", f"http://127.0.0.1:{_port(http)}{path}"
+    if http.has("concurrency"):
+        yield "PARTI_WORKER_CONCURRENCY", str(http.number("concurrency", 1, _CONCURRENCY_MAX))
+    if http.has("order"):
+        yield "PARTI_WORKER_ORDER", http.choice("order", HttpOrder).value
+    if http.has("timeout"):
+        yield "PARTI_WORKER_TIMEOUT_MS", str(http.duration_ms("timeout", 1, _TIMEOUT_MS_MAX))
+    yield from _texts(http, _HTTP_TEXTS)
+
+
+def _texts(section: Section, variables: dict[str, str]) -> Iterator[tuple[str, str]]:
+    return ((name, section.text(field)) for field, name in variables.items() if section.has(field))
+
+
+def _port(http: Section) -> int:
+    port = http.number("port", 1, _PORT_MAX)
+    if port in names.SIDECAR_PORTS:
+        raise http.refusal("port", f"{port} is a port of the sidecar")
+    return port
+
+
+def _container(http: Section, containers: list[Section]) -> str:
+    """A guess would put the hook on the wrong container, and lose messages in every roll."""
+    known = [each.text("name") for each in containers]
+    if http.has("container"):
+        found = [name for name in known if name == http.text("container")]
+    else:
+        found = [each.text("name") for each in containers if _declares(each, _port(http))] or known
+    if len(found) != 1:
+        text = f"must name the container that listens at http.port, one of: {', '.join(known)}"
+        raise http.refusal("container", text)
+    return found[0]
+
+
+def _declares(container: Section, port: int) -> bool:
+    return any(each.value.get("containerPort") == port for each in container.objects("ports"))
