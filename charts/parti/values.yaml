@@ -25,6 +25,10 @@ rolls:
   # -- PartiClusters that get a new sidecar from an upgrade of this chart at a time; the next one begins when the one before is ready. 0: none.
   max: 1
 
+injection:
+  # -- Give pods with the annotation parti.dev/send-to a sidecar that sends. Installs a webhook, which needs rights on the whole Kubernetes cluster, and rbac.secrets.
+  enabled: false
+
 # -- Secrets for pulling the operator's image.
 imagePullSecrets: []
 

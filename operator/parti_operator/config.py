@@ -51,6 +51,8 @@ class OperatorConfig:
     concurrency: int
     resync_ms: int
     rolls_max: int  # clusters that a release may change at a time
+    webhook_name: str  # of the MutatingWebhookConfiguration; empty: no webhook
+    webhook_port: int
     log_format: LogFormat
     log_level: LogLevel
 
@@ -92,6 +94,8 @@ _SETTINGS: Final = (
     _Setting(
         "rolls_max", "1", "clusters that get a new sidecar from this operator at a time; 0: none"
     ),
+    _Setting("webhook_name", "", "MutatingWebhookConfiguration by which pods get senders"),
+    _Setting("webhook_port", "8443", "port of that webhook, at the host of http-address"),
     _Setting("log_format", LogFormat.JSON.value, "json or human"),
     _Setting("log_level", LogLevel.INFO.value, "debug, info, warning or error"),
 )
@@ -140,6 +144,8 @@ def _config(given: Mapping[str, str]) -> OperatorConfig:
         concurrency=_number(given, "concurrency", 1, 256),
         resync_ms=_number(given, "resync_seconds", 10, _HOUR_MS // _SECOND_MS) * _SECOND_MS,
         rolls_max=_number(given, "rolls_max", 0, _ROLLS_MAX),
+        webhook_name=given["webhook_name"],
+        webhook_port=_number(given, "webhook_port", 1, _PORT_MAX),
         log_format=_choice(given, "log_format", LogFormat),
         log_level=_choice(given, "log_level", LogLevel),
     )

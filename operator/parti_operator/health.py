@@ -32,12 +32,15 @@ class Vitals:
     dead_watches: int
     cache_filled: bool
     left_to_others: tuple[str, ...] = ()  # clusters that another operator works on
+    webhook_obstacle: str = ""
 
 
 def obstacles(vitals: Vitals) -> list[str]:
     """Why the process does not do all that it is there for."""
     if not vitals.cache_filled:
         return ["the cache is not filled yet"]
+    if vitals.webhook_obstacle:
+        return [vitals.webhook_obstacle]
     left = vitals.left_to_others
     if not left:
         return []

@@ -54,6 +54,12 @@ DISRUPTION_BUDGET: Final = Kind("policy/v1", "PodDisruptionBudget", "poddisrupti
 NETWORK_POLICY: Final = Kind("networking.k8s.io/v1", "NetworkPolicy", "networkpolicies")
 POD_MONITOR: Final = Kind("monitoring.coreos.com/v1", "PodMonitor", "podmonitors")
 LEASE: Final = Kind("coordination.k8s.io/v1", "Lease", "leases")
+WEBHOOKS: Final = Kind(
+    "admissionregistration.k8s.io/v1",
+    "MutatingWebhookConfiguration",
+    "mutatingwebhookconfigurations",
+    namespaced=False,
+)
 
 KINDS: Final = {
     kind.name: kind
@@ -72,6 +78,7 @@ KINDS: Final = {
         NETWORK_POLICY,
         POD_MONITOR,
         LEASE,
+        WEBHOOKS,
     )
 }
 

@@ -17,6 +17,7 @@ import signal
 from dataclasses import dataclass
 
 from parti_common.clocks import lease_clock_ms, wall_clock_unix_ms
+from parti_common.listening_sockets import listening_socket
 from parti_common.logs import event
 from parti_operator.act import Actor
 from parti_operator.authority import Authority
@@ -29,6 +30,8 @@ from parti_operator.failpoints import Failpoints
 from parti_operator.fleet import Fleet
 from parti_operator.health import HealthServer, Vitals
 from parti_operator.identities import Identities
+from parti_operator.injection.certificate import WebhookCertificate
+from parti_operator.injection.server import Webhook
 from parti_operator.kube_api import (
     CLAIM,
     CONFIG_MAP,
@@ -114,6 +117,13 @@ class Operator:
             api_returned=self._resync.api_returned,
         )
         self._rivals = Rivals(f"{config.namespace}/{config.lease_name}")
+        self._authority = Authority(
+            outside.kube,
+            namespace=config.namespace,
+            name=f"{config.lease_name}-ca",
+            wall_ms=wall_clock_unix_ms,
+        )
+        self._webhook = self._new_webhook(outside.kube)
         self._queue: WorkQueue[ClusterKey] = WorkQueue(
             self._reconciler(outside).reconcile,
             limits=QueueLimits(concurrency=config.concurrency),
@@ -175,6 +185,9 @@ class Operator:
             group.create_task(_join(watching), name="watches")
             group.create_task(self._resync.run(self._config.resync_ms), name="resync")
             group.create_task(self._lead(), name="leader")
+            if self._webhook is not None:
+                listening = listening_socket(self._config.http_host, self._config.webhook_port)
+                group.create_task(self._webhook.run(listening), name="webhook")
 
     async def _lead(self) -> None:
         """Stand by, then act until the end of the process."""
@@ -232,17 +245,17 @@ class Operator:
         )
 
     def _encryption(self, outside: Outside) -> Encryption | None:
-        config = self._config
         if outside.identities is None:
             return None
-        authority = Authority(
-            outside.kube,
-            namespace=config.namespace,
-            name=f"{config.lease_name}-ca",
-            wall_ms=wall_clock_unix_ms,
-        )
-        secrets = CertificateSecrets(outside.kube, authority, wall_clock_unix_ms)
+        secrets = CertificateSecrets(outside.kube, self._authority, wall_clock_unix_ms)
         return Encryption(secrets, outside.identities)
+
+    def _new_webhook(self, kube: KubeApi) -> Webhook | None:
+        name = self._config.webhook_name
+        if not name:
+            return None
+        certificate = WebhookCertificate(kube, self._authority, name, wall_clock_unix_ms)
+        return Webhook(self._cache, certificate)
 
     def _changed(self, key: ClusterKey) -> None:
         """The cache has news of a cluster. Whoever is elected begins with a look at all of them."""
@@ -258,6 +271,7 @@ class Operator:
             dead_watches=watches.dead_watches() if watches is not None else 0,
             cache_filled=self._resync.last_s is not None,
             left_to_others=tuple("/".join(key) for key in self._rivals.known),
+            webhook_obstacle=self._webhook.obstacle if self._webhook is not None else "",
         )
 
     def _since_resync_s(self) -> float:

@@ -47,6 +47,9 @@ RENEW_CA_ANNOTATION: Final = f"{GROUP}/renew-ca"
 CANARY_LABEL: Final = f"{GROUP}/canary"
 SKIP_DRAIN_CHECK_ANNOTATION: Final = f"{GROUP}/skip-drain-check"
 FORCE_NEW_QUORUM_ANNOTATION: Final = f"{GROUP}/force-new-quorum"
+# What people write on a pod of their own, and the label that it gets with its sidecar.
+SEND_TO_ANNOTATION: Final = f"{GROUP}/send-to"
+SENDER_LABEL: Final = f"{GROUP}/sender-of"
 
 SIDECAR_CONTAINER: Final = "parti-sidecar"
 

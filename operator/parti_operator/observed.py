@@ -257,6 +257,9 @@ class ClusterView:
     partitions: PartitionCounts
     waiting: tuple[MoveSeen, ...] = ()  # while rebalancing is manual and nothing moves
     level: int = 1  # what the members write, and so which versions can run
+    # By name, of senders that answered while the cluster is on its way to encryption or back.
+    # Senders are not among the members: the operator neither makes nor removes them.
+    senders_tls: Mapping[str, TlsSaid | None] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -298,3 +301,8 @@ class Observed:
             return False
         seen = self.nodes.get(node)
         return seen is None or seen.state is NodeState.OUT_OF_SERVICE
+
+
+def is_of_first_release(version: str) -> bool:
+    """Whether a sidecar of this version is of 0.1, which knows no senders, items and splits."""
+    return version.split(".")[:2] == ["0", "1"]

@@ -30,6 +30,7 @@ from parti_operator.actions import (
     TransferLeader,
 )
 from parti_operator.identities import Identity
+from parti_operator.names import ADMIN_PORT
 from parti_operator.observed import (
     ClusterView,
     Intent,
@@ -39,6 +40,7 @@ from parti_operator.observed import (
     Role,
     SidecarSeen,
     SidecarState,
+    TlsMode,
     TlsSaid,
 )
 from parti_operator.spec.values import Policy
@@ -126,11 +128,11 @@ class GrpcSidecars:
         method, request, reply = _CALLS[type(action)]
         await self._call(address, method, request(action), reply, ACTION_TIMEOUT_MS)
 
-    async def _status(self, address: str) -> admin_pb2.Status | None:
+    async def _status(self, address: str, like: str = "") -> admin_pb2.Status | None:
         request = admin_pb2.GetStatusRequest()
         try:
             return await self._call(
-                address, "GetStatus", request, admin_pb2.Status, LOOK_TIMEOUT_MS
+                address, "GetStatus", request, admin_pb2.Status, LOOK_TIMEOUT_MS, like=like
             )
         except SidecarError:
             return None  # counted; a look goes on without it
@@ -144,10 +146,24 @@ class GrpcSidecars:
         except SidecarError:
             return None
         view = cluster_view(status, members)
+        if status.HasField("tls") and status.tls.mode != TlsMode.REQUIRE:
+            view = replace(view, senders_tls=await self._senders_tls(address, members))
         at_rest = view.partitions.owned == view.partitions.total
         if view.policy.rebalance or not at_rest:
             return view
         return replace(view, waiting=await self._waiting(address))
+
+    async def _senders_tls(
+        self, leader: str, members: admin_pb2.ListMembersReply
+    ) -> dict[str, TlsSaid | None]:
+        senders = [row for row in members.members if row.sender and row.session]
+        addresses = (f"{row.address.rpartition(':')[0]}:{ADMIN_PORT}" for row in senders)
+        statuses = await asyncio.gather(*(self._status(each, like=leader) for each in addresses))
+        return {
+            row.name: sidecar_seen(status).tls
+            for row, status in zip(senders, statuses, strict=True)
+            if status is not None and status.member_id == row.member_id
+        }
 
     async def _waiting(self, address: str) -> tuple[MoveSeen, ...]:
         """What the leader would move if it were not for a person to say so."""
@@ -163,9 +179,17 @@ class GrpcSidecars:
         )
 
     async def _call(
-        self, address: str, method: str, request: Message, reply: type[Reply], timeout_ms: int
+        self,
+        address: str,
+        method: str,
+        request: Message,
+        reply: type[Reply],
+        timeout_ms: int,
+        *,
+        like: str = "",
     ) -> Reply:
-        identity = self._identify(address)
+        """`like`: another address of the same cluster, which tells what to show."""
+        identity = self._identify(like or address)
         async with self._room, open_channel(address, Purpose.CALLS, identity) as channel:
             call: Any = channel.unary_unary(
                 f"/parti.v1.Admin/{method}",
@@ -224,7 +248,9 @@ def cluster_view(status: admin_pb2.Status, reply: admin_pb2.ListMembersReply) ->
         leader=status.member_id,
         config_index=reply.config_index,
         policy=policy_seen(status.policy),
-        members=tuple(_member_seen(row, status.commit_index) for row in reply.members),
+        members=tuple(
+            _member_seen(row, status.commit_index) for row in reply.members if not row.sender
+        ),
         partitions=PartitionCounts(
             total=status.partitions,
             owned=status.partitions - status.partitions_free - status.partitions_revoking,

@@ -67,6 +67,7 @@ MATRIX: Mapping[str, Mapping[str, Any]] = {
         "serviceAccount": {"create": False, "name": "given"},
         "crds": {"install": False},
     },
+    "injection": {"injection": {"enabled": True}, "networkPolicy": {"enabled": True}},
     "one replica": {"replicas": 1},
     "no budget": {"podDisruptionBudget": {"enabled": False}},
     "metrics for everybody": {"networkPolicy": {"enabled": True}},

@@ -60,7 +60,7 @@ def _verbs_of_children(rights: set[Right]) -> set[str]:
 
 
 def test_every_kind_that_the_operator_knows_is_covered_and_no_other() -> None:
-    rights = operator_rights({"watch": {"all": True}})
+    rights = operator_rights({"watch": {"all": True}, "injection": {"enabled": True}})
     known = {(kind.group, kind.plural) for kind in KINDS.values()}
     covered = {(group, resource.partition("/")[0]) for group, resource, _ in rights}
     assert covered == known

@@ -294,3 +294,20 @@ async def test_a_refusal_names_its_reason() -> None:
 def test_the_policy_of_the_api_has_the_fields_of_the_value() -> None:
     fields = {field.name for field in admin_pb2.Policy.DESCRIPTOR.fields}
     assert fields == set(Policy.__dataclass_fields__)
+
+
+async def test_senders_are_no_members_and_are_asked_only_on_the_way_to_tls(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    leader, sender = _Admin(_status(7, "leader")), _Admin(_status(9))
+    leader.members.members.add(
+        member_id=9, name="web", address="127.0.0.1:1", session=1, sender=True
+    )
+    async with _serving(leader, sender) as addresses:
+        port = addresses.pop("orders-1").rpartition(":")[2]
+        monkeypatch.setattr("parti_operator.sidecars.ADMIN_PORT", port)
+        for mode, known in (("require", {}), ("accept", {"web": None})):
+            leader.status.tls.mode = mode
+            view = (await _Desk().sidecars.look(addresses)).view
+            assert view is not None
+            assert (view.members, view.senders_tls) == ((), known)

@@ -1003,8 +1003,8 @@ spec:
                       type: boolean
                       default: false
                       description: >-
-                        Make a NetworkPolicy: peer ports are open to pods of the same cluster, the
-                        admin port to them and the operator, the application's ports to everybody.
+                        Make a NetworkPolicy: peer ports are open to the cluster's pods and senders, the
+                        admin port to its pods and the operator, the application's ports to everybody.
                         Declare those in the template's containers: some network plugins know no ranges
                         of ports, and there a port that is not declared is shut.
                 tls:

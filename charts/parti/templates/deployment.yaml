@@ -67,6 +67,10 @@ spec:
             - name: PARTI_OPERATOR_ROLLS_MAX
               value: {{ .max | int | quote }}
             {{- end }}
+            {{- if (.Values.injection).enabled }}
+            - name: PARTI_OPERATOR_WEBHOOK_NAME
+              value: {{ include "parti.clusterName" . }}
+            {{- end }}
             - name: PARTI_OPERATOR_HTTP_ADDRESS
               value: 0.0.0.0:8080
             - name: PARTI_OPERATOR_LOG_LEVEL
@@ -80,6 +84,11 @@ spec:
             - name: http
               containerPort: 8080
               protocol: TCP
+            {{- if (.Values.injection).enabled }}
+            - name: webhook
+              containerPort: 8443
+              protocol: TCP
+            {{- end }}
           startupProbe:
             httpGet:
               path: /healthz

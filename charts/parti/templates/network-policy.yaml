@@ -25,4 +25,10 @@ spec:
               app.kubernetes.io/instance: {{ .Release.Name | quote }}
         {{- toYaml .Values.networkPolicy.from | nindent 8 }}
       {{- end }}
+    {{- if (.Values.injection).enabled }}
+    # For the API server, which no selector can name.
+    - ports:
+        - port: webhook
+          protocol: TCP
+    {{- end }}
 {{- end }}

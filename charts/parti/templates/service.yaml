@@ -15,3 +15,9 @@ spec:
       port: 8080
       targetPort: http
       protocol: TCP
+    {{- if (.Values.injection).enabled }}
+    - name: webhook
+      port: 443
+      targetPort: webhook
+      protocol: TCP
+    {{- end }}

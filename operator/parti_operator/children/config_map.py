@@ -61,7 +61,7 @@ def grace_period_s(cluster: ClusterSpec) -> int:
 
 def config_text(cluster: ClusterSpec) -> str:
     """The file itself."""
-    return _as_yaml(json.dumps(_settings(cluster)))
+    return _as_yaml(json.dumps(shared_settings(cluster)))
 
 
 @lru_cache(maxsize=_TEXTS_MAX)
@@ -69,7 +69,8 @@ def _as_yaml(settings: str) -> str:
     return yaml.safe_dump(json.loads(settings), sort_keys=False)
 
 
-def _settings(cluster: ClusterSpec) -> dict[str, Any]:
+def shared_settings(cluster: ClusterSpec) -> dict[str, Any]:
+    """What the file holds."""
     times = cluster.timeouts
     return {
         "cluster_id": cluster.cluster_id,

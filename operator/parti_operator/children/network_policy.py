@@ -20,6 +20,7 @@ _PORT_MAX = 65_535
 
 def network_policy(cluster: ClusterSpec) -> dict[str, Any]:
     members = {"podSelector": {"matchLabels": names.selector_labels(cluster.ref.name)}}
+    senders = {"podSelector": {"matchLabels": {names.SENDER_LABEL: cluster.ref.name}}}
     operator = {
         "namespaceSelector": {},
         "podSelector": {"matchLabels": {names.NAME_LABEL: names.OPERATOR}},
@@ -35,7 +36,7 @@ def network_policy(cluster: ClusterSpec) -> dict[str, Any]:
                 "policyTypes": ["Ingress"],
                 "ingress": [
                     {
-                        "from": [members],
+                        "from": [members, senders],
                         "ports": [_tcp(names.PEER_PORT), _tcp(names.PEER_STREAM_PORT)],
                     },
                     {"from": [members, operator], "ports": [_tcp(names.ADMIN_PORT)]},

@@ -161,7 +161,22 @@ def _next_mode(look: Look, goal: str) -> str:
         return told
     if up and (_may_go_back(look) or not _are_of_one_mind(look)):
         return told
+    if _senders_behind(look, told) or (up and _senders_without_certificate(look)):
+        return told
     return _STEPS[_STEPS.index(told) + (1 if up else -1)]
+
+
+def _senders_behind(look: Look, mode: str) -> bool:
+    """They read the same ConfigMap, each when its kubelet brings it."""
+    said = look.view.senders_tls.values() if look.view is not None else ()
+    return any(each is not None and each.mode != mode for each in said)
+
+
+def _senders_without_certificate(look: Look) -> list[str]:
+    """Their pods were made before the members had this Secret: TLS would shut them out."""
+    trusted = {each.tls.trusted for each in look.observed.sidecars.values() if each.tls}
+    said = look.view.senders_tls if look.view is not None else {}
+    return sorted(name for name, tls in said.items() if tls is None or tls.trusted not in trusted)
 
 
 def _as_members_are(look: Look) -> str:
@@ -282,6 +297,9 @@ def _told(look: Look, mode: str, goal: str) -> tuple[str, str]:
             " sidecars can be rolled back to 0.1; spec.tls.enabled: true does not wait"
         )
         return "WaitsForLevel", text
+    if mode == TlsMode.ACCEPT and goal != mode and (bare := _senders_without_certificate(look)):
+        text = "restart the pods of these senders, which then get the certificate"
+        return "SendersWithoutCertificate", f"{text}: {', '.join(bare[:_NAMED_MAX])}"
     if mode == goal == TlsMode.PREFER:
         text = (
             "members encrypt, and take plain calls of the operator, which may not read the Secret"

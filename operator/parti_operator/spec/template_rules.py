@@ -30,10 +30,17 @@ def template_problems(template: Mapping[str, Any]) -> list[Problem]:
         return [Problem(_POD, "must be an object")]
     if not pod.get("containers"):
         return [Problem(f"{_POD}.containers", "must name a container")]
-    found = [*_label_problems(template), *_pod_problems(pod)]
+    return [*_label_problems(template), *_pod_problems(pod), *clashes_with_sidecar(pod)]
+
+
+def clashes_with_sidecar(pod: Mapping[str, Any]) -> Iterator[Problem]:
+    """Names and ports in the spec of a pod that the sidecar needs."""
+    for at, volume in enumerate(_objects(pod, "volumes")):
+        if _is_ours(volume):
+            text = f"{volume['name']}: names with {names.VOLUME_PREFIX} belong to the operator"
+            yield Problem(f"{_POD}.volumes[{at}].name", text)
     for path, container in _containers(pod):
-        found += _container_problems(path, container)
-    return found
+        yield from _container_problems(path, container)
 
 
 def _label_problems(template: Mapping[str, Any]) -> Iterator[Problem]:
@@ -52,10 +59,6 @@ def _pod_problems(pod: Mapping[str, Any]) -> Iterator[Problem]:
             yield Problem(f"{_POD}.{field}", why)
     if pod.get("restartPolicy") not in {None, "", "Always"}:
         yield Problem(f"{_POD}.restartPolicy", "must be Always")
-    for at, volume in enumerate(_objects(pod, "volumes")):
-        if _is_ours(volume):
-            text = f"{volume['name']}: names with {names.VOLUME_PREFIX} belong to the operator"
-            yield Problem(f"{_POD}.volumes[{at}].name", text)
 
 
 def _containers(pod: Mapping[str, Any]) -> Iterator[tuple[str, Mapping[str, Any]]]:

@@ -168,7 +168,7 @@ metadata:
     app.kubernetes.io/component: network
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: 6965ef41b386aa78
+    parti.dev/spec-hash: f7e7cdd4c727fe00
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -187,6 +187,9 @@ spec:
     - podSelector:
         matchLabels:
           parti.dev/cluster: orders
+    - podSelector:
+        matchLabels:
+          parti.dev/sender-of: orders
     ports:
     - protocol: TCP
       port: 5101

@@ -1,0 +1,1 @@
+"""The optional webhook that gives annotated pods a sidecar which only sends."""

@@ -1,0 +1,132 @@
+"""What a pod gets that asks for a sender: a JSON patch. Pure.
+
+The sidecar is that of the cluster's pods, with their image, settings and certificate. Its settings
+are variables, because the cluster's ConfigMap goes when the cluster's own pods read another one.
+
+The application starts when the sidecar has joined, and ends before it does. There is no readiness
+probe: trouble of the cluster must not take pods out of their Service that do other things, too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from parti_operator import names
+from parti_operator.children.config_map import shared_settings
+from parti_operator.children.pod_template import application_variables
+from parti_operator.children.sidecar_container import plain_variables, sidecar_container
+from parti_operator.children.tls_files import tls_volume, with_tls
+from parti_operator.spec import ClusterSpec
+from parti_operator.spec.sidecar_resources import filled
+from parti_operator.spec.template_rules import clashes_with_sidecar
+
+_OF_WORKERS: Final = "PARTI_WORKER_"
+_OF_MEMBERS_ONLY: Final = ("lifecycle", "readinessProbe")
+
+Document = dict[str, Any]
+
+
+class CannotInjectError(Exception):
+    """The pod cannot have a sender; the text is for whoever made it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Target:
+    """A cluster as it runs, which may be behind its spec."""
+
+    cluster: ClusterSpec
+    image: str
+    tls_secret: str  # "": its pods mount none
+    ipv6: bool
+
+
+def target_name(pod: Mapping[str, Any]) -> str | None:
+    """The PartiCluster that a pod asks for; None if it asks for none, or has its sidecar."""
+    metadata = pod.get("metadata") or {}
+    name = (metadata.get("annotations") or {}).get(names.SEND_TO_ANNOTATION)
+    if name is None:
+        return None
+    name = str(name).strip()
+    containers = {each.get("name") for each in pod["spec"].get("initContainers") or ()}
+    # A copy of a pod has it already: `kubectl debug --copy-to`, a backup that is restored.
+    has_it = names.SIDECAR_CONTAINER in containers
+    labels = metadata.get("labels") or {}
+    return None if has_it and names.CLUSTER_LABEL not in labels else name
+
+
+def sender_patch(pod: Mapping[str, Any], target: Target) -> list[Document]:
+    """Raises CannotInjectError."""
+    spec, cluster = pod["spec"], target.cluster
+    labels = pod["metadata"].get("labels") or {}
+    _check(spec, labels)
+    sidecar, volumes = _sidecar(target), [{"name": names.DATA_VOLUME, "emptyDir": {}}]
+    if target.tls_secret:
+        sidecar = with_tls(sidecar)
+        volumes.append(tls_volume(cluster, target.tls_secret))
+    changes = {
+        "/metadata/labels": {**labels, names.SENDER_LABEL: cluster.ref.name},
+        "/spec/initContainers": [sidecar, *(spec.get("initContainers") or ())],
+        "/spec/volumes": [*(spec.get("volumes") or ()), *volumes],
+        "/spec/imagePullSecrets": _pull_secrets(spec, cluster),
+        **dict(_application_changes(spec)),
+    }
+    return [{"op": "add", "path": path, "value": value} for path, value in changes.items() if value]
+
+
+def _check(spec: Mapping[str, Any], labels: Mapping[str, str]) -> None:
+    if names.CLUSTER_LABEL in labels:
+        raise CannotInjectError("a pod of a PartiCluster has a sidecar, and no room for another")
+    if spec.get("hostNetwork"):
+        raise CannotInjectError("with hostNetwork every process of the node could send")
+    clashes = [problem.text for problem in clashes_with_sidecar(spec)]
+    if clashes:
+        raise CannotInjectError("; ".join(clashes))
+
+
+def _application_changes(spec: Mapping[str, Any]) -> Iterator[tuple[str, list[Document]]]:
+    more = {names.URL_VARIABLE: names.HTTP_URL}
+    for at, container in enumerate(spec["containers"]):
+        yield f"/spec/containers/{at}/env", application_variables(container.get("env") or [], more)
+
+
+def _pull_secrets(spec: Mapping[str, Any], cluster: ClusterSpec) -> list[Document]:
+    own = spec.get("imagePullSecrets") or []
+    for_sidecar = cluster.template["spec"].get("imagePullSecrets") or []
+    return [*own, *(each for each in for_sidecar if each not in own)]
+
+
+def _sidecar(target: Target) -> Document:
+    member = sidecar_container(target.cluster)
+    return {
+        **{field: value for field, value in member.items() if field not in _OF_MEMBERS_ONLY},
+        "image": target.image,
+        "env": _variables(target),
+        "startupProbe": {**member["startupProbe"], "httpGet": member["readinessProbe"]["httpGet"]},
+        "volumeMounts": [{"name": names.DATA_VOLUME, "mountPath": names.DATA_MOUNT}],
+        "resources": filled(target.cluster.sidecar.resources),
+    }
+
+
+def _variables(target: Target) -> list[Document]:
+    """Of `sidecar.env` only settings: whoever reaches the webhook can read its answers."""
+    cluster = target.cluster
+    shared = {
+        f"PARTI_{key.upper()}": ",".join(value) if isinstance(value, list) else str(value)
+        for key, value in shared_settings(cluster).items()
+    }
+    given = [dict(row) for row in cluster.sidecar.env if row["name"].startswith("PARTI_")]
+    settings = [*plain_variables([*shared.items(), *cluster.settings]), *given]
+    host = "[$(POD_IP)]" if target.ipv6 else "$(POD_IP)"
+    return [
+        _of_pod("PARTI_NAME", "metadata.name"),
+        _of_pod("POD_IP", "status.podIP"),
+        {"name": "PARTI_ADVERTISE_ADDRESS", "value": f"{host}:{names.PEER_PORT}"},
+        {"name": "PARTI_ROLE", "value": "sender"},
+        *(row for row in settings if not row["name"].startswith(_OF_WORKERS)),
+    ]
+
+
+def _of_pod(name: str, field: str) -> Document:
+    return {"name": name, "valueFrom": {"fieldRef": {"fieldPath": field}}}

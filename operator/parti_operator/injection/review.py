@@ -1,0 +1,65 @@
+"""Answers the API server's question about a new pod, from the cache that every replica has.
+
+A pod that cannot get its sidecar is refused: its controller says why and tries again, whereas a pod
+that was let through would stay without one.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from parti_operator import names
+from parti_operator.cache import Cache, ClusterKey
+from parti_operator.children import sidecar_image, tls_secret_of
+from parti_operator.facts import is_controlled_by
+from parti_operator.injection.patch import CannotInjectError, Target, sender_patch, target_name
+from parti_operator.kube_api import POD, STATEFUL_SET, Object
+from parti_operator.observed import is_of_first_release
+from parti_operator.spec import InvalidSpecError, parse
+
+
+def review(cache: Cache, request: Mapping[str, Any]) -> Object:
+    """The AdmissionReview that answers a request."""
+    try:
+        verdict = {"allowed": True, **_changes(cache, request["namespace"], request["object"])}
+    except CannotInjectError as error:
+        status = {"code": 400, "message": f"{names.SEND_TO_ANNOTATION}: {error}"}
+        verdict = {"allowed": False, "status": status}
+    return {
+        "apiVersion": "admission.k8s.io/v1",
+        "kind": "AdmissionReview",
+        "response": {"uid": request["uid"], **verdict},
+    }
+
+
+def _changes(cache: Cache, namespace: str, pod: Object) -> Object:
+    name = target_name(pod)
+    if name is None:
+        return {}
+    patch = json.dumps(sender_patch(pod, _target(cache, ClusterKey(namespace, name))))
+    return {"patchType": "JSONPatch", "patch": base64.b64encode(patch.encode()).decode()}
+
+
+def _target(cache: Cache, key: ClusterKey) -> Target:
+    resource = cache.cluster(key)
+    if resource is None:
+        raise CannotInjectError(f"the namespace {key.namespace} has no PartiCluster {key.name!r}")
+    status, uid = resource.get("status") or {}, resource["metadata"]["uid"]
+    own = [each for each in cache.of_cluster(key, STATEFUL_SET) if is_controlled_by(each, uid)]
+    addresses = [ip for pod in cache.of_cluster(key, POD) if (ip := pod["status"].get("podIP"))]
+    if not (own and addresses and status.get("clusterID") and status.get("version")):
+        raise CannotInjectError(f"the PartiCluster {key.name} does not run yet")
+    if is_of_first_release(status["version"]):
+        raise CannotInjectError(f"the PartiCluster {key.name} needs sidecars of 0.2 or later")
+    image = sidecar_image(own[0]["spec"]["template"])
+    try:
+        cluster = replace(parse(resource, image), cluster_id=status["clusterID"])
+    except InvalidSpecError as error:
+        raise CannotInjectError(f"the PartiCluster {key.name} is not valid: {error}") from error
+    return Target(
+        cluster=cluster, image=image, tls_secret=tls_secret_of(own[0]), ipv6=":" in addresses[0]
+    )

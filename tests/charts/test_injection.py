@@ -1,0 +1,47 @@
+"""The chart's webhook: off unless asked for, and wired to the operator that answers it."""
+
+from __future__ import annotations
+
+import helm_python
+import pytest
+
+from parti_operator.config import load_config
+from parti_operator.injection.server import PATH
+from parti_operator.kube_api import WEBHOOKS
+from parti_operator.names import SEND_TO_ANNOTATION
+from tests.charts import chart
+
+ON = chart.MATRIX["injection"]
+
+
+def test_nothing_of_it_is_there_by_default() -> None:
+    made = [one for one in chart.rendered({}) if one["kind"] != "CustomResourceDefinition"]
+    assert "webhook" not in str(made).lower()
+
+
+def test_the_api_server_is_led_to_where_the_operator_listens() -> None:
+    rendered = chart.rendered(ON)
+    configuration, container = chart.one(rendered, WEBHOOKS.name), chart.container(rendered)
+    config = load_config([], {row["name"]: row.get("value", "") for row in container["env"]})
+    assert config.webhook_name == configuration["metadata"]["name"]
+    called = configuration["webhooks"][0]["clientConfig"]["service"]
+    assert called["path"] == PATH
+    ports = chart.one(rendered, "Service", called["name"])["spec"]["ports"]
+    [name] = [port["targetPort"] for port in ports if port["port"] == called["port"]]
+    listening = {port["name"]: port["containerPort"] for port in container["ports"]}
+    assert listening[name] == config.webhook_port
+    opened = chart.one(rendered, "NetworkPolicy")["spec"]["ingress"]
+    assert {"ports": [{"port": name, "protocol": "TCP"}]} in opened
+    [rule] = chart.one(rendered, "ClusterRole", f"{config.webhook_name}-injection")["rules"]
+    assert rule["resourceNames"] == [config.webhook_name]
+
+
+def test_only_annotated_pods_of_watched_namespaces_depend_on_it() -> None:
+    [webhook] = chart.one(chart.rendered(ON), WEBHOOKS.name)["webhooks"]
+    assert f"'{SEND_TO_ANNOTATION}' in" in webhook["matchConditions"][0]["expression"]
+    assert webhook["namespaceSelector"]["matchExpressions"][0]["values"] == ["parti-system"]
+
+
+def test_it_is_refused_without_a_ca() -> None:
+    with pytest.raises(helm_python.HelmError, match=r"needs rbac\.secrets"):
+        chart.rendered({**ON, "rbac": {"secrets": False}})

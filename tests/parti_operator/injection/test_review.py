@@ -1,0 +1,139 @@
+"""What becomes of a pod that asks for a sender."""
+
+from __future__ import annotations
+
+import base64
+import json
+from copy import deepcopy
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from parti_operator import names
+from parti_operator.cache import Cache
+from parti_operator.children import network_policy, pod_template, stateful_set, with_pods
+from parti_operator.injection.review import review
+from parti_operator.kube_api import PARTI_CLUSTER, POD, STATEFUL_SET, Object
+from parti_sidecar.config.settings import Role, SidecarConfig
+from parti_sidecar.config.sources import load_config, parse_arguments
+from tests.parti_operator.defaults import SIDECAR_IMAGE, TEMPLATE, cluster_spec, particluster
+from tests.parti_operator.kubernetes_schemas import validate
+
+PAGE = Path(__file__).parents[3] / "docs" / "senders.md"
+
+
+def running(
+    *, secret: str = "", ip: str = "10.0.0.1", version: str = "0.2.0", **spec: Any
+) -> Cache:
+    cluster, cache = cluster_spec(**spec), Cache(lambda _: None)
+    status = {"clusterID": "kept", "version": version}
+    member = {"name": "orders-0", "namespace": "shop", "labels": names.selector_labels("orders")}
+    cache.put(PARTI_CLUSTER, {**particluster(**spec), "status": status})
+    cache.put(
+        STATEFUL_SET,
+        with_pods(stateful_set(cluster, 3), cluster, pod_template(cluster, "", secret)),
+    )
+    cache.put(POD, {"metadata": member, "status": {"podIP": ip}})
+    return cache
+
+
+def pod(**spec: Any) -> Object:
+    """A pod of the Deployment on the page."""
+    block = PAGE.read_text(encoding="utf-8").split("```yaml\n")[1].partition("```")[0]
+    template = yaml.safe_load(block)["spec"]["template"]
+    metadata = {"name": "web-1", **template["metadata"]}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": metadata,
+        "spec": template["spec"] | spec,
+    }
+
+
+def answer(cache: Cache, asked: Object, namespace: str = "shop") -> Any:
+    return review(cache, {"uid": "u", "namespace": namespace, "object": asked})["response"]
+
+
+def injected(cache: Cache, asked: Object) -> Object:
+    made = deepcopy(asked)
+    for change in json.loads(base64.b64decode(answer(cache, asked)["patch"])):
+        *parents, last = change["path"].split("/")[1:]
+        place: Any = made
+        for step in parents:
+            place = place[int(step) if step.isdigit() else step]
+        place[last] = change["value"]
+    return made
+
+
+def settings(made: Object, ip: str = "10.0.0.9") -> SidecarConfig:
+    rows = made["spec"]["initContainers"][0]["env"]
+    given = {row["name"]: row.get("value", "web-1").replace("$(POD_IP)", ip) for row in rows}
+    return load_config(parse_arguments([], ""), given)
+
+
+@pytest.mark.parametrize(
+    ("ip", "address"), [("10.0.0.9", "10.0.0.9:5101"), ("fd::9", "[fd::9]:5101")]
+)
+def test_the_sidecar_joins_the_cluster_as_a_sender(ip: str, address: str) -> None:
+    made = injected(running(ip=ip), pod())
+    config = settings(made, ip)
+    assert (config.role, config.cluster_id, config.tls_dir) == (Role.SENDER, "kept", "")
+    assert config.advertise_address == address
+    assert "orders-peers.shop.svc:5101" in config.join
+    assert made["spec"]["initContainers"][0]["image"] == SIDECAR_IMAGE
+
+
+def test_it_shares_the_settings_of_members_but_not_those_of_their_application() -> None:
+    env = [{"name": "PARTI_PAYLOAD_BYTES_MAX", "value": "99"}, {"name": "TOKEN", "value": "x"}]
+    made = injected(running(http={"port": 80}, sidecar={"env": env}), pod())
+    assert (settings(made).payload_bytes_max, settings(made).worker_url) == (99, "")
+    assert "TOKEN" not in str(made)
+
+
+def test_only_the_sidecar_gets_the_certificate_and_what_the_pod_had_stays() -> None:
+    own = {
+        "initContainers": [{"name": "migrate", "image": "a"}],
+        "volumes": [{"name": "scratch", "emptyDir": {}}],
+        "imagePullSecrets": [{"name": "own"}],
+    }
+    template = {"spec": {**TEMPLATE["spec"], "imagePullSecrets": [{"name": "parti"}]}}
+    made = injected(running(secret="orders-tls", template=template), pod(**own))
+    validate(made)
+    assert {field: [each["name"] for each in made["spec"][field]] for field in own} == {
+        "initContainers": ["parti-sidecar", "migrate"],
+        "volumes": ["scratch", "parti-data", "parti-tls"],
+        "imagePullSecrets": ["own", "parti"],
+    }
+    assert settings(made).tls_dir == names.TLS_MOUNT
+    [application] = made["spec"]["containers"]
+    assert "volumeMounts" not in application
+    assert {row["name"] for row in application["env"]} >= {"PARTI_ADDRESS", "PARTI_URL"}
+
+
+def test_the_network_policy_lets_it_in_and_no_service_of_the_cluster_selects_it() -> None:
+    labels = injected(running(), pod())["metadata"]["labels"]
+    assert labels == {"app": "web", names.SENDER_LABEL: "orders"}
+    peers = network_policy(cluster_spec())["spec"]["ingress"][0]["from"]
+    assert any(each["podSelector"]["matchLabels"].items() <= labels.items() for each in peers)
+
+
+def test_pods_that_ask_for_nothing_or_have_their_sidecar_are_left_alone() -> None:
+    for asked in ({**pod(), "metadata": {}}, injected(running(), pod())):
+        assert answer(running(), asked) == {"uid": "u", "allowed": True}
+
+
+def test_a_pod_that_cannot_have_a_sender_is_refused_with_the_cause() -> None:
+    member = pod_template(cluster_spec(template=pod()))
+    port = pod(containers=[{"name": "web", "ports": [{"containerPort": 5100}]}])
+    for words, said in {
+        "other has no PartiCluster 'orders'": answer(running(), pod(), "other"),
+        "does not run yet": answer(running(ip=""), pod()),
+        "0.2 or later": answer(running(version="0.1.0"), pod()),
+        "hostNetwork": answer(running(), pod(hostNetwork=True)),
+        "5100 is a port of the sidecar": answer(running(), port),
+        "no room for another": answer(running(), member),
+    }.items():
+        assert not said["allowed"]
+        assert words in said["status"]["message"]

@@ -1,0 +1,127 @@
+"""The webhook as the API server meets it: over TLS, by the CA that its configuration names."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import http.client
+import json
+import socket
+import ssl
+from contextlib import closing
+
+import pytest
+
+from parti_common.clocks import wall_clock_unix_ms
+from parti_common.listening_sockets import listening_socket
+from parti_operator import names
+from parti_operator.authority import Authority
+from parti_operator.cache import Cache
+from parti_operator.certificates import authorities_of, is_signed_by
+from parti_operator.injection.certificate import WebhookCertificate
+from parti_operator.injection.server import PATH, Webhook
+from parti_operator.kube_api import SECRET, WEBHOOKS, KubeError
+from tests.parti_operator.memory_kube import MemoryKube
+
+DAY_MS = 86_400_000
+HOST = "operator.system.svc"
+
+
+class Installation:
+    """A configuration as the chart makes it, and a clock."""
+
+    def __init__(self) -> None:
+        self.kube = MemoryKube()
+        self.now_ms = wall_clock_unix_ms()
+        metadata = {"name": "hook"}
+        self.kube.put(
+            {"apiVersion": WEBHOOKS.api_version, "kind": WEBHOOKS.name, "metadata": metadata}
+        )
+        self.apply_chart()
+
+    def apply_chart(self) -> None:
+        client = {"service": {"name": "operator", "namespace": "system"}}
+        self.kube.edit(WEBHOOKS, "", "hook", {"webhooks": [{"clientConfig": client}]})
+
+    def replica(self) -> WebhookCertificate:
+        authority = Authority(self.kube, namespace="system", name="ca", wall_ms=lambda: self.now_ms)
+        return WebhookCertificate(self.kube, authority, "hook", lambda: self.now_ms)
+
+    def bundle(self) -> bytes:
+        [found] = self.kube.all(WEBHOOKS)
+        return base64.b64decode(found["webhooks"][0]["clientConfig"].get("caBundle", ""))
+
+    def trusts(self, replica: WebhookCertificate) -> bool:
+        return any(is_signed_by(replica.shown, ca) for ca in authorities_of(self.bundle()))
+
+
+def post(port: int, bundle: bytes, body: str) -> tuple[int, bytes]:
+    context = ssl.create_default_context(cadata=bundle.decode())
+    with closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
+        plain = socket.create_connection(("127.0.0.1", port), timeout=30)
+        connection.sock = secure = context.wrap_socket(plain, server_hostname=HOST)
+        connection.request("POST", PATH, body)
+        with connection.getresponse() as response:
+            answer = response.status, response.read()
+        # Until the server has closed its side: nothing of it is left when the loop ends.
+        assert secure.unwrap().recv(1) == b""
+    return answer
+
+
+async def test_it_answers_over_tls_and_refuses_what_is_no_review() -> None:
+    installation = Installation()
+    certificate = installation.replica()
+    webhook = Webhook(Cache(lambda _: None), certificate)
+    assert "no certificate" in webhook.obstacle
+    await certificate.refresh()
+    assert not webhook.obstacle
+    listening = listening_socket("127.0.0.1", 0)
+    where = listening.getsockname()[1], installation.bundle()
+    serving = asyncio.create_task(webhook.run(listening))
+    try:
+        for wrong in ("", "[]", '{"request": {}}'):
+            assert (await asyncio.to_thread(post, *where, wrong))[0] == 400
+        asked = {"request": {"uid": "u", "namespace": "shop", "object": {}}}
+        _, body = await asyncio.to_thread(post, *where, json.dumps(asked))
+        assert json.loads(body)["response"] == {"uid": "u", "allowed": True}
+    finally:
+        serving.cancel()
+        await asyncio.wait([serving])
+
+
+async def test_the_certificate_is_renewed_and_the_ca_put_back() -> None:
+    installation = Installation()
+    replica = installation.replica()
+    await replica.refresh()
+    first = replica.shown
+    installation.apply_chart()
+    await replica.refresh()
+    assert installation.trusts(replica)
+    assert replica.shown == first
+    installation.now_ms += 61 * DAY_MS
+    await replica.refresh()
+    assert replica.shown != first
+
+
+async def test_replicas_that_know_different_cas_are_both_trusted() -> None:
+    installation = Installation()
+    late, early = installation.replica(), installation.replica()
+    await late.refresh()
+    order = {"metadata": {"annotations": {names.RENEW_CA_ANNOTATION: "true"}}}
+    installation.kube.edit(SECRET, "system", "ca", order)
+    await early.refresh()
+    await late.refresh()
+    assert all(map(installation.trusts, (late, early)))
+    installation.now_ms += DAY_MS
+    await late.refresh()
+    newest, _ = authorities_of(installation.bundle())
+    assert is_signed_by(late.shown, newest)
+
+
+async def test_no_certificate_is_shown_that_the_api_server_would_refuse() -> None:
+    installation = Installation()
+    replica = installation.replica()
+    installation.kube.fail("merge", WEBHOOKS.plural, 403)
+    with pytest.raises(KubeError):
+        await replica.refresh()
+    assert not replica.shown

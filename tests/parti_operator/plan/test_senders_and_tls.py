@@ -1,0 +1,46 @@
+"""A cluster takes no step towards TLS, or back, that would shut its senders out."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from parti_operator.children import children, pod_template, with_pods
+from parti_operator.observed import ChildKey, SecretSeen, TlsSaid, TlsSeen
+from parti_operator.plan.encryption import Encryption, plan_encryption
+from parti_operator.plan.look import Look
+from tests.parti_operator.plan.looks import NOW_MS, observed
+
+
+def said(mode: str, trusted: str = "ca") -> TlsSaid:
+    return TlsSaid(mode, "certificate", trusted)
+
+
+def step(mode: str, sender: TlsSaid | None, *, enabled: bool = True) -> Encryption:
+    seen = observed(spec={"tls": {"enabled": enabled}})
+    assert seen.view is not None
+    *made, pods = children(seen.cluster, replicas=3, tls_mode=mode)
+    made.append(with_pods(pods, seen.cluster, pod_template(seen.cluster, "", "orders-tls")))
+    seen = replace(
+        seen,
+        children={ChildKey(each["kind"], each["metadata"]["name"]): each for each in made},
+        sidecars={name: replace(each, tls=said(mode)) for name, each in seen.sidecars.items()},
+        view=replace(seen.view, senders_tls={"web-1": sender}),
+        tls=TlsSeen(("ca",), SecretSeen("orders-tls"), SecretSeen("orders-admin")),
+    )
+    return plan_encryption(Look(seen, NOW_MS))
+
+
+@pytest.mark.parametrize("sender", [None, said("accept", trusted="another")])
+def test_senders_without_the_certificate_are_named_and_waited_for(sender: TlsSaid | None) -> None:
+    held = step("accept", sender)
+    assert (held.mode, held.reason) == ("accept", "SendersWithoutCertificate")
+    assert "web-1" in held.message
+
+
+def test_each_step_waits_until_senders_have_taken_the_last_one() -> None:
+    assert step("accept", said("accept")).mode == "prefer"
+    assert step("prefer", said("accept")).mode == "prefer"
+    assert step("prefer", said("require"), enabled=False).mode == "prefer"
+    assert step("prefer", said("prefer"), enabled=False).mode == "accept"
