@@ -81,9 +81,9 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: 'An application whose pods share a fixed number of partitions. Each pod runs a sidecar;
+        description: 'An application whose pods share a number of partitions. Each pod runs a sidecar;
           every partition has exactly one owner among the pods, and messages are routed to it. Annotations
-          that the operator obeys: parti.dev/skip-drain-check and parti.dev/force-new-quorum.'
+          that the operator obeys: parti.dev/skip-drain-check, parti.dev/force-split and parti.dev/force-new-quorum.'
         required:
         - spec
         x-kubernetes-validations:
@@ -96,6 +96,11 @@ spec:
         - rule: '!has(self.spec.names) || !has(self.spec.names.service) || self.spec.names.service !=
             self.metadata.name + ''-peers'''
           message: names.service is the name of the Service by which the members find each other
+        - rule: self.spec.partitions % oldSelf.spec.partitions == 0 || (has(oldSelf.status) && has(oldSelf.status.partitions)
+            && has(oldSelf.status.partitions.total) && self.spec.partitions == oldSelf.status.partitions.total)
+          message: partitions may only be multiplied by a whole number, because each partition is split
+            into equal parts
+          fieldPath: .spec.partitions
         properties:
           apiVersion:
             type: string
@@ -150,6 +155,10 @@ spec:
               message: timeouts.failure must be longer than lease.ttl, because a pod is silent for a lease
                 before anybody knows
               fieldPath: .timeouts.failure
+            - rule: '!has(self.service.type) || self.service.type == ''ClusterIP'' || has(self.service.ports)'
+              message: service.ports must say what is exposed outside the Kubernetes cluster
+              fieldPath: .service.ports
+              reason: FieldValueRequired
             properties:
               replicas:
                 type: integer
@@ -165,12 +174,55 @@ spec:
                 minimum: 1
                 maximum: 65536
                 default: 64
-                description: Number of partitions that keys are spread over. It never changes; take ten
-                  to a hundred times as many as there will ever be pods.
-                x-kubernetes-validations:
-                - rule: self == oldSelf
-                  message: partitions is immutable, because keys are mapped to partitions by it; make
-                    a new cluster
+                description: Number of partitions that keys are spread over. Take ten to a hundred times
+                  as many as there will be pods. It may be multiplied by a whole number, which splits
+                  every partition and cannot be undone.
+              items:
+                type: array
+                maxItems: 256
+                x-kubernetes-list-type: map
+                x-kubernetes-list-map-keys:
+                - set
+                description: Named items, each of which runs at one pod; at most 1000 in all. Those that
+                  leave this list are removed; those that applications have added stay.
+                items:
+                  type: object
+                  required:
+                  - set
+                  - names
+                  properties:
+                    set:
+                      type: string
+                      maxLength: 63
+                      pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                      description: Name of the set, such as tenants.
+                    names:
+                      type: array
+                      maxItems: 1000
+                      x-kubernetes-list-type: map
+                      x-kubernetes-list-map-keys:
+                      - name
+                      description: The items of the set.
+                      items:
+                        type: object
+                        required:
+                        - name
+                        properties:
+                          name:
+                            type: string
+                            minLength: 1
+                            maxLength: 512
+                            description: Name of the item, unique in its set.
+                          weight:
+                            type: integer
+                            format: int32
+                            minimum: 1
+                            maximum: 1000000
+                            description: Its load compared with other items; not set means 1.
+                          data:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                            description: What the application gets with the item, up to 12 KiB as JSON.
               voters:
                 type: integer
                 format: int32
@@ -558,6 +610,83 @@ spec:
                       priorityClassName:
                         type: string
                         description: Priority of the pods.
+              http:
+                type: object
+                required:
+                - port
+                description: 'The application is an HTTP server, and the sidecar calls it for each message.
+                  Not set: it attaches by the SDK or gRPC. Needs a sidecar of 0.2 or later.'
+                properties:
+                  port:
+                    type: integer
+                    format: int32
+                    minimum: 1
+                    maximum: 65535
+                    description: Where the server listens on 127.0.0.1; its container gets it as PORT.
+                    x-kubernetes-validations:
+                    - rule: self < 5100 || self > 5104
+                      message: ports 5100 to 5104 of the pod belong to the sidecar
+                  container:
+                    type: string
+                    minLength: 1
+                    maxLength: 63
+                    description: 'The server''s container, which gets a preStop hook that waits for the
+                      drain. Not set: the only one, or the one that declares the port.'
+                  path:
+                    type: string
+                    maxLength: 900
+                    pattern: ^/[!-"$-~]*$
+                    description: Where messages are posted; not set means /messages.
+                  concurrency:
+                    type: integer
+                    format: int32
+                    minimum: 1
+                    maximum: 4096
+                    description: Requests at a time in one pod; not set means 64.
+                  order:
+                    type: string
+                    enum:
+                    - partition
+                    - key
+                    - none
+                    description: One request at a time for each partition, for each key, or no such limit;
+                      not set means partition.
+                  timeout:
+                    type: string
+                    maxLength: 16
+                    pattern: ^([0-9]+(ms|s|m|h))+$
+                    description: How long the server may take to answer; not set means 30s.
+                    x-kubernetes-validations:
+                    - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
+                      message: http.timeout must lie between 1ms and 1h
+                  healthPath:
+                    type: string
+                    maxLength: 900
+                    pattern: ^/[!-"$-~]*$
+                    description: A path that the sidecar probes; while that fails, the pod owns nothing.
+                  partitionsPath:
+                    type: string
+                    maxLength: 900
+                    pattern: ^/[!-"$-~]*$
+                    description: A path such as /partitions, below which PUT and DELETE tell the server
+                      of the partitions that it gains and loses.
+              tracing:
+                type: object
+                required:
+                - endpoint
+                description: The sidecars export spans of messages whose traceparent is sampled. Needs
+                  a sidecar of 0.2 or later.
+                properties:
+                  endpoint:
+                    type: string
+                    maxLength: 900
+                    pattern: ^https?://[!-~]+$
+                    description: URL of a collector that takes OTLP over HTTP, usually at port 4318.
+                  serviceName:
+                    type: string
+                    maxLength: 128
+                    pattern: ^[!-~]+$
+                    description: The service.name of the spans; not set means parti-sidecar.
               placement:
                 type: object
                 default: {}
@@ -991,6 +1120,62 @@ spec:
                     additionalProperties:
                       type: string
                     description: Annotations of the Service.
+                  type:
+                    type: string
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    description: Not set means ClusterIP. The other types need service.ports, and carry
+                      no port of the sidecar.
+                  ports:
+                    type: array
+                    maxItems: 64
+                    x-kubernetes-list-type: map
+                    x-kubernetes-list-map-keys:
+                    - name
+                    description: 'The application''s ports, as in a Service. Not set: every port that
+                      a container declares, under its own number.'
+                    items:
+                      type: object
+                      required:
+                      - name
+                      - port
+                      properties:
+                        name:
+                          type: string
+                          maxLength: 63
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          description: Name of the port.
+                        port:
+                          type: integer
+                          format: int32
+                          minimum: 1
+                          maximum: 65535
+                          description: Number at the Service.
+                        targetPort:
+                          x-kubernetes-int-or-string: true
+                          anyOf:
+                          - type: integer
+                          - type: string
+                          description: Number or name at the pod; not set means the same number.
+                        protocol:
+                          type: string
+                          enum:
+                          - TCP
+                          - UDP
+                          - SCTP
+                          description: Not set means TCP.
+                        appProtocol:
+                          type: string
+                          maxLength: 317
+                          description: What is spoken there, for proxies, such as kubernetes.io/h2c.
+                        nodePort:
+                          type: integer
+                          format: int32
+                          minimum: 1
+                          maximum: 65535
+                          description: Number at the nodes; if it is not set, Kubernetes chooses one.
               names:
                 type: object
                 default: {}
@@ -1025,10 +1210,10 @@ spec:
                   enabled:
                     type: boolean
                     default: false
-                    description: 'Make a NetworkPolicy: peer ports are open to pods of the same cluster,
-                      the admin port to them and the operator, the application''s ports to everybody.
-                      Declare those in the template''s containers: some network plugins know no ranges
-                      of ports, and there a port that is not declared is shut.'
+                    description: 'Make a NetworkPolicy: peer ports are open to the cluster''s pods and
+                      senders, the admin port to its pods and the operator, the application''s ports to
+                      everybody. Declare those in the template''s containers: some network plugins know
+                      no ranges of ports, and there a port that is not declared is shut.'
               tls:
                 type: object
                 description: Encryption of what members, the operator and people say to each other. Nothing
@@ -1310,6 +1495,40 @@ spec:
                   reason:
                     type: string
                     description: What it waits for.
+              split:
+                type: object
+                description: A split of the partitions that is wanted or going on.
+                properties:
+                  from:
+                    type: integer
+                    format: int32
+                    description: Partitions before it.
+                  to:
+                    type: integer
+                    format: int32
+                    description: Partitions after it.
+                  remaining:
+                    type: integer
+                    format: int32
+                    description: Former partitions that are still to be divided.
+                  reason:
+                    type: string
+                    description: What it waits for.
+              partitionsConfirmed:
+                type: boolean
+                description: The volumes are of a former PartiCluster, and spec.partitions has named their
+                  number. Until then no split begins.
+              items:
+                type: object
+                description: How far the cluster knows spec.items.
+                properties:
+                  declared:
+                    type: integer
+                    format: int32
+                    description: Number of items.
+                  hash:
+                    type: string
+                    description: Stands for the items that the cluster has; absent while they change.
               intents:
                 type: array
                 description: What the operator has asked of members and takes back when it is not needed

@@ -9,6 +9,11 @@ metadata:
 spec:
   replicas: 5
   partitions: 512
+  items:
+    - set: regions
+      names:
+        - {name: eu, weight: 3, data: {currency: EUR}}
+        - {name: us}
   voters: 5
   mode: Available
   availableFor: 15s

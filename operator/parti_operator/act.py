@@ -16,6 +16,7 @@ from parti_operator.actions import (
     ApplyChild,
     Bootstrap,
     ClearAnnotation,
+    DeclareItems,
     DeleteChild,
     DeleteClaim,
     DeletePod,
@@ -23,8 +24,10 @@ from parti_operator.actions import (
     EvictPod,
     ForceNewQuorum,
     GrowClaim,
+    RaiseLevel,
     SetIntent,
     SetPolicy,
+    Split,
     TransferLeader,
     WriteCertificate,
 )
@@ -39,7 +42,9 @@ from parti_operator.sidecars import SidecarAction, SidecarError, Sidecars
 
 ACTION_TIMEOUT_MS = 15_000
 EVICTION_AGAIN_MS = 5_000
+REFUSED_AGAIN_MS = 10_000
 _BUSY: Final = 429
+_LASTING: Final = frozenset({"CONFLICT", "INVALID_ARGUMENT", "STORE_FULL", "UNIMPLEMENTED"})
 
 
 class ActionFailedError(Exception):
@@ -53,10 +58,10 @@ class ActionFailedError(Exception):
 
     @property
     def needs_people(self) -> bool:
-        """The API server refused what it will refuse again: rights, quotas, invalid fields."""
+        """It will be refused again: rights, quotas, invalid fields, workers that cannot split."""
         error = self._cause
         if not isinstance(error, KubeError):
-            return False
+            return _is_refused_by_cluster(self.action, error)
         return not (error.is_transient or error.is_conflict or error.is_missing)
 
 
@@ -101,6 +106,9 @@ class Actor:
             DescribeMember: self._tell_leader,
             SetPolicy: self._tell_leader,
             TransferLeader: self._tell_leader,
+            DeclareItems: self._tell_leader,
+            RaiseLevel: self._tell_leader,
+            Split: self._tell_leader,
         }
 
     async def carry_out(self, look: Look, actions: tuple[Action, ...]) -> None:
@@ -190,9 +198,7 @@ class Actor:
             raise _ImpossibleError(f"pod {action.pod} is not the one that was meant")
         await self._tell(look, action.pod, action)
 
-    async def _tell_leader(
-        self, look: Look, action: SetIntent | DescribeMember | SetPolicy | TransferLeader
-    ) -> None:
+    async def _tell_leader(self, look: Look, action: SidecarAction) -> None:
         view, sidecars = look.observed.view, look.observed.sidecars
         if view is None:
             raise _ImpossibleError("no leader is known")
@@ -212,10 +218,18 @@ class _ImpossibleError(Exception):
     """What the action is about has gone meanwhile."""
 
 
+def _is_refused_by_cluster(action: Action, error: Exception) -> bool:
+    """Whether the leader has said no to something that the spec asks for."""
+    asked_for = isinstance(action, DeclareItems | RaiseLevel | Split)
+    return asked_for and isinstance(error, SidecarError) and error.reason in _LASTING
+
+
 def _retry_after_ms(action: Action, error: Exception) -> int:
-    """Only of an eviction that its disruption budget puts off. Whatever else the API server
-    puts off is a failure, and the pauses grow: it may go on for hours.
+    """Only of an eviction that its disruption budget puts off, and of the leader's refusals, which
+    must not slow other work down. All else is a failure, and the pauses grow: it may take hours.
     """
+    if _is_refused_by_cluster(action, error):
+        return REFUSED_AGAIN_MS
     if isinstance(action, EvictPod) and isinstance(error, KubeError) and error.status == _BUSY:
         return max(error.retry_after_ms, EVICTION_AGAIN_MS)
     return 0

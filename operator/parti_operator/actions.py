@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from parti_operator.observed import CertificateRole, Intent, KubeObject
-from parti_operator.spec.values import Policy
+from parti_operator.spec.values import DeclaredItem, Policy
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,6 +172,26 @@ class TransferLeader(_Action):
     to_member_id: int
 
 
+@dataclass(frozen=True, slots=True)
+class DeclareItems(_Action):
+    """Make these the declared items; those that applications have added stay."""
+
+    items: tuple[DeclaredItem, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RaiseLevel(_Destructive):
+    """End the time in which the sidecars can go back to the version before."""
+
+
+@dataclass(frozen=True, slots=True)
+class Split(_Destructive):
+    """Multiply the partitions to this number. `force`: also if workers do not follow splits."""
+
+    partitions: int
+    force: bool = False
+
+
 Action: TypeAlias = (
     ApplyChild
     | WriteCertificate
@@ -187,4 +207,7 @@ Action: TypeAlias = (
     | DescribeMember
     | SetPolicy
     | TransferLeader
+    | DeclareItems
+    | RaiseLevel
+    | Split
 )

@@ -226,12 +226,14 @@ class MemberSeen:
 
 @dataclass(frozen=True, slots=True)
 class PartitionCounts:
-    """The table in four numbers."""
+    """The table in numbers."""
 
     total: int
     owned: int
     moving: int
     free: int
+    former: int = 0  # during a split: the total before it
+    unsplit: int = 0  # and how many of those are still to be divided
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,6 +30,7 @@ from parti_operator.metrics import ClusterReading, Metrics
 from parti_operator.names import ConditionType, EventReason
 from parti_operator.observe import Look, Observer
 from parti_operator.observed import Observed
+from parti_operator.plan.items import with_items_as_before
 from parti_operator.plan.refused_action import with_refused_action
 from parti_operator.plan.turns import OUTSIDE
 from parti_operator.plan.values import Occurrence, Plan
@@ -213,6 +214,7 @@ class Reconciler:
     ) -> RequeueMs:
         """Raises it again, unless it is clear when to go on."""
         requeue_ms = failure.retry_after_ms
+        plan = replace(plan, status=with_items_as_before(plan.status, resource.get("status") or {}))
         if failure.needs_people:
             text, now_ms = str(failure), self._wall_ms()
             plan = _with_refusal(resource, plan, text, now_ms)

@@ -23,10 +23,13 @@ from parti_common.error_details import error_detail, reason_name
 from parti_common.grpc_transport import Purpose, open_channel
 from parti_operator.actions import (
     Bootstrap,
+    DeclareItems,
     DescribeMember,
     ForceNewQuorum,
+    RaiseLevel,
     SetIntent,
     SetPolicy,
+    Split,
     TransferLeader,
 )
 from parti_operator.identities import Identity
@@ -51,7 +54,15 @@ ACTION_TIMEOUT_MS = 10_000
 CALLS_MAX = 64
 
 SidecarAction: TypeAlias = (
-    Bootstrap | ForceNewQuorum | SetIntent | DescribeMember | SetPolicy | TransferLeader
+    Bootstrap
+    | ForceNewQuorum
+    | SetIntent
+    | DescribeMember
+    | SetPolicy
+    | TransferLeader
+    | DeclareItems
+    | RaiseLevel
+    | Split
 )
 Reply = TypeVar("Reply", bound=Message)
 # method, gRPC status
@@ -251,14 +262,18 @@ def cluster_view(status: admin_pb2.Status, reply: admin_pb2.ListMembersReply) ->
         members=tuple(
             _member_seen(row, status.commit_index) for row in reply.members if not row.sender
         ),
-        partitions=PartitionCounts(
-            total=status.partitions,
-            owned=status.partitions - status.partitions_free - status.partitions_revoking,
-            moving=status.partitions_revoking,
-            free=status.partitions_free,
-        ),
+        partitions=_partition_counts(status),
         level=status.level or 1,  # an old program does not say it
     )
+
+
+def _partition_counts(status: admin_pb2.Status) -> PartitionCounts:
+    """During a split the total counts partitions that do not exist yet."""
+    total, unsplit = status.partitions, status.partitions_unsplit
+    former = status.former_partitions[-1] if unsplit else 0
+    unborn = unsplit * (total // former - 1) if unsplit else 0
+    moving, free = status.partitions_revoking, status.partitions_free
+    return PartitionCounts(total, total - unborn - moving - free, moving, free, former, unsplit)
 
 
 def policy_seen(policy: admin_pb2.Policy) -> Policy:
@@ -338,6 +353,17 @@ def _force_new_quorum(action: ForceNewQuorum) -> Message:
     )
 
 
+def _declare_items(action: DeclareItems) -> Message:
+    request = admin_pb2.DeclareItemsRequest()
+    for item in action.items:
+        request.items.add(set=item.set_name, name=item.name, weight=item.weight, data=item.data)
+    return request
+
+
+def _split(action: Split) -> Message:
+    return admin_pb2.SplitRequest(partitions=action.partitions, force=action.force)
+
+
 _CALLS: Final[dict[type[Any], tuple[str, Callable[[Any], Message], type[Message]]]] = {
     Bootstrap: ("Bootstrap", _bootstrap, admin_pb2.BootstrapReply),
     ForceNewQuorum: ("ForceNewQuorum", _force_new_quorum, admin_pb2.ForceNewQuorumReply),
@@ -345,4 +371,7 @@ _CALLS: Final[dict[type[Any], tuple[str, Callable[[Any], Message], type[Message]
     DescribeMember: ("SetMember", _describe, admin_pb2.SetMemberReply),
     SetPolicy: ("SetPolicy", _set_policy, admin_pb2.SetPolicyReply),
     TransferLeader: ("TransferLeader", _transfer, admin_pb2.TransferLeaderReply),
+    DeclareItems: ("DeclareItems", _declare_items, admin_pb2.DeclareItemsReply),
+    RaiseLevel: ("RaiseLevel", lambda _: admin_pb2.RaiseLevelRequest(), admin_pb2.RaiseLevelReply),
+    Split: ("Split", _split, admin_pb2.SplitReply),
 }

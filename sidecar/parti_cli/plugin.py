@@ -1,5 +1,5 @@
 """The program `kubectl-parti`, which kubectl runs as `kubectl parti`: the same commands for the
-cluster of a PartiCluster, and two of its own, `status` and `report`.
+cluster of a PartiCluster, and three of its own: `status`, `split` and `report`.
 
 A command reaches the admin API of one of the cluster's pods through a forwarded port. Members have
 the names of their pods.
@@ -7,6 +7,7 @@ the names of their pods.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
@@ -15,9 +16,10 @@ from typing import Any
 import click
 
 from parti_cli import output
-from parti_cli.errors import CliError
+from parti_cli.errors import CliError, UsageError
 from parti_cli.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_cli.main import root
+from parti_cli.numbers import Whole
 from parti_cli.report import write_report
 
 __all__ = ["main", "plugin"]
@@ -79,8 +81,8 @@ def _kubectl_options(command: _Command) -> _Command:
 def plugin() -> None:
     """Look at and steer the cluster of a PartiCluster.
 
-    NAME is that of the PartiCluster, MEMBER that of a pod. All commands but `status` and `report`
-    are those of the program `parti`; `kubectl parti COMMAND NAME --help` shows their options.
+    NAME is that of the PartiCluster, MEMBER that of a pod. All commands but `status`, `split` and
+    `report` are those of `parti`; `kubectl parti COMMAND NAME --help` shows their options.
 
     Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect.
     """
@@ -127,6 +129,33 @@ def _member_row(member: Any, leader: str | None) -> tuple[object, ...]:
     ready = "yes" if member.get("ready") else "no"
     facts = (member.get(key, "") for key in ("partitions", "lag", "version", "zone"))
     return (name, role.lower(), ready, *facts)
+
+
+@plugin.command()
+@click.argument("name")
+@click.argument("partitions", type=Whole(min=1))
+@click.option("--force", is_flag=True, help="Also if workers do not follow splits.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@_kubectl_options
+def split(kubectl: Kubectl, name: str, partitions: int, *, force: bool, yes: bool) -> None:
+    """Multiply the partitions of NAME, to PARTITIONS in all. It cannot be undone.
+
+    This sets spec.partitions, and the operator does the rest. Change your manifest, too.
+    """
+    present = kubectl.get(PARTI_CLUSTERS, name)["spec"]["partitions"]
+    if partitions % present:
+        raise UsageError(
+            f"{partitions} is not a multiple of the {present} partitions of {name}",
+            hint=f"The next one is {(partitions // present + 1) * present}.",
+        )
+    if not yes:
+        question = f"Split {name} into {partitions} partitions? It cannot be undone"
+        click.confirm(question, abort=True, err=True)
+    patch: dict[str, Any] = {"spec": {"partitions": partitions}}
+    if force:
+        patch["metadata"] = {"annotations": {"parti.dev/force-split": str(partitions)}}
+    kubectl.text("patch", PARTI_CLUSTERS, name, "--type=merge", f"--patch={json.dumps(patch)}")
+    output.note(f"spec.partitions is {partitions}; `kubectl parti status {name}` shows the split")
 
 
 @plugin.command()

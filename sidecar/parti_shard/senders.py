@@ -2,8 +2,8 @@
 
 They run beside programs that come and go without a disk. A sender is known by the end of its name.
 The name is in the table from the entry that admits a member, before it could be given a vote, and
-at every level. Names that people give hold no space, so none of those is mistaken for a sender's, and
-parti 0.1 admits no sender.
+at every level. Names that people give hold no space, so none of those is mistaken for a sender's,
+and parti 0.1 admits no sender.
 """
 
 from __future__ import annotations

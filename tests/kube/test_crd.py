@@ -109,6 +109,14 @@ def test_it_is_scaled_by_its_subresource_within_its_bounds(place: Kubectl) -> No
     assert "greater than or equal to 1" in refusal
 
 
+def test_a_split_can_be_taken_back_until_it_has_begun(place: Kubectl) -> None:
+    place("create", "--filename=-", given=_document({"partitions": 256}, "split"))
+    patch = ("patch", RESOURCE, "split", "--type=merge", "-p")
+    place(*patch, '{"status": {"partitions": {"total": 64}}}', "--subresource=status")
+    assert "only be multiplied" in place.refused(*patch, '{"spec": {"partitions": 32}}')
+    place(*patch, '{"spec": {"partitions": 64}}')
+
+
 def test_a_table_has_the_columns_of_the_status(place: Kubectl) -> None:
     place("create", "--filename=-", given=_document({}, "shown"))
     status = {"ready": "3/3", "phase": "Ready", "leader": "orders-1", "term": 7}

@@ -14,11 +14,13 @@ from click.testing import CliRunner, Result
 
 from parti_cli.kubectl import PARTI_CLUSTERS
 from parti_cli.plugin import plugin
+from parti_operator.names import FORCE_SPLIT_ANNOTATION
 from tests.parti_cli.fakes import FakeCluster, served
 
 SELECTOR = "parti.dev/cluster=orders"
 CLUSTER: dict[str, Any] = {
     "metadata": {"name": "orders", "namespace": "shop"},
+    "spec": {"partitions": 64},
     "status": {
         "phase": "Ready",
         "ready": "1/2",
@@ -221,3 +223,17 @@ def test_a_report_without_a_right_to_the_operator_says_so(run: Run, tmp_path: Pa
     assert "operator" in run("report", "orders", "--file", str(target)).stderr
     with zipfile.ZipFile(target) as archive:
         assert "operator.failed" in archive.namelist()
+
+
+def test_a_split_changes_the_spec(run: Run, kubectl: Kubectl) -> None:
+    assert run("split", "orders", "256", "--yes", "--force").exit_code == 0
+    assert json.loads(kubectl.calls[-1][-1].removeprefix("--patch=")) == {
+        "spec": {"partitions": 256},
+        "metadata": {"annotations": {FORCE_SPLIT_ANNOTATION: "256"}},
+    }
+
+
+def test_a_split_needs_a_multiple_and_consent(run: Run, kubectl: Kubectl) -> None:
+    assert "The next one is 128" in run("split", "orders", "100", "--yes").stderr
+    assert CliRunner().invoke(plugin, ["split", "orders", "128"], input="n\n").exit_code == 1
+    assert not any("patch" in call for call in kubectl.calls)

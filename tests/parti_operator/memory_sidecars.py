@@ -148,7 +148,8 @@ class MemorySidecars:
         cluster = self._cluster_led_by(process)
         if cluster is None:
             raise SidecarError(action.name, "NO_LEADER", "not the leader")
-        self._change(cluster, action)
+        if isinstance(action, SetIntent | DescribeMember | SetPolicy | TransferLeader):
+            self._change(cluster, action)
 
     def _change(
         self, cluster: Cluster, action: SetIntent | DescribeMember | SetPolicy | TransferLeader
@@ -382,7 +383,7 @@ class MemorySidecars:
             commit_index=10 * cluster.config_index if cluster else 0,
             apply_lag=0,
             partitions_owned=cluster.owned(process.disk.member_id) if cluster else 0,
-            version="0.1.0",
+            version="0.2.0",
             tls=process.tls,
         )
 
@@ -424,7 +425,7 @@ class MemorySidecars:
             capacity=member.capacity,
             zone=member.zone,
             last_heard_ms=member.silent_steps * 200,
-            version="0.1.0",
+            version="0.2.0",
             address="",
             lag=0,
         )

@@ -36,6 +36,7 @@ EVERYTHING = {
     "placement": {**FULL["placement"], "weightLabel": "example.com/weight"},
     "tls": {"enabled": True, "secretName": "orders-certificate"},
     "http": {"port": 8081},
+    "items": [{"set": "regions", "names": [{"name": "eu"}]}],
     "tracing": {"endpoint": "http://collector:4318"},
 }
 

@@ -73,9 +73,9 @@ spec:
         openAPIV3Schema:
           type: object
           description: >-
-            An application whose pods share a fixed number of partitions. Each pod runs a sidecar;
+            An application whose pods share a number of partitions. Each pod runs a sidecar;
             every partition has exactly one owner among the pods, and messages are routed to it.
-            Annotations that the operator obeys: parti.dev/skip-drain-check and
+            Annotations that the operator obeys: parti.dev/skip-drain-check, parti.dev/force-split and
             parti.dev/force-new-quorum.
           required: [spec]
           x-kubernetes-validations:
@@ -85,6 +85,13 @@ spec:
               message: metadata.name must begin with a letter and hold only lower-case letters, digits and hyphens, because Services are named after it
             - rule: "!has(self.spec.names) || !has(self.spec.names.service) || self.spec.names.service != self.metadata.name + '-peers'"
               message: names.service is the name of the Service by which the members find each other
+            # The number that the cluster has is always allowed: it takes back a split that has not begun.
+            - rule: >-
+                self.spec.partitions % oldSelf.spec.partitions == 0 ||
+                (has(oldSelf.status) && has(oldSelf.status.partitions) && has(oldSelf.status.partitions.total) &&
+                self.spec.partitions == oldSelf.status.partitions.total)
+              message: partitions may only be multiplied by a whole number, because each partition is split into equal parts
+              fieldPath: .spec.partitions
           properties:
             apiVersion:
               type: string
@@ -156,11 +163,51 @@ spec:
                   maximum: 65536
                   default: 64
                   description: >-
-                    Number of partitions that keys are spread over. It never changes; take ten to a
-                    hundred times as many as there will ever be pods.
-                  x-kubernetes-validations:
-                    - rule: self == oldSelf
-                      message: partitions is immutable, because keys are mapped to partitions by it; make a new cluster
+                    Number of partitions that keys are spread over. Take ten to a hundred times as many
+                    as there will be pods. It may be multiplied by a whole number, which splits every
+                    partition and cannot be undone.
+                items:
+                  type: array
+                  maxItems: 256
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys: [set]
+                  description: >-
+                    Named items, each of which runs at one pod; at most 1000 in all. Those that leave this
+                    list are removed; those that applications have added stay.
+                  items:
+                    type: object
+                    required: [set, names]
+                    properties:
+                      set:
+                        type: string
+                        maxLength: 63
+                        pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                        description: Name of the set, such as tenants.
+                      names:
+                        type: array
+                        maxItems: 1000
+                        x-kubernetes-list-type: map
+                        x-kubernetes-list-map-keys: [name]
+                        description: The items of the set.
+                        items:
+                          type: object
+                          required: [name]
+                          properties:
+                            name:
+                              type: string
+                              minLength: 1
+                              maxLength: 512
+                              description: Name of the item, unique in its set.
+                            weight:
+                              type: integer
+                              format: int32
+                              minimum: 1
+                              maximum: 1000000
+                              description: Its load compared with other items; not set means 1.
+                            data:
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                              description: What the application gets with the item, up to 12 KiB as JSON.
                 voters:
                   type: integer
                   format: int32
@@ -1286,6 +1333,41 @@ spec:
                     reason:
                       type: string
                       description: What it waits for.
+                split:
+                  type: object
+                  description: A split of the partitions that is wanted or going on.
+                  properties:
+                    from:
+                      type: integer
+                      format: int32
+                      description: Partitions before it.
+                    to:
+                      type: integer
+                      format: int32
+                      description: Partitions after it.
+                    remaining:
+                      type: integer
+                      format: int32
+                      description: Former partitions that are still to be divided.
+                    reason:
+                      type: string
+                      description: What it waits for.
+                partitionsConfirmed:
+                  type: boolean
+                  description: >-
+                    The volumes are of a former PartiCluster, and spec.partitions has named their number.
+                    Until then no split begins.
+                items:
+                  type: object
+                  description: How far the cluster knows spec.items.
+                  properties:
+                    declared:
+                      type: integer
+                      format: int32
+                      description: Number of items.
+                    hash:
+                      type: string
+                      description: Stands for the items that the cluster has; absent while they change.
                 intents:
                   type: array
                   description: >-

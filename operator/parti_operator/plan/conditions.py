@@ -178,7 +178,16 @@ def _progressing(look: Look, found: Findings) -> Judgement:
     if found.writing or _is_unread(look):
         text = "the children follow the spec; what the pods have to do is not known yet"
         return Judgement(kind, _TRUE, "Applying", text)
-    return _waiting(look) or Judgement(kind, _FALSE, "Stable", "nothing is to be done")
+    return _waiting(look) or _with_all_pods(found)
+
+
+def _with_all_pods(found: Findings) -> Judgement:
+    kind = ConditionType.PROGRESSING
+    if found.splitting.status is not None:
+        return Judgement(kind, _TRUE, "Splitting", str(found.splitting.status["reason"]))
+    if found.declaring.pending:
+        return Judgement(kind, _TRUE, "DeclaringItems", found.declaring.pending)
+    return Judgement(kind, _FALSE, "Stable", "nothing is to be done")
 
 
 def _waiting(look: Look) -> Judgement | None:
@@ -213,10 +222,8 @@ def _degradations(look: Look, found: Findings) -> list[tuple[str, str]]:
         reasons.append(found.refused)
     if found.quorum.status == _FALSE:
         reasons.append((found.quorum.reason, found.quorum.message))
-    view = look.view
-    if view is not None and view.partitions.total != look.spec.partitions:
-        text = f"the cluster has {view.partitions.total} partitions, which can never change"
-        reasons.append(("PartitionsDiffer", text))
+    if found.splitting.differs:
+        reasons.append(("PartitionsDiffer", found.splitting.differs))
     reasons.extend(("MemberLost", text) for text in found.replacing.lost)
     failing = failing_pods(look)
     if failing:

@@ -27,7 +27,14 @@ def events_of(look: Look, found: Findings, actions: tuple[Action, ...]) -> tuple
         told.append(Occurrence(EventReason.RESUMED, "the spec is followed again"))
     of_actions = (event for action in actions if (event := _of_action(look, action)) is not None)
     lost = (Occurrence(EventReason.MEMBER_LOST, t, warning=True) for t in found.replacing.lost)
-    parts = (found.bootstrapping, found.quorum, found.scaling, found.rolling, found.replacing)
+    parts = (
+        found.bootstrapping,
+        found.quorum,
+        found.scaling,
+        found.rolling,
+        found.replacing,
+        found.splitting,
+    )
     return (*told, *of_actions, *lost, *chain.from_iterable(part.events for part in parts))
 
 

@@ -8,12 +8,14 @@ from typing import Any
 
 from parti_operator.plan.bootstrap import Bootstrapping
 from parti_operator.plan.encryption import NOTHING, Encryption
+from parti_operator.plan.items import Declaring
 from parti_operator.plan.quorum import Quorum
 from parti_operator.plan.records import Asked
 from parti_operator.plan.release import Release
 from parti_operator.plan.replacing import Replacing
 from parti_operator.plan.rolling import Rolling
 from parti_operator.plan.scaling import Scaling
+from parti_operator.plan.splitting import Splitting
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +29,8 @@ class Findings:
     rolling: Rolling
     replacing: Replacing
     release: Release
+    splitting: Splitting
+    declaring: Declaring
     asked: tuple[Asked, ...]
     writing: bool = False  # children differ from what the spec asks for
     held: str = ""  # what a pause holds back

@@ -32,6 +32,10 @@ def _held(look: Look, found: Findings) -> Iterator[str]:
     yield from (event.message for event in found.replacing.events)
     if plan_policy(look) is not None:
         yield "a new policy"
+    if found.splitting.actions:
+        yield f"the split to {look.spec.partitions} partitions"
+    if found.declaring.pending:
+        yield "a change of items"
     if plan_claims(look):
         yield "volumes are to grow"
 

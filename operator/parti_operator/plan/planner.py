@@ -27,6 +27,7 @@ from parti_operator.plan.event_texts import events_of, lasting_of
 from parti_operator.plan.findings import Findings
 from parti_operator.plan.held import held_back
 from parti_operator.plan.intents import IntentPlan, plan_intents
+from parti_operator.plan.items import Declaring, plan_items
 from parti_operator.plan.look import Look, is_set
 from parti_operator.plan.member_facts import plan_descriptions, plan_policy
 from parti_operator.plan.objects import (
@@ -42,6 +43,7 @@ from parti_operator.plan.release import BEGUN, BEGUN_ILL, holds, plan_release, t
 from parti_operator.plan.replacing import plan_replacing
 from parti_operator.plan.rolling import plan_rolling
 from parti_operator.plan.scaling import plan_scaling
+from parti_operator.plan.splitting import plan_splitting
 from parti_operator.plan.status import status_of
 from parti_operator.plan.turns import Place
 from parti_operator.plan.values import Occurrence, Plan
@@ -57,7 +59,7 @@ _NAMING_FIELDS = {
     "PodMonitor": "spec.names.podMonitor",
 }
 # Parts of the status that an action waits for: they are written in a pass before it.
-_RECORDS = ("clusterID", "bootstrap", "intents", "forcedQuorum")
+_RECORDS = ("clusterID", "bootstrap", "intents", "forcedQuorum", "items")
 
 
 def plan(observed: Observed, now_ms: int) -> Plan:
@@ -80,6 +82,8 @@ def _find(look: Look) -> Findings:
         rolling=plan_rolling(look, scaling_down=look.exists and going_down),
         replacing=plan_replacing(look),
         release=plan_release(look, encryption),
+        splitting=plan_splitting(look),
+        declaring=plan_items(look),
         asked=tuple(read_records(look.status).values()),
         encryption=encryption,
     )
@@ -118,6 +122,7 @@ def _hands_off(look: Look, found: Findings) -> Plan:
         rolling=replace(found.rolling, status=hold(look.status.get("roll")), stalled=""),
         quorum=replace(found.quorum, record=look.status.get("forcedQuorum")),
         bootstrapping=replace(found.bootstrapping, record=look.status.get("bootstrap")),
+        declaring=Declaring(look.status.get("items")),
         asked=intents.records,
         held=held_back(look, found) if look.spec.paused and found.refused is None else "",
     )
@@ -175,7 +180,10 @@ def _act(look: Look, found: Findings) -> Plan:
         *plan_unused_claims(look),
         *clearing,
         *plan_unread(look),
+        *found.declaring.actions,
     )
+    if not actions and found.progressing is None:
+        actions = found.splitting.actions
     found = replace(found, asked=intents.records, writing=bool(children))
     if clearing:
         found = _not_over_yet(look, found)
@@ -276,10 +284,10 @@ def _requeue_after_ms(
         return AGAIN_MS
     if acting or found.progressing is not None or found.quorum.record is not None:
         return STEP_MS
-    if not look.exists or look.view is None:
+    if not look.exists or look.view is None or look.view.partitions.unsplit:
         return STEP_MS
     joined = all(map(look.has_joined, range(look.want)))
     # The sidecars tell nobody when partitions begin to move: what has changed may go on changing.
-    rests = not (look.view.partitions.moving or found.encryption.waits)
+    rests = not (look.view.partitions.moving or found.encryption.waits or found.splitting.status)
     settled = joined and rests and status == look.status
     return IDLE_MS if settled else UNSETTLED_MS

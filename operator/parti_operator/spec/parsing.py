@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator import names
+from parti_operator.spec.items import read_items
 from parti_operator.spec.problems import InvalidSpecError
 from parti_operator.spec.reading import Section
 from parti_operator.spec.rules import contradictions
@@ -117,6 +118,7 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         topology_spread=spec.choice("topologySpread", TopologySpread),
         paused=spec.flag("paused"),
         tls=read_tls(resource),
+        items=read_items(spec),
         http=read_http(spec),
         settings=tuple(read_settings(spec)),
         service_type=_service_type(spec.section("service")),

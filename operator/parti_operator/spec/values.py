@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any
+from typing import Any, NamedTuple
 
 VOTERS_ALLOWED = (1, 3, 5, 7)
 CAPACITY_DEFAULT = 100
@@ -163,6 +163,15 @@ class Http:
     container: str  # that listens there
 
 
+class DeclaredItem(NamedTuple):
+    """A named item of the spec."""
+
+    set_name: str
+    name: str
+    weight: int
+    data: str  # JSON; "": none
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Storage:
     """Where a member keeps its state."""
@@ -229,6 +238,7 @@ class ClusterSpec:
     topology_spread: TopologySpread
     paused: bool
     tls: Tls = Tls()
+    items: tuple[DeclaredItem, ...] | None = None  # None: the spec has no word on them
     http: Http | None = None
     settings: tuple[tuple[str, str], ...] = ()  # variables of the sidecar that fields stand for
     service_type: ServiceType = ServiceType.CLUSTER_IP
