@@ -75,7 +75,7 @@ spec:
     healthPath: /healthz
     partitionsPath: /partitions
   tracing:
-    endpoint: http://collector.monitoring:4318
+    endpoint: http://127.0.0.1:4318
     serviceName: orders-sidecar
   volumeClaimTemplates:
     - metadata:

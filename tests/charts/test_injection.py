@@ -32,7 +32,7 @@ def test_the_api_server_is_led_to_where_the_operator_listens() -> None:
     assert listening[name] == config.webhook_port
     opened = chart.one(rendered, "NetworkPolicy")["spec"]["ingress"]
     assert {"ports": [{"port": name, "protocol": "TCP"}]} in opened
-    [rule] = chart.one(rendered, "ClusterRole", f"{config.webhook_name}-injection")["rules"]
+    [rule] = chart.one(rendered, "ClusterRole", config.webhook_name)["rules"]
     assert rule["resourceNames"] == [config.webhook_name]
 
 

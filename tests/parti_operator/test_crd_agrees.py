@@ -37,7 +37,7 @@ EVERYTHING = {
     "tls": {"enabled": True, "secretName": "orders-certificate"},
     "http": {"port": 8081},
     "items": [{"set": "regions", "names": [{"name": "eu"}]}],
-    "tracing": {"endpoint": "http://collector:4318"},
+    "tracing": {"endpoint": "http://127.0.0.1:4318"},
 }
 
 

@@ -69,7 +69,7 @@ spec:
             {{- end }}
             {{- if (.Values.injection).enabled }}
             - name: PARTI_OPERATOR_WEBHOOK_NAME
-              value: {{ include "parti.clusterName" . }}
+              value: senders-{{ include "parti.clusterName" . }}
             {{- end }}
             - name: PARTI_OPERATOR_HTTP_ADDRESS
               value: 0.0.0.0:8080

@@ -6,7 +6,7 @@
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
 metadata:
-  name: {{ include "parti.clusterName" . }}
+  name: senders-{{ include "parti.clusterName" . }}
   labels:
     {{- include "parti.labels" . | nindent 4 }}
 webhooks:
@@ -44,25 +44,25 @@ webhooks:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ include "parti.clusterName" . }}-injection
+  name: senders-{{ include "parti.clusterName" . }}
   labels:
     {{- include "parti.labels" . | nindent 4 }}
 rules:
   - apiGroups: [admissionregistration.k8s.io]
     resources: [mutatingwebhookconfigurations]
-    resourceNames: [{{ include "parti.clusterName" . }}]
+    resourceNames: [senders-{{ include "parti.clusterName" . }}]
     verbs: [get, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ include "parti.clusterName" . }}-injection
+  name: senders-{{ include "parti.clusterName" . }}
   labels:
     {{- include "parti.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
-  name: {{ include "parti.clusterName" . }}-injection
+  name: senders-{{ include "parti.clusterName" . }}
 subjects:
   - kind: ServiceAccount
     name: {{ include "parti.serviceAccountName" . | quote }}

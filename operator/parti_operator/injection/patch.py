@@ -24,6 +24,8 @@ from parti_operator.spec.template_rules import clashes_with_sidecar
 
 _OF_WORKERS: Final = "PARTI_WORKER_"
 _OF_MEMBERS_ONLY: Final = ("lifecycle", "readinessProbe")
+# The cluster autoscaler removes no node with an emptyDir that is not listed here.
+_EVICTABLE: Final = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes"
 
 Document = dict[str, Any]
 
@@ -67,6 +69,7 @@ def sender_patch(pod: Mapping[str, Any], target: Target) -> list[Document]:
         volumes.append(tls_volume(cluster, target.tls_secret))
     changes = {
         "/metadata/labels": {**labels, names.SENDER_LABEL: cluster.ref.name},
+        "/metadata/annotations": _annotations(pod["metadata"]["annotations"]),
         "/spec/initContainers": [sidecar, *(spec.get("initContainers") or ())],
         "/spec/volumes": [*(spec.get("volumes") or ()), *volumes],
         "/spec/imagePullSecrets": _pull_secrets(spec, cluster),
@@ -83,6 +86,11 @@ def _check(spec: Mapping[str, Any], labels: Mapping[str, str]) -> None:
     clashes = [problem.text for problem in clashes_with_sidecar(spec)]
     if clashes:
         raise CannotInjectError("; ".join(clashes))
+
+
+def _annotations(given: Mapping[str, str]) -> dict[str, str]:
+    volumes = filter(None, (given.get(_EVICTABLE), names.DATA_VOLUME))
+    return {**given, _EVICTABLE: ",".join(volumes)}
 
 
 def _application_changes(spec: Mapping[str, Any]) -> Iterator[tuple[str, list[Document]]]:

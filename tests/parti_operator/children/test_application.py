@@ -20,7 +20,7 @@ from tests.parti_operator.kubernetes_schemas import validate
 
 HOOK = {"preStop": {"httpGet": {"path": "/wait-for-drain", "port": 5103}}}
 HTTP = {"port": 8080}
-TRACING = {"endpoint": "http://collector:4318/v1/traces", "serviceName": "orders"}
+TRACING = {"endpoint": "http://127.0.0.1:4318/v1/traces", "serviceName": "orders"}
 WEB = {"name": "web", "port": 80, "targetPort": "http"}
 
 

@@ -107,6 +107,7 @@ def test_only_the_sidecar_gets_the_certificate_and_what_the_pod_had_stays() -> N
         "imagePullSecrets": ["own", "parti"],
     }
     assert settings(made).tls_dir == names.TLS_MOUNT
+    assert list(made["metadata"]["annotations"].values()) == ["orders", "parti-data"]
     [application] = made["spec"]["containers"]
     assert "volumeMounts" not in application
     assert {row["name"] for row in application["env"]} >= {"PARTI_ADDRESS", "PARTI_URL"}
