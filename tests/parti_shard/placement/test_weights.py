@@ -15,8 +15,11 @@ from parti_kv.store import KvStore
 from parti_shard.keys import partition_of
 from parti_shard.leader.coordinator import Coordinator
 from parti_shard.placement import item_weights
+from parti_shard.placement.eligibility import Standing
 from parti_shard.placement.item_weights import ItemWeights
+from parti_shard.placement.planning import Circumstances, make_plan
 from parti_shard.placement.strategies import Problem, place
+from parti_shard.state_machine.commands import Split
 from parti_shard.state_machine.policy import Strategy
 from tests.parti_shard.leader.test_coordinator import Scene
 
@@ -144,3 +147,15 @@ def test_the_leader_moves_by_weight_and_its_successor_leaves_it_so(
     monkeypatch.setattr(item_weights, "STEP_KEYS", 1)  # it reads for longer than it coalesces
     scene.coordinator.became_leader(scene.now_ms)
     assert run() == 0
+
+
+def test_a_parent_weighs_what_its_unborn_children_will() -> None:
+    scene = Scene(partitions=4)
+    scene.table.level = 2
+    scene.apply([Split(8)])
+    standings = dict.fromkeys(scene.table.members, Standing.RECEIVES)
+    plan = make_plan(scene.table, Circumstances(standings, weights=[1, 1, 1, 1, 50, 0, 0, 0]))
+    first, *others = plan.targets.values()
+    assert first not in others
+    outdated = make_plan(scene.table, Circumstances(standings, weights=[51, 1, 1, 1]))
+    assert len(outdated.targets) == 4
