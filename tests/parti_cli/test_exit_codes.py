@@ -207,6 +207,6 @@ def test_every_command_has_help(run: Run) -> None:
     names = [
         line.split()[0] for line in listing.splitlines() if line.startswith("  ") and line[2] != " "
     ]
-    assert len(names) == 23
+    assert len(names) >= 26
     for name in names:
         assert run(name, "--help").exit_code == 0, name
