@@ -1,0 +1,29 @@
+"""The figures of docs/entities.md: `python -m tests.bench.entities [PART ...]`."""
+
+from __future__ import annotations
+
+import click
+import uvloop
+
+from tests.bench.entities import faults, memory, reminders, speed
+from tests.postgres import running_postgres
+
+PARTS = {
+    "speed": lambda postgres: speed.beside_by_hand(postgres, seconds=2.0),
+    "memory": lambda postgres: memory.asleep_and_awake(postgres, 100_000),
+    "reminders": lambda postgres: reminders.late_and_overdue(postgres, 1_000_000),
+    "faults": lambda postgres: faults.exact_under_faults(postgres, 500_000),
+}
+
+
+@click.command()
+@click.argument("parts", nargs=-1, type=click.Choice(list(PARTS)))
+def main(parts: tuple[str, ...]) -> None:
+    """Measure entities on real clusters and databases; by default all parts."""
+    for part in parts or PARTS:
+        with running_postgres() as postgres:
+            print(uvloop.run(PARTS[part](postgres)), flush=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,50 @@
+"""A real cluster with one of the measured applications, and many calls at once."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import tempfile
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final, TypeVar
+
+from parti_cli.devcluster import DevCluster
+from tests.process.ports import claimed_base_port
+
+T = TypeVar("T")
+
+PARTITIONS: Final = 16
+WAIT_S: Final = 90.0
+
+
+@contextmanager
+def cluster_on(url: str, application: str = "entities", members: int = 3) -> Iterator[DevCluster]:
+    with (
+        tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
+        claimed_base_port() as base_port,
+        DevCluster(Path(scratch)) as cluster,
+    ):
+        cluster.up(
+            members,
+            partitions=PARTITIONS,
+            worker=[sys.executable, "-m", "tests.bench.entities.workers", application, url],
+            base_port=base_port,
+            sidecar_arguments=["--level-after-ms", "0"],
+            timeout_s=WAIT_S,
+        )
+        assert not cluster.workers_ended(timeout_s=WAIT_S)
+        cluster.wait_settled(timeout_s=WAIT_S)
+        yield cluster
+
+
+async def each(count: int, call: Callable[[int], Awaitable[T]], in_flight: int = 512) -> list[T]:
+    """Make a call for each number; the results come in any order."""
+    numbers = iter(range(count))
+
+    async def caller() -> list[T]:
+        return [await call(number) for number in numbers]
+
+    found = await asyncio.gather(*(caller() for _ in range(in_flight)))
+    return [result for results in found for result in results]

@@ -1,0 +1,152 @@
+"""Callers repeat each call under its id until it is answered, while everything else breaks."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import itertools
+import random
+import threading
+import time
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import parti
+from parti_cli.devcluster import DevCluster, Part
+from parti_proto import admin_pb2
+from tests.bench.entities.cluster import PARTITIONS, WAIT_S, cluster_on
+from tests.bench.entities.workers import Counter, Tally
+from tests.postgres import Postgres
+
+KEYS: Final = 200
+FROZEN_S: Final = 3.5  # longer than a lease
+
+
+@dataclass
+class Faults:
+    cluster: DevCluster
+    postgres: Postgres
+    chance: random.Random
+    done: collections.Counter[str] = field(default_factory=collections.Counter)
+
+    def run(self, enough: threading.Event) -> None:
+        """Cause each fault at least once, and go on until there were enough calls."""
+        faults = (
+            self.move,
+            self.crash_database,
+            self.kill_worker,
+            self.freeze,
+            self.split,
+            self.kill,
+        )
+        for number, fault in enumerate(itertools.cycle(faults)):
+            if number >= len(faults) and enough.is_set():
+                return
+            if fault != self.split or self.done["split"] < 2:
+                time.sleep(self.chance.uniform(0.3, 1.0))
+                fault(self.chance.choice(["m1", "m2", "m3"]))
+                self.done[fault.__name__] += 1
+
+    def move(self, name: str) -> None:
+        member = self.cluster.status(name, WAIT_S).member_id
+        for partition in self.chance.sample(range(PARTITIONS), 4):
+            self._ask(name, "Move", admin_pb2.MoveRequest(partition=partition, to_member=member))
+
+    def split(self, name: str) -> None:
+        self._ask(
+            name, "Split", admin_pb2.SplitRequest(partitions=2 * PARTITIONS << self.done["split"])
+        )
+
+    def crash_database(self, _: str) -> None:
+        self.postgres.crash()
+        self.postgres.start()
+
+    def kill_worker(self, name: str) -> None:
+        self.kill(name, Part.WORKER)
+
+    def kill(self, name: str, part: Part = Part.ALL) -> None:
+        self.cluster.kill(name, part)
+        self.cluster.start_ended(timeout_s=WAIT_S)
+        assert not self.cluster.workers_ended(timeout_s=WAIT_S)
+
+    def freeze(self, name: str) -> None:
+        self.cluster.pause(name)
+        time.sleep(FROZEN_S)
+        self.cluster.resume(name)
+
+    def _ask(self, name: str, method: str, request: Any) -> None:
+        """Ask until the cluster has got over the last fault."""
+        deadline = time.monotonic() + WAIT_S
+        while True:
+            try:
+                with self.cluster.admin(name) as admin:
+                    admin.call(getattr(admin.stub, method), request)
+            except Exception:
+                if time.monotonic() > deadline:
+                    raise
+                time.sleep(0.2)
+            else:
+                return
+
+
+@dataclass
+class Callers:
+    clients: list[parti.Client]
+    calls_min: int
+    enough: threading.Event = field(default_factory=threading.Event)
+    answers: list[list[int]] = field(default_factory=lambda: [[] for _ in range(KEYS)])
+    calls: int = 0
+    repeats: int = 0
+    slowest_s: float = 0
+
+    async def call_until(self, end: asyncio.Future[None]) -> None:
+        while not end.done():
+            serial = self.calls = self.calls + 1
+            if serial >= self.calls_min:
+                self.enough.set()
+            begun = time.monotonic()
+            self.answers[serial % KEYS].append(await self._until_answered(serial))
+            self.slowest_s = max(self.slowest_s, time.monotonic() - begun)
+
+    async def _until_answered(self, serial: int) -> int:
+        for attempt in range(int(WAIT_S)):
+            client = self.clients[(serial + attempt) % len(self.clients)]
+            counter = client.entity(Counter, str(serial % KEYS), call_id=str(serial), timeout=1)
+            with contextlib.suppress(parti.NotExecuted, parti.UnknownOutcome):
+                return await counter.add_and_tell(serial)
+            self.repeats += 1
+            await asyncio.sleep(min(1.0, attempt / 20))
+        raise TimeoutError(f"call {serial} was never answered")
+
+    async def check(self, postgres: Postgres, schema: str) -> None:
+        """Each key has answered 1, 2, 3 ... once each, and the tally has heard of every call."""
+        async with asyncio.timeout(WAIT_S + self.calls / 500):
+            while postgres.sql(f"SELECT 1 FROM {schema}.parti_due LIMIT 1"):  # noqa: ASYNC110
+                await asyncio.sleep(0.3)
+        client = self.clients[0]
+        for key, answers in enumerate(self.answers):
+            last = await client.entity(Counter, str(key)).add()
+            assert [*sorted(answers), last] == list(range(1, len(answers) + 2)), f"key {key}"
+        told = await client.entity(Tally, "all").read()
+        assert told == (self.calls, sum(range(self.calls + 1))), (told, self.calls)
+
+
+async def exact_under_faults(postgres: Postgres, calls: int, in_flight: int = 256) -> str:
+    url = postgres.fresh_url()
+    async with contextlib.AsyncExitStack() as stack:
+        cluster = stack.enter_context(cluster_on(url))
+        clients = [parti.Client(member.addresses.app) for member in cluster.members()]
+        callers = Callers([await stack.enter_async_context(one) for one in clients], calls)
+        faults = Faults(cluster, postgres, random.Random(1))
+        breaking = asyncio.ensure_future(asyncio.to_thread(faults.run, callers.enough))
+        try:
+            await asyncio.gather(*(callers.call_until(breaking) for _ in range(in_flight)))
+        finally:
+            callers.enough.set()
+            await breaking
+        await callers.check(postgres, url.rpartition("=")[2])
+    return (
+        f"{callers.calls:,} calls and as many tells, all exact; {callers.repeats:,} repeats by "
+        f"hand; slowest call {callers.slowest_s:.1f} s; faults: {dict(faults.done)}"
+    )

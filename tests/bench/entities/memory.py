@@ -1,0 +1,48 @@
+"""What entities cost in memory, asleep and awake, and what the first call of one takes."""
+
+from __future__ import annotations
+
+import os
+import statistics
+import time
+from pathlib import Path
+
+import parti
+from parti_cli.devcluster import DevCluster
+from tests.bench.entities.cluster import cluster_on, each
+from tests.bench.entities.workers import Basket
+from tests.postgres import Postgres
+
+
+async def asleep_and_awake(postgres: Postgres, count: int) -> str:
+    with cluster_on(postgres.fresh_url(), members=1) as cluster:
+        async with parti.Client(cluster.addresses("m1").app) as client:
+
+            async def read_ms(key: int) -> float:
+                begun = time.perf_counter()
+                assert await client.entity(Basket, str(key)).total() == 5
+                return (time.perf_counter() - begun) * 1000
+
+            await client.entity(Basket, "0").fill()
+            empty = _resident_mb(cluster)
+            fill = '{"call": "Basket.fill"}'  # without an id, so that no receipts are counted
+            await each(count, lambda key: client.send(key=str(key), payload=fill, idempotent=True))
+            cluster.reload_workers()
+            await read_ms(0)
+            asleep = _resident_mb(cluster)
+            pairs = [(await read_ms(key), await read_ms(key)) for key in range(1, count // 100)]
+            first, second = map(statistics.median, zip(*pairs, strict=True))
+            await each(count, read_ms)
+            awake = _resident_mb(cluster)
+    return (
+        f"a worker takes {empty:.0f} MB with one entity, {asleep:.0f} MB when it starts with "
+        f"{count:,} asleep, {awake:.0f} MB with all awake; first read {first:.2f} ms, second "
+        f"{second:.2f} ms (medians)"
+    )
+
+
+def _resident_mb(cluster: DevCluster) -> float:
+    worker = cluster.member("m1").worker
+    assert worker is not None
+    pages = int(Path(f"/proc/{worker.pid}/statm").read_text().split()[1])
+    return pages * os.sysconf("SC_PAGE_SIZE") / 1e6

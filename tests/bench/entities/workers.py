@@ -1,0 +1,128 @@
+"""The applications that are measured: entities, and the same counter written by hand.
+
+python -m tests.bench.entities.workers entities|by-hand URL
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sqlite3
+import sys
+import time
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import asyncpg
+import uvloop
+
+import parti
+
+
+class Tally(parti.Entity):
+    count: int = 0
+    total: int = 0
+
+    async def note(self, serial: int) -> None:
+        self.count += 1
+        self.total += serial
+
+    @parti.shared
+    async def read(self) -> tuple[int, int]:
+        return self.count, self.total
+
+
+class Counter(parti.Entity):
+    count: int = 0
+
+    async def add(self) -> int:
+        self.count += 1
+        return self.count
+
+    async def add_and_tell(self, serial: int) -> int:
+        self.tell(Tally.note, "all", serial)
+        return await self.add()
+
+
+class Alarm(parti.Entity):
+    late_s: list[float] = []
+
+    async def set(self, at_s: float, count: int = 1) -> None:
+        for number in range(count):
+            due_s = at_s + number
+            self.remind(Alarm.ring, due_s, after=due_s - time.time(), name=str(number))
+
+    async def ring(self, due_s: float) -> None:
+        self.late_s.append(time.time() - due_s)
+
+    @parti.shared
+    async def read(self) -> list[float]:
+        return self.late_s
+
+
+class Basket(parti.Entity):
+    items: dict[str, int] = {}
+
+    async def fill(self) -> None:
+        self.items = {f"article-{number}": 1 for number in range(5)}
+
+    @parti.shared
+    async def total(self) -> int:
+        return sum(self.items.values())
+
+
+# By hand, as docs/fencing.md has it: fence, id and effect in one transaction for each message.
+TABLES = """
+CREATE TABLE IF NOT EXISTS fences (partition INTEGER PRIMARY KEY, epoch BIGINT NOT NULL);
+CREATE TABLE IF NOT EXISTS seen (id TEXT PRIMARY KEY);
+CREATE TABLE IF NOT EXISTS counts (key TEXT PRIMARY KEY, count BIGINT NOT NULL);
+"""
+FENCE = """INSERT INTO fences VALUES ($1, $2) ON CONFLICT (partition)
+DO UPDATE SET epoch = excluded.epoch WHERE fences.epoch <= excluded.epoch"""
+ADD = "ON CONFLICT (key) DO UPDATE SET count = counts.count + 1 RETURNING count"
+ONE_STATEMENT = f"""WITH fence AS ({FENCE} RETURNING 1),
+fresh AS (INSERT INTO seen SELECT $3 FROM fence ON CONFLICT DO NOTHING RETURNING 1)
+INSERT INTO counts SELECT $4, 1 FROM fresh {ADD}"""
+
+Add = Callable[[int, int, str, str], Awaitable[int]]
+
+
+async def on_postgres(url: str) -> Add:
+    async def no_reset(_: object) -> None:
+        """The pool's own would cost each message a second round trip."""
+
+    pool = await asyncpg.create_pool(url, min_size=8, max_size=8, reset=no_reset)
+    await pool.execute(f"SELECT pg_advisory_xact_lock(1); {TABLES}")
+    return lambda *values: pool.fetchval(ONE_STATEMENT, *values)
+
+
+def on_sqlite(path: str) -> Add:
+    database = sqlite3.connect(path, 100, isolation_level=None, check_same_thread=False)
+    database.executescript(f"PRAGMA synchronous = FULL; {TABLES}")
+    thread, fence = ThreadPoolExecutor(1), FENCE.replace("$1, $2", "?, ?")
+
+    def add(partition: int, epoch: int, name: str, key: str) -> int:
+        database.execute("BEGIN IMMEDIATE")
+        with database:
+            assert database.execute(fence, (partition, epoch)).rowcount
+            database.execute("INSERT INTO seen VALUES (?) ON CONFLICT DO NOTHING", (name,))
+            ((count,),) = database.execute(f"INSERT INTO counts VALUES (?, 1) {ADD}", (key,))
+        return int(count)
+
+    return lambda *values: asyncio.wrap_future(thread.submit(add, *values))
+
+
+async def by_hand(url: str) -> None:
+    path = url.removeprefix("sqlite:///")
+    add = await on_postgres(url) if path == url else on_sqlite(path)
+
+    async def handle(got: parti.Message) -> str:
+        return str(await add(got.partition, got.epoch, got.payload.decode(), got.key.decode()))
+
+    await parti.Worker(handle, concurrency="key").run()
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "by-hand":
+        uvloop.run(by_hand(sys.argv[2]))
+    else:
+        parti.EntityWorker(Counter, Tally, Alarm, Basket, store=sys.argv[2]).run_forever()
