@@ -85,10 +85,20 @@ def go_module(module: str, version: str) -> Built:
     return Built(version, build)
 
 
+def npm_package(name: str, version: str) -> Built:
+    def build(home: Path) -> None:
+        command = [Packaged("npm").get("npm"), "install", "--ignore-scripts", "--prefix", home]
+        run([*command, f"{name}@{version}"], folder=home, deadline_s=BUILD_S)
+        (home / name).symlink_to(f"node_modules/.bin/{name}")
+
+    return Built(version, build)
+
+
 PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "redis-server": Packaged("redis-server"),
     "postgres": Packaged("postgresql", "usr/lib/postgresql/*/bin/postgres"),
     "grpc-go": Built(go_client.version(), go_client.build),
+    "pyright": npm_package("pyright", "1.1.414"),
     "socat": Packaged("socat"),
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
     "chromium": Packaged("chromium"),
