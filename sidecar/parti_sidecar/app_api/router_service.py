@@ -10,6 +10,7 @@ from parti_proto import app_pb2
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import BY_KEY
 from parti_shard.limits import PROTOCOL_VERSION, RouterLimits
+from parti_sidecar.app_api.call_headers import headers_of
 from parti_sidecar.app_api.send_stream import LEAVING, ClientStream
 from parti_sidecar.app_api.stream_transports import GrpcWire, Wire
 from parti_sidecar.app_api.table_messages import (
@@ -68,7 +69,7 @@ class RouterService:
             key=request.key,
             payload=request.payload,
             timeout_ms=timeout_ms_of(context.time_remaining()),
-            headers=request.headers.SerializeToString(),
+            headers=headers_of(request.headers, context, self._limits.headers_bytes_max),
             idempotent=request.idempotent,
         )
         self._require_staying()

@@ -30,7 +30,7 @@ from parti_common.checkpoints import Checkpoint
 from parti_shard.member.router import RouterStats
 from parti_sidecar.http_api.server import Handler, HttpRequest, HttpResponse
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
-from parti_sidecar.metrics.meters import DiskMeter, TableMeter
+from parti_sidecar.metrics.meters import DiskMeter, SpanCounts, TableMeter
 from parti_sidecar.rpc.door_stats import DoorStats
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.tls import Tls
@@ -132,6 +132,7 @@ class Sources(msgspec.Struct, frozen=True):
     doors: DoorStats = msgspec.field(default_factory=DoorStats)
     tls: Tls | None = None  # of a sidecar that has certificates
     worker_requests: Counter[str] = msgspec.field(default_factory=Counter)
+    spans: SpanCounts = msgspec.field(default_factory=SpanCounts)
 
 
 class Readings(msgspec.Struct, frozen=True):

@@ -59,6 +59,15 @@ class DiskMeter:
 
 
 @dataclass(slots=True)
+class SpanCounts:
+    """What became of spans. The event loop writes `dropped`, the exporter's thread the others."""
+
+    exported: int = 0
+    failed: int = 0
+    dropped: int = 0
+
+
+@dataclass(slots=True)
 class Meters:
     """What the process counts outside the member."""
 
@@ -67,6 +76,7 @@ class Meters:
     loop: LoopLagProbe = field(default_factory=LoopLagProbe)
     doors: DoorStats = field(default_factory=DoorStats)
     worker_requests: Counter[str] = field(default_factory=Counter)  # over HTTP, by outcome
+    spans: SpanCounts = field(default_factory=SpanCounts)
 
 
 class Handover(NamedTuple):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
+
 from parti_sidecar.metrics.catalog.rows import (
     FAILURES,
     by_name,
@@ -109,6 +111,13 @@ PROCESS = (
         "parti_http_worker_requests_total",
         "Requests to the application at worker_url: ok, busy, failed, too_large, lost, timed_out.",
         of_process_by(lambda sources: [((str(k),), n) for k, n in sources.worker_requests.items()]),
+        "outcome",
+    ),
+    counter(
+        "parti_spans_total",
+        "Spans of traces. Outcome failed: the collector did not take them; dropped: too many "
+        "were open or waiting.",
+        of_process_by(lambda sources: by_name(asdict(sources.spans))),
         "outcome",
     ),
     gauge(

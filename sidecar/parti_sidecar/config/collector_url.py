@@ -1,0 +1,43 @@
+"""The kind of setting that names a collector of traces."""
+
+from __future__ import annotations
+
+from urllib.parse import SplitResult, urlsplit
+
+import msgspec
+
+from parti_common.typed_text import bare
+from parti_sidecar.config.kinds import BadValueError
+
+
+class CollectorUrl(msgspec.Struct, frozen=True):
+    """Where OTLP is posted; empty for nowhere. Scheme and path may be left out."""
+
+    label: str = "URL"
+
+    def parse(self, raw: object) -> object:
+        if not isinstance(raw, str):
+            raise BadValueError(f"must be a URL, not {raw!r}")
+        text = bare(raw)
+        if not text:
+            return ""
+        if set(text) & set("@?#"):  # not repeated here: it may hold a secret
+            raise BadValueError("takes no user, password or query: let a collector add them")
+        url = _split(text if "://" in text else f"http://{text}")
+        if url is None:
+            raise BadValueError(f"must be a URL such as http://localhost:4318, not {raw!r}")
+        return f"{url.scheme}://{url.netloc}{url.path if url.path.strip('/') else '/v1/traces'}"
+
+    def show(self, value: object) -> object:
+        return value
+
+
+def _split(text: str) -> SplitResult | None:
+    if not (text.isascii() and text.isprintable()) or " " in text:
+        return None
+    try:
+        url = urlsplit(text)
+        has_address = (url.hostname or "").encode("idna") and url.port != 0
+    except ValueError:
+        return None
+    return url if has_address and url.scheme in ("http", "https") else None

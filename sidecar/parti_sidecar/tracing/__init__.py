@@ -1,0 +1,1 @@
+"""Spans of sampled messages, and their way to a collector. Imported only when it is on."""

@@ -1,0 +1,114 @@
+"""Sends finished spans to a collector by OTLP over HTTP, in a thread of its own.
+
+No message ever waits for the collector: when it is slow or away, spans are dropped and counted.
+The thread is a daemon, so not even a name lookup that hangs delays the end of the process.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import deque
+from collections.abc import Mapping
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from typing import Final
+from urllib.parse import urlsplit
+
+from parti_common.logs import event
+from parti_sidecar.metrics.meters import SpanCounts
+from parti_sidecar.tracing.otlp import Span, encode, rejected_spans
+
+QUEUED_MAX: Final = 8_192
+BATCH_MAX: Final = 512
+EVERY_S: Final = 1.0
+TIMEOUT_S: Final = 10.0
+RETRY_PAUSES_S: Final = (1.0, 2.0, 4.0, 8.0)
+FLUSH_S: Final = 1.0  # at the end of the process
+_ANSWER_BYTES_MAX: Final = 64 << 10
+_RETRYABLE: Final = frozenset({429, 502, 503, 504})  # as OTLP lists them
+
+_log = logging.getLogger(__name__)
+
+
+class Exporter:
+    """`add` belongs to the event loop, which only appends; the thread only takes."""
+
+    def __init__(self, endpoint: str, resource: Mapping[str, str], counts: SpanCounts) -> None:
+        url = urlsplit(endpoint)
+        connect = HTTPSConnection if url.scheme == "https" else HTTPConnection
+        self._connection = connect(url.netloc, timeout=TIMEOUT_S)
+        self._endpoint = endpoint
+        self._path = url.path
+        self._hint = "; 4317 is for gRPC, and HTTP is usually on 4318" if url.port == 4317 else ""
+        self._resource = resource
+        self._counts = counts
+        self._queue: deque[Span] = deque()
+        self._due = threading.Event()
+        self._closing = threading.Event()
+        self._failing = False
+        self._thread = threading.Thread(target=self._run, name="span exporter", daemon=True)
+        self._thread.start()
+
+    def add(self, span: Span) -> None:
+        if len(self._queue) >= QUEUED_MAX:
+            self._counts.dropped += 1
+            return
+        self._queue.append(span)
+        if len(self._queue) == BATCH_MAX:
+            self._due.set()
+
+    def close(self) -> None:
+        """Send what is left; blocks for `FLUSH_S` at most."""
+        self._closing.set()
+        self._due.set()
+        self._thread.join(FLUSH_S)
+
+    def _run(self) -> None:
+        queue = self._queue
+        while not self._closing.is_set() or queue:  # in this order: the last spans precede `close`
+            if len(queue) < BATCH_MAX and not self._closing.is_set():
+                self._due.wait(EVERY_S)
+                self._due.clear()
+            if queue:
+                self._export([queue.popleft() for _ in range(min(len(queue), BATCH_MAX))])
+
+    def _export(self, spans: list[Span]) -> None:
+        body = encode(spans, self._resource)
+        taken = self._attempt(body, len(spans))
+        for pause_s in RETRY_PAUSES_S:
+            if taken is not None or self._closing.wait(pause_s):
+                break
+            taken = self._attempt(body, len(spans))
+        self._counts.exported += taken or 0
+        self._counts.failed += len(spans) - (taken or 0)
+
+    def _attempt(self, body: bytes, count: int) -> int | None:
+        """How many spans the collector took; None if another attempt may help."""
+        try:
+            status, answer = self._post(body)
+        except (OSError, HTTPException) as error:
+            self._say(f"{error!r:.200}{self._hint}")
+            return None
+        if status // 100 != 2:
+            self._say(f"status {status}")
+            return None if status in _RETRYABLE else 0
+        self._say("")
+        return max(0, count - rejected_spans(answer))
+
+    def _post(self, body: bytes) -> tuple[int, bytes]:
+        """On a new connection, so that requests spread over the collectors behind one name."""
+        try:
+            self._connection.request("POST", self._path, body, {"content-type": "application/json"})
+            with self._connection.getresponse() as answer:
+                return answer.status, answer.read(_ANSWER_BYTES_MAX)
+        finally:
+            self._connection.close()
+
+    def _say(self, why: str) -> None:
+        """Log when an outage begins and when it ends."""
+        if why and not self._failing:
+            text = "the collector takes no spans"
+            event(_log, text, level=logging.WARNING, endpoint=self._endpoint, why=why)
+        elif self._failing and not why:
+            event(_log, "the collector takes spans again", endpoint=self._endpoint)
+        self._failing = bool(why)

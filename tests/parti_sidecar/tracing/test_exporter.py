@@ -1,0 +1,161 @@
+"""The exporter beside a collector that refuses, hangs or breaks off; and the collector's URL."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socketserver
+import ssl
+import threading
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from http import server as http_server
+from pathlib import Path
+
+import pytest
+
+from parti_common.trace_context import Parent
+from parti_sidecar.config.collector_url import CollectorUrl
+from parti_sidecar.config.kinds import BadValueError
+from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse
+from parti_sidecar.http_api.server import HttpServer
+from parti_sidecar.metrics.meters import SpanCounts
+from parti_sidecar.tracing import exporter
+from parti_sidecar.tracing.otlp import Span
+from tests import certificates
+from tests.process.world import eventually
+
+SPAN = Span("a", 2, Parent("a1" * 16, "b2" * 8, 1), "c3" * 8, "", {}, 1, 2)
+
+
+@pytest.fixture(autouse=True)
+def _no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Spans leave in pairs or at the end, never by the clock."""
+    changed = {"BATCH_MAX": 2, "QUEUED_MAX": 4, "RETRY_PAUSES_S": (0, 0)}
+    for name, value in (changed | dict.fromkeys(("EVERY_S", "FLUSH_S", "TIMEOUT_S"), 60)).items():
+        monkeypatch.setattr(exporter, name, value)
+
+
+@asynccontextmanager
+async def exporting(
+    answer: Handler,
+) -> AsyncIterator[tuple[exporter.Exporter, SpanCounts, HttpServer]]:
+    server, counts = HttpServer(), SpanCounts()
+    server.add_routes({"/v1/traces": {"POST": answer}})
+    url = CollectorUrl().parse(await server.start("127.0.0.1:0"))
+    export = exporter.Exporter(str(url), {}, counts)
+    try:
+        export.add(SPAN)
+        export.add(SPAN)
+        yield export, counts, server
+    finally:
+        await asyncio.to_thread(export.close)
+        await server.stop()
+
+
+@pytest.mark.parametrize(
+    ("statuses", "body", "exported", "lines"),
+    [
+        ([503, 429, 200], b"{}", 2, 2),
+        ([503, 503, 503], b"", 0, 1),
+        ([400], b"", 0, 1),
+        ([200], b'{"partialSuccess": {"rejectedSpans": "1"}}', 1, 0),
+        ([200], b"\xff<html>", 2, 0),
+    ],
+)
+async def test_what_the_collector_answers(
+    statuses: list[int], body: bytes, exported: int, lines: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO)
+    left = list(statuses)
+
+    async def answer(_request: HttpRequest) -> HttpResponse:
+        return HttpResponse(left.pop(0), body)
+
+    async with exporting(answer) as (_, counts, server):
+        await eventually(lambda: counts.exported + counts.failed == 2, "an end")
+    assert (counts.exported, sum(server.answers.values())) == (exported, len(statuses))
+    assert sum(record.name == exporter.__name__ for record in caplog.records) == lines
+
+
+async def test_a_collector_that_hangs_costs_spans_and_the_rest_leaves_at_the_end() -> None:
+    asked, go_on = asyncio.Event(), asyncio.Event()
+
+    async def answer(_request: HttpRequest) -> HttpResponse:
+        asked.set()
+        await go_on.wait()
+        return HttpResponse(200, b"{}")
+
+    async with exporting(answer) as (export, counts, _):
+        await asked.wait()
+        for _ in range(7):
+            export.add(SPAN)
+        go_on.set()
+        await eventually(lambda: counts.exported == 6, "those that had room")
+        export.add(SPAN)
+    assert counts == SpanCounts(exported=7, dropped=3)
+
+
+async def test_a_collector_that_goes_away_is_named_in_the_log(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(exporter, "RETRY_PAUSES_S", ())
+    asked = asyncio.Event()
+
+    async def answer(_request: HttpRequest) -> HttpResponse:
+        asked.set()
+        return await asyncio.Future()
+
+    async with exporting(answer) as (_, counts, server):
+        await asked.wait()
+        await server.stop()
+        await eventually(lambda: counts.failed == 2, "the loss")
+    assert "the collector takes no spans" in caplog.messages
+
+
+class Accepts(http_server.BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["content-length"]))
+        self.wfile.write(b"HTTP/1.0 200 OK\r\ncontent-length: 0\r\n\r\n")
+
+
+@pytest.mark.parametrize(("name", "exported"), [("localhost", 1), ("another", 0)])
+def test_over_https_only_the_named_collector_gets_spans(
+    name: str, exported: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files = certificates.folder(tmp_path, certificates.authority(), dns=name)
+    monkeypatch.setenv("SSL_CERT_FILE", str(files / "ca.crt"))
+    context, counts = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), SpanCounts()
+    context.load_cert_chain(files / "tls.crt", files / "tls.key")
+    with socketserver.TCPServer(("127.0.0.1", 0), Accepts) as server:
+        server.socket, server.timeout = context.wrap_socket(server.socket, server_side=True), 60
+        serving = threading.Thread(target=server.handle_request)
+        serving.start()
+        export = exporter.Exporter(f"https://localhost:{server.server_address[1]}/", {}, counts)
+        export.add(SPAN)
+        export.close()
+        serving.join()
+    assert counts == SpanCounts(exported=exported, failed=1 - exported)
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("", ""),
+        ("localhost:4318", "http://localhost:4318/v1/traces"),
+        (' "HTTPS://localhost/"\r\n', "https://localhost/v1/traces"),
+        ("http://[::1]:1/otlp/v1/traces", "http://[::1]:1/otlp/v1/traces"),
+    ],
+)
+def test_urls_as_people_type_them(typed: str, meant: str) -> None:
+    assert CollectorUrl().parse(typed) == meant == CollectorUrl().parse(meant)
+
+
+@pytest.mark.parametrize(
+    "typed",
+    ["grpc://a:4317", "a:x", "a:0", "[::1", ":4318", "a..b", "a/b c", "a/ü", "u:secret@a", 1],
+)
+def test_what_is_no_url_is_refused(typed: object) -> None:
+    with pytest.raises(BadValueError) as refused:
+        CollectorUrl().parse(typed)
+    assert "secret" not in str(refused.value)
