@@ -301,6 +301,88 @@ class PlanReply(_message.Message):
     waiting: _containers.RepeatedCompositeFieldContainer[PlannedMove]
     def __init__(self, moves: _Optional[_Iterable[_Union[PlannedMove, _Mapping]]] = ..., member_names: _Optional[_Mapping[int, str]] = ..., explanation: _Optional[str] = ..., waiting: _Optional[_Iterable[_Union[PlannedMove, _Mapping]]] = ...) -> None: ...
 
+class GetTrafficRequest(_message.Message):
+    __slots__ = ("local", "keys")
+    LOCAL_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    local: bool
+    keys: bool
+    def __init__(self, local: _Optional[bool] = ..., keys: _Optional[bool] = ...) -> None: ...
+
+class GetTrafficReply(_message.Message):
+    __slots__ = ("members", "total")
+    MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_FIELD_NUMBER: _ClassVar[int]
+    members: _containers.RepeatedCompositeFieldContainer[MemberTraffic]
+    total: Traffic
+    def __init__(self, members: _Optional[_Iterable[_Union[MemberTraffic, _Mapping]]] = ..., total: _Optional[_Union[Traffic, _Mapping]] = ...) -> None: ...
+
+class MemberTraffic(_message.Message):
+    __slots__ = ("member_id", "name", "traffic", "http_port", "worker_attached")
+    MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TRAFFIC_FIELD_NUMBER: _ClassVar[int]
+    HTTP_PORT_FIELD_NUMBER: _ClassVar[int]
+    WORKER_ATTACHED_FIELD_NUMBER: _ClassVar[int]
+    member_id: int
+    name: str
+    traffic: Traffic
+    http_port: int
+    worker_attached: bool
+    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., traffic: _Optional[_Union[Traffic, _Mapping]] = ..., http_port: _Optional[int] = ..., worker_attached: _Optional[bool] = ...) -> None: ...
+
+class Traffic(_message.Message):
+    __slots__ = ("measured_ms", "sent_per_s", "delivered_per_s", "failed_per_s", "parked", "latency_us", "p50_us", "p99_us", "top_partitions", "top_keys")
+    class FailedPerSEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: float
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[float] = ...) -> None: ...
+    class LatencyUsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: float
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[float] = ...) -> None: ...
+    MEASURED_MS_FIELD_NUMBER: _ClassVar[int]
+    SENT_PER_S_FIELD_NUMBER: _ClassVar[int]
+    DELIVERED_PER_S_FIELD_NUMBER: _ClassVar[int]
+    FAILED_PER_S_FIELD_NUMBER: _ClassVar[int]
+    PARKED_FIELD_NUMBER: _ClassVar[int]
+    LATENCY_US_FIELD_NUMBER: _ClassVar[int]
+    P50_US_FIELD_NUMBER: _ClassVar[int]
+    P99_US_FIELD_NUMBER: _ClassVar[int]
+    TOP_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    TOP_KEYS_FIELD_NUMBER: _ClassVar[int]
+    measured_ms: int
+    sent_per_s: float
+    delivered_per_s: float
+    failed_per_s: _containers.ScalarMap[str, float]
+    parked: int
+    latency_us: _containers.ScalarMap[int, float]
+    p50_us: int
+    p99_us: int
+    top_partitions: _containers.RepeatedCompositeFieldContainer[TopEntry]
+    top_keys: _containers.RepeatedCompositeFieldContainer[TopEntry]
+    def __init__(self, measured_ms: _Optional[int] = ..., sent_per_s: _Optional[float] = ..., delivered_per_s: _Optional[float] = ..., failed_per_s: _Optional[_Mapping[str, float]] = ..., parked: _Optional[int] = ..., latency_us: _Optional[_Mapping[int, float]] = ..., p50_us: _Optional[int] = ..., p99_us: _Optional[int] = ..., top_partitions: _Optional[_Iterable[_Union[TopEntry, _Mapping]]] = ..., top_keys: _Optional[_Iterable[_Union[TopEntry, _Mapping]]] = ...) -> None: ...
+
+class TopEntry(_message.Message):
+    __slots__ = ("partition", "key", "sent_per_s", "owner", "top_sender")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    SENT_PER_S_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    TOP_SENDER_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    key: bytes
+    sent_per_s: float
+    owner: str
+    top_sender: str
+    def __init__(self, partition: _Optional[int] = ..., key: _Optional[bytes] = ..., sent_per_s: _Optional[float] = ..., owner: _Optional[str] = ..., top_sender: _Optional[str] = ...) -> None: ...
+
 class BootstrapRequest(_message.Message):
     __slots__ = ("cluster_id", "partitions", "policy", "lease_ttl_ms")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]

@@ -59,6 +59,11 @@ class AdminStub:
                 request_serializer=parti_dot_v1_dot_admin__pb2.PlanRequest.SerializeToString,
                 response_deserializer=parti_dot_v1_dot_admin__pb2.PlanReply.FromString,
                 _registered_method=True)
+        self.GetTraffic = channel.unary_unary(
+                '/parti.v1.Admin/GetTraffic',
+                request_serializer=parti_dot_v1_dot_admin__pb2.GetTrafficRequest.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_admin__pb2.GetTrafficReply.FromString,
+                _registered_method=True)
         self.Bootstrap = channel.unary_unary(
                 '/parti.v1.Admin/Bootstrap',
                 request_serializer=parti_dot_v1_dot_admin__pb2.BootstrapRequest.SerializeToString,
@@ -157,6 +162,14 @@ class AdminServicer:
 
     def Plan(self, request, context):
         """What placement would do now; changes nothing.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetTraffic(self, request, context):
+        """Rates, latency, the busiest partitions and keys of the last seconds. Members measure only for a
+        while after they were asked: the first answer has no figures, so ask again a second later.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -284,6 +297,11 @@ def add_AdminServicer_to_server(servicer, server):
                     servicer.Plan,
                     request_deserializer=parti_dot_v1_dot_admin__pb2.PlanRequest.FromString,
                     response_serializer=parti_dot_v1_dot_admin__pb2.PlanReply.SerializeToString,
+            ),
+            'GetTraffic': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetTraffic,
+                    request_deserializer=parti_dot_v1_dot_admin__pb2.GetTrafficRequest.FromString,
+                    response_serializer=parti_dot_v1_dot_admin__pb2.GetTrafficReply.SerializeToString,
             ),
             'Bootstrap': grpc.unary_unary_rpc_method_handler(
                     servicer.Bootstrap,
@@ -486,6 +504,33 @@ class Admin:
             '/parti.v1.Admin/Plan',
             parti_dot_v1_dot_admin__pb2.PlanRequest.SerializeToString,
             parti_dot_v1_dot_admin__pb2.PlanReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetTraffic(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/parti.v1.Admin/GetTraffic',
+            parti_dot_v1_dot_admin__pb2.GetTrafficRequest.SerializeToString,
+            parti_dot_v1_dot_admin__pb2.GetTrafficReply.FromString,
             options,
             channel_credentials,
             insecure,

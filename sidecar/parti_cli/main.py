@@ -22,6 +22,7 @@ _COMMANDS = {
     "stats": ("show", "stats", "The cluster at a glance, seen by one member."),
     "members": ("show", "members", "All members: roles, readiness, partitions."),
     "partitions": ("show", "partitions", "Who owns each partition."),
+    "top": ("top", "top", "Who sends most: members, partitions and keys."),
     "explain": ("show", "explain", "Why a partition is where it is; its last changes."),
     "plan": ("show", "plan", "What placement would do now; changes nothing."),
     "ping": ("show", "ping", "Send an empty message to a partition's owner and time it."),

@@ -30,6 +30,7 @@ _FORWARDED = {
     "explain": "Why a partition is where it is; its last changes.",
     "plan": "What placement would do now; changes nothing.",
     "stats": "The cluster at a glance, seen by one member.",
+    "top": "Who sends most: members, partitions and keys.",
     "ping": "Send an empty message to a partition's owner and time it.",
     "drain": "Hand over all partitions of a member.",
     "cordon": "Give a member no more partitions.",

@@ -22,7 +22,7 @@ from parti_shard.state_machine.commands import Command, Intent, Pin, SetIntent, 
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Phase
 from parti_sidecar.membership import join
-from parti_sidecar.peer_api import leader_calls, snapshot_transfer
+from parti_sidecar.peer_api import member_calls, snapshot_transfer
 from tests.sim.coverage import gather
 from tests.sim.plan import Plan, make_plan
 from tests.sim.reached import Cells, recording
@@ -82,7 +82,7 @@ def run_plan(plan: Plan) -> Result:
 def _dialling_simulated() -> Iterator[None]:
     """Whatever dials, dials in the simulation; snapshots are small here, and chunks smaller."""
     chunk_bytes = snapshot_transfer.CHUNK_BYTES
-    dialling = (join, leader_calls, snapshot_transfer)
+    dialling = (join, member_calls, snapshot_transfer)
     try:
         for module in dialling:
             setattr(module, _DIAL, open_sim_channel)

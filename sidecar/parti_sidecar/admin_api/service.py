@@ -60,6 +60,7 @@ from parti_sidecar.membership.drain import remaining
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.rpc.deadlines import timeout_ms_of
 from parti_sidecar.rpc.doors import Doors
+from parti_sidecar.traffic.survey import Survey
 
 PING_TIMEOUT_MS = 5_000
 PREPARE_TIMEOUT_MS = 60_000  # for callers without a deadline
@@ -79,9 +80,11 @@ class AdminService:
         calls: LeaderCalls,
         version: str,
         doors: Doors | None = None,
+        survey: Survey | None = None,
     ) -> None:
         self._doors = doors
         self._host = host
+        self._survey = survey or Survey(host)
         self._sends = sends
         self._calls = calls
         self._version = version
@@ -139,6 +142,11 @@ class AdminService:
         if not self._calls.leads_here(context):
             return await self._calls.carry(PREFIX + "Plan", request, admin_pb2.PlanReply, context)
         return _plan_reply(member)
+
+    async def get_traffic(
+        self, request: admin_pb2.GetTrafficRequest, _context: grpc.aio.ServicerContext
+    ) -> admin_pb2.GetTrafficReply:
+        return await self._survey.answer(request)
 
     async def bootstrap(
         self, request: admin_pb2.BootstrapRequest, _context: grpc.aio.ServicerContext

@@ -14,12 +14,11 @@ import grpc
 import grpc.aio
 from google.protobuf.message import Message
 
-from parti_common.grpc_transport import Purpose, open_channel
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_sidecar.host.host import Host
+from parti_sidecar.peer_api.member_calls import call_member
 from parti_sidecar.rpc.access import CALLER_KEY, HOP_KEY, WhoCalls, named
-from parti_sidecar.rpc.status import failure_of
 
 CALL_TIMEOUT_MS = 10_000  # for callers without a deadline
 DEADLINE_MARGIN_MS = 50  # the answer still has to come back
@@ -52,42 +51,34 @@ class LeaderCalls:
         context: grpc.aio.ServicerContext,
     ) -> Reply:
         """Let the leader answer. Raises PartiError: NO_LEADER, or what the leader says."""
-        address = self._leader_address(context)
-        async with open_channel(address, Purpose.CALLS, self._host.credentials) as channel:
-            call = channel.unary_unary(
-                method,
-                request_serializer=type(request).SerializeToString,
-                response_deserializer=reply.FromString,
-            )
-            try:
-                answer: Reply = await call(
-                    request,
-                    timeout=_timeout_s(context.time_remaining()),
-                    metadata=(
-                        (HOP_KEY, _hop(self._host.leader())),
-                        (CALLER_KEY, self._caller(context)),
-                    ),
-                )
-            except grpc.aio.AioRpcError as error:
-                raise PartiError(failure_of(error)) from error
-        return answer
+        if _carried_to(context):
+            _no_leader("this member was asked as the leader, and is not")
+        member = self._host.member
+        if member is not None and member.me == self._host.leader():
+            _no_leader("this member leads, but has not caught up with its predecessors yet")
+        caller = self._caller(context)
+        return await self.order(method, request, reply, caller, context.time_remaining())
+
+    async def order(
+        self,
+        method: str,
+        request: Message,
+        reply: type[Reply],
+        caller: str,
+        remaining_s: float | None = None,
+    ) -> Reply:
+        """Call the leader, even if it is this member, for a caller whose rights were checked."""
+        host, leader = self._host, self._host.leader()
+        if leader == NO_MEMBER:
+            _no_leader("no leader is known here")
+        if not host.address_of(leader):
+            _no_leader("the leader's address is not known here")
+        said = ((HOP_KEY, _hop(leader)), (CALLER_KEY, caller))
+        timeout_s = _timeout_s(remaining_s)
+        return await call_member(host, leader, method, request, reply, timeout_s, said)
 
     def _caller(self, context: grpc.aio.ServicerContext) -> str:
         return named(self._who(context) if self._who is not None else None, context)
-
-    def _leader_address(self, context: grpc.aio.ServicerContext) -> str:
-        if _carried_to(context):
-            _no_leader("this member was asked as the leader, and is not")
-        leader = self._host.leader()
-        if leader == NO_MEMBER:
-            _no_leader("no leader is known here")
-        member = self._host.member
-        if member is not None and member.me == leader:
-            _no_leader("this member leads, but has not caught up with its predecessors yet")
-        address = self._host.address_of(leader)
-        if not address:
-            _no_leader("the leader's address is not known here")
-        return address
 
 
 def _hop(leader: MemberId) -> str:

@@ -50,6 +50,7 @@ from parti_sidecar.rpc.doors import Doors
 from parti_sidecar.rpc.guard import RpcGuard
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.socket_listener import Reception, StreamListener
+from parti_sidecar.traffic.survey import Survey
 
 _log = logging.getLogger(__name__)
 
@@ -82,6 +83,7 @@ class ApiSettings(msgspec.Struct, frozen=True):
     advertise_stream_port: int = 0  # where others reach `peer_streams`, if not there
     connections: Connections = msgspec.field(default_factory=Connections)
     doors: Doors | None = None  # of a sidecar that has certificates
+    survey: Survey | None = None  # that the admin API shares with the live page
 
 
 class ApiServers:
@@ -164,7 +166,7 @@ class ApiServers:
         who = self._doors.caller_of if self._doors is not None else None
         limits = settings.connections
         calls = LeaderCalls(host, who)
-        admin = AdminService(host, sends, calls, settings.version, self._doors)
+        admin = AdminService(host, sends, calls, settings.version, self._doors, settings.survey)
         self._members = Members(host, meter)
         listener = self._listener(self._members, meter, limits.peer_streams)
         streams = await self._listen_for_members(listener, addresses)

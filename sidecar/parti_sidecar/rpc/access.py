@@ -30,6 +30,7 @@ ROLES: Final[Mapping[str, Role]] = {
     "Admin.Plan": Role.READER,
     "Admin.Ping": Role.READER,
     "Admin.GetLevel": Role.READER,
+    "Admin.GetTraffic": Role.READER,  # but with keys: see `needed_role`
     "Admin.SetIntent": Role.ADMIN,  # but to remove a member: see `needed_role`
     "Admin.Move": Role.ADMIN,
     "Admin.TransferLeader": Role.ADMIN,
@@ -62,6 +63,8 @@ def needed_role(rpc: str, request: Any) -> Role:
     intent = request.intent if isinstance(request, admin_pb2.SetIntentRequest) else None
     if intent == admin_pb2.INTENT_REMOVE:
         return Role.OPERATOR
+    if isinstance(request, admin_pb2.GetTrafficRequest) and request.keys:
+        return Role.ADMIN
     return ROLES.get(rpc, Role.OPERATOR)
 
 

@@ -1,0 +1,1 @@
+"""Rates, latency and the busiest keys, measured only while somebody looks."""

@@ -1,0 +1,49 @@
+"""The traffic of this member. The first question switches sampling on, and silence ends it."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import deque
+from random import Random
+from typing import Final
+
+from parti_proto import admin_pb2
+from parti_shard.member.router import Router
+from parti_sidecar.traffic.figures import of_periods
+from parti_sidecar.traffic.sampler import Period, Sampler
+
+PERIOD_S: Final = 1.0
+PERIODS_KEPT: Final = 3
+UNASKED_PERIODS_MAX: Final = 30
+
+
+class TrafficMeter:
+    """Observes a router for as long as somebody asks."""
+
+    def __init__(self) -> None:
+        self._periods: deque[Period] = deque(maxlen=PERIODS_KEPT)
+        self._figures: admin_pb2.Traffic | None = None  # of these periods
+        self._periods_left = 0
+
+    def read(self, router: Router) -> admin_pb2.Traffic:
+        """The last seconds; `measured_ms` is 0 until one has passed."""
+        if not self._periods_left:
+            sampler = Sampler(time.monotonic, Random())  # noqa: S311 - no secret
+            router.observers.append(sampler)
+            asyncio.get_running_loop().call_later(PERIOD_S, self._roll, router, sampler)
+        self._periods_left = UNASKED_PERIODS_MAX
+        if self._figures is None:
+            self._figures = of_periods(self._periods)
+        self._figures.parked = router.stats.parked_messages
+        return self._figures
+
+    def _roll(self, router: Router, sampler: Sampler) -> None:
+        self._figures = None
+        self._periods_left -= 1
+        if self._periods_left:
+            self._periods.append(sampler.roll())
+            asyncio.get_running_loop().call_later(PERIOD_S, self._roll, router, sampler)
+        else:
+            self._periods.clear()
+            router.observers.remove(sampler)

@@ -1,0 +1,108 @@
+"""The traffic of the whole cluster: this member asks the others. It needs no leader.
+
+All who look share one round of questions. Rounds are rarer in a large cluster, so that the member
+who asks makes `CALLS_PER_S` calls a second on average, however many members there are.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+from typing import Final
+
+from parti_proto import admin_pb2
+from parti_shard.errors import PartiError
+from parti_shard.ids import MemberId
+from parti_sidecar.app_api.table_messages import member_name, table_of
+from parti_sidecar.host.host import Host
+from parti_sidecar.peer_api.member_calls import call_member
+from parti_sidecar.traffic.figures import of_members
+from parti_sidecar.traffic.meter import TrafficMeter
+
+CALLS_PER_S: Final = 16
+CALLS_AT_ONCE: Final = 32
+MEMBERS_MAX: Final = 256  # a round must come back before their meters go to rest
+ASK_TIMEOUT_S: Final = 1.0
+FRESH_S: Final = 0.5
+_METHOD: Final = "/parti.v1.Admin/GetTraffic"
+
+
+class Survey:
+    """`http_port` is set once this member's page listens."""
+
+    def __init__(self, host: Host) -> None:
+        self.http_port = 0
+        self._host = host
+        self._meter = TrafficMeter()
+        self._asking = asyncio.Lock()
+        self._calls = asyncio.Semaphore(CALLS_AT_ONCE)
+        self._last = admin_pb2.GetTrafficReply()
+        self._fresh_until_s = 0.0
+
+    async def answer(self, request: admin_pb2.GetTrafficRequest) -> admin_pb2.GetTrafficReply:
+        """Raises PartiError before this member is in a cluster."""
+        if request.local:
+            reply = admin_pb2.GetTrafficReply(members=[self._own()])
+        else:
+            reply = copy.deepcopy(await self.cluster())
+        if not request.keys:
+            for traffic in (reply.total, *(member.traffic for member in reply.members)):
+                if traffic.top_keys:
+                    traffic.ClearField("top_keys")
+        return reply
+
+    async def cluster(self) -> admin_pb2.GetTrafficReply:
+        """The latest round, which is shared: do not change it. Raises PartiError as `answer`."""
+        loop = asyncio.get_running_loop()
+        async with self._asking:
+            if loop.time() >= self._fresh_until_s:
+                self._last = await self._round()
+                asked = min(len(self._last.members), MEMBERS_MAX)
+                rest_s = asked / CALLS_PER_S if self._last.total.measured_ms else 0
+                self._fresh_until_s = loop.time() + max(FRESH_S, rest_s)
+            return self._last
+
+    async def _round(self) -> admin_pb2.GetTrafficReply:
+        table = table_of(self._host)
+        everybody = sorted(table.members, key=lambda each: table.members[each].name)
+        members = await asyncio.gather(*map(self._ask, everybody[:MEMBERS_MAX]))
+        members += map(self._unknown, everybody[MEMBERS_MAX:])
+        total = of_members(members)
+        for entry in (*total.top_partitions, *total.top_keys):
+            if entry.partition < table.partitions:  # another member's table may be ahead
+                entry.owner = member_name(table, table.owner[entry.partition])
+        for member in members:
+            if member.HasField("traffic"):  # the lists of all would not fit into one reply
+                member.traffic.ClearField("top_partitions")
+                member.traffic.ClearField("top_keys")
+        return admin_pb2.GetTrafficReply(members=members, total=total)
+
+    async def _ask(self, member: MemberId) -> admin_pb2.MemberTraffic:
+        if member == self._host.me:
+            return self._own()
+        request = admin_pb2.GetTrafficRequest(local=True, keys=True)
+        try:
+            async with self._calls:
+                reply = await call_member(
+                    self._host, member, _METHOD, request, admin_pb2.GetTrafficReply, ASK_TIMEOUT_S
+                )
+        except PartiError:
+            return self._unknown(member)
+        # Somebody else may have taken over its address.
+        own = (each for each in reply.members if each.member_id == member)
+        return next(own, self._unknown(member))
+
+    def _unknown(self, member: MemberId) -> admin_pb2.MemberTraffic:
+        name = member_name(table_of(self._host), member)
+        return admin_pb2.MemberTraffic(member_id=member, name=name)
+
+    def _own(self) -> admin_pb2.MemberTraffic:
+        table, router = table_of(self._host), self._host.router
+        assert router is not None, "there is a table"
+        return admin_pb2.MemberTraffic(
+            member_id=self._host.me,
+            name=member_name(table, self._host.me),
+            http_port=self.http_port,
+            worker_attached=router.worker_ready,
+            traffic=self._meter.read(router),
+        )

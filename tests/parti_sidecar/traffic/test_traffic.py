@@ -1,0 +1,118 @@
+"""Figures of traffic against traffic that is known, in virtual time; and who is asked for them."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from parti_common.credentials import Role
+from parti_common.traffic_text import key_text, latency_text, rate_text
+from parti_proto import admin_pb2
+from parti_shard.ids import BY_KEY
+from parti_shard.messages.batches import SendBatch
+from parti_sidecar.rpc.access import needed_role
+from parti_sidecar.traffic import meter, survey
+from parti_sidecar.traffic.figures import of_members, of_periods
+from parti_sidecar.traffic.sampler import SAMPLES_PER_SECOND, Period, Sampler
+from tests.parti_shard import router_fakes as fakes
+from tests.parti_sidecar.fake_host import FakeCluster
+from tests.process.world import eventually
+
+
+class Sampled:
+    def __init__(self) -> None:
+        self.bench = fakes.linked()
+        for partition in (1, 2, 3):
+            self.bench.grant(partition, fakes.OTHER)
+        self.sampler = Sampler(lambda: self.bench.now_ms / 1000, Random(1))
+        self.bench.router.observers.append(self.sampler)
+
+    def second(self, keys: list[bytes], latency_ms: int = 1) -> Period:
+        bench, end_ms = self.bench, self.bench.now_ms + 1_000
+        for first in range(0, len(keys), 50):
+            part = keys[first : first + 50]
+            bench.send(SendBatch(list(range(len(part))), [BY_KEY] * len(part), part, part, []))
+            bench.now_ms += latency_ms
+            while sent := bench.forwarded():
+                bench.results(fakes.ok(*dict(sent)))
+                bench.outcomes()
+        bench.now_ms = end_ms
+        return self.sampler.roll()
+
+
+def test_little_traffic_is_counted_exactly() -> None:
+    traffic = of_periods([Sampled().second([b"a"] * 7 + [b"b", b""], latency_ms=20)])
+    assert (traffic.sent_per_s, dict(traffic.failed_per_s)) == (9, {"EMPTY_KEY": 1})
+    assert [(each.key, each.sent_per_s) for each in traffic.top_keys] == [(b"a", 7), (b"b", 1)]
+    assert sum(each.sent_per_s for each in traffic.top_partitions) == 8
+    assert traffic.p50_us == pytest.approx(20_000, rel=0.045)
+
+
+def test_a_hot_key_is_found_among_many_with_few_samples() -> None:
+    sampled = Sampled()
+    keys = [b"%d" % each if each % 4 else b"hot" for each in range(20_000)]
+    sudden, steady = sampled.second(keys), sampled.second(keys)
+    assert len(sudden.samples) < 3.1 * SAMPLES_PER_SECOND
+    assert len(steady.samples) < 1.1 * SAMPLES_PER_SECOND
+    assert of_periods([sudden]).top_keys[0].sent_per_s == pytest.approx(5_000, rel=0.15)
+    (only,) = of_periods([steady]).top_keys
+    assert (only.key, only.sent_per_s) == (b"hot", pytest.approx(5_000, rel=0.15))
+
+
+def test_members_are_summed_by_their_messages() -> None:
+    periods = {"busy": Sampled().second([b"a"] * 95), "slow": Sampled().second([b"a"] * 5, 400)}
+    total = of_members(
+        [
+            admin_pb2.MemberTraffic(name=name, traffic=of_periods([periods[name]]))
+            for name in periods
+        ]
+    )
+    assert (total.p50_us, total.p99_us) == pytest.approx((1_000, 400_000), rel=0.045)
+    assert [(each.sent_per_s, each.top_sender) for each in total.top_keys] == [(100, "busy")]
+
+
+def test_messages_that_nobody_waits_for_are_forgotten() -> None:
+    sampled = Sampled()
+    sampled.bench.send(fakes.send(b"a", b"b"))
+    sampled.bench.router.abandon(fakes.CLIENT, 1, 1_000)
+    assert list(sampled.sampler._timed[fakes.CLIENT]) == [2]
+    sampled.bench.router.close_client(fakes.CLIENT, 1_000)
+    assert not sampled.sampler._timed
+
+
+async def test_nothing_is_measured_while_nobody_asks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(meter, "PERIOD_S", 0.001)
+    router, traffic = fakes.make_bench().router, meter.TrafficMeter()
+    for _ in range(2):
+        assert traffic.read(router).measured_ms == traffic.read(router).measured_ms == 0
+        assert len(router.observers) == 1
+        await eventually(lambda: not router.observers, "rest")
+
+
+async def test_only_the_member_itself_speaks_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in {"ASK_TIMEOUT_S": 30, "FRESH_S": 60, "MEMBERS_MAX": 3}.items():
+        monkeypatch.setattr(survey, name, value)
+    cluster = FakeCluster(4)
+    await cluster.start()
+    try:
+        host = cluster.nodes[0].host
+        host.addresses[cluster.members[2]] = host.addresses[cluster.members[1]]
+        asking = survey.Survey(host)
+        reply = await asking.answer(admin_pb2.GetTrafficRequest())
+        assert await asking.cluster() is await asking.cluster()
+    finally:
+        await cluster.stop()
+    heard = [(each.name, each.HasField("traffic")) for each in reply.members]
+    assert heard == [("m1", True), ("m2", True), ("m3", False), ("m4", False)]
+
+
+def test_keys_are_not_for_readers() -> None:
+    assert needed_role("Admin.GetTraffic", admin_pb2.GetTrafficRequest(keys=True)) is Role.ADMIN
+
+
+def test_figures_and_keys_as_text() -> None:
+    assert list(map(rate_text, (0, 0.33, 12_345.6))) == ["0", "0.3", "12,346"]
+    assert list(map(latency_text, (0, 431, 123_000, 999_999))) == ["-", "0.43 ms", "120 ms", "1 s"]
+    assert key_text("Köln\x1b[2J\n\u202e".encode() + b"\xff") == r"Köln\x1b[2J\n\u202e\xff"
+    assert key_text(b"a" * 500 + b"z") == "a" * 40 + "..." + "a" * 36 + "z"
