@@ -9,6 +9,7 @@ its tests are skipped and say why; `PARTI_PROGRAMS_REQUIRED=1` makes that a fail
 from __future__ import annotations
 
 import fcntl
+import hashlib
 import os
 import shutil
 import sys
@@ -94,6 +95,18 @@ def npm_package(name: str, version: str) -> Built:
     return Built(version, build)
 
 
+def go_folder(source: Path) -> Built:
+    """A Go program of this tree; it is built again when one of its files changes."""
+
+    def build(home: Path) -> None:
+        environment = {**os.environ, "CGO_ENABLED": "0"}
+        command = ["go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", str(home), "."]
+        run(command, environment=environment, folder=source, deadline_s=BUILD_S)
+
+    files = b"".join(path.read_bytes() for path in sorted(source.iterdir()))
+    return Built(hashlib.sha256(files).hexdigest()[:12], build)
+
+
 PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "redis-server": Packaged("redis-server"),
     "postgres": Packaged("postgresql", "usr/lib/postgresql/*/bin/postgres"),
@@ -102,6 +115,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "socat": Packaged("socat"),
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
     "chromium": Packaged("chromium"),
+    "collector": go_folder(Path(__file__).with_name("collector")),
 }
 
 

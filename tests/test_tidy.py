@@ -11,7 +11,7 @@ import pytest
 from tests import tidy_rules as rules
 
 ROOT = Path(__file__).parents[1]
-_GENERATED = ("proto/parti_proto/", "tests/released/stored/")
+_GENERATED = ("docs/images/", "proto/parti_proto/", "tests/released/stored/")
 _LICENCE = "LICENSE"
 
 Rule = Callable[[str], list[str]]

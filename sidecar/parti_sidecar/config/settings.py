@@ -29,6 +29,7 @@ from parti_shard.limits import (
     RouterLimits,
 )
 from parti_shard.senders import sender_name
+from parti_sidecar.config.collector_url import CollectorUrl
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.config.kinds import (
     CAPACITY,
@@ -82,6 +83,14 @@ class WorkerOrder(StrEnum):
     PARTITION = "partition"
     KEY = "key"
     NONE = "none"
+
+
+class PageControls(StrEnum):
+    """Whether the live page takes orders. It asks for no certificate, so it would bypass roles."""
+
+    AUTO = "auto"
+    ON = "on"
+    OFF = "off"
 
 
 def _setting(kind: Kind, help_text: str, *, default: Any = MISSING) -> Any:
@@ -286,6 +295,20 @@ class SidecarConfig:
         "no older version can be run; that of the leader counts",
         default=LEVEL_AFTER_MS,
     )
+    page_controls: PageControls = _setting(
+        Choice(PageControls),
+        "whether callers on loopback may drain and move on the live page; auto: only without "
+        "tls_dir",
+        default=PageControls.AUTO,
+    )
+    tracing_endpoint: str = _setting(
+        CollectorUrl(),
+        "collector that gets spans of sampled messages, by OTLP over HTTP; empty: none are made",
+        default="",
+    )
+    tracing_service_name: str = _setting(
+        Text(128), "service.name of these spans", default="parti-sidecar"
+    )
     log_format: LogFormat = _setting(
         Choice(LogFormat), "json for machines, human for people", default=LogFormat.JSON
     )
@@ -335,6 +358,12 @@ class SidecarConfig:
         if port or chosen or PEER_STREAM_PORT in {split_address(each)[1] for each in others}:
             return ""
         return join_address(host, PEER_STREAM_PORT)
+
+    @property
+    def page_takes_orders(self) -> bool:
+        if self.page_controls is PageControls.AUTO:
+            return not self.tls_dir
+        return self.page_controls is PageControls.ON
 
     @property
     def heartbeat_ticks(self) -> int:

@@ -24,6 +24,7 @@ from parti_shard.ids import NO_MEMBER, LogIndex, MemberId, PartitionId, StreamId
 from parti_shard.levels import FIRST_LEVEL, NEWEST_LEVEL
 from parti_shard.member.effects import Effects
 from parti_shard.member.member import Member
+from parti_shard.member.observer import Observer
 from parti_shard.member.router import Destination, Router
 from parti_shard.state_machine.command_codec import encode_batch
 from parti_shard.state_machine.commands import Command, Outcome, Require
@@ -35,7 +36,7 @@ from parti_sidecar.host.links import Links
 from parti_sidecar.host.member_states import ready_missing
 from parti_sidecar.host.outcomes import Outcomes
 from parti_sidecar.host.store_watchers import StoreNews
-from parti_sidecar.http_api.pages import ClusterPage
+from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.membership.initial_state import member_settings
 from parti_sidecar.membership.join import refuse_without_cluster
 from parti_sidecar.membership.own_membership import OwnMembership
@@ -75,6 +76,7 @@ class Driver:
         self.member: Member | None = None
         self.links: MemberLinks | None = None
         self.store_news = StoreNews()
+        self.observers: list[Observer] = []  # for the router, once there is one
         self.fail = supervisor.fail
         self.spawn = supervisor.spawn
         self._tls = tls
@@ -110,6 +112,7 @@ class Driver:
         """Run as this member, from this state, until the process ends."""
         self._local = local
         member = self.member = self._new_member(restored, local)
+        member.router.observers += self.observers
         self._table_meter.attach(member.table, self.now_ms())
         self.links = self._new_links(member.router, local)
         self._engine = self._new_engine(member, self.links)

@@ -8,14 +8,18 @@ handlers must have ended before it.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Protocol
 
 from parti_common.version import VERSION
+from parti_shard.member.observer import Observer
 from parti_sidecar.app_api.unary_sends import UnarySends
+from parti_sidecar.config.kinds import split_address
 from parti_sidecar.config.settings import Role, SidecarConfig
 from parti_sidecar.host.host import Host
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.drain_hook import DrainHook
+from parti_sidecar.http_api.live.routes import LivePage
 from parti_sidecar.http_api.pages import SidecarView, sidecar_routes
 from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.kv_api.calls import KvCalls
@@ -29,6 +33,7 @@ from parti_sidecar.process.open_files import connections_for, http_connections_f
 from parti_sidecar.process.supervisor import Supervisor
 from parti_sidecar.rpc.doors import Doors
 from parti_sidecar.rpc.tls import Tls
+from parti_sidecar.traffic.survey import Survey
 
 SOCKETS = "sockets"  # folder beside the data: ways from this process to itself
 STREAMS_END_MS = 1_000  # streams get this long to end by themselves
@@ -36,6 +41,8 @@ STREAMS_END_MS = 1_000  # streams get this long to end by themselves
 
 class SidecarDriver(Host, SidecarView, Protocol):
     """The driver as the process needs it."""
+
+    observers: list[Observer]
 
     @property
     def membership(self) -> OwnMembership:
@@ -78,6 +85,8 @@ class Sidecar:
         callers_max = http_connections_for(files, self._connections)
         self._http = HttpServer(callers_max, config.payload_bytes_max)
         self._data_paths = DataPaths(KvCalls(driver), UnarySends(driver), self._http.local.held_max)
+        self._survey = Survey(driver)
+        self._flush_spans: Callable[[], None] | None = None
         self._add_routes(self._http)
 
     async def start(self) -> BoundAddresses:
@@ -85,7 +94,9 @@ class Sidecar:
         self._supervisor.spawn(self._meters.loop.run(), "event-loop probe")
         if self._tls is not None:
             self._supervisor.spawn(self._tls.run(), "TLS files")
+        self._start_tracing()
         http = await self._http.start(config.http_address)
+        _, self._survey.http_port = split_address(http)
         self._apis, bound = await ApiServers.start(
             self._driver,
             ApiAddresses(
@@ -103,6 +114,7 @@ class Sidecar:
                 advertise_stream_port=config.advertise_stream_port,
                 connections=self._connections,
                 doors=self._new_doors(),
+                survey=self._survey,
             ),
             self._meters.rpc,
         )
@@ -129,6 +141,21 @@ class Sidecar:
         if self._apis is not None:
             await self._apis.stop(grace_ms=STREAMS_END_MS)
         await self._driver.stop()
+        if self._flush_spans is not None:
+            await asyncio.to_thread(self._flush_spans)
+
+    def _start_tracing(self) -> None:
+        config, counts = self._config, self._meters.spans
+        if not config.tracing_endpoint:
+            return
+        from parti_sidecar.tracing import exporter, tracer  # noqa: PLC0415 - only when it is on
+
+        resource = {"service.name": config.tracing_service_name, "service.instance.id": config.name}
+        export = exporter.Exporter(config.tracing_endpoint, resource, counts)
+        self._flush_spans = export.close
+        spans = tracer.Tracer(export.add, counts, self._driver.now_ms)
+        self._driver.observers.append(spans)
+        self._supervisor.spawn(spans.run(), "overdue spans")
 
     def _start_bridge(self) -> None:
         from parti_sidecar.http_worker.bridge import Bridge  # noqa: PLC0415 - others save its memory
@@ -152,10 +179,14 @@ class Sidecar:
             worker_requests=self._meters.worker_requests,
             doors=self._meters.doors,
             tls=self._tls,
+            spans=self._meters.spans,
         )
         pages = exposition(make_registry(CATALOG, sources))
         guarded = self._tls is not None
         server.add_routes(sidecar_routes(self._driver, pages, guarded=guarded))
+        controls = self._config.page_takes_orders
+        live = LivePage(self._driver, self._driver.cluster_page, self._survey, controls=controls)
+        server.add_routes(live.routes)
         server.add_routes(self._data_paths.routes)
         hook = DrainHook(self._driver.membership, self._config.drain_ms, server.spawn)
         server.add_routes(hook.routes)

@@ -1,0 +1,1 @@
+"""The page for browsers: its markup, its stream of events and its controls."""

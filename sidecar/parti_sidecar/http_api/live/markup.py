@@ -1,0 +1,177 @@
+"""The page's HTML, in parts that the script replaces by their ids.
+
+Names and keys are other people's text. Whatever is not `_Html` is escaped on its way into a tag.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import cache
+from html import escape
+from pathlib import Path
+from string import Template
+from typing import Final
+
+from parti_common.traffic_text import UNKNOWN, key_text, latency_text, rate_text
+from parti_proto import admin_pb2
+from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
+from parti_sidecar.http_api.live.moves import Move
+
+TOP_SHOWN: Final = 8
+_TONES: Final = {"ready": "good", "has a session": "", "no session": "bad"}
+# Titles with their classes: `n` is a number, and a phone leaves out what is `wide`.
+_MEMBERS: Final = {
+    "Member": "",
+    "Id": "wide dim",
+    "Address": "wide dim",
+    "Role": "",
+    "State": "",
+    "Owns": "n",
+    "Sent/s": "n",
+    "Delivered/s": "n wide",
+    "p99": "n wide",
+}
+_PARTITIONS: Final = {"Partition": "", "Owner": "", "Most from": "", "Sent/s": "n", "Share": ""}
+_KEYS: Final = {"Key": "key", "Partition": "n wide", "Most from": "", "Sent/s": "n", "Share": ""}
+_MOVES: Final = {
+    "Age": "dim",
+    "Partition": "",
+    "From": "",
+    "To": "",
+    "Cause": "",
+    "Epoch": "n wide",
+}
+
+
+class _Html(str):
+    """Markup that is finished."""
+
+    __slots__ = ()
+
+
+@cache
+def asset(name: str) -> str:
+    """A file of this folder."""
+    return (Path(__file__).parent / name).read_text(encoding="utf-8")
+
+
+def document(page: ClusterPage) -> str:
+    """The page as it first loads: what the table says, and nothing about traffic."""
+    first = parts(page, admin_pb2.GetTrafficReply(), (), 0)
+    return Template(asset("page.html")).substitute(first, name=escape(page.name))
+
+
+def parts(
+    page: ClusterPage, traffic: admin_pb2.GetTrafficReply, moves: Sequence[Move], unix_ms: int
+) -> dict[str, str]:
+    """All that changes, by the id of its element."""
+    total = traffic.total
+    heard = {f"{each.member_id:016x}": each for each in traffic.members}
+    members = sorted(page.members, key=lambda each: (len(each.name), each.name))  # m2, then m10
+    partitions = [
+        (each.partition, each.owner or UNKNOWN, *_sending(each, total))
+        for each in total.top_partitions[:TOP_SHOWN]
+    ]
+    keys = [
+        (key_text(each.key), each.partition, *_sending(each, total))
+        for each in total.top_keys[:TOP_SHOWN]
+    ]
+    rows = [_member(each, heard.get(each.member_id)) for each in members]
+    return {
+        "summary": escape(_summary(page)),
+        "figures": _figures(page, total),
+        "notes": "".join(_tag("p", note) for note in _notes(traffic)),
+        "members": _table(_MEMBERS, rows, "No members."),
+        "partitions": _table(_PARTITIONS, partitions, "No partition stands out."),
+        "keys": _table(_KEYS, keys, "No key stands out."),
+        "moves": _table(_MOVES, [_move(each, unix_ms) for each in moves], "Nothing has moved."),
+        "member": "".join(_tag("option", each.name, value=each.member_id) for each in members),
+    }
+
+
+def _summary(page: ClusterPage) -> str:
+    if not page.cluster_id:
+        return f"State: {page.state}. This member is not in a cluster yet."
+    return (
+        f"{page.partitions} partitions, {page.partitions_free} free, {page.partitions_revoking} on "
+        f"the move. Cluster {page.cluster_id}, state: {page.state}, term {page.term}, "
+        f"table index {page.table_index}."
+    )
+
+
+def _figures(page: ClusterPage, total: admin_pb2.Traffic) -> str:
+    errors, known = sum(total.failed_per_s.values()), total.measured_ms
+    figures = (
+        ("Messages/s", rate_text(total.sent_per_s) if known else UNKNOWN, ""),
+        ("Latency p50", latency_text(total.p50_us), ""),
+        ("Latency p99", latency_text(total.p99_us), ""),
+        ("Errors/s", rate_text(errors) if known else UNKNOWN, "bad" if errors else ""),
+        ("Parked", f"{total.parked:,}" if known else UNKNOWN, "warn" if total.parked else ""),
+        ("No owner", f"{page.partitions_free:,}", "bad" if page.partitions_free else ""),
+    )
+    return "".join(
+        _tag("div", _tag("dt", title), _tag("dd", value, class_=tone))
+        for title, value, tone in figures
+    )
+
+
+def _notes(traffic: admin_pb2.GetTrafficReply) -> Iterable[str]:
+    failed = sorted(traffic.total.failed_per_s.items())
+    if failed:
+        yield "Errors: " + ", ".join(f"{reason} {rate_text(rate)}/s" for reason, rate in failed)
+    silent = [each.name for each in traffic.members if not each.traffic.measured_ms]
+    if silent and traffic.total.measured_ms:
+        yield f"The sums lack the figures of {', '.join(silent)}."
+
+
+def _member(row: MemberRow, heard: admin_pb2.MemberTraffic | None) -> Sequence[object]:
+    name, rates = row.name, (UNKNOWN, UNKNOWN, UNKNOWN)
+    if heard is not None and heard.http_port:
+        host = row.address.rpartition(":")[0]
+        name = _tag("a", row.name, href=f"http://{host}:{heard.http_port}/")
+    if heard is not None and heard.traffic.measured_ms:
+        own = heard.traffic
+        rates = rate_text(own.sent_per_s), rate_text(own.delivered_per_s), latency_text(own.p99_us)
+    state = _state(row, heard)
+    badge = _tag("span", state, class_=f"badge {_TONES.get(state, 'warn')}")
+    role = "leader" if row.is_leader else row.role
+    return name, row.member_id, row.address, role, badge, row.partitions_owned, *rates
+
+
+def _state(row: MemberRow, heard: admin_pb2.MemberTraffic | None) -> str:
+    """Only the leader hears who is ready; any other member takes each one's own word."""
+    if row.state != "has a session" or heard is None or not heard.HasField("traffic"):
+        return row.state
+    return "ready" if heard.worker_attached else "no worker"
+
+
+def _sending(entry: admin_pb2.TopEntry, total: admin_pb2.Traffic) -> Sequence[object]:
+    share = min(1.0, entry.sent_per_s / total.sent_per_s)
+    bar = _tag("progress", value=f"{share:.3f}", title=f"{share:.0%} of all messages")
+    return entry.top_sender, rate_text(entry.sent_per_s), bar
+
+
+def _move(move: Move, unix_ms: int) -> Sequence[object]:
+    seconds = max(0, unix_ms - move.at_unix_ms) // 1000
+    units = (("d", 86_400), ("h", 3_600), ("min", 60))
+    age = next((f"{seconds // of} {unit}" for unit, of in units if seconds >= of), f"{seconds} s")
+    return age, move.partition, move.source or UNKNOWN, move.target, move.cause, move.epoch
+
+
+def _table(columns: dict[str, str], rows: Sequence[Sequence[object]], empty: str) -> str:
+    def line(tag: str, cells: Iterable[object]) -> _Html:
+        pairs = zip(cells, columns.values(), strict=True)
+        return _tag("tr", *(_tag(tag, cell, class_=kind) for cell, kind in pairs))
+
+    if not rows:
+        return _tag("p", empty, class_="dim")
+    body = _tag("tbody", *(line("td", row) for row in rows))
+    return _tag("table", _tag("thead", line("th", columns)), body)
+
+
+def _tag(name: str, *children: object, **attributes: str) -> _Html:
+    said = "".join(
+        f' {key.rstrip("_")}="{escape(each)}"' for key, each in attributes.items() if each
+    )
+    inside = "".join(each if isinstance(each, _Html) else escape(str(each)) for each in children)
+    return _Html(f"<{name}{said}>{inside}</{name}>")

@@ -1,0 +1,118 @@
+// Shows what the sidecar sends each second. The sidecar writes, and escapes, all markup.
+const CHART_S = 120;
+const SILENCE_S = 12; // after it the figures count as old: a frozen sidecar closes no connection
+
+const element = (id) => document.getElementById(id);
+let points = [];
+let source, watchdog;
+
+function setState(state) {
+  if (document.body.dataset.state === state) return;
+  document.body.dataset.state = element("status").textContent = state;
+  element("controls").disabled = state !== "live";
+}
+
+// Replaces only what differs, so that focus, selected text and a click under way survive.
+function patch(shown, wanted) {
+  const children = [...wanted.childNodes];
+  children.forEach((child, at) => {
+    const old = shown.childNodes[at];
+    if (!old) shown.append(child);
+    else if (old.cloneNode().isEqualNode(child.cloneNode())) patch(old, child);
+    else old.replaceWith(child);
+  });
+  while (shown.childNodes.length > children.length) shown.lastChild.remove();
+}
+
+function draw(rates) {
+  const now = Date.now() / 1000;
+  points = [...points.filter((point) => point.at > now - CHART_S), { at: now, ...rates }];
+  const most = Math.max(1, ...points.flatMap((point) => [point.sent, point.failed]));
+  const step = 10 ** Math.floor(Math.log10(most));
+  const top = Math.ceil(most / step) * step;
+  const runs = []; // a time without figures stays a gap
+  points.forEach((point, at) => {
+    if (!at || point.at - points[at - 1].at > SILENCE_S) runs.push([]);
+    runs.at(-1).push(point);
+  });
+  const seconds = Math.max(5, now - points[0].at); // the chart fills its width from the start
+  const x = (point) => 100 - (100 * (now - point.at)) / seconds;
+  const line = (run, rate) => `M${run.map((one) => `${x(one)} ${100 - (100 * one[rate]) / top}`).join("L")}`;
+  const show = (id, path) => element(id).setAttribute("d", runs.map(path).join(""));
+  show("sent", (run) => line(run, "sent"));
+  show("area", (run) => `${line(run, "sent")}V100H${x(run[0])}Z`);
+  show("failed", (run) => (run.some((one) => one.failed) ? line(run, "failed") : ""));
+  element("since").textContent = `${Math.round(seconds)} s ago`;
+  element("scale").textContent = `0 to ${top.toLocaleString("en")}/s`;
+}
+
+function update({ parts, rates, controls }) {
+  const members = element("member");
+  const [chosen, hadMembers] = [members.value, members.length > 0];
+  for (const [id, html] of Object.entries(parts)) {
+    const template = document.createElement("template");
+    template.innerHTML = html;
+    patch(element(id), template.content);
+  }
+  if (hadMembers && members.value !== chosen) members.value = chosen; // never another, unasked
+  if (rates) draw(rates);
+  element("controls").hidden = !controls;
+  element("off").hidden = controls;
+  element("refused").hidden = true;
+  setState("live");
+}
+
+function lost() {
+  if (document.body.dataset.state === "live") setState("disconnected");
+}
+
+// A hidden tab lets go: the cluster stops measuring, and browsers allow only six connections.
+function connect() {
+  source?.close();
+  clearTimeout(watchdog);
+  lost();
+  if (document.hidden) return;
+  watchdog = setTimeout(connect, SILENCE_S * 1000);
+  source = new EventSource("live/events");
+  source.onmessage = (event) => {
+    clearTimeout(watchdog);
+    watchdog = setTimeout(connect, SILENCE_S * 1000);
+    update(JSON.parse(event.data));
+  };
+  source.onerror = () => {
+    element("refused").hidden = source.readyState !== EventSource.CLOSED;
+    lost();
+  };
+}
+
+async function order(action) {
+  const ofPartition = action === "move" || action === "unpin";
+  if (!element("member").reportValidity()) return;
+  if (ofPartition && !element("partition").reportValidity()) return;
+  const { value: member, text: name } = element("member").selectedOptions[0];
+  const partition = ofPartition ? element("partition").valueAsNumber : null;
+  const what = {
+    drain: `Drain ${name}`,
+    uncordon: `Uncordon ${name}`,
+    move: `Move partition ${partition} to ${name}`,
+    unpin: `Unpin partition ${partition}`,
+  }[action];
+  if (!confirm(`${what}?`)) return;
+  const say = (text, className) => Object.assign(element("outcome"), { textContent: `${what}: ${text}`, className });
+  say("waiting", "dim");
+  try {
+    const answer = await fetch("live/order", {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ action, member, partition }),
+      signal: AbortSignal.timeout(30_000),
+    });
+    say((await answer.json()).message, answer.ok ? "good" : "bad");
+  } catch {
+    say("outcome unknown: the sidecar did not answer", "bad");
+  }
+}
+
+for (const button of document.querySelectorAll("button")) button.onclick = () => order(button.value);
+document.addEventListener("visibilitychange", connect);
+connect();

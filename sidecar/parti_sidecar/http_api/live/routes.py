@@ -1,0 +1,101 @@
+"""What the page loads below `/live/`: style, script, an event each second, and its orders.
+
+The events name the applications' keys, so like messages and the store they are for this machine
+alone. Nothing is measured or asked while nobody looks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncGenerator, Callable
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Final
+
+from parti_common.clocks import wall_clock_unix_ms
+from parti_proto import admin_pb2
+from parti_shard.errors import PartiError
+from parti_sidecar.app_api.table_messages import table_of
+from parti_sidecar.host.host import Host
+from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse, Routes
+from parti_sidecar.http_api.live.cluster_page import ClusterPage
+from parti_sidecar.http_api.live.controls import Controls
+from parti_sidecar.http_api.live.markup import asset, parts
+from parti_sidecar.http_api.live.moves import LastMoves
+from parti_sidecar.http_api.neighbours import why_stranger
+from parti_sidecar.traffic.survey import Survey
+
+EVERY_S: Final = 1.0
+VIEWERS_MAX: Final = 16
+
+
+class LivePage:
+    """All viewers share one event a second."""
+
+    def __init__(
+        self, host: Host, page: Callable[[], ClusterPage], survey: Survey, *, controls: bool
+    ) -> None:
+        self._host = host
+        self._page = page
+        self._survey = survey
+        self._controls = Controls(host, enabled=controls)
+        self._moves = LastMoves()
+        self._making = asyncio.Lock()
+        self._event = b""
+        self._due_s = 0.0
+        self._viewers = 0
+
+    @property
+    def routes(self) -> Routes:
+        return {
+            "/live/page.css": {"GET": _file("page.css", "text/css")},
+            "/live/page.js": {"GET": _file("page.js", "text/javascript")},
+            "/live/events": {"GET": self._watch},
+            "/live/order": {"POST": self._controls.answer},
+        }
+
+    async def _watch(self, request: HttpRequest) -> HttpResponse:
+        why = why_stranger(request)
+        if why:
+            return HttpResponse(HTTPStatus.FORBIDDEN, f"{why}\n".encode())
+        if self._viewers >= VIEWERS_MAX:
+            return HttpResponse(HTTPStatus.SERVICE_UNAVAILABLE, b"too many viewers\n")
+        first = b"retry: 1000\n\n"
+        return HttpResponse(HTTPStatus.OK, first, "text/event-stream", stream=self._events())
+
+    async def _events(self) -> AsyncGenerator[bytes, None]:
+        loop, sent = asyncio.get_running_loop(), None
+        self._viewers += 1
+        try:
+            while self._viewers <= VIEWERS_MAX:  # several may have come in one turn
+                async with self._making:
+                    now_s = loop.time()
+                    if self._event is sent or now_s >= self._due_s:
+                        self._event, self._due_s = await self._new_event(), now_s + EVERY_S
+                    sent = self._event
+                yield sent
+                await asyncio.sleep(self._due_s - loop.time())
+        finally:
+            self._viewers -= 1
+
+    async def _new_event(self) -> bytes:
+        traffic, moves = admin_pb2.GetTrafficReply(), []
+        with suppress(PartiError):  # not in a cluster yet, which the page says
+            traffic = await self._survey.cluster()
+            moves = await self._moves.of(table_of(self._host))
+        total = traffic.total
+        rates = {"sent": total.sent_per_s, "failed": sum(total.failed_per_s.values())}
+        data = {
+            "parts": parts(self._page(), traffic, moves, wall_clock_unix_ms()),
+            "rates": rates if total.measured_ms else None,
+            "controls": self._controls.enabled,
+        }
+        return f"data: {json.dumps(data)}\n\n".encode()
+
+
+def _file(name: str, kind: str) -> Handler:
+    async def answer(_request: HttpRequest) -> HttpResponse:
+        return HttpResponse(HTTPStatus.OK, asset(name).encode(), f"{kind}; charset=utf-8")
+
+    return answer

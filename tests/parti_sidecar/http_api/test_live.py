@@ -1,0 +1,132 @@
+"""Who may watch the live page and give orders on it, and which moves it finds."""
+
+from __future__ import annotations
+
+import json
+from contextlib import AsyncExitStack, aclosing
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from parti_shard.errors import Executed, Failure, PartiError, Reason
+from parti_shard.state_machine.commands import Cause
+from parti_shard.state_machine.history import Change, PartitionChange
+from parti_sidecar.config.settings import PageControls, SidecarConfig
+from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
+from parti_sidecar.http_api.live.cluster_page import ClusterPage
+from parti_sidecar.http_api.live.moves import LastMoves
+from parti_sidecar.http_api.live.routes import VIEWERS_MAX, LivePage
+from parti_sidecar.peer_api.leader_calls import LeaderCalls
+from parti_sidecar.traffic.survey import Survey
+from tests.parti_sidecar.fake_host import FakeCluster
+
+WAITING = ClusterPage("", "m1", "waiting", 0, 0, 0, 0, 0, ())
+OWN = {"origin": "http://localhost:5103", "content-type": "application/json"}
+DRAIN = b'{"action": "drain", "member": "000000000000000a"}'
+STRANGERS = [
+    {"peer": "192.0.2.1"},
+    {"host": "a", "origin": "http://a"},
+    {"sec-fetch-site": "same-site"},
+]
+
+
+@pytest.fixture
+def leader(monkeypatch: pytest.MonkeyPatch) -> AsyncMock:
+    monkeypatch.setattr(LeaderCalls, "order", order := AsyncMock())
+    return order
+
+
+async def ask(said: dict[str, str], body: bytes = b"", *, controls: bool = True) -> HttpResponse:
+    host = Mock(member=None, me=1)
+    routes = LivePage(host, lambda: WAITING, Survey(host), controls=controls).routes
+    method, path = ("POST", "/live/order") if body else ("GET", "/live/events")
+    headers, peer = {"host": "localhost:5103"} | said, said.get("peer", "::1")
+    return await routes[path][method](HttpRequest(method, path, "", headers, body, peer))
+
+
+@pytest.mark.parametrize("said", STRANGERS)
+async def test_strangers_get_no_events(said: dict[str, str]) -> None:
+    answer = await ask(said)
+    assert (answer.status, answer.stream) == (403, None)
+
+
+async def test_viewers_are_limited() -> None:
+    host = Mock(member=None)
+    watch = LivePage(host, lambda: WAITING, Survey(host), controls=False).routes["/live/events"][
+        "GET"
+    ]
+    request = HttpRequest("GET", "/live/events", "", {"host": "localhost"}, b"", "::1")
+    late, *streams = [(await watch(request)).stream for _ in range(VIEWERS_MAX + 1)]
+    async with AsyncExitStack() as stack:
+        for stream in streams:
+            await anext(await stack.enter_async_context(aclosing(stream)))
+        assert (await watch(request)).status == 503
+        assert await anext(late, None) is None
+    assert (await watch(request)).status == 200
+
+
+async def test_a_member_without_a_cluster_has_events_that_say_so() -> None:
+    async with aclosing((await ask({})).stream) as events:
+        data = json.loads((await anext(events)).removeprefix(b"data: "))
+    assert data["rates"] is None
+    assert "not in a cluster yet" in data["parts"]["summary"]
+
+
+@pytest.mark.parametrize(
+    "said",
+    [*STRANGERS, {"origin": ""}, {"origin": "http://localhost:80"}, {"content-type": "text/plain"}],
+)
+async def test_only_the_page_itself_gives_orders(said: dict[str, str], leader: AsyncMock) -> None:
+    assert (await ask(OWN | said, DRAIN)).status == 403
+    leader.assert_not_called()
+
+
+@pytest.mark.parametrize(
+    ("setting", "tls_dir", "status"),
+    [("auto", "", 200), ("auto", "tls", 403), ("on", "tls", 200), ("off", "", 403)],
+)
+async def test_controls_do_not_bypass_roles_unasked(
+    setting: str, tls_dir: str, status: int, leader: AsyncMock
+) -> None:
+    config = SidecarConfig(data_dir=Path(), tls_dir=tls_dir, page_controls=PageControls(setting))
+    assert (await ask(OWN, DRAIN, controls=config.page_takes_orders)).status == status
+    assert leader.called == (status == 200)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (b"drain", b"remove"),
+        (b"drain", b"move"),
+        (b"0a", b"00"),
+        (b"0a", b"\xff"),
+        (b"}", b', "partition": -1}'),
+        (b"}", b""),
+    ],
+)
+async def test_bad_orders_are_refused(old: bytes, new: bytes, leader: AsyncMock) -> None:
+    assert (await ask(OWN, DRAIN.replace(old, new))).status == 400
+    leader.assert_not_called()
+
+
+async def test_an_order_that_may_have_been_carried_out_is_called_unknown(leader: AsyncMock) -> None:
+    leader.side_effect = PartiError(Failure(Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN, "late"))
+    assert b"outcome unknown" in (await ask(OWN, DRAIN)).body
+
+
+async def test_the_newest_moves_of_a_large_table_come_first() -> None:
+    table, last = FakeCluster(2, partitions=3_000).nodes[0].host.table, LastMoves()
+
+    def grant(partition: int, member: int, index: int) -> None:
+        table.epoch[partition] += 1
+        change = PartitionChange(index, 0, Change.GRANTED, member, 1, Cause.DRAIN)
+        table.history[partition] += (change,)
+
+    for partition in range(3_000):
+        grant(partition, 1, 1)
+    assert len(await last.of(table)) == 10
+    grant(2_000, 9, 2)
+    grant(5, 2, 3)
+    found = [(each.partition, each.source, each.target) for each in await last.of(table)]
+    assert found[:3] == [(5, "m1", "m2"), (2_000, "m1", "(removed)"), (2_999, "", "m1")]
