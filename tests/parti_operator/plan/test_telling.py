@@ -107,6 +107,7 @@ def with_policy(seen: Observed, **policy: Any) -> Observed:
 
 
 SITUATIONS: dict[EventReason, Observed] = {
+    EventReason.SPLIT_COMPLETED: quiet(status={"clusterID": UID, "split": {"to": 64}}),
     EventReason.SPEC_WARNING: quiet(spec=EPHEMERAL),
     EventReason.NAME_CONFLICT: quiet(foreign=(ChildKey("Service", "orders"),)),
     EventReason.CHILD_CREATED: observed(),

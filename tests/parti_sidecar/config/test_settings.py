@@ -127,7 +127,7 @@ UNREADABLE = [
     (("--lease-ttl-ms", "5"), "lease_ttl_ms must be 200 to 3600000, not 5"),
     (("--capacity", "1001"), "capacity must be 1 to 1000, not 1001"),
     (("--partitions", "0"), "partitions must be 1 to 65536, not 0"),
-    (("--role", "king"), "role must be worker or router, not 'king'"),
+    (("--role", "king"), "role must be worker or router or sender, not 'king'"),
     (("--name", "a b"), "name must be printable without spaces, not 'a b'"),
     (("--name", "a" * 254), "name must have at most 253 bytes, not 254"),
     (("--zone", "ü" * 127), "zone must have at most 253 bytes, not 254"),
@@ -216,6 +216,14 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
     ),
     ({"available_for_ms": 1}, "available_for_ms (1) needs mode available"),
     ({"mode": Mode.AVAILABLE}, "mode available needs available_for_ms above 0"),
+    (
+        {"role": Role.SENDER},
+        "role sender needs join: a member without a vote cannot begin a cluster",
+    ),
+    (
+        {"role": Role.SENDER, "join": ("a:1",), "name": "x" * 247},
+        "name must have at most 246 bytes with role sender",
+    ),
     ({"voters_max": 4}, "voters_max (4) must be odd"),
     (
         {"tick_ms": 100, "lease_ttl_ms": 399},

@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from dataclasses import replace
 
 import msgspec
 import pytest
 
 from parti_shard.errors import PartiError
 from parti_shard.ids import MemberId
-from parti_shard.senders import SENDER_NAME_BYTES_MAX, sender_name
+from parti_shard.senders import sender_name
 from parti_shard.state_machine.policy import Policy
 from parti_sidecar.config.kinds import LABEL, BadValueError
-from parti_sidecar.config.rules import contradictions
 from parti_sidecar.config.settings import Role
 from parti_sidecar.host.host import Applicant
 from parti_sidecar.membership import admission
-from tests.parti_sidecar.driver_world import FAST, DriverWorld, applicant, drivers
+from tests.parti_sidecar.driver_world import DriverWorld, applicant, drivers
 
 
 @pytest.fixture
@@ -33,13 +31,6 @@ def sender(member: int) -> Applicant:
 def test_nobody_can_be_given_the_name_of_a_sender() -> None:
     with pytest.raises(BadValueError):
         LABEL.parse(sender_name("web"))
-
-
-def test_a_sender_needs_a_cluster_to_join_and_room_in_its_name() -> None:
-    config = replace(FAST, role=Role.SENDER, name="x" * (SENDER_NAME_BYTES_MAX + 1))
-    said = " ".join(contradictions(config))
-    assert "role sender needs join" in said
-    assert f"at most {SENDER_NAME_BYTES_MAX} bytes with role sender" in said
 
 
 async def test_a_sender_cannot_be_told_to_begin_a_cluster(world: DriverWorld) -> None:
