@@ -35,7 +35,7 @@ PACKAGES = {
 }
 PAGES = [
     *(ROOT / name for name in ("README.md", "ARCHITECTURE.md", "CONTRIBUTING.md")),
-    *sorted(render_docs.DOCS.glob("*.md")),
+    *sorted(render_docs.DOCS.rglob("*.md")),
 ]
 METRICS = {one.name for one in CATALOG} | {one.name for one in Metrics().catalog}
 _BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -108,7 +108,7 @@ def test_the_drift_check_notices_a_change_inside_a_section_only(tmp_path: Path) 
         shutil.copy(page, tmp_path)
     metrics = tmp_path / "metrics.md"
     metrics.write_text(metrics.read_text().replace("Raft's term.", "A lie."))
-    glossary = tmp_path / "glossary.md"
+    glossary = tmp_path / "concepts.md"
     glossary.write_text(glossary.read_text() + "More.\n")
     assert [path.name for path in render_docs.stale(tmp_path)] == ["metrics.md"]
 
@@ -175,7 +175,7 @@ def test_commands_on_the_page_can_be_typed(page: Path) -> None:
 
 def test_commands_are_found_in_sessions_and_in_prose() -> None:
     assert ["dev", "kill", "m3"] in commands(ROOT / "README.md", "parti")
-    operations = render_docs.DOCS / "operations.md"
+    operations = render_docs.DOCS / "bare-processes.md"
     assert ["explain", "PARTITION"] in commands(operations, "parti")
     assert any("--bootstrap" in line for line in commands(operations, "parti-sidecar"))
 
@@ -225,7 +225,7 @@ def test_metrics_named_on_pages_exist() -> None:
 
 
 def test_every_metric_that_asks_for_an_alarm_is_explained() -> None:
-    explained = words(render_docs.DOCS / "operations.md")
+    explained = words(render_docs.DOCS / "runbooks.md")
     asking = {one.name for one in CATALOG if "Alarm" in one.help_text}
     assert asking
     assert asking - explained == set()

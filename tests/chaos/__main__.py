@@ -1,4 +1,4 @@
-"""`python -m tests.chaos`: real processes under real faults; see docs/chaos.md."""
+"""`python -m tests.chaos`: real processes under real faults; see docs/internals/chaos.md."""
 
 from __future__ import annotations
 

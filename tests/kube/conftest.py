@@ -36,7 +36,7 @@ _ORDER = (
     "test_faults.py",  # a power cut at its end: the operator leads again half a minute later
     "test_outage.py",
     # The loss of a node is told a minute late if the apiserver was away twice in the two minutes
-    # before, see docs/testbed.md. A power cut is no such thing: all begin anew.
+    # before, see docs/internals/testbed.md. A power cut is no such thing: all begin anew.
     "test_testbed.py",
 )
 _HERE = Path(__file__).parent

@@ -19,7 +19,7 @@ class StaleMutantError(Exception):
 class Mutant:
     """`file` begins with its package, `inside` is the qualified name of a function or a class.
 
-    `old` and `new` come without their indentation. `bugs` are numbers of docs/raft-bugs.md; what
+    `old` and `new` come without their indentation. `bugs` are numbers of raft-bugs.md; what
     breaks a rule of parti alone has none.
     """
 

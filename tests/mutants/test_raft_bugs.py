@@ -1,4 +1,4 @@
-"""docs/raft-bugs.md names every one of the 52 bugs, tests that exist, and the right mutants."""
+"""raft-bugs.md names every one of the 52 bugs, tests that exist, and the right mutants."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.mutants.__main__ import ROOT
 from tests.mutants.table import MUTANTS
 from tests.mutants.tree import unknown_tests
 
-PAGE = ROOT / "docs" / "raft-bugs.md"
+PAGE = ROOT / "docs" / "internals/raft-bugs.md"
 BUGS = range(1, 53)
 _ROW = re.compile(r"^\| (\d+) \| (.+) \| (.+) \| (.+) \|$", re.MULTILINE)
 _CODE = re.compile(r"`([^`]+)`")

@@ -45,7 +45,8 @@ def main() -> None:
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
-        prog="python -m tests.chaos", description="Real sidecars under real faults; docs/chaos.md."
+        prog="python -m tests.chaos",
+        description="Real sidecars under real faults; docs/internals/chaos.md.",
     )
     defaults = Settings(seed=1, seconds=120.0)
     parser.add_argument("--minutes", type=float, default=defaults.seconds / 60, metavar="M")
