@@ -145,20 +145,19 @@ async def controls_work(page: Page, cluster: DevCluster) -> None:
     assert len(re.findall("admin call.*page of member", logs)) >= 5
 
 
+async def start_top(cluster: DevCluster, *arguments: str) -> asyncio.subprocess.Process:
+    where = ("--addr", cluster.addresses("m1").admin, "--tls-dir", str(cluster.files.certificates))
+    command = (*OWN_PROGRAM, "parti_cli.main", "top", "--timeout", "60", *where, *arguments)
+    return await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+
+
 async def top(cluster: DevCluster, expected: str, *arguments: str) -> str:
     """On a busy machine a member may miss a round, so it is asked until it shows this."""
-    where = ("--addr", cluster.addresses("m1").admin, "--tls-dir", str(cluster.files.certificates))
     for _ in range(10):
-        process = await asyncio.create_subprocess_exec(
-            *OWN_PROGRAM,
-            "parti_cli.main",
-            "top",
-            *where,
-            *arguments,
-            stdout=asyncio.subprocess.PIPE,
-        )
+        process = await start_top(cluster, *arguments)
         text = (await process.communicate())[0].decode()
-        if process.returncode == 0 and re.search(expected, text):
+        assert process.returncode == 0
+        if re.search(expected, text):
             return text
     raise AssertionError(text)
 
@@ -167,6 +166,13 @@ async def top_agrees(cluster: DevCluster) -> None:
     await top(cluster, r"MOST FROM\ncart/1042 +\d+ +[\d.,]+ +m\d +m2\ncart/77 ")
     found = json.loads(await top(cluster, '"top_sender": "m2"', "-ojson", "-n1", "--no-keys"))
     assert (len(found["members"]), len(found["partitions"]), found["keys"]) == (3, 1, [])
+    watching = await start_top(cluster, "--watch", "-ojson")
+    try:
+        for _ in range(2):
+            assert json.loads(await watching.stdout.readline()).keys() == found.keys()
+    finally:
+        watching.kill()
+        await watching.communicate()
 
 
 async def silence_is_shown(page: Page, cluster: DevCluster) -> None:
