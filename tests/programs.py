@@ -113,6 +113,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "grpc-go": Built(go_client.version(), go_client.build),
     "pyright": npm_package("pyright", "1.1.414"),
     "socat": Packaged("socat"),
+    "nats_go": go_folder(Path(__file__).with_name("bench") / "nats_go"),
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
     "chromium": Packaged("chromium"),
     "collector": go_folder(Path(__file__).with_name("collector")),

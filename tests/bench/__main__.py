@@ -18,10 +18,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import pytest
 import uvloop
 
-from tests.bench import etcd, group, idle, kv, message_path, moves, yardstick
+from tests.bench import etcd, group, growth, idle, kv, message_path, moves, nats_peer, yardstick
 from tests.bench.stats import Load, Loads, Pauses, Spread
+from tests.compiled import MODULES, is_compiled
 
 WRITERS = ((1, 1), (64, 1), (512, 1), (64, 32))
 IN_FLIGHT = (1, 64, 512)
@@ -34,6 +36,7 @@ class Report:
     rounds: int
     seconds: float
     least_pauses: int
+    sizes: tuple[tuple[int, int], ...] = growth.SIZES
     figures: dict[str, Spread | Pauses] = field(default_factory=dict)
     loads: dict[str, list[Load]] = field(default_factory=dict)
     ratios: dict[str, list[float]] = field(default_factory=dict)
@@ -94,6 +97,7 @@ def machine() -> dict[str, Any]:
     return {
         "python": platform.python_version(),
         "system": f"{platform.system()} {platform.release()} {platform.machine()}",
+        "compiled": all(map(is_compiled, MODULES)),
         "cores": os.cpu_count(),
         "load_before": os.getloadavg()[0],
     }
@@ -215,6 +219,28 @@ def measure_etcd(report: Report) -> dict[tuple[str, int], Load]:
         }
 
 
+def measure_nats(report: Report) -> None:
+    """(j): parti and NATS run all the time, and take turns."""
+    with nats_peer.nats_clients() as peers, message_path.one_worker_cluster() as address:
+        for count in IN_FLIGHT * report.rounds:
+            name = f"(j) parti, {count} in flight"
+            ours = uvloop.run(message_path.through_sdk(address, count, report.seconds))
+            report.load(name, ours)
+            for kind, command in peers.items():
+                peer = nats_peer.measure(command, count, report.seconds)
+                report.load(f"(j) {kind}, {count} in flight", peer)
+                what = "p50_ms" if count == 1 else "per_second"
+                ratio = getattr(ours, what) / getattr(peer, what)
+                report.ratios.setdefault(f"{name} / {kind}, {what}", []).append(ratio)
+
+
+def measure_growth(report: Report) -> None:
+    """(k): one round, for the simulation plays out the same each time."""
+    for members, partitions in report.sizes:
+        for name, value in growth.measure(members, partitions).items():
+            report.figure(f"(k) {members} x {partitions}: {name}", Spread.of([value]))
+
+
 MEASURES: dict[str, Callable[[Report], None]] = {
     "path": measure_path,
     "group": measure_group,
@@ -223,6 +249,8 @@ MEASURES: dict[str, Callable[[Report], None]] = {
     "memory": measure_memory,
     "kv": measure_kv,
     "tls": measure_tls,
+    "nats": measure_nats,
+    "growth": measure_growth,
 }
 
 
@@ -242,17 +270,21 @@ def main() -> None:
     parser.add_argument("--only", type=parts, default=every, metavar="PART,...", help=f"of {every}")
     parser.add_argument("--quick", action="store_true", help="one short round")
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=5.0, help="of each run")
     parser.add_argument("--out", type=Path, default=Path("bench-results"))
     arguments = parser.parse_args()
-    if arguments.rounds < 1:
-        parser.error("--rounds must be at least 1")
+    if arguments.rounds < 1 or not arguments.seconds > 0:
+        parser.error("--rounds must be at least 1, and --seconds above 0")
     if arguments.quick:
-        report = Report(rounds=1, seconds=0.3, least_pauses=1)
+        report = Report(rounds=1, seconds=0.3, least_pauses=1, sizes=growth.SIZES[:1])
     else:
-        report = Report(rounds=arguments.rounds, seconds=5.0, least_pauses=100)
+        report = Report(rounds=arguments.rounds, seconds=arguments.seconds, least_pauses=100)
     for part in arguments.only:
         say(f"measuring {part}")
-        MEASURES[part](report)
+        try:
+            MEASURES[part](report)
+        except pytest.skip.Exception as missing:  # how `tests.programs` says it
+            say(f"  left out: {missing}")
     out: Path = arguments.out
     out.mkdir(exist_ok=True)
     path = out / f"{time.strftime('%Y%m%d-%H%M%S')}.json"

@@ -11,6 +11,8 @@ from typing import Any
 
 import pytest
 
+from tests.programs import program
+
 ROOT = Path(__file__).resolve().parents[2]
 PARTS = "path,group,placement,kv,tls"
 DEADLINE_S = 110.0
@@ -45,3 +47,15 @@ def test_a_short_round_has_all_its_figures(tmp_path: Path) -> None:
         assert load["per_second"]["median"] > 0, name
         assert 0 < load["p50_ms"]["median"] <= load["p99_ms"]["median"], name
         assert name in printed, "the table lacks it"
+
+
+def test_nats_and_growth_are_measured(tmp_path: Path) -> None:
+    program("nats-server")
+    program("nats_go")
+    command = [sys.executable, "-m", "tests.bench", "--quick", "--only", "nats,growth"]
+    run([*command, "--out", str(tmp_path)])
+    [path] = tmp_path.glob("*.json")
+    written: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
+    assert len(written["ratios"]) == 6, "two peers, three loads"
+    assert all(ratio["median"] > 0 for ratio in written["ratios"].values())
+    assert 1_000 < written["(k) 10 x 64: failover, virtual ms"]["median"] < 3_000

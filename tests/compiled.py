@@ -1,0 +1,73 @@
+"""The plugin for running tests on compiled modules: `make test-compiled`.
+
+Compiled code binds its own functions, methods and `Final` values when it is built. A test that
+replaces one of them would prove nothing, so it is skipped here; `make test` runs it.
+"""
+
+from __future__ import annotations
+
+import importlib
+import inspect
+import pkgutil
+import re
+import sys
+import tomllib
+from importlib.machinery import EXTENSION_SUFFIXES
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+_PROJECT = tomllib.loads((Path(__file__).parents[1] / "pyproject.toml").read_text())
+MODULES = [name for names in _PROJECT["tool"]["parti"]["compiled"].values() for name in names]
+
+# Tests that take compiled code apart by other means than `monkeypatch`.
+PLAIN_ONLY = (
+    "tests/parti_raft/test_exhaustive.py",  # pickles members
+    "tests/sim/test_sim.py::test_a_guard_taken_away_is_noticed",
+)
+
+
+def is_compiled(module: str) -> bool:
+    return str(importlib.import_module(module).__file__).endswith(tuple(EXTENSION_SUFFIXES))
+
+
+def pytest_sessionstart() -> None:
+    if plain := [module for module in MODULES if not is_compiled(module)]:
+        raise pytest.UsageError(f"{plain[0]} is not compiled: {sys.modules[plain[0]].__file__}")
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.nodeid.startswith(PLAIN_ONLY):
+        pytest.skip("it takes compiled code apart")
+
+
+def _source(module: str) -> str:
+    path = Path(str(sys.modules[module].__file__))
+    return path.with_name(f"{path.name.partition('.')[0]}.py").read_text()
+
+
+def _is_bound_early(target: object, name: str) -> bool:
+    value = getattr(target, name, None)
+    if inspect.ismodule(target) and target.__name__.startswith("parti"):
+        if f"\n{name}: Final" in _source(target.__name__):
+            return any(re.search(rf"\b{name}\b", _source(module)) for module in MODULES)
+        return target.__name__ in MODULES and inspect.isbuiltin(value)
+    kind = target if isinstance(target, type) else type(target)
+    return kind.__module__ in MODULES and callable(value)
+
+
+@pytest.fixture(autouse=True)
+def _skip_what_cannot_be_patched(monkeypatch: pytest.MonkeyPatch) -> None:
+    patch = pytest.MonkeyPatch.setattr
+
+    def checked(self: pytest.MonkeyPatch, *given: Any, **more: Any) -> None:
+        target, name = given[:2]
+        if isinstance(target, str):
+            path, _, name = target.rpartition(".")
+            target = pkgutil.resolve_name(path)
+        if _is_bound_early(target, name):
+            pytest.skip(f"it replaces {name}, which is compiled")
+        patch(self, *given, **more)
+
+    monkeypatch.setattr(pytest.MonkeyPatch, "setattr", checked)
