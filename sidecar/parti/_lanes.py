@@ -21,7 +21,7 @@ import itertools
 import logging
 import time
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from concurrent.futures import Executor
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, Final
@@ -212,8 +212,7 @@ class Runners:
                 context = self._context.copy()
                 if message.headers:
                     context.run(join_trace, message.headers)
-                work: Coroutine[Any, Any, object] = handler(message)  # whatever it promises
-                result = await in_context(context, work)
+                result = await in_context(context, handler(message))
             except NotStartedError:
                 queue.appendleft(message)
                 continue

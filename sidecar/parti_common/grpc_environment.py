@@ -8,7 +8,7 @@ GRPC_ENVIRONMENT: Final = {
     # Its own lines on standard error; what matters is in our errors and logs.
     "GRPC_VERBOSITY": "NONE",
     # The thread that waits for completions polls itself: one hand-over between threads less per
-    # frame, a fifth of the latency of a lone message. docs/performance.md has the figures.
+    # frame, a fifth of the latency of a lone message.
     # gRPC 1.86 has given up the second of these and passes over words that it does not know.
     "GRPC_EXPERIMENTS": "-event_engine_client,-event_engine_listener",
 }

@@ -120,7 +120,7 @@ def _restore(core: Core, snapshot: Snapshot) -> bool:
         return False
     assert core.role is Role.FOLLOWER
     state = snapshot.conf_state
-    if core.id not in (*state.voters, *state.learners, *state.voters_outgoing):
+    if core.id not in state.voters + state.learners + state.voters_outgoing:
         return False
     if log.matches(snapshot.index, snapshot.term):
         # The log holds all of it: keep the entries, they are committed.
