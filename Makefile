@@ -12,10 +12,10 @@ STAMP := $(VENV)/.installed
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test verify unit quick pure process kube scenarios testbed kube-up kube-down dependencies bench format proto clean
+.PHONY: help setup demo test verify unit quick pure process kube scenarios testbed kube-up kube-down dependencies compiled test-compiled dist bench format proto clean
 
 help: ## Show this list
-	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
+	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
 
 setup: $(STAMP) ## Make the virtual environment with everything in it
 
@@ -120,8 +120,22 @@ kube-down: ## Remove what kube-up made
 dependencies: $(STAMP) ## Try parti with the oldest and the newest packages that it allows
 	$(BIN)/python tools/dependency_range.py
 
-bench: $(STAMP) ## Measure; prints a table and writes JSON below bench-results/
-	$(BIN)/python -m tests.bench
+COMPILED := $(CURDIR)/build/compiled
+compiled: $(STAMP) ## A copy of the packages in build/compiled, with the busiest modules compiled
+	$(BIN)/python tools/compile_modules.py $(COMPILED)
+
+# Sabotages change source files, which compiled modules do not read.
+test-compiled: compiled ## `make unit`, with the simulator's seeds, on compiled modules
+	$(MAKE) programs
+	PYTHONPATH=$(COMPILED) \
+	  PYTEST_ADDOPTS="-p tests.compiled -o pythonpath=. --deselect tests/mutants" $(MAKE) unit
+
+dist: $(STAMP) ## Wheels, source distribution, chart, images and SBOMs in dist/
+	rm -rf dist
+	$(BIN)/python -m tools.dist
+
+bench: compiled ## Measure; prints a table and writes JSON below bench-results/
+	PYTHONPATH=$(COMPILED) $(BIN)/python -m tests.bench
 
 format: $(STAMP) ## Format and fix what can be fixed
 	$(BIN)/ruff format .
@@ -131,4 +145,4 @@ proto: $(STAMP) ## Generate the protobuf code anew
 	$(BIN)/python tools/generate_protos.py
 
 clean: ## Remove what the targets above made
-	rm -rf $(VENV) .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache bench-results chaos-results
+	rm -rf $(VENV) build dist .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache bench-results chaos-results

@@ -1,0 +1,106 @@
+"""Build what a release publishes: `python -m tools.dist`. It uploads nothing.
+
+See docs/releasing.md for the files and where each of them goes.
+"""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+import helm_python
+
+from parti_common.version import VERSION
+from tools.render_manifests import CHART
+
+ROOT = Path(__file__).resolve().parent.parent
+IMAGES = ("sidecar", "operator", "example")
+SUMS = "SHA256SUMS"
+STEP_S = 3_600
+
+
+def run(*command: str | Path, **variables: str) -> None:
+    """One step, whose output the person sees."""
+    subprocess.run(command, cwd=ROOT, env=os.environ | variables, check=True, timeout=STEP_S)
+
+
+def packages(out: Path) -> None:
+    """The source distribution and the wheel for every platform."""
+    run(sys.executable, "-m", "hatchling", "build", "-d", out, PARTI_COMPILE="0")
+
+
+def compiled(out: Path) -> None:
+    """The wheel for this Python on this machine."""
+    run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", out, PARTI_COMPILE="1")
+
+
+def chart(out: Path) -> None:
+    """The chart, and the same for people without Helm."""
+    with helm_python.Chart.load(CHART) as loaded:
+        loaded.save(out)
+    shutil.copy(ROOT / "manifests" / "install.yaml", out)
+
+
+def engine() -> list[str]:
+    """The command that builds images."""
+    return shlex.split(os.environ.get("ENGINE", "")) or ["docker"]
+
+
+def images(out: Path) -> None:
+    """An archive of each image, and the lists of their packages."""
+    for target in IMAGES:
+        name = f"ghcr.io/parti-dev/parti-{target}:{VERSION}"
+        archive = out / f"parti-{target}-{VERSION}.image.tar"
+        run(*engine(), "build", "--target", target, "--tag", name, ".", BUILDAH_LAYERS="true")
+        if Path(engine()[0]).name == "buildah":
+            run(*engine(), "push", name, f"docker-archive:{archive}:{name}")
+        else:
+            run(*engine(), "save", "--output", archive, name)
+    files = f"--output=type=local,dest={out}"
+    run(*engine(), "build", "--target", "sboms", files, ".", BUILDAH_LAYERS="true")
+
+
+PARTS: dict[str, Callable[[Path], None]] = {
+    part.__name__: part for part in (packages, compiled, chart, images)
+}
+
+
+def write_sums(out: Path) -> None:
+    """In the form that `sha256sum --check` reads."""
+    lines = []
+    for path in sorted(filter(Path.is_file, out.iterdir())):
+        with path.open("rb") as file:
+            lines.append(f"{hashlib.file_digest(file, 'sha256').hexdigest()}  {path.name}\n")
+    (out / SUMS).write_text("".join(lines))
+
+
+def main() -> None:
+    """Build the parts. The sums come last: a folder without them is not complete."""
+    parser = argparse.ArgumentParser(prog="python -m tools.dist", description=__doc__)
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS))
+    parser.add_argument("--out", type=Path, default=ROOT / "dist")
+    arguments = parser.parse_args()
+    out: Path = arguments.out.resolve()
+    if any(out.glob("*")):
+        parser.error(f"{out} is not empty: files of another build would be published with these")
+    if "images" in arguments.only and not shutil.which(engine()[0]):
+        parser.error(f"{engine()[0]} is not installed; ENGINE may name docker, podman or buildah")
+    out.mkdir(parents=True, exist_ok=True)
+    for part in arguments.only:
+        try:
+            PARTS[part](out)
+        except subprocess.SubprocessError as error:
+            sys.exit(f"{part} could not be built: {error}")
+    write_sums(out)
+    print((out / SUMS).read_text(), end="")
+
+
+if __name__ == "__main__":
+    main()
