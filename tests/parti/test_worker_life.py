@@ -22,6 +22,7 @@ from parti import (
     _lanes,
 )
 from parti.testing import FakeSidecar
+from parti_proto import app_pb2
 from tests.parti.stories import Story, echo
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
@@ -377,9 +378,9 @@ async def test_epoch_cut_while_it_waits_does_not_let_its_successor_pass(
             await first
         attachment = worker._attachment
         assert attachment is not None
-        attachment.assignments.assign(0, 2)
+        attachment.assignments.assign(app_pb2.Assign(partition=0, epoch=2))
         attachment.assignments.cancel(0, 2)
-        attachment.assignments.assign(0, 3)
+        attachment.assignments.assign(app_pb2.Assign(partition=0, epoch=3))
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.05):
                 await eventually(lambda: 0 in worker.partitions)
