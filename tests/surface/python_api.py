@@ -7,7 +7,7 @@ lines; one that is added without changes the line of what a call needs.
 from __future__ import annotations
 
 import enum
-import importlib
+import importlib.util
 import inspect
 import re
 from collections.abc import Iterator
@@ -33,6 +33,8 @@ _ATTRIBUTE: Final = re.compile(r"^\s+self\.([a-z]\w*)(?:: [^=]+)? = ", re.MULTIL
 
 def facts() -> Iterator[str]:
     for name in MODULES:
+        if importlib.util.find_spec(".".join(name.split(".")[:2])) is None:
+            continue  # this is a release from before it
         module = importlib.import_module(name)
         for exported in module.__all__:
             yield from _exported(f"python {name}.{exported}", getattr(module, exported))

@@ -23,6 +23,7 @@ CLOCKS_APART_MS_MAX: Final = 30_000
 RECEIPT_MS_MIN: Final = 2 * CLOCKS_APART_MS_MAX  # after the deadline of a call
 RECEIPTS_BYTES_MAX: Final = 512 << 20
 AWAKE_BYTES_MAX: Final = 256 << 20
+YOUNG_OBJECTS: Final = 50_000  # between two runs of the garbage collector
 
 STORE_CALL_S_MAX: Final = 15.0
 STORE_PAUSE_S: Final = 0.1

@@ -14,6 +14,7 @@ import pydantic
 import pytest
 
 import parti
+from parti.entities.stores import store_at
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Log
 from tests.parti.entities.tapped import Tapped, until
@@ -148,6 +149,12 @@ def test_a_wrong_class_is_refused_at_the_start(body: dict[str, Any], cause: str)
 def test_a_wrong_store_is_refused_without_its_password(given: Any) -> None:
     with pytest.raises((TypeError, ValueError)) as raised:
         parti.EntityWorker(Log, store=given)
+    assert "secret" not in str(raised.value)
+
+
+async def test_a_password_that_breaks_the_url_is_not_quoted() -> None:
+    with pytest.raises(ValueError, match="percent-encode") as raised:
+        await store_at("postgresql://localhost:secret/x@localhost/shop").keys("Log")
     assert "secret" not in str(raised.value)
 
 

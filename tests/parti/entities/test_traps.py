@@ -144,6 +144,14 @@ async def test_a_row_that_the_database_refuses_fails_alone(box: Sandbox, url: st
     assert await lines_of(box, ["poison", *KEYS]) == [[], *[["x", "x"]] * len(KEYS)]
 
 
+async def test_a_tell_that_the_database_refuses_is_put_off(box: Sandbox, url: str) -> None:
+    await execute(url, NO_POISON[url[:6]])
+    await box.entity(Log, "a").pass_on("poison")
+    await until(lambda: box.worker.entity_counts.due_failures)
+    await box.advance()
+    assert box.worker.entity_counts.due_failures == 1
+
+
 async def test_a_move_waits_only_for_the_turn_that_runs(box: Sandbox) -> None:
     log, lines = box.entity(Log, "a"), [str(number) for number in range(150)]
     calls = gather(log.add_slowly("g"), *map(log.add, lines))

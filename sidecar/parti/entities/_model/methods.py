@@ -69,11 +69,11 @@ class Method:
         """Decode arguments as their annotations say; raises TypeError."""
         self._bind(args, kwargs)
         readers = self._by_position + [self._more_by_position] * len(args)
+        named = {}
         try:
-            return [readers[at].read(one, packed=packed) for at, one in enumerate(args)], {
-                name: self._by_name.get(name, self._more_by_name).read(one, packed=packed)
-                for name, one in kwargs.items()
-            }
+            for name, one in kwargs.items():
+                named[name] = self._by_name.get(name, self._more_by_name).read(one, packed=packed)
+            return [readers[at].read(one, packed=packed) for at, one in enumerate(args)], named
         except msgspec.DecodeError as error:
             raise TypeError(f"an argument of {self.title} is wrong: {error}") from None
 

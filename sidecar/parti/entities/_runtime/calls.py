@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import msgspec
@@ -30,7 +30,7 @@ from parti.entities._runtime.receipts import receipt_id
 from parti.entities._runtime.records import Cell, Effect, Outcome
 from parti.entities._runtime.scheduler import Scheduler
 from parti.entities._runtime.turns import Turns
-from parti.entities.stores import Due, StoreRefusedError
+from parti.entities.stores import Due, DueId, StoreRefusedError
 
 
 class Target(NamedTuple):
@@ -58,6 +58,7 @@ class Calls:
     committer: Committer
     scheduler: Scheduler
     _shared_count: int = 0
+    _refused: dict[DueId, str] = field(default_factory=dict)  # the store would not save its turn
 
     async def handle(self, message: Message) -> bytes:
         packed = wire.is_packed(message.payload)
@@ -165,8 +166,13 @@ class Calls:
             row = cell.holding.agenda.claimed.get((*cell.id, name))
             if row is None:
                 return b""
-            outcome = self.committer.add(await self._run_due(message, cell, row))
-        await outcome  # what is not saved is still in the store
+            effect = await self._run_due(message, cell, row)
+            outcome = self.committer.add(effect)
+        # What is not saved is still in the store and comes again at once: then it is put off.
+        if await outcome is Outcome.REFUSED:
+            if len(self._refused) >= limits.DUE_RUNNING_MAX:
+                self._refused.clear()
+            self._refused[row[:3]] = effect.why
         return b""
 
     async def _run_due(self, message: Message, cell: Cell, row: Due) -> Effect:
@@ -175,6 +181,8 @@ class Calls:
         effect = Effect(cell, size_bytes=len(row.call) + limits.ROW_BYTES)
         effect.due[row[:3]] = None if following is None else _moved(row, following, following.at_ms)
         try:
+            if row[:3] in self._refused:
+                raise StoreRefusedError(self._refused.pop(row[:3]))  # noqa: TRY301 - as if it ran
             target = self._target(row.kind, plan.method, plan, packed=True)
             await self._prepare(message, cell, target.kind)
             await self.turns.turn(effect, *target, missed_ticks=missed)

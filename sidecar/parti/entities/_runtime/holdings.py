@@ -97,8 +97,14 @@ class Holdings:
         now_ms = common.now_ms()
         rows = await common.ask(common.store.receipts(fence, now_ms))
         holding = Holding(fence, taken.buckets, Receipts(common.counts))
-        for row in rows:
-            holding.receipts.restore(row, holding.holds, now_ms)
+        try:
+            for number, row in enumerate(rows, 1):
+                holding.receipts.restore(row, holding.holds, now_ms)
+                if number % limits.BATCH_ITEMS_MAX == 0:
+                    await asyncio.sleep(0)  # millions would keep other partitions waiting
+        except BaseException:
+            holding.receipts.forget(math.inf)
+            raise
         self.held[fence.partition] = holding
         self.changed.set()
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 import secrets
 from typing import Any
@@ -18,6 +17,7 @@ from parti.entities._model.methods import Arguments, Method
 from parti.entities._model.proxy import Send
 from parti.entities._runtime.common import Common, logger
 from parti.entities._runtime.records import Cell, Effect
+from parti.entities._runtime.time_limit import within
 from parti.entities.stores import Due, DueId, Saved
 
 
@@ -45,16 +45,11 @@ class Turns:
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
         cell, turn = effect.cell, Turn(method.title, missed_ticks)
         entity = self._instance(cell, kind)
-        limit = asyncio.timeout(self._timeout_s)
         ACTIVITY.set(turn)
         try:
-            async with limit:
-                result = await getattr(entity, method.name)(*arguments[0], **arguments[1])
+            work = getattr(entity, method.name)(*arguments[0], **arguments[1])
+            result = await within(self._timeout_s, work, method.title)
             state = kind.state_of(entity)
-        except TimeoutError as error:
-            if limit.expired():
-                error.args = (f"{method.title} ran longer than {self._timeout_s:g} s",)
-            raise
         finally:
             turn.running = False
             _keep(cell, kind, entity)

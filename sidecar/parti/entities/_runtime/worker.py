@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import time
 from collections.abc import Callable
@@ -104,6 +105,13 @@ class EntityWorker(Worker):
             while not await self._calls.scheduler.is_idle():
                 self._calls.scheduler.look_everywhere()
                 await asyncio.sleep(limits.LOOK_PAUSE_S)
+
+    async def _run_until_signal(self) -> None:
+        # The process is ours. Calls that wait for a commit outlive young collections of the usual
+        # size, and looking at them again and again takes a fifth of the time.
+        if 0 < gc.get_threshold()[0] < limits.YOUNG_OBJECTS:
+            gc.set_threshold(limits.YOUNG_OBJECTS)
+        await super()._run_until_signal()
 
     async def _serve(self) -> None:
         for loop in (self._calls.committer.run, self._calls.scheduler.run, self._tidy):

@@ -123,6 +123,15 @@ class PostgresStore:
             self._idle.pop().terminate()
         await asyncio.sleep(0)  # sockets close in the next turn of the loop
 
+    async def _connect(self) -> Any:
+        try:
+            return await asyncpg.connect(self._url, **self._options)
+        except OSError:
+            raise  # that of a wrong certificate is a ValueError, too
+        except ValueError:  # its text may quote a part of the password
+            text = "check its options, and percent-encode / ? # @ in the password"
+            raise ValueError(f"the URL of PostgreSQL cannot be read: {text}") from None
+
     async def _fetch(self, query: str, *values: object) -> Any:
         """Run a statement. A connection that is in doubt is dropped.
 
@@ -131,7 +140,7 @@ class PostgresStore:
         async with self._places:
             self._idle = [one for one in self._idle if not one.is_closed()]
             new = not self._idle
-            link = await asyncpg.connect(self._url, **self._options) if new else self._idle.pop()
+            link = await self._connect() if new else self._idle.pop()
             running = asyncio.ensure_future(_execute(link, query, values, new=new))
             try:
                 await asyncio.wait({running})
