@@ -47,7 +47,7 @@ class Lineage:
         return partition_of(key, self.partitions) == self.partition
 
 
-OnAssigned = Callback | Callable[[int, int, Lineage], Awaitable[None] | None]
+LineageCallback = Callable[[int, int, Lineage], Awaitable[None] | None]
 AsyncOnAssigned = Callable[[int, int, Lineage], Awaitable[None]]
 
 
@@ -66,7 +66,9 @@ def takes_lineage(callback: Callable[..., object]) -> bool:
         return False
 
 
-def async_on_assigned(callback: OnAssigned | None, threads: Executor) -> AsyncOnAssigned | None:
+def async_on_assigned(
+    callback: Callback | LineageCallback | None, threads: Executor
+) -> AsyncOnAssigned | None:
     """Return a callback to await, which passes the lineage on if the application asks for it."""
     if callback is None:
         return None

@@ -24,7 +24,7 @@ from parti._errors import NotExecuted, PartiError, Reason
 from parti._handler import Callback, Handler, async_callback
 from parti._items.each import Each, register
 from parti._items.runs import ItemFunction
-from parti._lineage import Lineage, OnAssigned, async_on_assigned, takes_lineage
+from parti._lineage import Lineage, LineageCallback, async_on_assigned, takes_lineage
 from parti._loop import run_with_best_loop, running_loop
 from parti._loop_watch import LoopWatch
 from parti._sidecar import Sidecar
@@ -76,7 +76,7 @@ class Worker:
         concurrency: Concurrency = "partition",
         credits: int = 1_024,  # noqa: A002 - the protocol's word
         partition_credits: int | None = None,
-        on_assigned: OnAssigned | None = None,
+        on_assigned: Callback | LineageCallback | None = None,
         on_revoked: Callback | None = None,
         name: str | None = None,
         drain_timeout: float | timedelta = 30.0,

@@ -46,12 +46,13 @@ def random_command(rng: Random, table: Table) -> Command:
         capacity=rng.choice((1, 100)),
         version=rng.choice(("", "0.1.0")),
     )
-    grant = Grant(partition, epoch, holder, session, rng.choice([*Cause]))
+    causes = [cause for cause in Cause if cause.since <= table.level]
+    grant = Grant(partition, epoch, holder, session, rng.choice(causes))
     target: Any = rng.randrange(5)
     choices: list[Command] = [
         grant,
         grant,
-        Revoke(partition, epoch, target, rng.choice([*Cause])),
+        Revoke(partition, epoch, target, rng.choice(causes)),
         Release(partition, epoch, session),
         CloseSession(session),
         ExpireSession(session),
