@@ -107,6 +107,14 @@ def go_folder(source: Path) -> Built:
     return Built(hashlib.sha256(files).hexdigest()[:12], build)
 
 
+def kafka_jars(home: Path) -> None:
+    """Apache Kafka is a folder of archives, for the class path of `java`."""
+    shutil.copy(Path(__file__).with_name("feeds") / "kafka-pom.xml", home / "pom.xml")
+    goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
+    maven = str(Packaged("maven").get("mvn"))
+    run([maven, "-q", "-B", goal, "-DoutputDirectory=kafka"], folder=home, deadline_s=BUILD_S)
+
+
 PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "redis-server": Packaged("redis-server"),
     "postgres": Packaged("postgresql", "usr/lib/postgresql/*/bin/postgres"),
@@ -115,6 +123,8 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "socat": Packaged("socat"),
     "nats_go": go_folder(Path(__file__).with_name("bench") / "nats_go"),
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
+    "java": Packaged("default-jre-headless"),
+    "kafka": Built("4.0.0", kafka_jars),
     "chromium": Packaged("chromium"),
     "collector": go_folder(Path(__file__).with_name("collector")),
 }

@@ -238,7 +238,11 @@ class Runners:
                 outcome = NotStartedError()
             else:
                 lane.message = message
-                await in_context(self._context.copy(), self._handler(message))
+                context = self._context.copy()
+                if message.headers:
+                    context.run(join_trace, message.headers)
+                work: Coroutine[Any, Any, object] = self._handler(message)
+                await in_context(context, work)
         except NotStartedError:
             lane.queue.appendleft(message)
             return

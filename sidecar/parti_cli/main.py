@@ -33,6 +33,7 @@ _COMMANDS = {
     "items": ("items", "items", "Add, remove and find named items."),
     "lock": ("lock", "lock", "Run a command while holding a lock of the cluster."),
     "feeds": ("feeds", "feeds", "How far workers have read their streams; set positions."),
+    "nats": ("nats", "nats", "Make a stream of NATS JetStream fit for workers to read."),
     "drain": ("change", "drain", "Hand over all partitions of a member."),
     "cordon": ("change", "cordon", "Give a member no more partitions."),
     "uncordon": ("change", "uncordon", "End a drain or cordon."),

@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-PREFIX: Final = "feeds/"
-_KEY: Final = re.compile(r"feeds/([^/]+)/([1-9][0-9]{0,5})/([0-9]{1,5})")
+PREFIX: Final = "parti/feeds/"
+_KEY: Final = re.compile(PREFIX + r"([^/]+)/([1-9][0-9]{0,5})/([0-9]{1,5})")
 
 
 class Slot(NamedTuple):

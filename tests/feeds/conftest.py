@@ -1,13 +1,17 @@
-"""Feeds look around and try again sooner in these tests."""
+"""Brokers that tests share; feeds look around and try again sooner here."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack
+from functools import cache
+from typing import Any
 
 import pytest
 
 from parti.feeds import _limits as limits
 from parti.testing import FakeSidecar
+from tests.feeds.servers import KINDS, running
 
 
 @pytest.fixture(autouse=True)
@@ -20,3 +24,20 @@ def _hurry(monkeypatch: pytest.MonkeyPatch) -> None:
 async def sidecar() -> AsyncIterator[FakeSidecar]:
     async with FakeSidecar(partitions=1) as fake:
         yield fake
+
+
+@pytest.fixture(scope="package")
+def brokers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str], Any]]:
+    """Each kind is started when it is first asked for."""
+    with ExitStack() as stack:
+        yield cache(lambda kind: stack.enter_context(running(kind, tmp_path_factory.mktemp(kind))))
+
+
+@pytest.fixture(params=list(KINDS))
+def broker(request: pytest.FixtureRequest, brokers: Callable[[str], Any]) -> Any:
+    return brokers(request.param)
+
+
+@pytest.fixture
+def nats(brokers: Callable[[str], Any]) -> Any:
+    return brokers("nats")

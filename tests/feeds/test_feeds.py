@@ -15,6 +15,7 @@ from parti.feeds import Feed, FeedMessage, SourceError
 from parti.feeds._commits import interval_s
 from parti.testing import FakeSidecar
 from parti_common.checkpoints import Checkpoint
+from parti_proto import app_pb2
 from tests.feeds.memory import Memory, Seen, checkpoints, stored
 from tests.process.world import eventually
 
@@ -92,8 +93,9 @@ async def test_a_new_lease_does_not_revive_an_old_epoch(sidecar: FakeSidecar) ->
         source.add("a", 1, 2)
         await stored(sidecar, lambda one: one.lag == 2)
         assert seen.begun == []
-        sidecar.cut_off(0)
-        sidecar.set_lease(600_000)
+        sidecar._lease_until_ms = None  # as after a freeze: both come in one frame
+        cancel = app_pb2.Cancel(partition=0, epoch=sidecar.epoch_of(0))
+        sidecar._worker.say(app_pb2.SidecarFrame(lease=sidecar._lease(), cancel=[cancel]))
         epoch = await sidecar.assign(0)
         await seen.wait(2)
     assert [one.epoch for one in seen.messages] == [epoch, epoch]
@@ -120,7 +122,7 @@ async def test_an_owner_whose_commit_is_refused_stops(
     async with parti.Client(sidecar.address) as client:
         async with parti.Worker(seen, sidecar.address, sources=[source]):
             await stored(sidecar, lambda one: one.epoch)
-            await client.kv.put("feeds/log/1/0", theirs.encoded())
+            await client.kv.put("parti/feeds/log/1/0", theirs.encoded())
             source.add("a", 1)
             await eventually(lambda: "epoch 9 has taken" in caplog.text, "it has noticed")
             source.add("a", 2)
@@ -194,7 +196,7 @@ async def test_a_feed_goes_on_only_when_the_dead_letter_is_safe(sidecar: FakeSid
     async def put_aside(message: FeedMessage, error: BaseException) -> None:
         calls.append((message.attempt, type(error), seen.texts))
         if len(calls) == 1:
-            raise ConnectionError
+            raise asyncio.CancelledError
 
     feed = Feed(source, dead_letters=put_aside, attempts=2)
     async with parti.Worker(seen, sidecar.address, sources=[feed]):
@@ -277,6 +279,25 @@ async def test_a_broker_that_comes_late_is_read_whatever_moved(sidecar: FakeSide
         await sidecar.move(0)
         source.trouble = None
         await seen.wait(2)
+
+
+async def test_a_worker_stops_while_its_source_is_opening(
+    sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    steps = []
+
+    class Hanging(Memory):
+        async def open(self) -> None:
+            steps.append("open")
+            await asyncio.Event().wait()
+
+        async def close(self) -> None:
+            steps.append("close")
+
+    monkeypatch.setattr("parti.feeds._limits.CALL_S_MAX", 3_600)
+    async with parti.Worker(Seen(), sidecar.address, sources=[Hanging()], drain_timeout=3_600):
+        await eventually(lambda: steps, "it is opening")
+    assert steps == ["open", "close"]
 
 
 async def test_a_late_refusal_ends_the_worker(sidecar: FakeSidecar) -> None:

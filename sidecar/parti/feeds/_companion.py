@@ -52,7 +52,7 @@ class _Connection:
         backoff, troubles = Backoff(), Troubles()
         while True:
             try:
-                async with asyncio.timeout(limits.CALL_S_MAX):
+                async with tasks.foreign_call():
                     await self._source.open()
             except SourceError as error:
                 self._refusal = described(error)
@@ -66,7 +66,7 @@ class _Connection:
 
     async def _close_source(self) -> None:
         try:
-            async with asyncio.timeout(limits.CALL_S_MAX):
+            async with tasks.foreign_call():
                 await self._source.close()
         except Exception as error:  # noqa: BLE001 - as above
             logger.warning("%s was not closed: %s", self._source.name, described(error))
@@ -147,7 +147,7 @@ class _Follower:
         while True:
             await self._tenure.leased()
             try:
-                async with asyncio.timeout(limits.CALL_S_MAX):
+                async with tasks.foreign_call():
                     first, revision = await first_checkpoint(shared.feed, self._tenure, kv)
             except Exception as error:  # noqa: BLE001 - also the application's and the broker's
                 await note_error(slot, epoch, kv, described(error))

@@ -114,8 +114,8 @@ class Reading:
             try:
                 await self._read(backoff)
             except (Exception, asyncio.CancelledError) as error:
-                if tasks.is_cancelled():
-                    raise asyncio.CancelledError from error
+                if isinstance(error, asyncio.CancelledError) and tasks.is_cancelled():
+                    raise
                 self._note(error=described(error))
                 await self._troubles.pause(f"{self._slot} is not read", error, backoff)
             else:
@@ -200,7 +200,7 @@ class Reading:
     async def _lag(self) -> int | None:
         undone = self._window.undone_count
         try:
-            async with asyncio.timeout(limits.CALL_S_MAX):
+            async with tasks.foreign_call():
                 unread = await self._source.lag(self._source_partition, self._window.read_until)
         except Exception:  # noqa: BLE001 - whatever the broker's client raises; reading reports it
             return None
@@ -231,7 +231,7 @@ class Reading:
         while True:
             await self._tenure.leased()  # a former owner fails at the fence, with sound records
             try:
-                async with asyncio.timeout(limits.CALL_S_MAX):
+                async with tasks.foreign_call():
                     return await self._took_effect(message) or await self._given_up(message, error)
             except Exception as trouble:  # noqa: BLE001 - of the application or the broker's client
                 self._note_failure(message, "has failed and cannot be settled", trouble)

@@ -1,21 +1,36 @@
-"""Ending tasks that run the code of brokers' clients, which now and then swallow a cancellation."""
+"""Tasks that run the code of brokers' clients, which now and then swallow a cancellation."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from typing import Any, Generic, TypeVar
 
 from parti.feeds import _limits as limits
 
 logger = logging.getLogger("parti.feeds")
+
+T = TypeVar("T")
 
 
 def is_cancelled() -> bool:
     """Whether the running task is to end, and not only something that it waited for."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0
+
+
+@contextlib.asynccontextmanager
+async def foreign_call() -> AsyncIterator[None]:
+    """It has a deadline, and cannot end its task in silence by a cancellation of its own."""
+    try:
+        async with asyncio.timeout(limits.CALL_S_MAX):
+            yield
+    except asyncio.CancelledError as error:
+        if is_cancelled():
+            raise
+        raise ConnectionError("what it waited for was cancelled") from error
 
 
 async def end(tasks: Iterable[asyncio.Task[Any]]) -> None:
@@ -29,3 +44,35 @@ async def end(tasks: Iterable[asyncio.Task[Any]]) -> None:
         _, left = await asyncio.wait(left, timeout=limits.CANCEL_AGAIN_S)
     if left:
         logger.error("%d calls of a feed do not end although they were cancelled", len(left))
+
+
+class SharedCall(Generic[T]):
+    """One call answers all who asked before it began; a caller that is cancelled leaves it be."""
+
+    def __init__(self, call: Callable[[], Awaitable[T]]) -> None:
+        self._call = call
+        self._turn = asyncio.Lock()
+        self._next: asyncio.Task[T] | None = None
+        self._tasks: set[asyncio.Task[T]] = set()
+
+    async def __call__(self) -> T:
+        if (task := self._next) is None:
+            task = self._next = asyncio.create_task(self._run(), name="parti-feed-call")
+            self._tasks.add(task)
+            task.add_done_callback(self._ended)
+        await asyncio.wait({task})
+        return task.result()
+
+    async def close(self) -> None:
+        await end(self._tasks)
+        self._next, self._turn = None, asyncio.Lock()
+
+    async def _run(self) -> T:
+        async with self._turn:
+            self._next = None
+            return await self._call()
+
+    def _ended(self, task: asyncio.Task[T]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled():
+            task.exception()  # all who asked may be gone

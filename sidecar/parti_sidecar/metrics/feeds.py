@@ -8,7 +8,7 @@ from parti_common.checkpoints import PREFIX, Checkpoint, Slot, checkpoint_of, cu
 from parti_kv.limits import RANGE_ITEMS_MAX
 from parti_kv.store import KvStore
 
-PAGES_MAX = 64  # a scrape blocks the loop, and applications may keep keys of their own there
+PAGES_MAX = 64  # a scrape blocks the loop
 
 
 def owned_checkpoints(store: KvStore, owns: Callable[[int], bool]) -> dict[str, list[Checkpoint]]:

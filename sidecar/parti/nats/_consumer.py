@@ -1,0 +1,158 @@
+"""A consumer that is used once: in memory, one replica, no acknowledgements.
+
+Its deliveries are numbered. When one is missing, repeated or early, or the server is silent, it is
+thrown away, and the next one starts at the position. So nothing is ever delivered again behind
+later records, as unacknowledged records are.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+from collections.abc import AsyncIterator
+from typing import Any, Final
+
+import msgspec
+from nats import errors
+from nats.aio.client import Client
+from nats.aio.msg import Msg
+
+from parti.feeds import _limits as limits
+from parti.nats._server import Server
+
+CREATIONS_MAX: Final = 8  # at once
+HEARTBEAT_S: Final = 2.0
+SILENCE_S: Final = 5.0
+PULL_S: Final = 30.0
+UNUSED_S: Final = 10.0  # then the server deletes the consumer of a worker that died
+_ENVELOPE_BYTES: Final = 16 << 10  # subject and reply count against the bytes of a pull
+_NS: Final = 1_000_000_000
+
+
+class SpentError(Exception):
+    """This consumer cannot be trusted any more; another one can go on."""
+
+
+class Consumers:
+    """Makes and deletes them."""
+
+    def __init__(self, server: Server) -> None:
+        self._server = server
+        self._creations = asyncio.Semaphore(CREATIONS_MAX)
+
+    @contextlib.asynccontextmanager
+    async def made(self, subject: str, start: int | str) -> AsyncIterator[dict[str, Any]]:
+        """From a sequence or a time on; gives what the server says of it."""
+        server, name = self._server, f"parti-{secrets.token_hex(8)}"
+        by_sequence = isinstance(start, int)
+        config = {
+            "name": name,
+            "filter_subject": subject,
+            "deliver_policy": "by_start_sequence" if by_sequence else "by_start_time",
+            "opt_start_seq" if by_sequence else "opt_start_time": start,
+            "ack_policy": "none",
+            "mem_storage": True,
+            "num_replicas": 1,
+            "inactive_threshold": int(UNUSED_S * _NS),
+        }
+        client = await server.client()
+        try:
+            async with self._creations:
+                request = {"stream_name": server.stream, "config": config}
+                info = await server.call("CONSUMER.CREATE", request, name)
+            yield info
+        finally:
+            with contextlib.suppress(errors.Error):  # no handover waits for the answer
+                await client.publish(
+                    server.subject("CONSUMER.DELETE", name), b"", client.new_inbox()
+                )
+
+    @contextlib.asynccontextmanager
+    async def pulling(self, subject: str, after: int) -> AsyncIterator[Pulls]:
+        async with self.made(subject, after + 1) as info:
+            client = await self._server.client()
+            pulls = Pulls(client, self._server.subject("CONSUMER.MSG.NEXT", info["name"]), after)
+            subscription = await client.subscribe(pulls.inbox, cb=pulls.arrived)
+            self._server.on_break.add(pulls.woken.set)
+            try:
+                yield pulls
+            finally:
+                self._server.on_break.discard(pulls.woken.set)
+                with contextlib.suppress(errors.Error):
+                    await subscription.unsubscribe()
+
+
+class Pulls:
+    """One pull at a time, bounded in records and bytes.
+
+    The library's `fetch` costs several times as much, and can wait although records are there.
+    """
+
+    def __init__(self, client: Client, subject: str, after: int) -> None:
+        self.inbox = client.new_inbox()
+        self.woken = asyncio.Event()
+        self.sequence = after  # in the stream: nothing of the partition up to it is missing
+        self.records_left = 0  # of the pull
+        self.at_end = False  # the server had nothing more when it was heard last
+        self._client = client
+        self._subject = subject
+        self._delivered = 0
+        self._arrived: list[Msg] = []
+
+    async def arrived(self, message: Msg) -> None:
+        self._arrived.append(message)
+        self.woken.set()
+
+    @property
+    def caught_up(self) -> bool:
+        return self.at_end and self.records_left > 0 and not self._arrived
+
+    async def pull(self) -> None:
+        self.records_left = limits.FETCH_RECORDS_MAX
+        request = {
+            "batch": self.records_left,
+            "max_bytes": max(limits.FETCH_BYTES_MAX, self._client.max_payload) + _ENVELOPE_BYTES,
+            "expires": int(PULL_S * _NS),
+            "idle_heartbeat": int(HEARTBEAT_S * _NS),
+        }
+        await self._client.publish(self._subject, msgspec.json.encode(request), self.inbox)
+
+    async def take(self) -> list[Msg]:
+        if not self._arrived and self._client.is_connected:
+            self.woken.clear()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(SILENCE_S):
+                    await self.woken.wait()
+        if not self._arrived:
+            raise SpentError
+        taken, self._arrived = self._arrived, []
+        return taken
+
+    def count(self, message: Msg) -> bool:
+        """Check and count what was taken; tell whether it is a record."""
+        if not message.reply:
+            self._status(message.headers or {})
+            return False
+        tokens = message.reply.split(".")
+        at = 5 if len(tokens) == 9 else 7  # the longer form has a domain and an account
+        sequence = int(tokens[at])
+        self._delivered += 1
+        if int(tokens[at + 1]) != self._delivered or sequence <= self.sequence:
+            raise SpentError
+        self.sequence = sequence
+        self.records_left -= 1
+        self.at_end = tokens[at + 3] == "0"
+        return True
+
+    def _status(self, headers: dict[str, str]) -> None:
+        status, text = headers.get("Status"), headers.get("Description", "")
+        if status == "100" and int(headers["Nats-Last-Consumer"]) == self._delivered:
+            self.sequence = max(self.sequence, int(headers["Nats-Last-Stream"]))
+            self.at_end = True
+        elif text == "Batch Completed" and headers.get("Nats-Pending-Messages", "0") == "0":
+            return  # follows the last record of a pull that has bytes left
+        elif status == "408" or "MaxBytes" in text or text == "Batch Completed":
+            self.records_left = 0
+        else:
+            raise SpentError

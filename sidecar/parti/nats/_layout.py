@@ -1,0 +1,84 @@
+"""How a stream is divided: what its metadata says, and whether its configuration agrees."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from parti._arguments import bounded
+from parti.feeds import SourceError
+from parti.feeds._hashes import hash_named
+from parti.nats._subjects import Template, token_of
+
+PARTITIONS_MAX: Final = 65_536
+_SERVER_HASH: Final = "fnv1a"
+
+
+class Layout:
+    def __init__(self, subject: str, partitions: int, key_hash: str | None = None) -> None:
+        self.template = Template(subject)
+        self.partitions = bounded(partitions, "number of partitions", 1, PARTITIONS_MAX)
+        self.key_hash = key_hash or (_SERVER_HASH if self.template.transformed else "xxh3")
+        self._hash = hash_named(self.key_hash)
+        if self.template.transformed and self.key_hash != _SERVER_HASH:
+            raise ValueError(
+                f"the server hashes by {_SERVER_HASH}: for {self.key_hash} publishers have to "
+                "choose the partition, with {partition} in the subject"
+            )
+
+    def __str__(self) -> str:
+        return f"{self.template.text} in {self.partitions} partitions by {self.key_hash}"
+
+    def hash_of(self, key: bytes) -> int:
+        return self._hash(token_of(key).encode() if self.key_hash == _SERVER_HASH else key)
+
+    def metadata(self) -> dict[str, str]:
+        return {
+            "parti.subject": self.template.text,
+            "parti.partitions": str(self.partitions),
+            "parti.hash": self.key_hash,
+        }
+
+    def is_applied(self, config: Mapping[str, Any]) -> bool:
+        """Whether records get their partition as this says."""
+        if not self.template.transformed:
+            return True
+        transforms = [config.get("subject_transform")]
+        for source in config.get("sources") or ():
+            transforms += source.get("subject_transforms") or ()
+        wanted = self.template.transform(self.partitions)
+        return any(
+            one.get("src") == wanted["src"] and _plain(one["dest"]) == _plain(wanted["dest"])
+            for one in transforms
+            if one
+        )
+
+    def check(self, config: Mapping[str, Any]) -> None:
+        """Raise SourceError unless a stream can be read so."""
+        name, noted = config["name"], noted_layout(config)
+        if config["retention"] != "limits":
+            raise SourceError(
+                f"stream {name} has retention {config['retention']}, which needs acknowledgements: "
+                "a feed needs retention by limits"
+            )
+        if noted is not None and str(noted) != str(self):
+            raise SourceError(f"stream {name} has {noted}, not {self}")
+        if not self.is_applied(config):
+            raise SourceError(f"the subject transform of stream {name} does not make {self}")
+
+
+def noted_layout(config: Mapping[str, Any]) -> Layout | None:
+    """What `prepare` has written into a stream's metadata."""
+    noted = config.get("metadata") or {}
+    if "parti.subject" not in noted:
+        return None
+    try:
+        return Layout(noted["parti.subject"], int(noted["parti.partitions"]), noted["parti.hash"])
+    except (KeyError, ValueError) as error:
+        raise SourceError(f"the metadata of stream {config['name']} is wrong: {error}") from None
+
+
+def _plain(destination: str) -> str:
+    """The server takes spaces and capitals in its functions."""
+    spaceless = destination.replace(" ", "")
+    return spaceless.replace("{{Partition", "{{partition").replace("{{Wildcard", "{{wildcard")

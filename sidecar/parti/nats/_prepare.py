@@ -1,0 +1,93 @@
+"""Makes a stream fit for feeds. It never changes where records that exist belong."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, Literal
+
+from parti.feeds import SourceError
+from parti.feeds._hashes import KeyHash
+from parti.nats._layout import Layout, noted_layout
+from parti.nats._server import NoStreamError, Server, checked_name
+
+CONSUMERS_MIN: Final = 4_096
+CONSUMERS_PER_PARTITION: Final = 16  # two feeds, split by four, all moving
+
+
+def stream_config(
+    stream: str,
+    subject: str,
+    partitions: int,
+    *,
+    key_hash: KeyHash | None = None,
+    copy_of: str | None = None,
+    **settings: Any,
+) -> dict[str, Any]:
+    """The configuration of a stream in partitions, as JetStream's API takes it.
+
+    Args:
+        stream: its name.
+        subject: as publishers write it: "orders.{key}", or "orders.{partition}.{key}".
+        partitions: as many as the cluster has, or a divisor of that.
+        key_hash: of publishers that choose the partition; default "xxh3".
+        copy_of: a stream without partitions whose records, old and new, it is to take.
+        **settings: further fields, such as `num_replicas`.
+    """
+    layout = Layout(subject, partitions, key_hash)
+    template = layout.template
+    config = {
+        "name": checked_name(stream),
+        "retention": "limits",
+        "storage": "file",
+        "max_consumers": max(CONSUMERS_MIN, CONSUMERS_PER_PARTITION * partitions),
+        **settings,
+        "metadata": {**settings.get("metadata", {}), **layout.metadata()},
+    }
+    if not template.transformed:
+        if copy_of:
+            raise ValueError("a stream with the partition in its subjects needs no copy")
+        return config | {"subjects": [template.subjects]}
+    transform = template.transform(partitions)
+    if copy_of:
+        source = {"name": checked_name(copy_of), "subject_transforms": [transform]}
+        return config | {"sources": [source]}
+    return config | {"subjects": [template.subjects], "subject_transform": transform}
+
+
+async def prepare(
+    config: Mapping[str, Any], servers: str | Sequence[str] | None = None, **options: Any
+) -> Literal["created", "updated", "unchanged"]:
+    """Make the stream of a `stream_config`. One that exists keeps its other settings.
+
+    Raises SourceError if it exists and does not fit; `options` are those of `nats.connect`.
+    """
+    server = Server(config["name"], servers, options)
+    try:
+        try:
+            info = await server.info()
+        except NoStreamError:
+            await server.call("STREAM.CREATE", config)
+            return "created"
+        changed = _adapted(info, config)
+        if changed == info["config"]:
+            return "unchanged"
+        await server.call("STREAM.UPDATE", changed)
+        return "updated"
+    finally:
+        await server.close()
+
+
+def _adapted(info: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any]:
+    config, layout = dict(info["config"]), noted_layout(wanted)
+    if layout is None:
+        raise ValueError("the configuration has to come from stream_config")
+    if not layout.is_applied(config) and noted_layout(config) is None:
+        in_use = info["state"]["last_seq"] or config.get("subject_transform")
+        if in_use or "sources" in wanted or config.get("subjects") != wanted["subjects"]:
+            raise SourceError(
+                f"stream {config['name']} has records or subjects without a partition: prepare "
+                f"a second stream with --copy-of {config['name']}"
+            )
+        config["subject_transform"] = wanted["subject_transform"]
+    layout.check(config)
+    return config | {"metadata": {**(config.get("metadata") or {}), **layout.metadata()}}

@@ -1,0 +1,113 @@
+"""Subject templates, and keys as tokens of a subject.
+
+Keys and tokens correspond one to one. The server hashes the token, so whatever a publisher in
+another language writes, its key must lead back to the same token.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+from urllib.parse import unquote_to_bytes
+
+PARTITION: Final = "{partition}"
+KEY: Final = "{key}"
+
+_FORBIDDEN: Final = r"\x00-\x20\x7f.*>\udc80-\udcff"  # the last: bytes that are no UTF-8
+_NO_TOKEN: Final = re.compile(f"[{_FORBIDDEN}]")
+_ESCAPED: Final = re.compile(f"[%{_FORBIDDEN}]")
+
+
+def token_of(key: bytes) -> str:
+    """The key as it is, or percent-encoded where a subject cannot hold it."""
+    text = key.decode(errors="surrogateescape")
+    return _escaped(text) if _NO_TOKEN.search(text) or _is_escaped(text) else text
+
+
+def key_of(token: str) -> bytes:
+    return unquote_to_bytes(token) if _is_escaped(token) else token.encode()
+
+
+def is_token(text: str) -> bool:
+    return bool(text) and not _NO_TOKEN.search(text)
+
+
+def _escaped(text: str) -> str:
+    return _ESCAPED.sub(lambda found: f"%{ord(found[0]) & 0xFF:02X}", text)
+
+
+def _is_escaped(token: str) -> bool:
+    """Whether `token_of` makes it of another key; `50%` and `%41` stand for themselves."""
+    while "%" in token:
+        plain = unquote_to_bytes(token).decode(errors="surrogateescape")
+        if _escaped(plain) != token:
+            return False
+        if _NO_TOKEN.search(plain):
+            return True
+        token = plain
+    return False
+
+
+class Template:
+    """A subject with `{key}`, and with `{partition}` if publishers choose that themselves.
+
+    Without `{partition}` the stream's transform puts it before the key, and the first `*` may stand
+    for `{key}`.
+    """
+
+    def __init__(self, text: str) -> None:
+        tokens = re.sub(r"\{\{ *(\w+) *\}\}", r"{\1}", text.strip()).split(".")
+        self.transformed = PARTITION not in tokens
+        if self.transformed and KEY not in tokens and "*" in tokens:
+            tokens[tokens.index("*")] = KEY
+        _check(text, tokens)
+        self.text = ".".join(tokens)
+        self._published = tokens
+        self._stored = list(tokens)
+        if self.transformed:
+            self._stored.insert(tokens.index(KEY), PARTITION)
+        self._key_at = self._stored.index(KEY) if KEY in tokens else None
+        # Publishers that hash by themselves may let dots pass: such records are not to be lost.
+        self._key_is_rest = not self.transformed and tokens[-1] == KEY
+
+    @property
+    def subjects(self) -> str:
+        """What the stream listens to."""
+        return self._filled(self._published, "*", ">" if self._key_is_rest else "*")
+
+    def filter(self, partition: int) -> str:
+        return self._filled(self._stored, str(partition), ">" if self._key_is_rest else "*")
+
+    def subject(self, partition: int, key: bytes) -> str:
+        """To publish to."""
+        if "*" in self._published or ">" in self._published:
+            raise ValueError(f"{self.text} has wildcards that a key does not fill")
+        return self._filled(self._published, str(partition), token_of(key))
+
+    def key_in(self, subject: str) -> bytes:
+        if (at := self._key_at) is None:
+            return b""
+        return key_of(subject.split(".", at if self._key_is_rest else -1)[at])
+
+    def transform(self, partitions: int) -> dict[str, Any]:
+        parts, number = [], 0
+        for token in self._published:
+            number += token in (KEY, "*")
+            if token == KEY:
+                parts.append(f"{{{{partition({partitions},{number})}}}}")
+            parts.append(f"{{{{wildcard({number})}}}}" if token in (KEY, "*") else token)
+        return {"src": self.subjects, "dest": ".".join(parts)}
+
+    @staticmethod
+    def _filled(tokens: list[str], partition: str, key: str) -> str:
+        return ".".join({PARTITION: partition, KEY: key}.get(token, token) for token in tokens)
+
+
+def _check(text: str, tokens: list[str]) -> None:
+    for token in tokens[:-1] if tokens[-1] == ">" else tokens:
+        if token not in (KEY, PARTITION, "*") and (not is_token(token) or "{" in token):
+            raise ValueError(
+                f"{text!r} is no subject: {token!r} is not a word, *, {KEY} or {PARTITION}"
+            )
+    if max(tokens.count(KEY), tokens.count(PARTITION)) != 1:
+        raise ValueError(f"{text!r} needs one {KEY} or {PARTITION} or both, as in orders.{KEY}")

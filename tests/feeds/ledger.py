@@ -1,0 +1,58 @@
+"""The database that real workers write to, and the judgement of what they wrote."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Any
+
+from tests.feeds.database import Database
+
+
+@dataclass
+class Tally:
+    """Of one feed. The records of each key are numbered from 0."""
+
+    done: set[tuple[str, int]] = field(default_factory=set)
+    out_of_order: int = 0
+    repeated: Counter[str] = field(default_factory=Counter)  # by the fault before
+
+    def count(self, key: str, number: int, fault: str) -> None:
+        if (key, number) in self.done:
+            self.repeated[fault] += 1
+        elif number and (key, number - 1) not in self.done:
+            self.out_of_order += 1
+        self.done.add((key, number))
+
+
+class Ledger:
+    def __init__(self) -> None:
+        self.database = Database()
+        self.tallies: dict[str, Tally] = {}
+        self.fault = "start"
+        self.fatal: tuple[str, str] | None = None  # a member's worker dies in its next such call
+        self.serving: list[Any] = []
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.serving.append(asyncio.current_task())
+        with contextlib.closing(writer), contextlib.suppress(OSError, EOFError):
+            while True:
+                member, verb, *arguments = json.loads(await reader.readuntil())
+                answer = await self._answer(verb, arguments)
+                if self.fatal == (member, verb):
+                    self.fatal, answer = None, "die"
+                if not writer.is_closing():
+                    writer.write(json.dumps(answer).encode() + b"\n")
+
+    async def _answer(self, verb: str, arguments: list[Any]) -> object:
+        if verb == "take_over":
+            return await self.database.take_over(*arguments)
+        if verb == "effect":
+            feed = arguments[0].partition("/")[0]
+            if feed.endswith("database") and not self.database.write(*arguments):
+                return False
+            self.tallies[feed].count(*arguments[3:], self.fault)
+        return True

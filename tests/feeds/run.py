@@ -1,0 +1,199 @@
+"""A real cluster that reads real brokers under steady load, and the faults that it meets."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import sys
+import time
+from collections.abc import AsyncIterator, Sequence
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+from parti_cli import launching
+from parti_cli.devcluster import Part
+from tests.feeds.commands import parti_command
+from tests.feeds.ledger import Ledger, Tally
+from tests.feeds.servers import Broker
+from tests.feeds.sources import source_of
+from tests.process.forking import spawn
+from tests.process.world import World, eventually
+
+KEYS_PER_PARTITION = 3
+BURSTS_PER_S = 20
+CATCH_UP_S = 90.0
+MAY_REPEAT = ("kill", "freeze")
+
+
+class Run(World):
+    def __init__(self, folder: Path, members: int, partitions: int) -> None:
+        super().__init__(folder)
+        self.size, self.partitions = members, partitions
+        self.keys = KEYS_PER_PARTITION * partitions
+        self.ledger = Ledger()
+        self.command: list[str] = []
+        self.published = 0  # to each source
+        self.publishing: asyncio.Task[None] | None = None
+        self.enough = False
+
+    @property
+    def worker_command(self) -> list[str]:
+        return [sys.executable, "-m", *self.command]
+
+    def record(self, number: int) -> tuple[str, int]:
+        return f"k{number % self.keys}", number // self.keys
+
+    async def publish(self, sources: Sequence[Any], rate: int) -> None:
+        assert rate // BURSTS_PER_S <= self.keys, "within a burst there is no order"
+        while not self.enough:
+            burst = range(self.published, self.published + rate // BURSTS_PER_S)
+            records = [
+                one.publish(key, str(n)) for key, n in map(self.record, burst) for one in sources
+            ]
+            await asyncio.gather(asyncio.sleep(1 / BURSTS_PER_S), *records)
+            self.published = burst.stop
+
+    async def caught_up(self, more: int = 0) -> None:
+        """Until every feed has run what is published by now, and so many more."""
+        wanted = set(map(self.record, range(self.published + more)))
+
+        def all_ran() -> bool:
+            if self.publishing.done():
+                self.publishing.result()
+            return all(wanted <= one.done for one in self.ledger.tallies.values())
+
+        await eventually(all_ran, f"nothing is lost after {self.ledger.fault}", CATCH_UP_S)
+
+    @contextlib.asynccontextmanager
+    async def fault(self, name: str) -> AsyncIterator[None]:
+        self.ledger.fault = name
+        yield
+        await self.caught_up(more=self.keys)
+
+    async def admin(self, line: str) -> None:
+        await parti_command(f"{line} --addr {self.cluster.addresses('m1').admin}")
+
+    async def spread(self) -> None:
+        await self.wait_spread(self.size, self.partitions)
+        await self.wait_settled()
+
+    async def start_again(self, member: str) -> None:
+        await asyncio.to_thread(self.cluster.restart, member)
+        await self.spread()
+
+    # --- faults; the graceful ones come first, so that no late repetition is counted as theirs ---
+
+    async def graceful_faults(self) -> None:
+        async with self.fault("drain"):
+            await self.admin("drain m2")
+        async with self.fault("rebalance"):
+            await self.admin("uncordon m2")
+            await self.spread()
+        async with self.fault("stop"):
+            await self.start_again("m3")
+
+    async def moves(self, count: int) -> None:
+        async with self.fault("moves"):
+            for number in range(count):
+                await self.move(0, member := f"m{1 + number % 2}", "m1")
+                await self.wait_owner(0, member, "m1")
+
+    async def split(self, factor: int) -> None:
+        async with self.fault("split"):
+            self.partitions *= factor
+            await self.admin(f"split {self.partitions} --yes")
+            await self.spread()
+
+    async def rolling_update(self) -> float:
+        """Gives its seconds."""
+        began = time.monotonic()
+        async with self.fault("update"):
+            for member in self.cluster.running():
+                await asyncio.to_thread(self.cluster.restart, member)
+            await self.spread()
+            return time.monotonic() - began
+
+    async def crash(self) -> None:
+        async with self.fault("kill"):
+            await self.kill("m2")
+        await self.start_again("m2")
+
+    async def crash_in(self, call: str) -> None:
+        """After an "effect", the last commit ("revoked"), or a release ("assigned")."""
+        async with self.fault("kill"):
+            source, target = ("m1", "m2") if call == "assigned" else ("m2", "m1")
+            await self.move(0, source, "m1")
+            await self.wait_owner(0, source, "m1")
+            await self.caught_up(more=10)
+            self.ledger.fatal = "m2", call
+            await self.move(0, target, "m1")
+            await eventually(lambda: self.ledger.fatal is None, f"the worker has died in {call}")
+            await self.kill("m2", part=Part.WORKER)
+            await self.start_again("m2")
+
+    async def freeze(self, seconds: float, part: Part = Part.ALL) -> None:
+        async with self.fault("freeze"):
+            self.pause("m3", part)
+            await asyncio.sleep(seconds)
+            self.resume("m3", part)
+            await self.spread()
+
+    def complaints(self) -> list[str]:
+        found = []
+        for feed, tally in self.ledger.tallies.items():
+            allowed = () if feed.endswith("database") else MAY_REPEAT
+            repeated = {fault: n for fault, n in tally.repeated.items() if fault not in allowed}
+            if repeated or tally.out_of_order:
+                found.append(f"{feed}: {tally.out_of_order} out of order, repeated: {repeated}")
+        return found
+
+
+@contextlib.asynccontextmanager
+async def started(run: Run, lease_ms: int) -> AsyncIterator[None]:
+    arguments = ["--lease-ttl-ms", str(lease_ms), "--level-after-ms", "0"]
+    with patch.object(launching, "spawn", spawn):
+        try:
+            await run.open(run.size, arguments, run.partitions)
+            yield
+        except BaseException as error:
+            error.add_note(run.logs())
+            raise
+        finally:
+            await run.close()
+
+
+@contextlib.asynccontextmanager
+async def under_load(
+    folder: Path,
+    brokers: Sequence[Broker],
+    partitions: int,
+    *,
+    members: int = 3,
+    rate: int = 200,
+    lease_ms: int = 2_000,
+) -> AsyncIterator[Run]:
+    """Fails at its end if a record was lost, out of order, or repeated without a reason."""
+    run = Run(folder, members, partitions)
+    streams = [(one.kind, one.address, await one.stream(partitions), partitions) for one in brokers]
+    for kind, *_ in streams:
+        run.ledger.tallies |= {f"{kind}-cluster": Tally(), f"{kind}-database": Tally()}
+    async with contextlib.AsyncExitStack() as stack:
+        stack.enter_context(contextlib.closing(run.ledger.database))
+        server = await asyncio.start_server(run.ledger.serve, "127.0.0.1", 0)
+        await stack.enter_async_context(server)
+        stack.push_async_callback(lambda: asyncio.gather(*run.ledger.serving))
+        port = server.sockets[0].getsockname()[1]
+        run.command = ["tests.feeds.worker", str(port), json.dumps(streams)]
+        sources = [await stack.enter_async_context(source_of(*one)) for one in streams]
+        await stack.enter_async_context(started(run, lease_ms))
+        run.publishing = asyncio.create_task(run.publish(sources, rate))
+        try:
+            await run.caught_up(more=run.keys)
+            yield run
+        finally:
+            run.enough = True
+            await run.publishing
+        await run.caught_up()
+        assert not run.complaints(), run.complaints()

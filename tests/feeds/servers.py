@@ -1,0 +1,224 @@
+"""Real brokers on loopback: nats-server, redis-server and Apache Kafka."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import secrets
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Any
+
+from aiokafka import TopicPartition
+from aiokafka.admin import AIOKafkaAdminClient, NewTopic, RecordsToDelete
+from nats import connect
+from redis.asyncio import Redis
+
+from parti.nats import prepare, stream_config
+from parti.nats._server import Server
+from parti_cli import tether
+from tests.feeds.sources import source_of
+from tests.process.ports import HOST, claimed_base_port
+from tests.process.world import eventually
+from tests.programs import program
+
+START_S = 90.0
+
+
+class Broker:
+    kind: str
+
+    def __init__(self, folder: Path, port: int) -> None:
+        self.folder = folder
+        self.port = port
+        self.address = f"{HOST}:{port}"
+        self.relayed_port = port  # for a relay, which listens at `port + 1`
+        self._process: subprocess.Popen[bytes] | None = None
+        folder.mkdir(parents=True, exist_ok=True)
+
+    def command(self) -> list[object]: ...
+
+    async def create(self, name: str, partitions: int) -> None: ...
+
+    async def delete(self, name: str) -> None: ...
+
+    async def trim(self, name: str, keep: int) -> None:
+        """Of a stream with one partition."""
+
+    async def stream(self, partitions: int = 1) -> str:
+        name = f"s{secrets.token_hex(4)}"
+        await self.create(name, partitions)
+        return name
+
+    def source(self, name: str, partitions: int = 1) -> Any:
+        return source_of(self.kind, self.address, name, partitions)
+
+    def start(self) -> None:
+        """In the main thread: the server dies with the thread that started it."""
+        tethered = [sys.executable, "-I", "-S", tether.__file__, os.getpid(), *self.command()]
+        log = self.folder / "log"
+        with log.open("ab") as output:
+            self._process = subprocess.Popen(list(map(str, tethered)), stdout=output, stderr=output)
+        deadline = time.monotonic() + START_S
+        while True:
+            with contextlib.suppress(OSError), socket.create_connection((HOST, self.port)):
+                return
+            assert self._process.poll() is None, log.read_text()
+            assert time.monotonic() < deadline, log.read_text()
+            time.sleep(0.02)
+
+    def kill(self) -> None:
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait()
+
+
+class Nats(Broker):
+    kind = "nats"
+    arguments: tuple[str, ...] = ()
+
+    def command(self) -> list[object]:
+        own = ["-js", "-a", HOST, "-p", self.port, "-sd", self.folder]
+        return [program("nats-server"), *own, *self.arguments]
+
+    async def publish(self, subject: str, *payloads: object) -> None:
+        """As a publisher that knows nothing of parti."""
+        async with await connect(self.address) as client:
+            for payload in payloads:
+                await client.jetstream().publish(subject, str(payload).encode(), timeout=30)
+
+    async def call(self, verb: str, name: str, body: object = None, consumer: str = "") -> Any:
+        server = Server(name, self.address, {})
+        try:
+            return await server.call(verb, body, consumer)
+        finally:
+            await server.close()
+
+    async def create(self, name: str, partitions: int, **settings: Any) -> None:
+        await prepare(stream_config(name, f"{name}.*", partitions, **settings), self.address)
+
+    async def edit(self, name: str) -> None:
+        config = (await self.call("STREAM.INFO", name))["config"]
+        await self.call("STREAM.UPDATE", name, config | {"description": "edited"})
+
+    async def delete(self, name: str) -> None:
+        await self.call("STREAM.DELETE", name)
+
+    async def trim(self, name: str, keep: int) -> None:
+        await self.call("STREAM.PURGE", name, {"keep": keep})
+
+
+class RedisServer(Broker):
+    kind = "redis"
+
+    def command(self) -> list[object]:
+        own = ["--bind", HOST, "--port", self.port, "--dir", self.folder]
+        return [program("redis-server"), *own, "--save", "", "--appendonly", "yes"]
+
+    async def delete(self, name: str) -> None:
+        async with Redis(host=HOST, port=self.port) as redis:
+            await redis.delete(f"{name}:0")
+
+    async def trim(self, name: str, keep: int) -> None:
+        async with Redis(host=HOST, port=self.port) as redis:
+            await redis.xtrim(f"{name}:0", keep, approximate=False)
+
+
+class Kafka(Broker):
+    kind = "kafka"
+
+    def command(self) -> list[object]:
+        frugal = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"]
+        java = [program("java"), *frugal, "-cp", program("kafka") / "*"]
+        settings = self.folder / "server.properties"
+        self.relayed_port = self.port + 2
+        if not settings.exists():
+            settings.write_text(self._settings())
+            tool = ["kafka.tools.StorageTool", "format", "-t", "cGFydGktZm9yLXRlc3RzIQ", "-c"]
+            subprocess.run(
+                [*java, *tool, settings], check=True, capture_output=True, timeout=START_S
+            )
+        return [*java, "kafka.Kafka", settings]
+
+    def _settings(self) -> str:
+        relay, relayed, controller = (f"{HOST}:{self.port + n}" for n in (1, 2, 3))
+        return f"""
+            node.id=1
+            process.roles=broker,controller
+            controller.quorum.voters=1@{controller}
+            controller.listener.names=CONTROLLER
+            listeners=PLAINTEXT://{self.address},RELAYED://{relayed},CONTROLLER://{controller}
+            advertised.listeners=PLAINTEXT://{self.address},RELAYED://{relay}
+            listener.security.protocol.map=PLAINTEXT:PLAINTEXT,RELAYED:PLAINTEXT,CONTROLLER:PLAINTEXT
+            log.dirs={self.folder / "data"}
+            log.cleaner.enable=false
+            log.index.size.max.bytes=65536
+            auto.create.topics.enable=false
+            broker.session.timeout.ms=60000
+            group.initial.rebalance.delay.ms=0
+            offsets.topic.replication.factor=1
+            offsets.topic.num.partitions=1
+        """
+
+    @contextlib.asynccontextmanager
+    async def admin(self) -> AsyncIterator[Any]:
+        admin = AIOKafkaAdminClient(bootstrap_servers=self.address)
+        try:
+            await admin.start()
+            yield admin
+        finally:
+            await admin.close()
+
+    async def create(self, name: str, partitions: int) -> None:
+        async with self.admin() as admin:
+            await admin.create_topics([NewTopic(name, partitions, 1)])
+            await self._until_listed(admin, name, listed=True)
+        async with self.source(name) as topic:
+            await topic.lag(partitions - 1, "")  # waits for its leader
+
+    async def delete(self, name: str) -> None:
+        async with self.admin() as admin:
+            await admin.delete_topics([name])
+            await self._until_listed(admin, name, listed=False)
+
+    async def trim(self, name: str, keep: int) -> None:
+        async with self.source(name) as topic, self.admin() as admin:
+            before = int(await topic.position_at(0, None)) + 1 - keep
+            await admin.delete_records({TopicPartition(name, 0): RecordsToDelete(before)})
+
+    async def _until_listed(self, admin: Any, name: str, *, listed: bool) -> None:
+        async def is_so() -> bool:
+            return (name in await admin.list_topics()) == listed
+
+        await eventually(is_so, f"topic {name} is listed: {listed}")
+
+
+KINDS = {one.kind: one for one in (Nats, RedisServer, Kafka)}
+
+
+@contextlib.contextmanager
+def running(kind: str, folder: Path) -> Iterator[Any]:
+    with claimed_base_port() as port:
+        broker = KINDS[kind](folder / kind, port)
+        try:
+            broker.start()
+            yield broker
+        finally:
+            broker.kill()
+
+
+@contextlib.contextmanager
+def three_nats_servers(folder: Path) -> Iterator[list[Nats]]:
+    with claimed_base_port() as port, contextlib.ExitStack() as stack:
+        routes = [f"nats://{HOST}:{port + 10 + n}" for n in range(3)]
+        servers = [Nats(folder / f"n{n}", port + n) for n in range(3)]
+        for server, route in zip(servers, routes, strict=True):
+            names = ("--name", server.folder.name, "--cluster_name", "three")
+            server.arguments = (*names, "--cluster", route, "--routes", ",".join(routes))
+            stack.callback(server.kill)
+            server.start()
+        yield servers

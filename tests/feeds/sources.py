@@ -1,0 +1,13 @@
+"""A source by the name of its kind; a worker imports only the clients that it needs."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import Any
+
+
+def source_of(kind: str, address: str, name: str, partitions: int) -> Any:
+    module = import_module(f"parti.{kind}")
+    if kind == "redis":
+        return module.RedisStreams(name, address, partitions=partitions)
+    return (module.NatsStream if kind == "nats" else module.KafkaTopic)(name, address)

@@ -1,0 +1,73 @@
+"""Real sidecars, workers and brokers under faults; `python -m tests.bench.feeds` has full sizes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from parti_cli.devcluster import Part
+from tests.bench import feed_rate
+from tests.feeds.ledger import Tally
+from tests.feeds.run import Run, under_load
+from tests.feeds.servers import KINDS, Broker
+from tests.process.world import eventually
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
+
+Brokers = Callable[[str], Broker]
+NEVER_OVER_MS = 30_000  # a lease that no busy machine lets lapse
+
+
+async def test_nothing_graceful_repeats_a_record(tmp_path: Path, brokers: Brokers) -> None:
+    every = [brokers(kind) for kind in KINDS]
+    async with under_load(tmp_path, every, 6, rate=100, lease_ms=NEVER_OVER_MS) as run:
+        await run.graceful_faults()
+        await run.split(2)
+        await run.moves(10)
+
+        async def lag_is_exported() -> bool:
+            with contextlib.suppress(AssertionError):
+                return await run.metric("m3", "parti_feed_lag_records") >= 0
+            return False
+
+        await eventually(lag_is_exported, "the sidecar exports the lag")
+        await run.rolling_update()
+
+
+async def test_kills_freezes_and_a_lost_quorum(tmp_path: Path, brokers: Brokers) -> None:
+    async with under_load(tmp_path, [brokers(kind) for kind in KINDS], 6, rate=100) as run:
+        await run.crash()
+        for part in Part:
+            await run.freeze(3, part)
+        await nothing_starts_without_a_quorum(run)
+        for call in ("effect", "revoked", "assigned"):
+            await run.crash_in(call)
+
+
+async def nothing_starts_without_a_quorum(run: Run) -> None:
+    async with run.fault("freeze"):
+        for member in ("m2", "m3"):
+            run.pause(member, Part.SIDECAR)
+        await asyncio.sleep(3)  # a lease of 2 s is over on every clock
+        first = run.published + run.keys
+        await eventually(lambda: run.published > first + 3 * run.keys, "more is published")
+        late = {run.record(number) for number in range(first, run.published)}
+        assert not any(late & one.done for one in run.ledger.tallies.values())
+        for member in ("m2", "m3"):
+            run.resume(member, Part.SIDECAR)
+        await run.spread()
+
+
+def test_the_tally_notices_disorder_and_repetition() -> None:
+    tally = Tally()
+    for number in (0, 2, 1, 1):
+        tally.count("a", number, "drain")
+    assert (tally.out_of_order, tally.repeated) == (1, {"drain": 1})
+
+
+async def test_the_rate_can_be_measured(tmp_path: Path, nats: Broker) -> None:
+    assert min(await feed_rate.measure(tmp_path, nats, partitions=3, records=2_000)) > 0

@@ -1,0 +1,48 @@
+"""Keys as tokens, subject templates, and the hashes of brokers."""
+
+from __future__ import annotations
+
+import pytest
+from aiokafka.partitioner import DefaultPartitioner
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+
+from parti.feeds._hashes import murmur2
+from parti.nats._subjects import Template, is_token, key_of, token_of
+
+PIECES = ["%", "25", "2E", "2e", "FF", "%C3%BC", "ü", "a"]
+TOKENS = st.lists(st.sampled_from(PIECES), min_size=1, max_size=6).map("".join)
+SEEDED = settings(derandomize=True, deadline=None, suppress_health_check=list(HealthCheck))
+
+
+@SEEDED
+@given(st.binary(min_size=1) | TOKENS.map(str.encode), TOKENS)
+def test_keys_and_tokens_correspond_one_to_one(key: bytes, token: str) -> None:
+    assert is_token(token_of(key))
+    assert key_of(token_of(key)) == key
+    assert token_of(key_of(token)) == token
+
+
+@SEEDED
+@given(st.binary(min_size=1))
+def test_murmur2_is_that_of_kafkas_clients(key: bytes) -> None:
+    assert murmur2(key) % 999_983 == DefaultPartitioner()(key, range(999_983), [])
+
+
+@pytest.mark.parametrize(
+    ("text", "filtered", "subject", "key"),
+    [
+        ("o.*", "o.7.*", "o.7.k", b"k"),
+        ("o.*.{key}.>", "o.*.7.*.>", "o.eu.7.k.x.y", b"k"),
+        ("o.{{partition}}.{{ key }}", "o.7.>", "o.7.with.dots", b"with.dots"),
+        ("o.{partition}.>", "o.7.>", "o.7.x", b""),
+    ],
+)
+def test_templates(text: str, filtered: str, subject: str, key: bytes) -> None:
+    assert (Template(text).filter(7), Template(text).key_in(subject)) == (filtered, key)
+
+
+@pytest.mark.parametrize("text", ["", "o", "o.>", "o..*", "o.p{partition}", "{key}.{key}", "a b.*"])
+def test_wrong_templates_are_refused(text: str) -> None:
+    with pytest.raises(ValueError, match=r"is no subject|needs one"):
+        Template(text)

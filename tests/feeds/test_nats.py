@@ -1,0 +1,228 @@
+"""What is special about JetStream: preparing streams, consumers, and servers in a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+
+import pytest
+from nats import errors
+
+import parti
+from parti.feeds import SourceError
+from parti.nats import NatsStream, _consumer
+from parti.nats._server import ApiError
+from parti.testing import FakeSidecar
+from tests.feeds.commands import parti_command
+from tests.feeds.memory import Seen, checkpoints, stored
+from tests.feeds.relay import relay
+from tests.feeds.servers import Nats, three_nats_servers
+from tests.process.world import eventually
+
+pytestmark = pytest.mark.process
+
+
+@pytest.fixture(autouse=True)
+def _quick_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_consumer, "HEARTBEAT_S", 0.2)
+    monkeypatch.setattr(_consumer, "SILENCE_S", 1.0)
+
+
+async def test_prepare_lets_the_server_choose_partitions(nats: Nats) -> None:
+    line = f"nats prepare SHOP --subject 'shop.*.{{key}}.>' --server {nats.address} --partitions"
+    printed = json.loads(await parti_command(f"{line} 8 --dry-run --max-age 7200"))
+    assert printed["max_age"] == 7_200 * 10**9
+    assert "created" in await parti_command(f"{line} 8")
+    assert "unchanged" in await parti_command(f"{line} 8")
+    assert "in 8 partitions by fnv1a, not" in await parti_command(f"{line} 16", fails=True)
+    keys, seen = ["müller", "50%", "m%C3%BC", *map(str, range(20))], Seen()
+    for key in keys:
+        await nats.publish(f"shop.eu.{key}.paid", 1)
+    async with (
+        FakeSidecar(partitions=8) as sidecar,
+        parti.Worker(seen, sidecar.address, sources=[nats.source("SHOP")]),
+    ):
+        await seen.wait(len(keys))
+    assert seen.by_key() == {key: [1] for key in keys}
+
+
+async def test_a_stream_with_records_is_copied(nats: Nats, sidecar: FakeSidecar) -> None:
+    await nats.call("STREAM.CREATE", "OLD", {"name": "OLD", "subjects": ["old.*"]})
+    await nats.publish("old.a", 1)
+    options, seen = f"--subject 'old.*' --partitions 1 --server {nats.address}", Seen()
+    assert "--copy-of OLD" in await parti_command(f"nats prepare OLD {options}", fails=True)
+    await parti_command(f"nats prepare NEW --copy-of OLD {options}")
+    async with parti.Worker(seen, sidecar.address, sources=[nats.source("NEW")]):
+        await nats.publish("old.a", 2)
+        await seen.wait(2)
+    assert seen.by_key() == {"a": [1, 2]}
+
+
+async def test_publishers_that_choose_the_partition_meet_direct_messages(nats: Nats) -> None:
+    await nats.call("STREAM.CREATE", "OWN", {"name": "OWN", "subjects": ["own.>"]})
+    await nats.publish(f"own.{parti.partition_of('a.b', 8)}.a.b", 1)
+    stream = NatsStream("OWN", nats.address, subject="own.{{partition}}.{{key}}", partitions=8)
+    seen = Seen()
+    async with (
+        FakeSidecar(partitions=8) as sidecar,
+        parti.Worker(seen, sidecar.address, sources=[stream]),
+        parti.Client(sidecar.address) as client,
+    ):
+        await seen.wait(1)
+        await stream.publish("a.b", "2")
+        await client.send(key="a.b", payload="3")
+        await seen.wait(3)
+        with pytest.raises(ValueError, match="one line"):
+            await stream.publish("a", headers={"note": "x\r\nNats-Rollup: all"})
+    assert len({(one.key, one.partition) for one in seen.messages}) == 1
+
+
+async def test_streams_that_do_not_fit_are_refused(nats: Nats, sidecar: FakeSidecar) -> None:
+    await nats.create("QUEUE", 1, retention="workqueue")
+    await nats.create("FEW", 1, max_consumers=1)
+    await nats.create("EDITED", 1)
+    config = (await nats.call("STREAM.INFO", "EDITED"))["config"]
+    config["subject_transform"]["dest"] = "EDITED.{{partition(2,1)}}.{{wildcard(1)}}"
+    await nats.call("STREAM.UPDATE", "EDITED", config)
+    await nats.call("STREAM.CREATE", "BARE", {"name": "BARE"})
+    for source, words in [
+        (nats.source("QUEUE"), "retention by limits"),
+        (nats.source("FEW"), "raise max_consumers"),
+        (nats.source("EDITED"), "subject transform"),
+        (nats.source("BARE"), "parti nats prepare"),
+        (NatsStream("FEW", nats.address, key_hash="xxh3"), "the server hashes by fnv1a"),
+    ]:
+        with pytest.raises(SourceError, match=words):
+            await parti.Worker(Seen(), sidecar.address, sources=[source]).run()
+
+
+async def test_consumers_at_their_limit_and_deleted_by_hand(
+    nats: Nats, sidecar: FakeSidecar
+) -> None:
+    async def names() -> list[str]:
+        return (await nats.call("CONSUMER.NAMES", "FULL"))["consumers"] or []
+
+    async def delete_all() -> None:
+        for name in await names():
+            with contextlib.suppress(ApiError):  # one that measured the lag is gone already
+                await nats.call("CONSUMER.DELETE", "FULL", None, name)
+
+    await nats.create("FULL", 1, max_consumers=2)
+    for name in ("a", "b"):
+        request = {"stream_name": "FULL", "config": {"durable_name": name}}
+        await nats.call("CONSUMER.CREATE", "FULL", request, name)
+    seen = Seen()
+    async with parti.Worker(seen, sidecar.address, sources=[nats.source("FULL")]):
+        await stored(sidecar, lambda one: "maximum consumers" in one.error)
+        for number in (1, 2):
+            await delete_all()
+            await nats.publish("FULL.a", number)
+            await seen.wait(number)
+    assert seen.texts == ["1", "2"]
+
+
+async def test_a_full_stream_is_read_although_its_beginning_runs_away(
+    nats: Nats, sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await nats.create("RING", 1, max_msgs=2)
+    seen, pull = Seen(), _consumer.Pulls.pull
+
+    async def too_late(pulls: _consumer.Pulls) -> None:
+        await nats.publish("RING.a", 1, 2, 3)
+        await pull(pulls)
+
+    monkeypatch.setattr(_consumer.Pulls, "pull", too_late)
+    monkeypatch.setattr(_consumer, "SILENCE_S", 30.0)
+    async with parti.Worker(seen, sidecar.address, sources=[nats.source("RING")]):
+        await seen.wait(2)
+        await sidecar.move(0)
+        await seen.wait(4)
+        await stored(sidecar, lambda one: one.gaps == 1)
+
+
+async def test_an_idle_partition_keeps_up_with_retention(nats: Nats) -> None:
+    name, seen = await nats.stream(2), Seen()
+    async with (
+        FakeSidecar(partitions=2) as sidecar,
+        parti.Worker(seen, sidecar.address, sources=[nats.source(name)]),
+        parti.Client(sidecar.address) as client,
+    ):
+
+        async def both_are_at_the_end() -> bool:
+            return [one.position[:2] for one in await checkpoints(client)] == ["3@", "3@"]
+
+        await nats.publish(f"{name}.a", 1, 2, 3)
+        await eventually(both_are_at_the_end, "both positions are at the end")
+
+
+async def test_deliveries_that_are_lost_repeated_and_reordered(
+    nats: Nats, sidecar: FakeSidecar
+) -> None:
+    name, seen = await nats.stream(), Seen()
+    await nats.publish(f"{name}.a", *range(40))
+    plan = [(b"5", "lose"), (b"15", "repeat"), (b"25", "delay"), (b"39", "lose")]
+    spoilt: set[bytes] = set()  # subscriptions: a second fault in one would not count
+
+    async def spoil(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
+        delayed = b""
+        while frame := await reader.readline():
+            what, words = "", frame.split()
+            if words[0] in (b"MSG", b"HMSG"):
+                frame += (body := await reader.readexactly(int(words[-1]) + 2))
+                if plan and body.strip() == plan[0][0] and words[2] not in spoilt:
+                    spoilt.add(words[2])
+                    what = plan.pop(0)[1]
+            yield {"": frame, "repeat": frame * 2}.get(what, b"") + delayed
+            delayed = frame if what == "delay" else b""
+
+    async with (
+        relay(nats, spoil) as address,
+        parti.Worker(seen, sidecar.address, sources=[NatsStream(name, address)]),
+    ):
+        await seen.wait(40)
+    assert (seen.by_key(), plan) == ({"a": list(range(40))}, [])
+
+
+async def insist(call: Callable[[], Awaitable[object]]) -> None:
+    async def worked() -> bool:
+        try:
+            await asyncio.wait_for(call(), 2)
+        except (OSError, errors.Error, ApiError, SourceError):
+            return False
+        return True
+
+    await eventually(worked, "JetStream has a leader", 90)
+
+
+@pytest.mark.timeout(400)
+async def test_each_of_three_servers_is_killed_and_then_two(
+    tmp_path: Path, sidecar: FakeSidecar
+) -> None:
+    with three_nats_servers(tmp_path) as servers:
+        everywhere, seen = [one.address for one in servers], Seen()
+        await insist(lambda: servers[0].create("R3", 1, num_replicas=3))
+        stream = NatsStream("R3", everywhere)
+
+        async def one_more() -> None:
+            number = len(seen.texts)
+            await insist(lambda: stream.publish("a", str(number), {"Nats-Msg-Id": str(number)}))
+            await seen.wait(number + 1)
+
+        async with parti.Worker(seen, sidecar.address, sources=[stream]):
+            await stored(sidecar, lambda one: one.epoch)
+            await one_more()
+            await insist(lambda: servers[0].edit("R3"))
+            for server in servers:
+                server.kill()
+                await one_more()
+                server.start()
+            for server in servers[:2]:
+                server.kill()
+            await stored(sidecar, lambda one: one.error)
+            for server in servers[:2]:
+                server.start()
+            await one_more()
+    assert seen.by_key() == {"a": [0, 1, 2, 3, 4]}
