@@ -315,7 +315,7 @@ def reload(cluster: DevCluster, members: tuple[str, ...]) -> None:
     """
     with _tells_how_far(cluster):
         cluster.reload_workers(members)
-        ended = cluster.workers_ended(members)
+        ended = cluster.workers_ended(members or cluster.running())
     _print_status(cluster)
     _fail_if_ended(cluster, ended)
 
