@@ -50,6 +50,8 @@ class RequestReader:
         return bool(self._target or self._head_bytes)
 
     def feed(self, data: bytes) -> None:
+        if not self._target and data.endswith(b" HTTP/1.0\n", 0, data.find(b"\n") + 1):
+            data = data.replace(b"\n", b"\r\n", 1)  # llhttp would swallow an empty line after it
         self._head_bytes += len(data)
         while data and self.refusal is None:
             try:
@@ -57,8 +59,9 @@ class RequestReader:
                 break
             except httptools.HttpParserUpgrade as upgrade:
                 data = self._without_upgrade() + data[upgrade.args[0] :]
-            except httptools.HttpParserError:
-                self.refusal = self.refusal or plain_response(HTTPStatus.BAD_REQUEST)
+            except httptools.HttpParserError as error:
+                if not isinstance(error.__context__, _StopParsingError):
+                    self.refusal = plain_response(HTTPStatus.BAD_REQUEST)
         if self._head_bytes > HEAD_BYTES_MAX and self.refusal is None:
             self.refusal = plain_response(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
 
@@ -133,7 +136,9 @@ class RequestReader:
     def _new_parser(self) -> None:
         self._parser = httptools.HttpRequestParser(self)
         # Scripts end their lines with LF alone. No proxy in front could read them another way.
-        self._parser.set_dangerous_leniencies(lenient_optional_cr_before_lf=True)
+        self._parser.set_dangerous_leniencies(
+            lenient_optional_cr_before_lf=True, lenient_optional_lf_after_cr=True
+        )
 
     def _refuse(self, answer: HttpResponse) -> NoReturn:
         self.refusal = answer

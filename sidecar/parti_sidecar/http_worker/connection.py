@@ -168,7 +168,7 @@ async def dial(endpoint: WorkerEndpoint, make: Callable[[], Connection]) -> Conn
 
 async def _dial_tcp(host: str, port: int, make: Callable[[], Connection]) -> Connection:
     transport, connection = await asyncio.get_running_loop().create_connection(make, host, port)
-    if transport.get_extra_info("sockname", ())[:2] == (host, port):
+    if (transport.get_extra_info("sockname") or ())[:2] == (host, port):
         connection.close()  # the kernel chose that very port for this end: it met itself
         raise ConnectionRefusedError
     return connection

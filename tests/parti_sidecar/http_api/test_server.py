@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import json
 import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 import pytest
@@ -387,3 +387,37 @@ async def until(condition: Callable[[], bool]) -> None:
     async with asyncio.timeout(DEADLINE_S):
         while not condition():  # noqa: ASYNC110 - waits for any condition
             await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize("leaves", [True, False])
+async def test_a_stream_ends_when_its_caller_leaves_or_stops_reading(
+    monkeypatch: pytest.MonkeyPatch, *, leaves: bool
+) -> None:
+    monkeypatch.setattr(http_connection, "ANSWER_TIMEOUT_S", 0.05)
+    ended = asyncio.Event()
+
+    async def pieces() -> AsyncGenerator[bytes, None]:
+        try:
+            yield b"second" + bytes(0 if leaves else LARGE_BYTES)
+            await asyncio.Event().wait()
+        finally:
+            ended.set()
+
+    async def stream(_request: HttpRequest) -> HttpResponse:
+        return HttpResponse(200, b"first ", stream=pieces())
+
+    async with serving() as (server, address), asyncio.timeout(4 * DEADLINE_S):
+        server.add_routes({"/stream": {"GET": stream}})
+        reader, writer = await asyncio.open_connection(*split_address(address))
+        writer.write(b"GET /stream HTTP/1.1\r\nHost: x\r\n\r\n")
+        if leaves:
+            assert b"content-length" not in await reader.readuntil(b"first second")
+            writer.close()
+        await ended.wait()
+        writer.close()
+
+
+@pytest.mark.parametrize("rest", [b"\n\n", b"\r\nConnection: keep-alive\r\n\r\n"])
+async def test_a_request_of_http_1_0_needs_no_host_and_ends_its_connection(rest: bytes) -> None:
+    async with serving() as (_, address):
+        assert (await talk(address, b"GET /healthz HTTP/1.0" + rest))[0] == 200

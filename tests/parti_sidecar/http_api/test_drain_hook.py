@@ -1,0 +1,50 @@
+"""`GET /wait-for-drain` always ends, and begins no drain."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import Counter
+
+import pytest
+
+from parti_sidecar.http_api import drain_hook
+from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
+
+
+class Member:
+    def __init__(self) -> None:
+        self.begun, self.ended = asyncio.Event(), asyncio.Event()
+
+    async def drain_begun(self) -> None:
+        await self.begun.wait()
+
+    async def hand_over_partitions(self) -> None:
+        assert self.begun.is_set(), "anybody may call the hook"
+        await self.ended.wait()
+
+
+async def ask(member: Member, drain_ms: int, times: int = 1) -> list[HttpResponse]:
+    answers: list[HttpResponse] = []
+    async with asyncio.TaskGroup() as group:
+        hook = drain_hook.DrainHook(member, drain_ms, group.create_task)
+        for _ in range(times):
+            hook._take(HttpRequest("GET", "", "", {}, peer="192.0.2.1"), answers.append)
+    return answers
+
+
+async def test_it_says_how_far_the_drain_came(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(drain_hook, "BEGIN_S", 0.01)
+    member = Member()
+    answers = await ask(member, 3_600_000)
+    member.begun.set()
+    answers += await ask(member, 20)
+    member.ended.set()
+    answers += await ask(member, 3_600_000)
+    told = [(each.status, json.loads(each.body)["drain"]) for each in answers]
+    assert told == [(200, "not begun"), (200, "running"), (200, "ended")]
+
+
+async def test_few_may_wait() -> None:
+    answers = await ask(Member(), 1, drain_hook.WAITING_MAX + 1)
+    assert Counter(each.status for each in answers) == {200: drain_hook.WAITING_MAX, 429: 1}

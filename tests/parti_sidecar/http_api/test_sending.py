@@ -1,0 +1,175 @@
+"""Messages from the HTTP entry through a real router to an HTTP server, singly and in batches."""
+
+from __future__ import annotations
+
+import asyncio
+from unittest.mock import Mock
+
+import pytest
+
+from parti_sidecar.config.connections import Connections
+from parti_sidecar.http_api import batches, connection
+from parti_sidecar.http_api.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX, HttpServer
+from parti_sidecar.process.open_files import connections_for, http_connections_for
+from tests.parti_sidecar.driver_world import until
+from tests.parti_sidecar.http_rig import running
+
+POST = b"POST /v1/send?key=a HTTP/1.1\r\nHost: localhost\r\n"
+TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+
+
+async def test_headers_travel_and_answers_say_where_it_ran() -> None:
+    async with running(8) as rig, asyncio.TaskGroup() as group:
+        headers = (
+            f"Content-Type: text/csv\r\nTraceParent: {TRACE}\r\nbaggage: a=1\r\nbaggage: b=%20\r\n"
+            "Parti-H-City: Köln %25\r\nCookie: mine\r\n"
+        )
+        posted = group.create_task(rig.post("/v1/send?key=b+%C3%B6", b"hi", headers))
+        request = await rig.app.next()
+        request.answer()
+        travelled = {
+            "content-type": "text/csv",
+            "traceparent": TRACE,
+            "baggage": "a=1,b=%20",
+            "parti-h-city": "K%C3%B6ln %25",
+            "parti-key": "b%20%C3%B6",
+        }
+        assert travelled.items() <= request.headers.items()
+        assert "mine" not in request.headers.values()
+        assert (await posted).headers["parti-partition"] == request.headers["parti-partition"]
+
+
+async def test_large_baggage_is_left_behind_but_large_headers_are_refused() -> None:
+    async with running() as rig:
+        rig.app.echoes = True
+        large = "a" * 8_000
+        assert (await rig.post("/v1/send?key=a", b"", f"baggage: {large}\r\n")).line == "200 OK"
+        told = (await rig.post("/v1/send?key=a", b"", f"parti-h-a: {large}\r\n")).headers
+        assert (told["parti-reason"], told["parti-executed"]) == ("PAYLOAD_TOO_LARGE", "no")
+
+
+@pytest.mark.parametrize(
+    "raw",
+    [
+        POST + b"Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: 2\r\n\r\nhi",
+        POST + b"Transfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\nOrigin: trailer\r\n\r\n",
+        POST.replace(b"\r", b"") + b"Content-Length: 2\n\nhi",
+    ],
+)
+async def test_requests_as_clients_write_them(raw: bytes) -> None:
+    async with running() as rig:
+        rig.app.echoes = True
+        assert [each.body for each in await rig.talk(raw * 2, 2)] == [b"hi", b"hi"]
+
+
+async def test_pipelined_requests_are_answered_in_order_up_to_a_wrong_one() -> None:
+    async with running() as rig:
+        rig.app.echoes = True
+        missing = b"GET /none HTTP/1.1\r\nHost: x\r\n\r\n"
+        raw = POST + b"\r\n" + missing * 1_500 + POST + b"\r\n" + POST + b"Host: twice\r\n\r\n"
+        statuses = [each.line[:3] for each in await rig.talk(raw, 1_503)]
+        assert statuses == ["200", *["404"] * 1_500, "200", "400"]
+
+
+@pytest.mark.parametrize("path", ["/v1/send?key=a", "/v1/send-many"])
+async def test_pages_of_other_sites_cannot_send(path: str) -> None:
+    async with running() as rig:
+        answer = await rig.post(path, b'{"key":"a"}', "Origin: https://a\r\n")
+        assert answer.line == "403 Forbidden"
+
+
+async def test_a_caller_that_writes_far_too_much_still_reads_why() -> None:
+    async with running() as rig:
+        answer = await rig.post("/v1/send?key=a", bytes(16 << 20))
+        assert answer.headers["parti-reason"] == "PAYLOAD_TOO_LARGE"
+
+
+async def test_unanswered_requests_share_a_limit_of_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connection, "UNANSWERED_BYTES_MAX", 1_100_000)
+    async with running() as rig, asyncio.TaskGroup() as group:
+        first = group.create_task(rig.post("/v1/send?key=a", bytes(1 << 20)))
+        request = await rig.app.next()
+        assert (await rig.post("/v1/send?key=a", bytes(1 << 20))).line.startswith("429")
+        request.answer()
+        assert len((await first).body) == 1 << 20
+        await until(lambda: rig.server.local.unanswered_bytes == 0)
+
+
+async def test_a_stranded_sidecar_answers_those_who_wait() -> None:
+    async with running() as rig, asyncio.TaskGroup() as group:
+        posted = group.create_task(rig.post("/v1/send?key=a"))
+        await rig.app.next()
+        await rig.paths.leave(lambda: asyncio.sleep(0))
+        assert (await posted).headers["parti-executed"] == "unknown"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+async def test_each_line_of_a_batch_has_its_own_outcome(encoding: str) -> None:
+    lines = [
+        '{"key": "a", "data": "ä\\n"}',
+        '{"partition": 9}',
+        "",
+        '{"partition": 0, "data_base64": "/w=="}',
+        '{"key": 42, "data": {"n": 1.10}}',
+    ]
+    async with running(1) as rig:
+        rig.app.echoes = True
+        answer = await rig.post("/v1/send-many", "\r\n".join(lines).encode(encoding))
+        assert answer.json_lines == [
+            {"partition": 0, "epoch": 1, "data": "ä\n"},
+            {"reason": "BAD_PARTITION", "executed": "NO", "message": "partition 9, cluster has 1"},
+            {"partition": 0, "epoch": 1, "data_base64": "/w=="},
+            {"partition": 0, "epoch": 1, "data": '{"n": 1.10}'},
+        ]
+        assert (await rig.post("/v1/send-many")).line == "200 OK"
+
+
+async def test_lines_have_the_headers_of_their_request_and_their_own() -> None:
+    async with running() as rig, asyncio.TaskGroup() as group:
+        line = b'{"key": "a", "data": [], "headers": {"b": "2"}}'
+        group.create_task(rig.post("/v1/send-many", line, "Parti-H-A: 1\r\nContent-Type: x/y\r\n"))
+        request = await rig.app.next()
+        request.answer()
+        travelled = {"parti-h-a": "1", "parti-h-b": "2", "content-type": "application/json"}
+        assert travelled.items() <= request.headers.items()
+
+
+@pytest.mark.parametrize(
+    ("second", "says"),
+    [
+        (b"{", "line 2"),
+        (b"{}", "either key or partition"),
+        (b'{"key": "a", "payload": 1}', "payload"),
+        (b'{"partition": -1}', "line 2"),
+        (b'{"key": "a", "data": 1, "data_base64": ""}', "either data or data_base64"),
+        (b'{"key": "\xe4"}', "not utf-8"),
+        pytest.param(b'{"key": "a"}\n' * batches.LINES_MAX, "more than 4096", id="many"),
+    ],
+)
+async def test_a_wrong_line_refuses_the_whole_batch(second: bytes, says: str) -> None:
+    async with running() as rig:
+        answer = await rig.post("/v1/send-many", b'{"key": "a"}\n' + second)
+        assert says in answer.json_lines[0]["message"]
+        assert (answer.headers["parti-executed"], rig.router.stats.accepted) == ("no", 0)
+
+
+async def test_the_answers_of_batches_have_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(batches, "ANSWER_BYTES_MAX", 10)
+    async with running() as rig:
+        rig.app.echoes = True
+        for _ in range(2):
+            kept, dropped = (await rig.post("/v1/send-many", b'{"key": "a"}\n' * 2)).json_lines
+            assert (kept["data"], dropped["executed"]) == ("", "YES")
+
+
+async def test_callers_of_this_machine_cannot_shut_out_the_kubelet() -> None:
+    server = HttpServer(1)
+    peers = ("127.0.0.1", "::1", "192.0.2.1")
+    taken = [server.admit(Mock(owes_a_request=False), peer) is not None for peer in peers]
+    await server.stop()
+    assert taken == [True, False, True]
+
+
+def test_callers_get_the_open_files_that_are_left() -> None:
+    assert http_connections_for(65_536, Connections()) == LOCAL_CONNECTIONS_MAX
+    assert http_connections_for(1_024, connections_for(1_024, 1_024)) == CONNECTIONS_MAX

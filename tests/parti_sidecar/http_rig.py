@@ -1,0 +1,228 @@
+"""A real router between the HTTP entry and the bridge, and an application that a test answers for.
+
+Sockets are real. The lease clock stands still until the test moves it, and the test plays leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+from parti_common.listening_sockets import stop_listening
+from parti_shard.errors import Executed, Failure, Reason
+from parti_shard.ids import BY_KEY, NO_MEMBER, PartitionId
+from parti_shard.state_machine.commands import Cause, Revoke
+from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
+from parti_sidecar.config.kinds import split_address
+from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.http_api.data import DataPaths
+from parti_sidecar.http_api.server import HttpServer
+from parti_sidecar.http_worker.attachment import TICK_S
+from parti_sidecar.http_worker.bridge import Bridge
+from tests.parti_sidecar.driver_world import DEADLINE_S, until
+from tests.parti_sidecar.fake_host import FakeCluster
+from tests.process.ports import claimed_base_port
+
+Sent = asyncio.Future[Outcome | Failure]
+
+
+@dataclass
+class Received:
+    """A request at the application, or an answer at a caller."""
+
+    line: str
+    headers: dict[str, str]
+    body: bytes
+    writer: asyncio.StreamWriter
+
+    @classmethod
+    async def read(cls, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Received:
+        line, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("ascii").split("\r\n")[:-2]
+        headers = {name.lower(): value for name, _, value in (h.partition(": ") for h in lines)}
+        assert len(headers) == len(lines)
+        body = await reader.readexactly(int(headers.get("content-length", "0")))
+        return cls(line.replace("HTTP/1.1", "").strip(), headers, body, writer)
+
+    @property
+    def json_lines(self) -> list[Any]:
+        return [json.loads(line) for line in self.body.splitlines()]
+
+    def answer(self, status: int = 200, body: bytes | None = None, headers: str = "") -> None:
+        body = self.body if body is None else body
+        head = f"HTTP/1.1 {status} X\r\n{headers}Content-Length: {len(body)}\r\n\r\n"
+        self.writer.write(head.encode() + body)
+
+
+class Application:
+    """Hands each request to the test, unless it `echoes`. Probes get `health`; 0: no answer."""
+
+    def __init__(self, port: int) -> None:
+        self.port = port
+        self.echoes = False
+        self.health = 200
+        self.probes: list[str] = []
+        self.requests: asyncio.Queue[Received] = asyncio.Queue()
+        self.connections: dict[asyncio.StreamWriter, asyncio.Task[None]] = {}
+        self._server: asyncio.Server | None = None
+
+    async def listen(self, host: str = "127.0.0.1") -> None:
+        if host.startswith("/"):
+            self._server = await asyncio.start_unix_server(self._accept, host)
+        else:
+            self._server = await asyncio.start_server(self._accept, host, self.port)
+
+    async def stop_listening(self) -> None:
+        if self._server is not None:
+            await stop_listening(self._server)
+
+    async def aclose(self) -> None:
+        await self.stop_listening()
+        for writer in self.connections:
+            writer.transport.abort()
+        await asyncio.gather(*self.connections.values())
+
+    async def next(self) -> Received:
+        return await asyncio.wait_for(self.requests.get(), DEADLINE_S)
+
+    async def gets_nothing(self) -> None:
+        """Over two ticks of the bridge. A slow machine can only make this miss a fault."""
+        await asyncio.sleep(2 * TICK_S)
+        assert self.requests.empty()
+
+    def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.connections[writer] = asyncio.create_task(self._serve(reader, writer))
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with suppress(OSError, asyncio.IncompleteReadError):
+            while True:
+                request = await Received.read(reader, writer)
+                if "parti-epoch" not in request.headers:
+                    self.probes.append(request.line)
+                    if self.health:
+                        request.answer(self.health, b"words")
+                elif self.echoes:
+                    request.answer()
+                else:
+                    self.requests.put_nowait(request)
+        writer.transport.abort()
+        with suppress(OSError):
+            await writer.wait_closed()
+        del self.connections[writer]
+
+
+class Rig:
+    """One member that owns all partitions."""
+
+    def __init__(self, app: Application, partitions: int) -> None:
+        self.app = app
+        self.now_ms = 1_000
+        self.cluster = FakeCluster(1, partitions)
+        self.host = host = self.cluster.nodes[0].host
+        host.now_ms = lambda: self.now_ms  # type: ignore[method-assign]
+        assert host.router is not None
+        assert host.table is not None
+        self.router, self.table = host.router, host.table
+        self.cluster.open_session(host)
+        for partition in range(partitions):
+            self.cluster.grant(partition, host)
+        self.verdicts: Counter[str] = Counter()
+        self.sends = UnarySends(host)
+        self.server = HttpServer()
+        self.paths = DataPaths(Mock(), self.sends, self.server.local.held_max)
+        self.server.add_routes(self.paths.routes)
+        self.address = ""
+
+    def send(self, to: int | bytes, payload: bytes = b"", **more: Any) -> Sent:
+        sent: Sent = asyncio.get_running_loop().create_future()
+        target = (to, b"") if isinstance(to, int) else (BY_KEY, to)
+        more.setdefault("timeout_ms", 100_000)
+        self.sends.submit(SendRequest(*target, payload, **more), sent.set_result)
+        return sent
+
+    async def post(self, target: str, body: bytes = b"", headers: str = "") -> Received:
+        head = f"POST {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n"
+        return (await self.talk(f"{head}{headers}\r\n".encode() + body))[0]
+
+    async def talk(self, raw: bytes, answers: int = 1) -> list[Received]:
+        """Write and close this half, as netcat does."""
+        reader, writer = await asyncio.open_connection(*split_address(self.address))
+        try:
+            writer.write(raw)
+            writer.write_eof()
+            async with asyncio.timeout(3 * DEADLINE_S):
+                return [await Received.read(reader, writer) for _ in range(answers)]
+        finally:
+            writer.close()
+            with suppress(OSError):
+                await writer.wait_closed()
+
+    def passes(self, ms: int) -> None:
+        self.now_ms += ms
+        self.router.tick(self.now_ms)
+        self.host.settle()
+
+    def lease(self, for_ms: int) -> None:
+        session = self.table.members[self.host.me].session
+        self.router.set_lease(session, self.now_ms + for_ms, self.now_ms)
+        self.host.settle()
+
+    def revoke(self, partition: int) -> None:
+        epoch = self.table.epoch[partition]
+        self.cluster.apply(Revoke(PartitionId(partition), epoch, NO_MEMBER, Cause.DRAIN))
+
+    async def grant_again(self) -> list[int]:
+        """Wait until partitions are released, and give them their next epoch."""
+        released: list[int] = []
+
+        def some() -> bool:
+            released.extend(partition for partition, _ in self.host.take_released())
+            return bool(released)
+
+        await until(some)
+        for partition in released:
+            self.cluster.grant(partition, self.host)
+        self.passes(200)  # a partition that was given back rests
+        self.passes(200)  # and so does an origin that was refused
+        return released
+
+    async def attached(self, times: int = 1) -> None:
+        await until(lambda: self.router.stats.workers_attached >= times)
+
+
+async def failure_of(sent: Sent) -> tuple[Reason, Executed, str]:
+    await until(sent.done)
+    failure = sent.result()
+    assert isinstance(failure, Failure)
+    return failure.reason, failure.executed, failure.message
+
+
+@asynccontextmanager
+async def running(
+    partitions: int = 2, *, listens: bool = True, **settings: Any
+) -> AsyncIterator[Rig]:
+    with claimed_base_port() as port:
+        async with aclosing(Application(port)) as app:
+            rig = Rig(app, partitions)
+            settings.setdefault("worker_url", f"localhost:{port}")
+            config = SidecarConfig(data_dir=Path("unused"), **settings)
+            if listens:
+                await app.listen()
+            bridge = asyncio.create_task(Bridge(config, rig.host, rig.verdicts).run())
+            try:
+                rig.address = await rig.server.start("127.0.0.1:0")
+                await rig.attached(int(listens))
+                yield rig
+                rig.router.check_invariants(rig.now_ms)
+                assert not rig.host.failed
+            finally:
+                bridge.cancel()
+                await rig.server.stop()
+                with suppress(asyncio.CancelledError):
+                    await bridge

@@ -1,0 +1,132 @@
+"""When an HTTP server counts as there, and which connections to it are used."""
+
+from __future__ import annotations
+
+from collections import Counter
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from parti_shard.errors import Executed, Reason
+from parti_sidecar.app_api.unary_sends import Outcome
+from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.http_worker import bridge
+from parti_sidecar.http_worker.answers import Answer, Verdict
+from parti_sidecar.http_worker.attachment import FINISH_MS
+from tests.parti_sidecar.driver_world import until
+from tests.parti_sidecar.http_rig import failure_of, running
+
+SILENT, WELL = Answer(Verdict.TIMED_OUT, 0, b""), Answer(Verdict.OK, 200, b"")
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
+async def test_messages_may_be_sent_before_the_application_listens(host: str) -> None:
+    async with running(listens=False) as rig:
+        sent = rig.send(0, b"early")
+        await rig.app.gets_nothing()
+        assert not rig.router.worker_ready
+        await rig.app.listen(host)
+        await rig.attached()
+        rig.passes(200)
+        (await rig.app.next()).answer()
+        assert await sent == Outcome(1, b"early")
+        assert rig.app.probes == []
+
+
+async def test_a_unix_socket(tmp_path: Path) -> None:
+    async with running(listens=False, worker_url=f"unix:{tmp_path}/s:/in") as rig:
+        await rig.app.listen(f"{tmp_path}/s")
+        await rig.attached()
+        rig.send(0)
+        assert (await rig.app.next()).line == "POST /in"
+
+
+async def test_the_end_of_the_process_is_noticed_without_a_message() -> None:
+    async with running() as rig:
+        await rig.app.aclose()
+        await until(lambda: rig.router.stats.workers_lost)
+        rig.passes(rig.host.limits.worker_grace_ms)
+        assert rig.host.take_released() == [(0, 1), (1, 1)]
+
+
+async def test_a_server_that_shuts_down_has_some_time_to_answer() -> None:
+    async with running(3, worker_timeout_ms=3_600_000) as rig:
+        sent = rig.send(0)
+        request = await rig.app.next()
+        hanging = rig.send(1)
+        await rig.app.next()
+        await rig.app.stop_listening()
+        rig.passes(1_000)
+        not_begun = rig.send(2)
+        await rig.app.gets_nothing()
+        request.answer()
+        assert await sent == Outcome(1, b"")
+        while not hanging.done():
+            rig.passes(FINISH_MS // 2)
+            await rig.app.gets_nothing()
+        assert (await failure_of(hanging))[:2] == (Reason.WORKER_LOST, Executed.UNKNOWN)
+        assert not not_begun.done()
+
+
+async def test_a_message_at_the_idle_limit_of_a_server_takes_a_new_connection() -> None:
+    async with running(worker_concurrency=1) as rig:
+        used = []
+        for idle_ms in (0, 400, 1_000):
+            rig.passes(idle_ms)
+            sent = rig.send(0)
+            request = await rig.app.next()
+            request.answer()
+            await sent
+            used.append(request.writer)
+        assert used[0] is used[1] is not used[2]
+        request.answer(408)  # nobody has asked
+        await until(request.writer.is_closing)
+
+
+async def test_the_health_path_decides(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bridge, "PROBE_S_MAX", 0.2)
+    async with running(worker_health_path="/healthz") as rig:
+        rig.app.health = 500
+        await until(lambda: rig.router.stats.workers_lost)
+        asked = len(rig.app.probes)
+        await until(lambda: len(rig.app.probes) > asked + 1)
+        assert rig.router.stats.workers_attached == 1
+        rig.app.health = 200
+        await rig.attached(2)
+        assert set(rig.app.probes) == {"GET /healthz"}
+
+
+async def test_a_silent_server_is_given_up_until_it_answers(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(bridge, "PROBE_S_MAX", 0.2)
+    async with running() as rig:
+        rig.app.health = 0
+        rig.send(0)
+        await rig.app.next()
+        rig.passes(30_000)
+        await until(lambda: len(rig.app.probes) > bridge.FAILURES_MAX + 1)
+        assert (rig.router.stats.workers_lost, rig.router.stats.workers_attached) == (1, 1)
+        rig.app.health = 501
+        await rig.attached(2)
+        assert set(rig.app.probes) == {"OPTIONS *"}
+
+
+async def test_only_failures_in_a_row_count(monkeypatch: pytest.MonkeyPatch) -> None:
+    """None stands for a probe that is not answered while messages are."""
+    script = [SILENT, SILENT, WELL, SILENT, SILENT, None, SILENT, SILENT, SILENT]
+    attachment = Mock()
+
+    async def probe(_bridge: bridge.Bridge, *, asks: bool) -> Answer:
+        assert asks
+        answer = script.pop(0)
+        attachment.pool.answered_ms = int(answer is None)
+        return answer or SILENT
+
+    monkeypatch.setattr(bridge, "PROBE_S_MAX", 0)
+    monkeypatch.setattr(bridge.Bridge, "_probe", probe)
+    config = SidecarConfig(data_dir=Path(), worker_url="unix:unused", worker_health_path="/")
+    await bridge.Bridge(config, Mock(now_ms=lambda: 0), Counter())._watch(attachment)
+    assert script == []
+    attachment.leave.assert_called_once()

@@ -1,0 +1,189 @@
+"""Every row of the table of statuses, and answers as different servers write them."""
+
+from __future__ import annotations
+
+import socket
+from unittest.mock import Mock
+
+import pytest
+
+from parti_shard.errors import Executed, Reason
+from parti_sidecar.app_api.unary_sends import Outcome
+from parti_sidecar.http_worker.answers import retry_after_ms
+from parti_sidecar.http_worker.connection import Connection
+from tests.parti_sidecar.driver_world import until
+from tests.parti_sidecar.http_rig import failure_of, running
+
+UNKNOWN = (Reason.WORKER_LOST, Executed.UNKNOWN)
+
+
+@pytest.mark.parametrize(("status", "body"), [(200, b"\0\xff"), (202, b"later"), (204, b"")])
+async def test_2xx_is_success(status: int, body: bytes) -> None:
+    async with running() as rig:
+        sent = rig.send(0, b"hi")
+        (await rig.app.next()).answer(status, body)
+        assert await sent == Outcome(1, body)
+
+
+@pytest.mark.parametrize("status", [429, 503])
+async def test_busy_keeps_its_place_and_is_asked_again(status: int) -> None:
+    async with running() as rig:
+        first, _ = rig.send(0, b"1"), rig.send(0, b"2")
+        for count, (header, pause_ms) in enumerate(
+            [("", 50), ("", 100), ("Retry-After: 2\r\n", 2_000)]
+        ):
+            (await rig.app.next()).answer(status, b"", header)
+            await until(lambda: rig.verdicts["busy"] > count)  # noqa: B023 - called at once
+            rig.passes(pause_ms - 1)
+            await rig.app.gets_nothing()
+            rig.passes(1)
+        (await rig.app.next()).answer()
+        assert await first == Outcome(1, b"1")
+        assert (await rig.app.next()).body == b"2"
+
+
+async def test_busy_until_the_deadline_is_not_executed() -> None:
+    async with running() as rig:
+        sent = rig.send(0, timeout_ms=1_100)
+        (await rig.app.next()).answer(503, b"warming up", "Retry-After: 1\r\n")
+        assert await failure_of(sent) == (
+            Reason.DEADLINE_EXCEEDED,
+            Executed.NO,
+            "HTTP 503: warming up",
+        )
+
+
+@pytest.mark.parametrize(
+    ("header", "ms"),
+    [(b"0.5", 500), (b"Thu, 01 Jan 1970 00:00:09 GMT", 8_000), (b"-1", 0), (b"nan", 0), (b"", 0)],
+)
+def test_retry_after_is_seconds_or_a_date(header: bytes, ms: int) -> None:
+    assert retry_after_ms(header, 1_000) == ms
+
+
+@pytest.mark.parametrize("status", [502, 504])
+async def test_what_a_proxy_says_is_unknown(status: int) -> None:
+    async with running() as rig:
+        sent = rig.send(0)
+        (await rig.app.next()).answer(status)
+        assert await failure_of(sent) == (*UNKNOWN, f"HTTP {status}")
+
+
+@pytest.mark.parametrize("status", [307, 404, 413, 421, 500])
+async def test_any_other_status_is_a_failed_handler(status: int) -> None:
+    async with running() as rig:
+        sent = rig.send(0, idempotent=True)
+        (await rig.app.next()).answer(status, "ä".encode() * 9_000, "Location: /other\r\n")
+        text = f"HTTP {status}: " + "ä" * 990
+        assert await failure_of(sent) == (Reason.HANDLER_FAILED, Executed.YES, text)
+
+
+async def test_refused_connections_execute_nothing_and_messages_wait() -> None:
+    async with running(1) as rig:
+        rig.send(0)
+        first = await rig.app.next()
+        waiting = [rig.send(0, b"2"), rig.send(0, b"3")]
+        await rig.app.stop_listening()
+        first.answer(headers="Connection: close\r\n")
+        rig.passes(1_000)  # no other connection is used any more
+        await until(lambda: rig.router.stats.workers_lost)
+        assert rig.router.worker_ready, "for the grace"
+        await rig.app.listen()
+        await rig.grant_again()
+        for sent, body in zip(waiting, (b"2", b"3"), strict=True):
+            (await rig.app.next()).answer()
+            assert await sent == Outcome(2, body)
+
+
+@pytest.mark.parametrize(
+    "said",
+    [
+        b"",
+        b"HTTP/1.1 200 OK\r\n",
+        b"HTTP/1.1 100 Continue\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nha",
+        b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nha\r\n",
+        b"hello\r\n",
+    ],
+)
+async def test_a_connection_that_ends_before_the_whole_answer_is_unknown(said: bytes) -> None:
+    async with running() as rig:
+        sent = rig.send(0)
+        request = await rig.app.next()
+        request.writer.write(said)
+        request.writer.close()
+        assert (await failure_of(sent))[:2] == UNKNOWN
+
+
+async def test_an_idempotent_message_is_sent_again_after_a_broken_connection() -> None:
+    async with running() as rig:
+        sent = rig.send(0, b"1", idempotent=True)
+        (await rig.app.next()).writer.close()
+        await until(lambda: rig.router.stats.sent_again)
+        rig.passes(200)
+        (await rig.app.next()).answer()
+        assert await sent == Outcome(1, b"1")
+
+
+async def test_a_hanging_handler_ends_its_epoch_and_no_other_partition_waits() -> None:
+    async with running(worker_timeout_ms=6_000) as rig:
+        hanging, behind = rig.send(0), rig.send(0, b"behind")
+        request = await rig.app.next()
+        rig.app.echoes = True
+        assert await rig.send(1, b"other") == Outcome(1, b"other")
+        rig.passes(6_000)
+        assert (await failure_of(hanging))[:2] == UNKNOWN
+        await until(request.writer.is_closing)
+        assert await rig.grant_again() == [0]
+        assert await behind == Outcome(2, b"behind")
+
+
+async def test_an_impatient_sender_costs_no_epoch_and_no_order() -> None:
+    async with running() as rig:
+        impatient, behind = rig.send(0, timeout_ms=10), rig.send(0)
+        request = await rig.app.next()
+        assert request.headers["parti-timeout-ms"] == "10"
+        rig.passes(1_000)
+        assert (await failure_of(impatient))[:2] == (Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN)
+        await rig.app.gets_nothing()
+        request.answer()
+        (await rig.app.next()).answer()
+        assert await behind == Outcome(1, b"")
+
+
+@pytest.mark.parametrize(
+    "said",
+    [
+        b"HTTP/1.0 200 OK\r\n\r\nhi",
+        b"HTTP/1.1 200 OK\nContent-Length: 2\n\nhi",
+        b"HTTP/1.1 103 Hints\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi",
+        b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nh\r\n1\r\ni\r\n0\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhiHTTP/1.1 204 Twice\r\n\r\n",
+    ],
+)
+async def test_answers_in_every_framing(said: bytes) -> None:
+    async with running() as rig:
+        sent = rig.send(0)
+        request = await rig.app.next()
+        request.writer.write(said)
+        request.writer.close()
+        assert await sent == Outcome(1, b"hi")
+
+
+async def test_answers_have_limits() -> None:
+    async with running(payload_bytes_max=100) as rig:
+        sent = rig.send(0)
+        (await rig.app.next()).answer(body=bytes(101))
+        assert (await failure_of(sent))[:2] == (Reason.PAYLOAD_TOO_LARGE, Executed.YES)
+        sent = rig.send(0)
+        (await rig.app.next()).writer.write(b"HTTP/1.1 200 OK\r\nA: " + b"a" * 70_000)
+        assert "bytes of headers" in (await failure_of(sent))[2]
+
+
+def test_a_head_without_its_body_is_acknowledged_at_once() -> None:
+    transport, reader = Mock(), Connection(Mock(), 100)
+    reader.connection_made(transport)
+    reader.ask(b"")
+    reader.data_received(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n")
+    held = transport.get_extra_info("socket")
+    held.setsockopt.assert_called_once_with(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
