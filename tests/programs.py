@@ -21,7 +21,7 @@ from typing import Final
 
 import pytest
 
-from tests import go_client
+from tests import go_client, http_programs
 from tests.kube.testbed.commands import TestbedError, run, say
 from tests.kube.testbed.host import apt_get
 from tests.kube.testbed.layout import cache_folder
@@ -120,8 +120,10 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "postgres": Packaged("postgresql", "usr/lib/postgresql/*/bin/postgres"),
     "grpc-go": Built(go_client.version(), go_client.build),
     "pyright": npm_package("pyright", "1.1.414"),
+    "curl": Packaged("curl"),
     "socat": Packaged("socat"),
     "nats_go": go_folder(Path(__file__).with_name("bench") / "nats_go"),
+    **{name: Built(version, build) for name, version, build in http_programs.recipes()},
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
     "java": Packaged("default-jre-headless"),
     "kafka": Built("4.0.0", kafka_jars),

@@ -89,7 +89,7 @@ def as_program(command: Sequence[str], environment: Mapping[str, str]) -> Progra
         while "=" in words[0]:
             name, _, value = words.pop(0).partition("=")
             given[name] = value
-    if words[1] == "-P":  # the folder of the tests holds no module that hides another
+    if words[1:2] == ["-P"]:  # the folder of the tests holds no module that hides another
         del words[1]
     if words[:2] != [sys.executable, "-m"]:
         return None

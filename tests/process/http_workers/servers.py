@@ -1,0 +1,58 @@
+"""Clusters of real sidecars whose workers are HTTP servers, and an HTTP client for them."""
+
+from __future__ import annotations
+
+import asyncio
+import http.client
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, closing
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.process.ports import claimed_base_port
+from tests.process.world import World
+
+PARTITIONS = 6
+PATIENT = "timeout_ms=60000"
+
+
+class Told(NamedTuple):
+    status: int
+    headers: http.client.HTTPMessage
+    text: str
+
+
+def ask(address: str, target: str, body: str | None = None) -> Told:
+    with closing(http.client.HTTPConnection(address, timeout=90)) as connection:
+        connection.request("GET" if body is None else "POST", target, body)
+        answer = connection.getresponse()
+        return Told(answer.status, answer.headers, answer.read().decode())
+
+
+async def send(world: World, member: str, query: str, body: str = "") -> Told:
+    address = world.cluster.addresses(member).http
+    return await asyncio.to_thread(ask, address, f"/v1/send?{query}&{PATIENT}", body)
+
+
+@asynccontextmanager
+async def serving(
+    folder: Path, members: int, server: Sequence[object], *arguments: str, lease_ms: int = 20_000
+) -> AsyncIterator[World]:
+    """The lease is long, so that no epoch ends because the machine is busy."""
+    world = World(folder)
+    with claimed_base_port() as base_port, world.cluster as cluster:
+        try:
+            await asyncio.to_thread(
+                cluster.up,
+                members,
+                partitions=PARTITIONS,
+                worker=[str(word) for word in server],
+                http_path="/messages",
+                base_port=base_port,
+                sidecar_arguments=["--lease-ttl-ms", str(lease_ms), *arguments],
+            )
+            await world.wait_spread(members, PARTITIONS)
+            yield world
+        except BaseException as error:
+            error.add_note(world.logs())
+            raise
