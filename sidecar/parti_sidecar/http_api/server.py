@@ -31,13 +31,9 @@ from parti_sidecar.http_api.exchange import (
     HttpResponse,
     MixedRoutes,
     Respond,
-    Routes,
-    json_response,
     plain_response,
 )
 from parti_sidecar.http_api.neighbours import is_loopback
-
-__all__ = ["Handler", "HttpRequest", "HttpResponse", "Routes", "json_response"]
 
 CONNECTIONS_MAX = 64  # from other machines
 LOCAL_CONNECTIONS_MAX = 2_048

@@ -28,7 +28,7 @@ from prometheus_client.registry import Collector
 
 from parti_common.checkpoints import Checkpoint
 from parti_shard.member.router import RouterStats
-from parti_sidecar.http_api.server import Handler, HttpRequest, HttpResponse
+from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
 from parti_sidecar.metrics.meters import DiskMeter, SpanCounts, TableMeter
 from parti_sidecar.rpc.door_stats import DoorStats

@@ -14,8 +14,9 @@ import pytest
 from parti_sidecar.config.kinds import split_address
 from parti_sidecar.http_api import connection as http_connection
 from parti_sidecar.http_api import server as http
+from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
 from parti_sidecar.http_api.pages import ClusterPage, MemberRow, sidecar_routes
-from parti_sidecar.http_api.server import HttpBindError, HttpRequest, HttpResponse, HttpServer
+from parti_sidecar.http_api.server import HttpBindError, HttpServer
 
 DEADLINE_S = 5.0
 LARGE_BYTES = 64 << 20

@@ -15,7 +15,8 @@ from parti_shard.member.router import RouterStats
 from parti_shard.state_machine.commands import Cause
 from parti_shard.state_machine.history import Change, PartitionChange
 from parti_shard.state_machine.table import Phase, Table
-from parti_sidecar.http_api.server import HttpRequest, HttpServer
+from parti_sidecar.http_api.exchange import HttpRequest
+from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.metrics.catalog import CATALOG
 from parti_sidecar.metrics.exposition import (
     MemberReading,
