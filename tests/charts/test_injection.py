@@ -9,7 +9,7 @@ from parti_operator.config import load_config
 from parti_operator.injection.server import PATH
 from parti_operator.kube_api import WEBHOOKS
 from parti_operator.names import SEND_TO_ANNOTATION
-from tests.charts import chart
+from tests.charts import chart, crd
 
 ON = chart.MATRIX["injection"]
 
@@ -45,3 +45,10 @@ def test_only_annotated_pods_of_watched_namespaces_depend_on_it() -> None:
 def test_it_is_refused_without_a_ca() -> None:
     with pytest.raises(helm_python.HelmError, match=r"needs rbac\.secrets"):
         chart.rendered({**ON, "rbac": {"secrets": False}})
+
+
+def test_the_command_on_the_page_turns_it_on() -> None:
+    page = (crd.ROOT / "docs" / "senders.md").read_text(encoding="utf-8")
+    path, _, value = page.partition("--set ")[2].split()[0].partition("=")
+    section, name = path.split(".")
+    assert chart.one(chart.rendered({section: {name: value == "true"}}), WEBHOOKS.name)

@@ -44,7 +44,7 @@ def test_the_sidecar_understands_every_field() -> None:
     assert (config.worker_concurrency, config.worker_timeout_ms) == (7, 60_000)
     assert config.worker_order.value == "key"
     assert (config.worker_health_path, config.worker_partitions_path) == ("/up", "/parts")
-    assert [given[name] for name in given if "TRACING" in name] == list(TRACING.values())
+    assert [config.tracing_endpoint, config.tracing_service_name] == list(TRACING.values())
     assert config_text(cluster) == config_text(cluster_spec()), "released sidecars read this file"
     validate(stateful_set(cluster, 3))
 

@@ -1,0 +1,23 @@
+"""Every example on the page of the PartiCluster is one that the CRD and the operator take."""
+
+from __future__ import annotations
+
+import re
+
+import jsonschema
+import yaml
+
+from parti_operator.spec import parse
+from tests.charts import crd
+from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster
+
+
+def test_the_examples_are_valid() -> None:
+    page = (crd.ROOT / "docs" / "crd.md").read_text(encoding="utf-8")
+    blocks = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
+    assert blocks
+    for block in blocks:
+        resource = particluster(**yaml.safe_load(block)["spec"])
+        jsonschema.Draft202012Validator(crd.schema()).validate(resource)
+        assert not crd.unknown_fields(resource["spec"], crd.schema()["properties"]["spec"], "spec")
+        parse(resource, SIDECAR_IMAGE)
