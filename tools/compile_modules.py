@@ -27,12 +27,14 @@ def settings() -> dict[str, Any]:
 
 
 def libraries() -> dict[str, list[str]]:
-    """The modules of each shared library, by the package that holds the library."""
+    """The modules of each shared library, by the package that it is named after."""
     return dict(settings()["parti"]["compiled"])
 
 
 def copy_packages(folder: Path) -> None:
     """Lay the packages out side by side, as they are installed."""
+    for library in folder.glob("*__mypyc.*"):
+        library.unlink()
     for package in settings()["hatch"]["build"]["targets"]["wheel"]["packages"]:
         copy = folder / Path(package).name
         shutil.rmtree(copy, ignore_errors=True)
@@ -54,7 +56,7 @@ def build_library(folder: Path, package: str) -> None:
             opt_level="2",
             debug_level="0",
             strip_asserts=False,  # they guard the guarantees
-            group_name=f"{package}._compiled",
+            group_name=package,
             target_dir=work,
         )
         command = ["--quiet", "build_ext", "--inplace", "-b", f"{work}/lib", "-t", f"{work}/temp"]

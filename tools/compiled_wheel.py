@@ -38,6 +38,7 @@ class CompiledWheel(BuildHookInterface):  # type: ignore[type-arg]  # its parame
         folder = Path(self.root, "build", "compiled")
         tool = Path(self.root, "tools", "compile_modules.py")
         subprocess.run([sys.executable, tool, folder], check=True)
-        for path in folder.glob(f"parti*/**/*{sysconfig.get_config_var('EXT_SUFFIX')}"):
+        built = f"*{sysconfig.get_config_var('EXT_SUFFIX')}"
+        for path in [*folder.glob(built), *folder.glob(f"parti*/**/{built}")]:
             build_data["force_include"][str(path)] = path.relative_to(folder).as_posix()
         build_data.update(pure_python=False, infer_tag=True)

@@ -65,7 +65,7 @@ def checked_value(value: object) -> bytes:
     return checked(value, "value", limits.KV_VALUE_BYTES_MAX)
 
 
-def header_bytes(headers: Mapping[str, str], bytes_max: int = limits.HEADERS_BYTES_MAX) -> bytes:
+def header_bytes(headers: Mapping[Any, Any], bytes_max: int = limits.HEADERS_BYTES_MAX) -> bytes:
     """Serialize headers once, here: they are relayed as they are."""
     try:
         pairs = dict(headers)

@@ -188,7 +188,8 @@ class Client:
             HandlerFailed: it ran and the handler raised.
         """
         link = self._link or self._open_link()
-        return await link.send(key, partition, payload, headers, timeout, idempotent)
+        future = link.send(key, partition, payload, headers, timeout, idempotent)
+        return await future
 
     async def send_many(
         self,

@@ -7,11 +7,13 @@ import math
 from collections.abc import AsyncIterator, Callable
 from datetime import timedelta
 from decimal import Decimal
+from pathlib import Path
 from typing import Any
 from uuid import UUID
 
 import pytest
 
+import parti
 from parti import Client, Message, NotExecuted, Outgoing, PartiError, Reason, Worker, kv
 from parti.testing import FakeSidecar, run_handler
 
@@ -34,6 +36,9 @@ async def client() -> AsyncIterator[Client]:
             yield opened
 
 
+_PACKAGE = Path(parti.__file__).parent
+
+
 def was_refused(error: BaseException) -> bool:
     """Whether parti raised it itself, and not something that it handed the argument to."""
     trace = error.__traceback__
@@ -41,8 +46,10 @@ def was_refused(error: BaseException) -> bool:
     while trace.tb_next is not None:
         trace = trace.tb_next
     code = trace.tb_frame.f_code.co_filename
+    if code.startswith("parti/"):  # compiled code knows only the end of its source's path
+        code = str(_PACKAGE.parent / code)
     line = linecache.getline(code, trace.tb_lineno).strip()
-    return "/sidecar/parti/" in code and (
+    return Path(code).is_relative_to(_PACKAGE) and (
         line.startswith("raise ") or line == "return await future"
     )
 
