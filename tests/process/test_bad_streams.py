@@ -162,12 +162,12 @@ async def test_malformed_forwards(
     refused(await stream.ends_with(), Reason.MALFORMED_FRAME)
 
 
-async def test_a_forward_to_a_partition_that_does_not_exist(
+async def test_a_forward_to_a_partition_that_no_split_could_make(
     cluster: DevCluster, stream: RawStream
 ) -> None:
     await stream.introduce(hello(await handshake(cluster), STREAM_KINDS["forward"]))
     await stream.send(
-        data(peer_pb2.ForwardFrame(id=[1], partition=[PARTITIONS], epoch=[1], payload=[TWICE]))
+        data(peer_pb2.ForwardFrame(id=[1], partition=[65_536], epoch=[1], payload=[TWICE]))
     )
     kind, body = await stream.read()
     assert kind == DATA
