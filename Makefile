@@ -12,7 +12,7 @@ STAMP := $(VENV)/.installed
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test verify unit quick pure process kube scenarios testbed kube-up kube-down dependencies compiled test-compiled dist bench format proto clean
+.PHONY: help setup demo docs test verify unit quick pure process kube scenarios testbed kube-up kube-down dependencies compiled test-compiled dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -32,6 +32,10 @@ $(STAMP): requirements/dev.txt pyproject.toml
 
 demo: $(STAMP) ## A real cluster on this machine: grows, drains, survives a crash, loses nothing
 	$(BIN)/python -m examples.demo
+
+docs: $(STAMP) ## Build the manual as a site with search, which needs no network
+	$(BIN)/mkdocs build
+	@echo "To read it: $(BIN)/python -m http.server --bind 127.0.0.1 --directory build/site"
 
 test: verify ## All checks and all tests; those of pure machines beside those that wait much
 	$(BIN)/python tools/beside.py "$(MAKE) pure" "$(MAKE) quick process kube"

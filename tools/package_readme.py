@@ -19,7 +19,8 @@ def with_whole_links(text: str, repository: str) -> str:
 
     def whole(found: re.Match[str]) -> str:
         path = f"README.md#{found[2]}" if found[1] else found[2]
-        return f"]({repository}/blob/main/{path})"
+        view = "raw" if path.startswith("docs/images/") else "blob"
+        return f"]({repository}/{view}/main/{path})"
 
     return _LINK.sub(whole, text)
 

@@ -46,7 +46,9 @@ ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 ERRORS_PROTO = ROOT / "proto" / "parti" / "v1" / "errors.proto"
 CRD = ROOT / "manifests" / "crd.yaml"
+ALERTS = ROOT / "charts" / "parti" / "files" / "alerts.yaml"
 HELP_COLUMNS = 100
+_METRIC = re.compile(r"\b(parti_(?!dev_cluster\b)\w+?)(?:_bucket)?\b")
 _SECTION = re.compile(r"(<!-- generated: ([\w-]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 _ENUM = re.compile(r"enum Reason \{(.*?)\n\}", re.DOTALL)
 _VALUE = re.compile(r"REASON_(\w+) = (\d+);(?: *// (.*))?")
@@ -105,6 +107,21 @@ def operator_metrics() -> str:
     """Every metric that the operator makes."""
     catalog = Metrics().catalog
     return _metrics((one.name, one.kind, one.labels, f"{one.text}.") for one in catalog)
+
+
+def alerts() -> str:
+    """The index of the chart's alerts, each with the metrics that it watches."""
+    groups = yaml.safe_load(ALERTS.read_text(encoding="utf-8"))
+    rows = (
+        (
+            f"[{rule['alert']}](#{rule['alert'].lower()})",
+            rule["labels"]["severity"],
+            ", ".join(f"`{name}`" for name in dict.fromkeys(_METRIC.findall(rule["expr"]))),
+        )
+        for rules in groups.values()
+        for rule in rules
+    )
+    return table(("Alert", "Severity", "Metrics"), rows)
 
 
 def _metrics(rows: Iterable[tuple[str, str, Iterable[str], str]]) -> str:
@@ -237,22 +254,13 @@ def _transitions() -> Iterator[tuple[Phase, str, str]]:
 
 
 def partition_life() -> str:
-    """The phases of a partition, as a diagram and as a table."""
-    found = list(_transitions())
-    edges: dict[tuple[str, str], list[str]] = {}
-    for phase, name, result in found:
-        if result and not result.startswith("refused"):
-            after, _, rises = result.partition(", ")
-            edges.setdefault((phase.name, after), []).append(f"{name} ({rises})" if rises else name)
-    lines = ["    [*] --> FREE"]
-    lines += [f"    {a} --> {b}: {', '.join(names)}" for (a, b), names in edges.items()]
-    results = {(phase, name): result or "no effect" for phase, name, result in found}
+    """The phases of a partition, as a table."""
+    results = {(phase, name): result or "no effect" for phase, name, result in _transitions()}
     rows = (
         (f"`{name}`", *(results[phase, name] for phase in Phase))
         for name in (type(command).__name__ for command in _COMMANDS)
     )
-    grid = table(("Command", *(f"in {phase.name}" for phase in Phase)), rows)
-    return "```mermaid\nstateDiagram-v2\n" + "\n".join(lines) + f"\n```\n\n{grid}"
+    return table(("Command", *(f"in {phase.name}" for phase in Phase)), rows)
 
 
 # --- the resource of Kubernetes ---------------------------------------------------------------
@@ -341,6 +349,7 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "crd-rules": crd_rules,
     "crd-spec": lambda: crd_fields("spec"),
     "crd-status": lambda: crd_fields("status"),
+    "alerts": alerts,
     "errors": errors,
     "partition-life": partition_life,
 }
@@ -362,7 +371,7 @@ def stale(folder: Path) -> list[Path]:
     """The pages that differ from what they would be, made anew."""
     return [
         path
-        for path in sorted(folder.glob("*.md"))
+        for path in sorted(folder.rglob("*.md"))
         if (page := path.read_text(encoding="utf-8")) != rendered(page)
     ]
 

@@ -24,7 +24,7 @@ class Images:
 
 
 # What the Dockerfile calls the first ones, in the order of the fields above. They get the names
-# that the chart and the samples use, so that what the README says works here as it stands.
+# that the chart and the samples use, so that what the manual says works here as it stands.
 _TARGETS = ("sidecar", "operator", "example")
 BUILT = Images(
     *(f"ghcr.io/parti-dev/parti-{target}:{VERSION}" for target in _TARGETS),

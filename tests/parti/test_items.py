@@ -21,7 +21,7 @@ from parti._items.names import Names
 from parti._items.runs import Job, Run
 from parti._kv import Kv
 from parti.testing import FakeSidecar
-from tests.test_docs import ROOT, blocks
+from tests.manual.pages import ROOT, blocks
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
 

@@ -1,4 +1,4 @@
-"""The README's section on Kubernetes, pasted command by command into a shell."""
+"""The first cluster of docs/kubernetes.md, pasted command by command into a shell."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ def folder(tmp_path: Path) -> Path:
 def test_every_command_works_as_written_and_prints_what_the_page_says(
     bare: Kubectl, folder: Path
 ) -> None:
-    page = (layout.REPOSITORY / "README.md").read_text()
-    pasted = list(commands(section(page, "On Kubernetes")))
+    page = (layout.REPOSITORY / "docs" / "kubernetes.md").read_text()
+    pasted = list(commands(section(page, "Your first cluster")))
     assert any(one.command.startswith("helm install") for one in pasted)
     for one in pasted:
         assert not difference(one, paste(one, bare, folder))

@@ -26,9 +26,9 @@ from parti_common.grpc_transport import Purpose, open_channel
 from parti_proto import app_pb2, app_pb2_grpc
 from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
 from parti_sidecar.http_api.server import HttpServer
+from tests.manual.pages import ROOT, blocks
 from tests.process.watching.collector import Collector, running_collector
 from tests.process.world import WAIT_S, eventually
-from tests.test_docs import ROOT, blocks
 
 pytestmark = pytest.mark.process
 

@@ -1,0 +1,40 @@
+# The manual as a site: `make docs`. Its navigation is the README's table of pages.
+# A browser must load nothing from elsewhere, which rules out web fonts, `repo_url` and Mermaid.
+site_name: parti
+site_dir: build/site
+strict: true
+use_directory_urls: false
+hooks: [tools/site_pages.py]
+validation:
+  anchors: warn
+theme:
+  name: material
+  font: false
+  features: [navigation.sections, navigation.footer, content.code.copy, search.highlight]
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate}
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc: {permalink: true, toc_depth: 3}
+plugins:
+  - search:
+      separator: '[\s\-,:!=\[\]()"`/?]+|\.(?!\d)'
+      pipeline: [stemmer, stopWordFilter, trimmer]
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [sidecar]
+          options:
+            heading_level: 3
+            show_root_heading: true
+            show_source: false
+            show_bases: false
+            show_if_no_docstring: true
+            show_signature_annotations: true
+            separate_signature: true
+            merge_init_into_class: true
+            inherited_members: true
+            members_order: source
+            filters: ["!^_"]

@@ -1,0 +1,73 @@
+"""The pages of the manual, and the code on them."""
+
+from __future__ import annotations
+
+import ast
+import re
+import shlex
+import textwrap
+from functools import cache
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+DOCS = ROOT / "docs"
+PAGES = [
+    page
+    for pattern in ("*.md", "docs/**/*.md", "charts/*/*.md", "examples/*/*.md")
+    for page in sorted(ROOT.glob(pattern))
+]
+SHELLS = ("sh", "bash", "console")
+_GENERATED = re.compile(r"<!-- generated: .*?<!-- end -->", re.DOTALL)
+_BLOCK = re.compile(r"^ *(```|~~~)([^\n]*)\n(.*?)^ *\1$", re.MULTILINE | re.DOTALL)
+_CODE = re.compile(r"`([^`\n]+)`")
+
+
+def name_of(page: Path) -> str:
+    return page.relative_to(ROOT).as_posix()
+
+
+def written(page: Path) -> str:
+    """A page without its generated sections, which `tools/render_docs.py --check` compares."""
+    return _GENERATED.sub("", page.read_text(encoding="utf-8"))
+
+
+def prose(text: str) -> str:
+    return _BLOCK.sub("", text)
+
+
+def fenced(text: str) -> list[tuple[str, str]]:
+    """Language and code of each block."""
+    return [(language, textwrap.dedent(code)) for _, language, code in _BLOCK.findall(text)]
+
+
+def blocks(page: Path, language: str) -> list[str]:
+    return [code for kind, code in fenced(written(page)) if kind == language]
+
+
+def words(page: Path) -> set[str]:
+    """What stands between backticks in the prose."""
+    return set(_CODE.findall(prose(page.read_text(encoding="utf-8"))))
+
+
+def command_lines(language: str, code: str) -> list[list[str]]:
+    lines = code.replace("\\\n", " ").splitlines()
+    if language == "console":
+        lines = [line[2:] for line in lines if line.startswith("$ ")]
+    return [parts for line in lines if (parts := shlex.split(line, comments=True))]
+
+
+@cache
+def product_strings() -> str:
+    """The product's string literals but its docstrings, a line each; … is a formatted value."""
+    found = []
+    for path in (*ROOT.glob("sidecar/**/*.py"), *ROOT.glob("operator/**/*.py")):
+        docstrings = set()
+        for node in ast.walk(ast.parse(path.read_bytes())):
+            if isinstance(node, ast.Expr):
+                docstrings.add(node.value)
+            elif isinstance(node, ast.JoinedStr):
+                parts = (str(v.value) if isinstance(v, ast.Constant) else "…" for v in node.values)
+                found.append("".join(parts))
+            elif isinstance(node, ast.Constant) and node not in docstrings:
+                found.append(str(node.value))
+    return "\n".join(found)

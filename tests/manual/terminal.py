@@ -1,0 +1,43 @@
+"""Follow a page as a reader does: save its programs, type its commands, compare their output."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.kube.scenarios.console import commands, difference
+from tests.manual.pages import fenced, written
+
+COMMAND_DEADLINE_S = 120
+
+
+def type_in(folder: Path, command: str, exit_code: int = 0) -> str:
+    """What a command prints: to standard output, or to standard error if it is to fail."""
+    foreign = re.compile("PARTI_|PYTEST_|STORE|(?i:.*_proxy)")
+    environment = {name: value for name, value in os.environ.items() if not foreign.match(name)}
+    environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    done = subprocess.run(
+        command,
+        shell=True,
+        cwd=folder,
+        env=environment,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=COMMAND_DEADLINE_S,
+    )
+    assert done.returncode == exit_code, f"{command}\n{done.stdout}{done.stderr}"
+    return done.stderr if exit_code else done.stdout
+
+
+def follow(page: Path, folder: Path) -> None:
+    for language, text in fenced(written(page)):
+        if language == "python":
+            name, _, code = text.removeprefix("# ").partition("\n")
+            (folder / name).write_text(code)
+        for pasted in commands(f"```{language}\n{text}```"):
+            assert not difference(pasted, type_in(folder, pasted.command))

@@ -1,0 +1,110 @@
+"""The programs, sessions and SQL of the pages do what the pages say."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+import sqlite3
+from contextlib import nullcontext
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+import parti
+from parti.testing import FakeSidecar
+from parti_cli.devcluster import DevCluster
+from tests.kube.scenarios.console import commands, difference
+from tests.manual.pages import DOCS, ROOT, blocks, written
+from tests.manual.terminal import follow, type_in
+from tests.programs import program
+
+
+@pytest.mark.process
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("page", ["README.md", "docs/getting-started.md"])
+def test_a_first_session_prints_what_it_shows(page: str, tmp_path: Path) -> None:
+    with DevCluster(tmp_path / ".parti" / "dev"):  # ends what a failed step leaves
+        follow(ROOT / page, tmp_path)
+
+
+@pytest.mark.process
+@pytest.mark.timeout(300)
+def test_the_commands_of_the_store(tmp_path: Path) -> None:
+    program("curl")
+    with DevCluster(tmp_path / ".parti" / "dev"):
+        type_in(tmp_path, "parti dev up -n 1")
+        for pasted in commands(written(DOCS / "kv.md")):
+            printed = type_in(tmp_path, f"parti dev run -- sh -c {shlex.quote(pasted.command)}")
+            assert not difference(pasted, printed)
+
+
+def test_wrong_settings_are_named_as_shown(tmp_path: Path) -> None:
+    [pasted] = commands(written(DOCS / "configuration.md"))
+    assert not difference(pasted, type_in(tmp_path, pasted.command, exit_code=2))
+
+
+async def test_the_programs_of_the_store(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    calls, locks, blocking, test = blocks(DOCS / "kv.md", "python")
+    found: dict[str, Any] = {}
+    exec(calls + locks + test, found)
+    async with FakeSidecar() as sidecar, parti.Client(sidecar.address) as client:
+        monkeypatch.setenv("PARTI_ADDRESS", sidecar.address)
+        await found["main"]()
+        assert sidecar.store.value("config/colour") == b"red"
+        await found["work"](client)
+        await asyncio.to_thread(exec, blocking, found)
+    printed = capsys.readouterr().out
+    assert printed.count("writing the report") == printed.count("starting") == 2
+    await found["test_a_lock_is_lost_with_its_session"]()
+
+
+async def test_the_fencing_page_reads_after_it_has_raised_the_fence() -> None:
+    fences: dict[int, int] = {}
+
+    async def raise_fence(_transaction: None, partition: int, epoch: int) -> None:
+        fences[partition] = epoch
+
+    async def load(_transaction: None, partition: int) -> int:
+        return fences[partition]
+
+    found: dict[str, Any] = {"raise_fence": raise_fence, "load": load, "state": {}}
+    found["database"] = SimpleNamespace(transaction=nullcontext)
+    exec(blocks(DOCS / "fencing.md", "python")[0], found)
+    await found["on_assigned"](7, 3)
+    assert found["state"] == {7: 3}
+
+
+async def test_typed_keys_are_one_key_after_the_page_has_normalized_them() -> None:
+    found: dict[str, Any] = {}
+    exec("\n".join(blocks(DOCS / "sdk.md", "python")), found)
+    mac, windows = "cafe\u0301", "caf\u00e9"
+    partition_of = FakeSidecar(partitions=65_536).partition_of
+    assert partition_of(mac) != partition_of(windows)
+    assert partition_of(found["key_of"](mac)) == partition_of(found["key_of"](f" {windows} "))
+
+
+def test_the_sql_of_the_fencing_page_fences() -> None:
+    create, fence, update, seen = blocks(DOCS / "fencing.md", "sql")
+    database = sqlite3.connect(":memory:", isolation_level=None)
+    try:
+        database.execute(create)
+        changed = [
+            database.execute(fence, {"partition": 7, "epoch": epoch}).rowcount
+            for epoch in (3, 3, 5, 3, 4, 6)
+        ]
+        assert changed == [1, 1, 1, 0, 0, 1]
+        database.execute("CREATE TABLE accounts (id, balance, epoch)")
+        database.execute("INSERT INTO accounts VALUES (1, 0, 5)")
+        rows = [
+            database.execute(update, {"id": 1, "balance": 9, "epoch": epoch}).rowcount
+            for epoch in (4, 5, 6, 5)
+        ]
+        assert rows == [0, 1, 1, 0]
+        database.execute("CREATE TABLE seen (message_id PRIMARY KEY)")
+        assert [database.execute(seen, {"message_id": "a"}).rowcount for _ in range(2)] == [1, 0]
+    finally:
+        database.close()

@@ -1,0 +1,66 @@
+"""The site of `make docs`, in a real browser that can reach only this machine."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer
+from playwright.async_api import Page, async_playwright, expect
+
+from tests.manual.pages import PAGES, ROOT
+from tests.manual.terminal import type_in
+from tests.programs import program
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
+WAIT_MS = 90_000
+ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Path:
+    type_in(ROOT, f"mkdocs build --site-dir '{tmp_path}'")
+    pages = [path.read_text(encoding="utf-8") for path in tmp_path.rglob("*.html")]
+    assert len(pages) == len(PAGES) + 1  # and the one for 404
+    foreign = re.compile(r'<(?:script|link|img)[^>]*"(?:https?:)?//[^"]*')
+    assert foreign.findall("".join(pages)) == []
+    return tmp_path
+
+
+@pytest.fixture
+async def page(site: Path) -> AsyncIterator[Page]:
+    application = web.Application()
+    application.router.add_static("/", site)
+    chromium = program("chromium")
+    expect.set_options(timeout=WAIT_MS)
+    async with TestServer(application) as server, async_playwright() as driver:
+        browser = await driver.chromium.launch(executable_path=chromium, args=[ONLY_LOOPBACK])
+        opened = await browser.new_page(base_url=str(server.make_url("/")))
+        opened.set_default_timeout(WAIT_MS)
+        yield opened
+        await browser.close()
+
+
+async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
+    requests: list[str] = []
+    errors: list[str] = []
+    page.context.on("request", lambda request: requests.append(request.url))
+    page.on("pageerror", lambda error: errors.append(error.message))
+
+    await page.goto("index.html")
+    assert await page.locator("article img").evaluate("image => image.naturalWidth")
+    await page.get_by_placeholder("Search").click()
+    await expect(page.locator(".md-search-result__meta")).to_have_text("Type to start searching")
+    await page.keyboard.insert_text("ImagePullBackOff")
+    await page.keyboard.press("End")  # the search begins when a key is released
+    await page.locator('.md-search-result a[href$="#a-pod-is-not-ready"]').click()
+    await expect(page.locator("article h1")).to_contain_text("Troubleshooting")
+
+    await page.locator(".md-nav--primary").get_by_role("link", name="Python API").click()
+    await expect(page.locator('.doc-function:has([id="parti.Client.send"])')).to_contain_text("key")
+
+    assert [url for url in requests if not url.startswith("http://127.0.0.1:")] == []
+    assert errors == []
