@@ -157,6 +157,7 @@ class Rig:
             writer.write(raw)
             writer.write_eof()
             async with asyncio.timeout(3 * DEADLINE_S):
+                await writer.drain()
                 return [await Received.read(reader, writer) for _ in range(answers)]
         finally:
             writer.close()

@@ -68,15 +68,17 @@ async def test_without_order_a_partition_gets_half_of_the_connections() -> None:
 
 
 async def test_after_a_timeout_nothing_begins_and_the_others_may_finish() -> None:
-    async with running(1, worker_order=WorkerOrder.KEY, worker_timeout_ms=6_000) as rig:
+    async with running(
+        1, worker_order=WorkerOrder.KEY, worker_timeout_ms=6_000, worker_concurrency=4
+    ) as rig:
         hanging = rig.send(b"a")
         await rig.app.next()
         rig.passes(5_000)
         other = rig.send(b"b")
+        rig.send(b"a")  # waits at the gate for a credit
         request = await rig.app.next()
         rig.passes(1_000)
         await failure_of(hanging)
-        rig.send(b"a")
         await rig.app.gets_nothing()
         assert rig.host.take_released() == []
         request.answer()
