@@ -60,6 +60,7 @@ OPEN = ("GET /startupz", "GET /healthz", "GET /readyz", "GET /metrics")
 CLOSED = (
     *("GET /", "POST /v1/send?key=a", "GET /send?partition=0", "GET /get?key=a"),
     *("GET /set?key=a&value=b", "GET /v1/kv/a", "PUT /v1/kv/a", "DELETE /v1/kv/a"),
+    *("POST /v1/send-many", "GET /live/events", "POST /live/order"),
 )
 
 
