@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from tests.mutants.disks import DISKS
+from tests.mutants.entities import ENTITIES
 from tests.mutants.leases import LEASES
 from tests.mutants.levels import LEVELS
 from tests.mutants.messages import MESSAGES
@@ -27,6 +28,7 @@ MUTANTS: Final = (
     *MESSAGES,
     *SPLITS,
     *STORES,
+    *ENTITIES,
     *OPERATING,
 )
 FAST: Final = tuple(mutant for mutant in MUTANTS if mutant.fast)

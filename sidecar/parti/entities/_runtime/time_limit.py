@@ -1,0 +1,38 @@
+"""A time limit that costs nothing for work that never waits, as most turns."""
+
+from __future__ import annotations
+
+import asyncio
+import types
+from collections.abc import Coroutine, Generator
+from typing import Any
+
+
+async def within(timeout_s: float, work: Coroutine[Any, Any, Any], title: str) -> Any:
+    """Await the work; cancel it and raise TimeoutError so long after its first wait."""
+    try:
+        waits_for = work.send(None)
+    except StopIteration as end:
+        return end.value
+    limit = asyncio.timeout(timeout_s)
+    try:
+        async with limit:
+            return await _rest(work, waits_for)
+    except TimeoutError as error:
+        if limit.expired():
+            error.args = (f"{title} ran longer than {timeout_s:g} s",)
+        raise
+
+
+@types.coroutine
+def _rest(work: Coroutine[Any, Any, Any], waits_for: Any) -> Generator[Any, Any, Any]:
+    try:
+        while True:
+            try:
+                yield waits_for
+            except BaseException as error:  # noqa: BLE001 - a cancellation is the work's to see
+                waits_for = work.throw(error)
+            else:
+                waits_for = work.send(None)
+    except StopIteration as end:
+        return end.value

@@ -1,0 +1,113 @@
+"""Sabotages. Entities: one effect for each call, whatever is repeated, moved or split."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from tests.mutants.mutant import Mutant
+
+_TRAPS: Final = "tests/parti/entities/test_traps.py::test_"
+_CALLS: Final = "tests/parti/entities/test_calls.py::test_"
+_STORES: Final = "tests/parti/entities/test_stores.py::test_"
+
+ENTITIES: Final = (
+    Mutant(
+        "receipts-not-read",
+        "a call that is repeated at the next owner counts twice",
+        "parti/entities/_runtime/holdings.py",
+        "Holdings._take",
+        "holding.receipts.restore(row, holding.holds, now_ms)",
+        "pass",
+        (_TRAPS + "an_id_outlives_its_deadline_and_its_owner[sqlite]",),
+    ),
+    Mutant(
+        "id-forgotten-early",
+        "an id is forgotten while its caller may repeat it",
+        "parti/entities/_runtime/calls.py",
+        "Calls._receipt_until_ms",
+        "longer_ms = limits.RECEIPT_MS_MIN if call.generated else self.remember_ms",
+        "longer_ms = 0",
+        (_TRAPS + "an_id_outlives_its_deadline_and_its_owner[sqlite]",),
+    ),
+    Mutant(
+        "doubt-called-saved",
+        "a commit without an answer counts as saved",
+        "parti/entities/_runtime/committer.py",
+        "Committer._write",
+        "self.trouble, otherwise = str(error), Outcome.UNKNOWN",
+        "self.trouble, otherwise = str(error), Outcome.SAVED",
+        (_TRAPS + "an_outcome_in_doubt_is_called_unknown[sqlite]",),
+    ),
+    Mutant(
+        "stale-row-claimed",
+        "a reminder runs after it was deleted",
+        "parti/entities/_runtime/agenda.py",
+        "Agenda.changing",
+        "self._changed[name] = self._turns",
+        "pass",
+        (_TRAPS + "a_look_that_overlaps_a_deletion_runs_nothing[sqlite]",),
+    ),
+    Mutant(
+        "waiting-turns-run",
+        "a move waits for all turns in line",
+        "parti/entities/_runtime/calls.py",
+        "Calls._prepare",
+        "if message.ending or cell.holding.dropped or not message.remaining:",
+        "if cell.holding.dropped or not message.remaining:",
+        (_TRAPS + "a_move_waits_only_for_the_turn_that_runs[sqlite]",),
+    ),
+    Mutant(
+        "unsaved-state-shown",
+        "an answer shows state that may never be saved",
+        "parti/entities/_runtime/calls.py",
+        "_until_saved",
+        "await cell.unsaved.outcome()",
+        "pass",
+        (_TRAPS + "no_answer_shows_what_is_not_saved[sqlite]",),
+    ),
+    Mutant(
+        "refusal-fails-all",
+        "one bad row fails the turns of others",
+        "parti/entities/_runtime/committer.py",
+        "Committer._isolate",
+        "if len(effects) == 1:",
+        "if effects:",
+        (_TRAPS + "a_row_that_the_database_refuses_fails_alone[sqlite]",),
+    ),
+    Mutant(
+        "load-undoes-turn",
+        "a second load overwrites what a turn has done",
+        "parti/entities/_runtime/memory.py",
+        "Memory.load",
+        "if cell.state:",
+        "if False:",
+        (_CALLS + "a_slow_second_load_does_not_undo_a_turn",),
+    ),
+    Mutant(
+        "ids-not-derived",
+        "a repeated shared call repeats its effects",
+        "parti/entities/_model/proxy.py",
+        "_derive",
+        'if not call.id and outer.call.id != "":',
+        "if False:",
+        (_CALLS + "a_move_ends_a_chain_and_its_repeat_has_no_second_effect",),
+    ),
+    Mutant(
+        "ancestor-not-fenced",
+        "the frozen owner of a parent writes after the split",
+        "parti/entities/stores/sqlite.py",
+        "_take",
+        "database.execute(_END_ANCESTORS, fence._asdict())",
+        "pass",
+        (_STORES + "a_descendant_fences_its_ancestors_and_nobody_else[sqlite]",),
+    ),
+    Mutant(
+        "late-commit-applied",
+        "a commit that arrives late overwrites newer state",
+        "parti/entities/stores/sqlite.py",
+        "_commit",
+        "passed = [one for one in writes if one.fence.token in stored]",
+        "passed = list(writes)",
+        (_TRAPS + "a_commit_that_arrives_late_changes_nothing[sqlite]",),
+    ),
+)
