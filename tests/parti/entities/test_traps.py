@@ -138,8 +138,8 @@ async def test_changes_of_one_reminder_share_a_commit(box: Sandbox, store: Tappe
 async def test_a_row_that_the_database_refuses_fails_alone(box: Sandbox, url: str) -> None:
     await execute(url, NO_POISON[url[:6]])
     calls = [box.entity(Log, key).add() for key in [*KEYS, "poison", *KEYS]]
-    (failed,) = (one for one in await gather(*calls, return_exceptions=True) if one not in {1, 2})
-    assert isinstance(failed, parti.HandlerFailed)
+    failed = [one for one in await gather(*calls, return_exceptions=True) if one not in {1, 2}]
+    assert list(map(type, failed)) == [parti.HandlerFailed]
     assert "picky" in str(failed)
     assert await lines_of(box, ["poison", *KEYS]) == [[], *[["x", "x"]] * len(KEYS)]
 
