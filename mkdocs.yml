@@ -21,12 +21,12 @@ markdown_extensions:
 plugins:
   - search:
       separator: '[\s\-,:!=\[\]()"`/?]+|\.(?!\d)'
-      pipeline: [stemmer, stopWordFilter, trimmer]
   - mkdocstrings:
       handlers:
         python:
           paths: [sidecar]
           options:
+            preload_modules: [parti_common]
             heading_level: 3
             show_root_heading: true
             show_source: false

@@ -54,7 +54,7 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
     assert await page.locator("article img").evaluate("image => image.naturalWidth")
     await page.get_by_placeholder("Search").click()
     await expect(page.locator(".md-search-result__meta")).to_have_text("Type to start searching")
-    await page.keyboard.insert_text("ImagePullBackOff")
+    await page.keyboard.insert_text("unschedulable")
     await page.keyboard.press("End")  # the search begins when a key is released
     await page.locator('.md-search-result a[href$="#a-pod-is-not-ready"]').click()
     await expect(page.locator("article h1")).to_contain_text("Troubleshooting")
