@@ -46,7 +46,9 @@ def _confirm(core: Core, message: Message) -> None:
         return
     core.read_only.add(message, core.log.committed)
     core.read_only.receive_ack(core.id, core.read_only.heartbeat_context())
-    broadcast_heartbeat(core)
+    # A learner's answer confirms nothing. Every member reads, to renew its lease, so asking all of
+    # them would cost the square of their number.
+    broadcast_heartbeat(core, voters_only=True)
 
 
 def _answer(core: Core, request: Message, index: int) -> None:

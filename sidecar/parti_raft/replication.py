@@ -73,11 +73,11 @@ def broadcast_append(core: Core) -> None:
             send_append(core, member)
 
 
-def broadcast_heartbeat(core: Core) -> None:
+def broadcast_heartbeat(core: Core, *, voters_only: bool = False) -> None:
     """Tell everybody that this leader is alive, and ask to confirm the waiting reads."""
     context = core.read_only.heartbeat_context()
     for member, progress in core.tracker.progress.items():
-        if member == core.id:
+        if member == core.id or (voters_only and progress.is_learner):
             continue
         # Never a commit beyond what the member is known to hold: its log may differ there.
         commit = min(progress.match_index, core.log.committed)

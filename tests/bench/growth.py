@@ -58,7 +58,7 @@ def _phase(cluster: Cluster, name: str, over: Callable[[], bool]) -> dict[str, f
 
 
 def _idle(cluster: Cluster) -> dict[str, float]:
-    cluster.run(IDLE_MS // 2)
+    cluster.spread_renewals()
     cluster.sent_bytes = 0
     cluster.leader_steps_s.clear()
     cluster.run(IDLE_MS)

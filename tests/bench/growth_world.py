@@ -14,6 +14,7 @@ from parti_raft.replica_values import PersistJob, RestoredState
 from parti_raft.types import ConfState, HardState, LogIndex, Snapshot, Term
 from parti_shard.ids import MemberId, WorkerId
 from parti_shard.leases.own_session import Profile
+from parti_shard.limits import LeaseTimes
 from parti_shard.member.effects import PeerFrame
 from parti_shard.member.member import Member
 from parti_shard.member.settings import MemberSettings
@@ -55,6 +56,13 @@ class Cluster:
         node.member.router.attach_worker(_WORKER, "worker", 100, 10, self.now_ms)
         node.due = True
 
+    def spread_renewals(self) -> None:
+        """Real members do not renew at the same moment, so they rarely share a read round."""
+        for node in self.nodes.values():
+            node.member.session.leader_changed()  # it renews at once
+            node.due = True
+            self.run(max(1, LeaseTimes(LEASE_MS).renew_every_ms // len(self.nodes)))
+
     def run(self, for_ms: int) -> None:
         for _ in range(for_ms):
             self.now_ms += 1
@@ -74,21 +82,22 @@ class Cluster:
         return self.now_ms - begun_ms
 
     def _timed_step(self, node: Node) -> dict[MemberId, PeerFrame]:
-        if not (node.due or node.frames or node.jobs) and self.now_ms % TICK_MS:
+        ticks = (self.now_ms + 7 * node.member.me) % TICK_MS == 0  # each at its own moment
+        if not (ticks or node.due or node.frames or node.jobs):
             return {}
         begun_s = time.thread_time()
-        frames = self._step(node)
+        frames = self._step(node, ticks=ticks)
         if node.member is self.leader:
             self.leader_steps_s.append(time.thread_time() - begun_s)
         return frames
 
-    def _step(self, node: Node) -> dict[MemberId, PeerFrame]:
+    def _step(self, node: Node, *, ticks: bool) -> dict[MemberId, PeerFrame]:
         member, now_ms = node.member, self.now_ms
         for job in node.jobs:
             member.persisted(job)
         for sender, frame in node.frames:
             member.receive(sender, frame.raft, frame.session, now_ms)
-        if now_ms % TICK_MS == 0:
+        if ticks:
             member.tick(now_ms)
         effects = member.turn(now_ms)
         assert not effects.snapshots, "nobody lags here"

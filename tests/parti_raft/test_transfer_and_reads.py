@@ -190,12 +190,19 @@ def test_a_repeated_context_is_not_confirmed_by_an_older_round() -> None:
     assert len(cluster.reads[1]) == 1, "the second read needs a round of its own"
 
 
+def test_a_read_asks_only_the_voters() -> None:
+    cluster = Cluster(learners=(4,))
+    cluster.elect(1).read_index(b"r")
+    assert {each.to for each in cluster.take(1)} == {2, 3}
+
+
 def test_a_learner_confirms_no_read() -> None:
     cluster = Cluster(learners=(4,))
     leader = cluster.elect(1)
     cluster.lose = lambda each: each.sender in (2, 3)
     leader.read_index(b"r")
-    cluster.pump()
+    cluster.tick(1, 1)  # the regular heartbeat asks learners, too
+    assert any(each.context for each in cluster.sent(MessageType.HEARTBEAT) if each.to == 4)
     assert not cluster.reads[1]
 
 
