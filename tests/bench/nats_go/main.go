@@ -47,11 +47,11 @@ func respond(conn *nats.Conn) {
 
 // call gives the milliseconds of each request of one closed loop.
 func call(conn *nats.Conn, end time.Time) (took []float64) {
-	for now := time.Now(); now.Before(end); {
+	for sent := time.Now(); sent.Before(end); {
 		must(conn.Request(subject, payload, timeout))
 		after := time.Now()
-		took = append(took, after.Sub(now).Seconds()*1000)
-		now = after
+		took = append(took, after.Sub(sent).Seconds()*1000)
+		sent = after
 	}
 	return took
 }
