@@ -28,6 +28,7 @@ YOUNG_OBJECTS: Final = 50_000  # between two runs of the garbage collector
 STORE_CALL_S_MAX: Final = 15.0
 STORE_PAUSE_S: Final = 0.1
 GIVE_BACK_S: Final = 0.25
+LEASE_PAUSE_S: Final = 0.05
 RETAKE_PAUSE_S: Final = 1.0
 TAKE_S_MAX: Final = 5.0  # then the partition is given back, for a pod that reaches the database
 COMMIT_BYTES_TARGET: Final = 4 << 20

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -57,6 +58,7 @@ class Calls:
     turns: Turns
     committer: Committer
     scheduler: Scheduler
+    has_lease: Callable[[], bool]
     _shared_count: int = 0
     _refused: dict[DueId, str] = field(default_factory=dict)  # the store would not save its turn
 
@@ -112,9 +114,11 @@ class Calls:
     async def _turn(
         self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
     ) -> bytes:
-        if cell.users > limits.CALLS_PER_ENTITY_MAX:
-            raise BusyError(f"{limits.CALLS_PER_ENTITY_MAX} calls wait for this entity already")
         name = b"" if call.id == "" else receipt_id(message.key, call)
+        if cell.users > limits.CALLS_PER_ENTITY_MAX:
+            if first := cell.holding.receipts.answers.get(name):  # "busy" would deny that it ran
+                return await self._repeated(cell, first, packed=packed)
+            raise BusyError(f"{limits.CALLS_PER_ENTITY_MAX} calls wait for this entity already")
         assert cell.lock is not None
         async with cell.lock:  # before loading, so that no later call overtakes this one
             first = cell.holding.receipts.answers.get(name)
@@ -125,6 +129,9 @@ class Calls:
                 outcome = self.committer.add(effect)
         if first is None:
             return _concluded(await outcome, effect, reply, packed=packed)
+        return await self._repeated(cell, first, packed=packed)
+
+    async def _repeated(self, cell: Cell, first: bytes, *, packed: bool) -> bytes:
         self.common.counts.repeats += 1
         await _until_saved(cell)
         as_it_is = packed or not wire.is_packed(first)
@@ -148,6 +155,9 @@ class Calls:
         """Load the entity, and give back a turn that should not begin after its wait."""
         if not cell.state and not message.ending and message.remaining:
             await self.memory.load(cell, kind)
+        # It waits in its place: given back, it could be overtaken.
+        while not (self.has_lease() or message.ending) and message.remaining:  # noqa: ASYNC110 - three causes
+            await asyncio.sleep(limits.LEASE_PAUSE_S)
         if message.ending or cell.holding.dropped or not message.remaining:
             raise GiveBack("it was still waiting for its entity")
         if self.committer.trouble:

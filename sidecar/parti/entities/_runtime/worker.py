@@ -14,7 +14,7 @@ from parti._arguments import bounded, seconds
 from parti._client import Client
 from parti._limits import CLOSE_MS_MAX
 from parti._lineage import Lineage
-from parti._values import Reply
+from parti._values import Reply, boottime_ms
 from parti._worker import Worker, cut_off
 from parti.entities import _limits as limits
 from parti.entities._model import activity
@@ -77,6 +77,7 @@ class EntityWorker(Worker):
             Turns(common, self._send, _span(turn_timeout, "turn_timeout", 0.001)),
             Committer(common, holdings, scheduler.saved),
             scheduler,
+            self._has_lease,
         )
         self._clients: dict[int, Client] | None = {}  # by depth; None at the end
         self._bug: BaseException | None = None
@@ -148,6 +149,10 @@ class EntityWorker(Worker):
         if depth not in self._clients:
             self._clients[depth] = await Client(self.address).__aenter__()
         return await self._clients[depth].send(**message)
+
+    def _has_lease(self) -> bool:
+        attachment = self._attachment
+        return attachment is not None and boottime_ms() < attachment.runners.lease_until_ms
 
     def _crashed(self, error: BaseException) -> None:
         self._bug = self._bug or error

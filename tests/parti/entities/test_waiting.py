@@ -1,0 +1,46 @@
+"""Calls that wait behind a slow turn of their entity."""
+
+from __future__ import annotations
+
+from asyncio import ensure_future, gather
+
+import pytest
+
+from parti._values import boottime_ms
+from parti.entities import _limits as limits
+from parti.entities.testing import Sandbox
+from tests.parti.entities.kinds import GATES, Log
+from tests.parti.entities.tapped import until
+
+
+async def test_a_turn_in_line_does_not_begin_without_the_lease(box: Sandbox) -> None:
+    log, attachment = box.entity(Log, "a"), box.worker._attachment
+    assert attachment is not None
+    first = ensure_future(log.add_slowly("1"))
+    await GATES["1"].reached.wait()
+    GATES["2"].open.set()
+    rest = gather(log.add_slowly("2"), log.add("3"))
+    cells = box.worker._calls.holdings.of(box.sidecar.partition_of("a")).cells
+    await until(lambda: cells["Log", "a"].users == 3)
+    box.sidecar.set_lease(-1_000)
+    await until(lambda: attachment.runners.lease_until_ms < boottime_ms())
+    GATES["1"].open.set()
+    await first
+    assert not GATES["2"].reached.is_set()
+    box.sidecar.set_lease(600_000)
+    assert list(await rest) == [2, 3]
+
+
+async def test_a_call_that_has_run_is_not_turned_away_as_busy(
+    box: Sandbox, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its caller would get `NotExecuted` when the SDK has repeated it after a lost answer."""
+    call = '{"call": "Log.add", "id": 7}'
+    await box.client.send(key="a", payload=call)
+    monkeypatch.setattr(limits, "CALLS_PER_ENTITY_MAX", 1)
+    slow = ensure_future(box.entity(Log, "a").add_slowly("g"))
+    await GATES["g"].reached.wait()
+    repeat = await box.client.send(key="a", payload=call)
+    GATES["g"].open.set()
+    await slow
+    assert repeat.payload == b'{"ok":1}'
