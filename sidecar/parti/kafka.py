@@ -72,6 +72,8 @@ class KafkaTopic(Source):
         self.name = topic
         self._hash = hash_named(key_hash)
         found = servers_of(servers, "KAFKA_BOOTSTRAP_SERVERS", "127.0.0.1:9092")
+        if any("@" in one for one in found):  # the client would log it as the name of a host
+            raise ValueError("a Kafka server is HOST:PORT: give a password as sasl_plain_password=")
         hosts = [one.rpartition("://")[2] for one in found]
         self._options = {**_DEFAULTS, "bootstrap_servers": hosts, **options, **_FIXED}
         self._clients = contextlib.AsyncExitStack()

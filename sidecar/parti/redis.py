@@ -17,6 +17,7 @@ from parti._arguments import as_bytes, bounded, checked_key
 from parti.feeds import Gap, Progress, Record, Source, SourceError
 from parti.feeds import _limits as limits
 from parti.feeds._hashes import KeyHash, hash_named
+from parti.feeds._settings import checked_url
 from parti_common.extras import why_not_imported
 from parti_common.typed_text import bare
 
@@ -77,7 +78,7 @@ class RedisStreams(Source):
         self._hash = hash_named(key_hash)
         self._layout = f"{partitions} partitions by {key_hash}"
         url = bare(url or os.environ.get("REDIS_URL", "")) or "127.0.0.1"
-        self._url = url if "://" in url else f"redis://{url}"
+        self._url = checked_url(url if "://" in url else f"redis://{url}", "Redis")
         self._options = {
             "max_connections": CONNECTIONS_MAX,
             "socket_timeout": limits.CALL_S_MAX,

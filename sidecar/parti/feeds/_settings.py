@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Sequence
+from urllib.parse import urlsplit
 
 from parti_common.typed_text import bare
 
@@ -13,3 +15,15 @@ def servers_of(given: str | Sequence[str] | None, variable: str, default: str) -
     given = given or os.environ.get(variable, "")
     parts = bare(given).split(",") if isinstance(given, str) else given
     return [server for part in parts if (server := bare(part))] or [default]
+
+
+def checked_url(url: str, broker: str) -> str:
+    """Refuse a URL whose password a client would take for host or port, and quote in errors."""
+    with contextlib.suppress(ValueError):
+        parts = urlsplit(url)
+        if parts.port != 0 and (parts.scheme == "unix" or "@" not in parts.path + parts.fragment):
+            return url
+    raise ValueError(
+        f"the URL of {broker} cannot be read: check its port, and give a password that has any of "
+        "/ ? # , [ ] as the option password="
+    )

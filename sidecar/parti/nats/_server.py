@@ -16,7 +16,7 @@ from nats import errors
 from nats.aio.client import Client
 
 from parti.feeds import SourceError
-from parti.feeds._settings import servers_of
+from parti.feeds._settings import checked_url, servers_of
 from parti.feeds._tasks import SharedCall
 from parti.nats._subjects import is_token
 
@@ -47,7 +47,7 @@ class Server:
         self.on_break: set[Callable[[], None]] = set()
         self.info = SharedCall(lambda: self.call("STREAM.INFO"))
         given = servers_of(servers, "NATS_URL", "127.0.0.1")
-        self._urls = [_whole_url(one) for one in given]
+        self._urls = [checked_url(_whole_url(one), "NATS") for one in given]
         self._options = {"name": "parti", "ping_interval": PING_EVERY_S, **options}
         self._client: Client | None = None
         self._dial = SharedCall(self._connect)
