@@ -44,12 +44,19 @@ async def test_a_start_at_new_holds_before_the_first_effect(
     source = Memory()
     source.add("a", 1)
     feed = Feed(source, positions=database.take_over, start="new")
-    async with parti.Worker(database.handle, sidecar.address, sources=[feed]):
+
+    async def handle(message: Any) -> None:
+        if message.payload != b"no effect":
+            await database.handle(message)
+
+    async with parti.Worker(handle, sidecar.address, sources=[feed]):
         await stored(sidecar, lambda one: one.position == "1")
+        source.add("a", "no effect")
+        await stored(sidecar, lambda one: one.position == "2")
         await sidecar.revoke(0)
         source.add("a", 2)
         await sidecar.assign(0)
-        await stored(sidecar, lambda one: one.position == "2")
+        await stored(sidecar, lambda one: one.position == "3")
     assert database.effects == [("a", 2)]
 
 

@@ -33,10 +33,7 @@ async def first_checkpoint(feed: Feed, tenure: Tenure, kv: Kv) -> tuple[Checkpoi
         _check(stored, source, epoch)
     handled = await position_in_database(feed, tenure)
     first = replace(stored or Checkpoint(epoch), epoch=epoch, handled=handled, lag=None, error="")
-    # The database does not hear of records that were passed over: as long as it agrees with the
-    # checkpoint, the checkpoint knows more.
-    agreed = stored is not None and (feed.positions is None or stored.handled == handled)
-    if first.wanted or not agreed:
+    if first.wanted or stored is None or not _holds(stored, feed, handled):
         wanted = first.wanted or (f"after:{handled}" if handled else feed.start)
         position = await _resolved(source, tenure.partition % source.partitions, wanted)
         first = replace(first, position=position, ahead=(), wanted="")
@@ -85,6 +82,17 @@ def _decoded(slot: Slot, value: bytes) -> Checkpoint:
     if checkpoint is None:
         raise SourceError(f"the key {slot.key} holds no checkpoint: delete it, or rename the feed")
     return checkpoint
+
+
+def _holds(stored: Checkpoint, feed: Feed, handled: str) -> bool:
+    """Whether a checkpoint counts, given the position in the application's database.
+
+    The database does not hear of records that were passed over, so a checkpoint that agrees with it
+    knows more. And to start at "new" a second time would skip what came in between.
+    """
+    if feed.positions is None or stored.handled == handled:
+        return True
+    return not handled and feed.start == "new"
 
 
 def _check(stored: Checkpoint, source: Source, epoch: int) -> None:

@@ -1,0 +1,34 @@
+"""Sidecars make metrics of the checkpoints of their own partitions."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import parti
+from parti.testing import FakeSidecar
+from parti_common.checkpoints import PREFIX, Checkpoint
+from parti_sidecar.metrics.catalog.feeds import FEEDS
+from parti_sidecar.metrics.feeds import owned_checkpoints
+
+
+async def test_only_what_is_owned_present_and_known_counts(sidecar: FakeSidecar) -> None:
+    values = {
+        "a/2/0": Checkpoint(1, lag=100).encoded(),  # before a split
+        "a/16/0": Checkpoint(2, lag=1, gaps=4).encoded(),
+        "a/16/1": Checkpoint(2, lag=2, dead_letters=5, error="stuck").encoded(),
+        "a/16/2": Checkpoint(2, lag=100).encoded(),
+        "b/16/0": Checkpoint(2).encoded(),
+        "c/16/0": b"\xff",
+        "other": b"",
+    }
+    async with parti.Client(sidecar.address) as client:
+        for key, value in values.items():
+            await client.kv.put(PREFIX + key, value)
+    feeds = owned_checkpoints(sidecar.store.store, lambda partition: partition < 2)
+    readings = SimpleNamespace(member=SimpleNamespace(feeds=feeds))
+    assert {one.name: {feed: n for (feed,), n in one.read(readings)} for one in FEEDS} == {
+        "parti_feed_lag_records": {"a": 3},
+        "parti_feed_stalled_partitions": {"a": 1, "b": 0},
+        "parti_feed_dead_letters": {"a": 5, "b": 0},
+        "parti_feed_gaps": {"a": 4, "b": 0},
+    }
