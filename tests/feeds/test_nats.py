@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,7 @@ from nats import errors
 import parti
 from parti.feeds import SourceError
 from parti.nats import NatsStream, _consumer
-from parti.nats._server import ApiError
+from parti.nats._server import ApiError, Server
 from parti.testing import FakeSidecar
 from tests.feeds.commands import parti_command
 from tests.feeds.memory import Seen, checkpoints, stored
@@ -75,6 +76,8 @@ async def test_publishers_that_choose_the_partition_meet_direct_messages(nats: N
         await stream.publish("a.b", "2")
         await client.send(key="a.b", payload="3")
         await seen.wait(3)
+        with pytest.raises(SourceError, match="allows 1000 consumers"):
+            stream.check(512)
         with pytest.raises(ValueError, match="one line"):
             await stream.publish("a", headers={"note": "x\r\nNats-Rollup: all"})
     assert len({(one.key, one.partition) for one in seen.messages}) == 1
@@ -186,6 +189,16 @@ async def test_deliveries_that_are_lost_repeated_and_reordered(
     assert (seen.by_key(), plan) == ({"a": list(range(40))}, [])
 
 
+async def test_a_close_that_is_cancelled_leaves_no_socket(nats: Nats) -> None:
+    server = Server("ANY", nats.address, {})
+    client = await server.client()
+    closing = asyncio.create_task(server.close())
+    await asyncio.sleep(0)
+    closing.cancel()
+    await asyncio.wait({closing})
+    assert client._transport._io_writer.is_closing()
+
+
 async def insist(call: Callable[[], Awaitable[object]]) -> None:
     async def worked() -> bool:
         try:
@@ -204,12 +217,14 @@ async def test_each_of_three_servers_is_killed_and_then_two(
     with three_nats_servers(tmp_path) as servers:
         everywhere, seen = [one.address for one in servers], Seen()
         await insist(lambda: servers[0].create("R3", 1, num_replicas=3))
+        for server in servers:
+            await insist(partial(server.call, "STREAM.INFO", "R3"))
         stream = NatsStream("R3", everywhere)
 
         async def one_more() -> None:
-            number = len(seen.texts)
-            await insist(lambda: stream.publish("a", str(number), {"Nats-Msg-Id": str(number)}))
-            await seen.wait(number + 1)
+            text = str(len(set(seen.texts)))
+            await insist(lambda: stream.publish("a", text))
+            await eventually(lambda: text in seen.texts, f"record {text} has run", 90)
 
         async with parti.Worker(seen, sidecar.address, sources=[stream]):
             await stored(sidecar, lambda one: one.epoch)
@@ -225,4 +240,6 @@ async def test_each_of_three_servers_is_killed_and_then_two(
             for server in servers[:2]:
                 server.start()
             await one_more()
-    assert seen.by_key() == {"a": [0, 1, 2, 3, 4]}
+    # A publisher that insists may store a record twice, so it is the sequences that are judged.
+    sequences = [int(one.position.partition("@")[0]) for one in seen.messages]
+    assert sequences == list(range(1, len(sequences) + 1))

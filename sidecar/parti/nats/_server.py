@@ -77,9 +77,9 @@ class Server:
         return f"$JS.API.{verb}.{self.stream}.{consumer}".removesuffix(".")
 
     async def close(self) -> None:
-        await self.info.close()
-        await self._dial.close()
-        await self._drop()
+        async with contextlib.AsyncExitStack() as closing:  # all of it, also if it is cancelled
+            for step in (self._drop, self._dial.close, self.info.close):
+                closing.push_async_callback(step)
 
     @contextlib.asynccontextmanager
     async def _until_break(self) -> AsyncIterator[None]:
@@ -140,9 +140,14 @@ class Server:
 
 
 async def _close(client: Client) -> None:
-    with contextlib.suppress(Exception):  # of a connection that is broken, or never was one
-        async with asyncio.timeout(ANSWER_S):
-            await client.close()
+    try:
+        with contextlib.suppress(Exception):  # of a connection that is broken, or never was one
+            async with asyncio.timeout(ANSWER_S):
+                await client.close()
+    finally:
+        # A close that was interrupted leaves the socket open, and a second one does nothing.
+        if transport := client._transport:  # noqa: SLF001
+            transport.close()  # type: ignore[no-untyped-call, unused-ignore]
 
 
 def _whole_url(server: str) -> str:
