@@ -18,6 +18,7 @@ from parti_proto import app_pb2
 
 HEADER: Final = "parti-chain"
 LINKS_MAX: Final = 64  # the newest; of a longer chain only the end is known
+_DIGITS_MAX: Final = 10  # no partition has more, and `int` raises for thousands
 _MARK: Final = HEADER.encode()
 
 
@@ -44,7 +45,8 @@ def waiting_partitions(headers: bytes) -> dict[int, str]:
     except DecodeError:
         return {}  # the worker will refuse it
     links = (link for link in chain.split()[-LINKS_MAX:] if link.isascii() and link.isdigit())
-    return {partition: refusal(partition) for partition in map(int, links)}
+    partitions = (int(link) for link in links if len(link) <= _DIGITS_MAX)
+    return {partition: refusal(partition) for partition in partitions}
 
 
 def refusal(partition: int) -> str:

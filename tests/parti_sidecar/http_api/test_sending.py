@@ -173,3 +173,11 @@ async def test_callers_of_this_machine_cannot_shut_out_the_kubelet() -> None:
 def test_callers_get_the_open_files_that_are_left() -> None:
     assert http_connections_for(65_536, Connections()) == LOCAL_CONNECTIONS_MAX
     assert http_connections_for(1_024, connections_for(1_024, 1_024)) == CONNECTIONS_MAX
+
+
+async def test_a_chain_with_an_endless_number_leaves_no_message_unanswered() -> None:
+    lines = b'{"key": "a", "headers": {"parti-chain": "%b"}}\n{"key": "b", "data": "fine"}'
+    async with running() as rig:
+        rig.app.echoes = True
+        answer = await rig.post("/v1/send-many", lines % (b"1" * 5_000))
+        assert answer.json_lines[1]["data"] == "fine"
