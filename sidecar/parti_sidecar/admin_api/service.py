@@ -17,6 +17,7 @@ from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.leader.explain import explain
 from parti_shard.member.member import Member
+from parti_shard.senders import is_sender
 from parti_shard.state_machine.commands import (
     DescribeMember,
     Intent,
@@ -344,7 +345,7 @@ def _unless_leader_away(error: PartiError) -> None:
 def _check_others_stay(leaving: MemberId, table: Table) -> None:
     """The last member cannot be removed: nobody would be left to take over, or to agree to it."""
     others = (record for member, record in table.members.items() if member != leaving)
-    if all(record.intent is Intent.REMOVE for record in others):
+    if all(record.intent is Intent.REMOVE or is_sender(record.name) for record in others):
         text = (
             f"{table.members[leaving].name} is the last member that stays, and cannot be removed:"
             " let another join first, or end the whole cluster: stop its processes and delete their"

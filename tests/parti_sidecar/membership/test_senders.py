@@ -11,6 +11,7 @@ from parti_shard.errors import PartiError
 from parti_shard.ids import MemberId
 from parti_shard.senders import sender_name
 from parti_shard.state_machine.policy import Policy
+from parti_sidecar.admin_api.service import _check_others_stay
 from parti_sidecar.config.kinds import LABEL, BadValueError
 from parti_sidecar.config.settings import Role
 from parti_sidecar.host.host import Applicant
@@ -59,3 +60,11 @@ async def test_senders_wait_until_no_member_is_left_that_would_give_them_a_vote(
         await run.driver.membership.admit(sender(5))
     run.member.leadership.raising.heard(MemberId(2), 2)
     await run.driver.membership.admit(sender(5))
+
+
+async def test_a_sender_does_not_let_the_last_member_be_removed(world: DriverWorld) -> None:
+    run = await world.found()
+    await run.driver.membership.admit(sender(5))
+    _check_others_stay(MemberId(5), run.member.table)
+    with pytest.raises(PartiError, match="the last member that stays"):
+        _check_others_stay(run.member.me, run.member.table)
