@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
+from urllib.parse import urlsplit
 
 from parti_operator import names
 from parti_operator.spec.reading import Section
@@ -40,7 +41,24 @@ def read_settings(spec: Section) -> Iterator[tuple[str, str]]:
     if spec.has("http"):
         yield from _of_http(spec.section("http"))
     if spec.has("tracing"):
-        yield from _texts(spec.section("tracing"), _TRACING_TEXTS)
+        yield from _of_tracing(spec.section("tracing"))
+
+
+def _of_tracing(tracing: Section) -> Iterator[tuple[str, str]]:
+    if tracing.has("endpoint") and not _is_plain_url(tracing.text("endpoint")):
+        text = "must be a URL such as http://collector:4318, without user, password or query"
+        raise tracing.refusal("endpoint", text)
+    return _texts(tracing, _TRACING_TEXTS)
+
+
+def _is_plain_url(text: str) -> bool:
+    """A sidecar does not start with any other, and new senders would get it at once."""
+    try:
+        url = urlsplit(text)
+        has_address = bool((url.hostname or "").encode("idna")) and url.port != 0
+    except ValueError:
+        return False
+    return has_address and not set(text) & set("@?#")
 
 
 def _of_http(http: Section) -> Iterator[tuple[str, str]]:

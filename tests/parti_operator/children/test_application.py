@@ -121,3 +121,10 @@ def test_contradictions_are_refused(spec: dict[str, Any], path: str) -> None:
     with pytest.raises(InvalidSpecError) as caught:
         cluster_spec(**spec)
     assert [problem.path for problem in caught.value.problems] == [f"spec.{path}"]
+
+
+@pytest.mark.parametrize("rest", ["me:secret@otel", "otel/?key=secret", "otel:43180000", ":4318"])
+def test_a_collector_with_which_no_sidecar_would_start_is_refused(rest: str) -> None:
+    with pytest.raises(InvalidSpecError, match=r"spec\.tracing\.endpoint") as caught:
+        cluster_spec(tracing={"endpoint": f"https://{rest}"})
+    assert "secret" not in str(caught.value)
