@@ -9,8 +9,9 @@ import parti
 visits: dict[int, Counter[bytes]] = {}  # by partition: what this process counts now
 
 
-async def on_assigned(partition: int, epoch: int) -> None:
-    print(f"partition {partition} is mine (epoch {epoch})")
+async def on_assigned(partition: int, epoch: int, lineage: parti.Lineage) -> None:
+    # The parameter `lineage` says that this worker is ready for `parti split`.
+    print(f"partition {partition} of {lineage.partitions} is mine (epoch {epoch})")
     visits[partition] = Counter()
 
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import os
+import runpy
 import signal
 import sys
 from pathlib import Path
 
+from parti._lineage import takes_lineage
 from parti.testing import FakeSidecar
 
 ROOT = Path(__file__).parents[2]
@@ -48,3 +50,7 @@ async def test_hello_counts_visits_and_hands_over_at_sigterm() -> None:
                 await server.wait()
     assert server.returncode == 0
     assert said.count("is mine") == said.count("goes elsewhere") == 2
+
+
+def test_hello_can_be_split_without_force() -> None:
+    assert takes_lineage(runpy.run_path(str(APP))["on_assigned"])
