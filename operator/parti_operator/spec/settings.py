@@ -46,7 +46,7 @@ def read_settings(spec: Section) -> Iterator[tuple[str, str]]:
 
 def _of_tracing(tracing: Section) -> Iterator[tuple[str, str]]:
     if tracing.has("endpoint") and not _is_plain_url(tracing.text("endpoint")):
-        text = "must be a URL such as http://collector:4318, without user, password or query"
+        text = "must be a URL such as http://localhost:4318, without user, password or query"
         raise tracing.refusal("endpoint", text)
     return _texts(tracing, _TRACING_TEXTS)
 
