@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextlib
-import itertools
+import logging
 import random
 import threading
 import time
@@ -19,7 +19,10 @@ from tests.bench.entities.cluster import PARTITIONS, WAIT_S, cluster_on
 from tests.bench.entities.workers import Counter, Tally
 from tests.postgres import Postgres
 
+logger = logging.getLogger(__name__)
+
 KEYS: Final = 200
+CALLS_PER_ROUND: Final = 100_000
 FROZEN_S: Final = 3.5  # longer than a lease
 
 
@@ -30,23 +33,19 @@ class Faults:
     chance: random.Random
     done: collections.Counter[str] = field(default_factory=collections.Counter)
 
-    def run(self, enough: threading.Event) -> None:
-        """Cause each fault at least once, and go on until there were enough calls."""
-        faults = (
-            self.move,
-            self.crash_database,
-            self.kill_worker,
-            self.freeze,
-            self.split,
-            self.kill,
-        )
-        for number, fault in enumerate(itertools.cycle(faults)):
-            if number >= len(faults) and enough.is_set():
-                return
-            if fault != self.split or self.done["split"] < 2:
-                time.sleep(self.chance.uniform(0.3, 1.0))
-                fault(self.chance.choice(["m1", "m2", "m3"]))
-                self.done[fault.__name__] += 1
+    def run(self, callers: Callers, calls: int) -> None:
+        """Spread the faults over so many calls: each one hits a cluster that is at work."""
+        each = [self.move, self.crash_database, self.kill_worker, self.freeze, self.kill]
+        plan = each * max(1, calls // CALLS_PER_ROUND)
+        plan.insert(len(plan) // 2, self.split)
+        for number, fault in enumerate(plan, 1):
+            after = max(calls * number // len(plan), callers.calls + KEYS)
+            while callers.calls < after:
+                if callers.ended.wait(0.02):
+                    return
+            logger.info("%s after %d calls", fault.__name__, callers.calls)
+            fault(self.chance.choice(["m1", "m2", "m3"]))
+            self.done[fault.__name__] += 1
 
     def move(self, name: str) -> None:
         member = self.cluster.status(name, WAIT_S).member_id
@@ -54,9 +53,7 @@ class Faults:
             self._ask(name, "Move", admin_pb2.MoveRequest(partition=partition, to_member=member))
 
     def split(self, name: str) -> None:
-        self._ask(
-            name, "Split", admin_pb2.SplitRequest(partitions=2 * PARTITIONS << self.done["split"])
-        )
+        self._ask(name, "Split", admin_pb2.SplitRequest(partitions=2 * PARTITIONS))
 
     def crash_database(self, _: str) -> None:
         self.postgres.crash()
@@ -93,8 +90,7 @@ class Faults:
 @dataclass
 class Callers:
     clients: list[parti.Client]
-    calls_min: int
-    enough: threading.Event = field(default_factory=threading.Event)
+    ended: threading.Event = field(default_factory=threading.Event)
     answers: list[list[int]] = field(default_factory=lambda: [[] for _ in range(KEYS)])
     calls: int = 0
     repeats: int = 0
@@ -103,8 +99,6 @@ class Callers:
     async def call_until(self, end: asyncio.Future[None]) -> None:
         while not end.done():
             serial = self.calls = self.calls + 1
-            if serial >= self.calls_min:
-                self.enough.set()
             begun = time.monotonic()
             self.answers[serial % KEYS].append(await self._until_answered(serial))
             self.slowest_s = max(self.slowest_s, time.monotonic() - begun)
@@ -112,7 +106,7 @@ class Callers:
     async def _until_answered(self, serial: int) -> int:
         for attempt in range(int(WAIT_S)):
             client = self.clients[(serial + attempt) % len(self.clients)]
-            counter = client.entity(Counter, str(serial % KEYS), call_id=str(serial), timeout=1)
+            counter = client.entity(Counter, str(serial % KEYS), call_id=str(serial), timeout=2)
             with contextlib.suppress(parti.NotExecuted, parti.UnknownOutcome):
                 return await counter.add_and_tell(serial)
             self.repeats += 1
@@ -132,18 +126,18 @@ class Callers:
         assert told == (self.calls, sum(range(self.calls + 1))), (told, self.calls)
 
 
-async def exact_under_faults(postgres: Postgres, calls: int, in_flight: int = 256) -> str:
+async def exact_under_faults(postgres: Postgres, calls: int, in_flight: int = 1_024) -> str:
     url = postgres.fresh_url()
     async with contextlib.AsyncExitStack() as stack:
         cluster = stack.enter_context(cluster_on(url))
         clients = [parti.Client(member.addresses.app) for member in cluster.members()]
-        callers = Callers([await stack.enter_async_context(one) for one in clients], calls)
+        callers = Callers([await stack.enter_async_context(one) for one in clients])
         faults = Faults(cluster, postgres, random.Random(1))
-        breaking = asyncio.ensure_future(asyncio.to_thread(faults.run, callers.enough))
+        breaking = asyncio.ensure_future(asyncio.to_thread(faults.run, callers, calls))
         try:
             await asyncio.gather(*(callers.call_until(breaking) for _ in range(in_flight)))
         finally:
-            callers.enough.set()
+            callers.ended.set()
             await breaking
         await callers.check(postgres, url.rpartition("=")[2])
     return (
