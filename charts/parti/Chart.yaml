@@ -23,7 +23,7 @@ annotations:
       version: v1alpha1
       name: particlusters.parti.dev
       displayName: Sharded application
-      description: Pods that share a fixed number of partitions
+      description: Pods that share partitions
   artifacthub.io/crdsExamples: |
     - apiVersion: parti.dev/v1alpha1
       kind: PartiCluster
