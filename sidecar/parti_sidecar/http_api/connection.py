@@ -88,6 +88,11 @@ class Connection(asyncio.Protocol):
         """Whether there is no whole request to answer."""
         return not self._handling and self._blocked is None
 
+    @property
+    def is_writing(self) -> bool:
+        """Whether a part of an answer has not left the process yet."""
+        return self._streaming is None and self._transport.get_write_buffer_size() > 0
+
     def abort(self) -> None:
         """End it without waiting for bytes that nobody takes."""
         self._callers.connections.pop(self, None)

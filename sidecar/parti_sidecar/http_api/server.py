@@ -41,6 +41,7 @@ LOCAL_CONNECTIONS_MAX = 2_048
 LOCAL_IDLE_S = 300.0
 BODY_BYTES_MAX = 1 << 20
 HANDLER_TIMEOUT_S = 30.0
+LAST_ANSWERS_S = 2.0  # at the end, callers have so long to take what was answered
 SWEEP_S = 0.25  # between two looks at the deadlines of all connections
 
 _log = logging.getLogger(__name__)
@@ -94,6 +95,7 @@ class HttpServer:
         """Stop listening and end every connection."""
         if self._server is not None:
             await stop_listening(self._server)
+        await self._finish_writing()
         if self._next_sweep is not None:
             self._next_sweep.cancel()
         for connection in self.connections:
@@ -102,6 +104,12 @@ class HttpServer:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def _finish_writing(self) -> None:
+        for _ in range(round(LAST_ANSWERS_S / SWEEP_S)):
+            if not any(each.is_writing for each in self.local.connections):
+                return
+            await asyncio.sleep(SWEEP_S)
 
     # -- for connections
 

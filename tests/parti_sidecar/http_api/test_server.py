@@ -346,6 +346,18 @@ async def test_stop_ends_connections_and_leaves_no_task() -> None:
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
+async def test_stop_lets_a_large_answer_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http, "LAST_ANSWERS_S", 60.0)
+    monkeypatch.setattr(http_connection, "ANSWER_TIMEOUT_S", 60.0)
+    async with serving() as (server, address):
+        reader, writer = await asyncio.open_connection(*split_address(address))
+        writer.write(b"GET /large HTTP/1.1\r\nHost: x\r\n\r\n")
+        await reader.readuntil(b"\r\n\r\n")
+        _, body = await asyncio.gather(server.stop(), reader.read())
+        writer.close()
+        assert len(body) == LARGE_BYTES
+
+
 async def test_an_occupied_address_is_named() -> None:
     async with serving() as (_, address):
         with pytest.raises(HttpBindError, match=address) as caught:
