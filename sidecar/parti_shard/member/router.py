@@ -41,7 +41,7 @@ class Router:
         self._intake = Intake(self._core, self._gate)
         self._owner = Owner(self._core, self._gate, self._intake)
         self._origin = Origin(self._core)
-        self.worker_follows_splits = True  # of the newest worker, which may come back
+        self.worker_follows_splits = False  # until one says so; it holds while that one is away
         self.observers: list[Observer] = []
 
     def take_dirty(self) -> list[Destination]:

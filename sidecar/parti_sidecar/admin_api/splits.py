@@ -56,10 +56,12 @@ async def check_workers(host: Host, member: Member) -> None:
 
 
 async def _doubt(host: Host, member: Member, other: MemberId, name: str) -> str:
-    ignores = not member.router.worker_follows_splits
+    ignores, attached = not member.router.worker_follows_splits, member.router.worker_ready
     if other != member.me:
         status = await status_at(host, other)
         if status is None:
             return f"{name} could not be asked about its worker"
-        ignores = status.worker_ignores_splits
+        ignores, attached = status.worker_ignores_splits, status.worker_attached
+    if ignores and not attached:
+        return f"{name} has no worker that could be asked"
     return f"the worker of {name} does not follow splits" if ignores else ""

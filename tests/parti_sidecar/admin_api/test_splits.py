@@ -29,3 +29,13 @@ async def test_a_member_that_does_not_answer_stops_a_split(monkeypatch: pytest.M
         await until(lambda: len(run.member.table.sessions) == 2)
         with pytest.raises(PartiError, match="m2 could not be asked"):
             await splits.check_workers(run.driver, run.member)
+
+
+async def test_a_member_that_has_met_no_worker_stops_a_split(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with drivers(monkeypatch) as world:
+        run = await world.found()
+        await until(lambda: len(run.member.table.sessions) == 1)
+        with pytest.raises(PartiError, match="m1 has no worker"):
+            await splits.check_workers(run.driver, run.member)
