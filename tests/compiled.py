@@ -60,6 +60,7 @@ def _is_bound_early(target: object, name: str) -> bool:
 
 @pytest.fixture(autouse=True)
 def _skip_what_cannot_be_patched(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)  # some tests run a pytest of their own
     patch = pytest.MonkeyPatch.setattr
 
     def checked(self: pytest.MonkeyPatch, *given: Any, **more: Any) -> None:

@@ -45,7 +45,7 @@ def test_links_of_the_description_lead_out_of_the_index(built: Path) -> None:
     repository = dict(each.split(", ") for each in found.get_all("Project-URL", []))["Repository"]
     for link in links:
         assert link.startswith("https://"), link
-        path = link.removeprefix(f"{repository}/blob/main/").partition("#")[0]
+        path = re.sub(rf"^{repository}/(blob|raw)/main/", "", link).partition("#")[0]
         assert (ROOT / path).exists(), link
 
 
