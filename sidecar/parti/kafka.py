@@ -32,6 +32,7 @@ except ImportError as _error:
 __all__ = ["KafkaTopic"]
 
 IDLE_MS: Final = 5_000  # then a reader asks whether the broker is still there
+START_GRACE_S: Final = 3.0  # a client that is cancelled as it starts leaves a connection open
 PUBLISH_S_MAX: Final = 30.0
 _DEFAULTS: Final = {
     "client_id": "parti",
@@ -93,8 +94,8 @@ class KafkaTopic(Source):
         self._asker = asker
 
     async def close(self) -> None:
-        await self._add_consumer.close()
-        await self._start_producer.close()
+        await self._add_consumer.close(START_GRACE_S)
+        await self._start_producer.close(START_GRACE_S)
         self._asker, self._producer, self._consumers = None, None, []
         await self._clients.aclose()
 

@@ -63,7 +63,9 @@ class SharedCall(Generic[T]):
         await asyncio.wait({task})
         return task.result()
 
-    async def close(self) -> None:
+    async def close(self, grace_s: float = 0) -> None:
+        if grace_s and self._tasks:
+            await asyncio.wait(self._tasks, timeout=grace_s)
         await end(self._tasks)
         self._next, self._turn = None, asyncio.Lock()
 
