@@ -11,7 +11,7 @@ import pytest
 
 import parti
 from parti._kv import Kv
-from parti.feeds import Feed, FeedMessage, SourceError
+from parti.feeds import Feed, FeedMessage, Record, SourceError
 from parti.feeds._commits import interval_s
 from parti.testing import FakeSidecar
 from parti_common.checkpoints import Checkpoint
@@ -179,10 +179,14 @@ async def test_a_record_that_always_fails_holds_up_records_only(sidecar: FakeSid
     assert (seen.texts, source.given) == (["direct"], 10)
 
 
-async def test_reading_ahead_is_bounded_in_bytes(sidecar: FakeSidecar) -> None:
+@pytest.mark.parametrize("part", ["payload", "key", "headers"])
+async def test_reading_ahead_is_bounded_in_bytes(sidecar: FakeSidecar, part: str) -> None:
     source, seen = Memory(), Seen()
     seen.failing = {"0"}
-    source.add("a", 0, *["x" * 600_000] * 5)
+    source.add("a", 0)
+    large = {"data": "x" * 600_000} if part == "headers" else b"x" * 600_000
+    parts: dict[str, Any] = {"key": b"a", "payload": b"", part: large}
+    source.logs[0] += [Record(str(number), **parts) for number in range(2, 7)]
     async with parti.Worker(seen, sidecar.address, sources=[source]):
         await stored(sidecar, lambda one: one.lag == 6)
     assert source.given == 3

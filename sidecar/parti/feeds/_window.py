@@ -28,6 +28,14 @@ class _Entry:
     done: bool = False
 
 
+def _size_of(message: FeedMessage) -> int:
+    """Headers count too: an entry of Redis may have all its data in them."""
+    size = len(message.key) + len(message.payload)
+    for name, value in message.headers.items():
+        size += len(name) + len(value)
+    return size
+
+
 class Window:
     """After `on_failure` a record stays first in its lane, until `offer` or `finish`."""
 
@@ -69,7 +77,7 @@ class Window:
         """Take the next record; False if there is no room for another one."""
         lane = self._tenure.lane_name(message)
         position = self.read_until = message.position
-        entry = self._undone[message.id] = _Entry(position, position, len(message.payload), lane)
+        entry = self._undone[message.id] = _Entry(position, position, _size_of(message), lane)
         self._entries.append(entry)
         self._size_bytes += entry.size_bytes
         if lane in self._lanes:
