@@ -11,6 +11,7 @@ import pytest
 import parti
 from parti.feeds import Feed
 from parti.testing import FakeSidecar
+from tests.feeds.commands import parti_command
 from tests.feeds.database import Database
 from tests.feeds.memory import Memory, stored
 from tests.process.world import eventually
@@ -58,6 +59,32 @@ async def test_a_start_at_new_holds_before_the_first_effect(
         await sidecar.assign(0)
         await stored(sidecar, lambda one: one.position == "3")
     assert database.effects == [("a", 2)]
+
+
+@pytest.mark.parametrize(("stores", "effects"), [(True, [1, 3, 4]), (False, [1, 2, 4])])
+async def test_a_skip_lasts_only_if_the_handler_stores_positions(
+    sidecar: FakeSidecar, database: Database, effects: list[int], *, stores: bool
+) -> None:
+    source = Memory()
+    source.add("a", 1)
+
+    async def handle(message: Any) -> None:
+        if stores or message.position != "3":
+            await database.handle(message)
+
+    feed = Feed(source, positions=database.take_over)
+    async with parti.Worker(handle, sidecar.address, sources=[feed]):
+        await stored(sidecar, lambda one: one.position == "1")
+        await sidecar.revoke(0)
+        source.add("a", 2, 3)
+        at = f"--partition 0 --addr {sidecar.address}"
+        await parti_command(f"feeds set-position log --after 2 {at}")
+        await sidecar.assign(0)
+        await stored(sidecar, lambda one: one.position == "3")
+        await sidecar.move(0)
+        source.add("a", 4)
+        await stored(sidecar, lambda one: one.position == "4")
+    assert [number for _, number in database.effects] == effects
 
 
 async def test_children_fence_their_parent_and_go_on_from_its_last_effect(
