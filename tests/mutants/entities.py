@@ -51,7 +51,7 @@ ENTITIES: Final = (
         "waiting-turns-run",
         "a move waits for all turns in line",
         "parti/entities/_runtime/calls.py",
-        "Calls._prepare",
+        "Calls._until_leased",
         "if message.ending or cell.holding.dropped or not message.remaining:",
         "if cell.holding.dropped or not message.remaining:",
         (_TRAPS + "a_move_waits_only_for_the_turn_that_runs[sqlite]",),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from asyncio import ensure_future, gather
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,7 +11,7 @@ from parti._values import boottime_ms
 from parti.entities import _limits as limits
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES, Log
-from tests.parti.entities.tapped import until
+from tests.parti.entities.tapped import Tapped, until
 
 
 async def test_a_turn_in_line_does_not_begin_without_the_lease(box: Sandbox) -> None:
@@ -29,6 +30,27 @@ async def test_a_turn_in_line_does_not_begin_without_the_lease(box: Sandbox) -> 
     assert not GATES["2"].reached.is_set()
     box.sidecar.set_lease(600_000)
     assert list(await rest) == [2, 3]
+
+
+@pytest.mark.parametrize("wait", ["load", "commit"])
+async def test_a_shared_call_that_waited_does_not_begin_without_the_lease(
+    box: Sandbox, store: Tapped, wait: str
+) -> None:
+    log, calls, gate = box.entity(Log, "a"), box.worker._calls, store.hold_answer(wait)
+    first = ensure_future(log.add() if wait == "commit" else gate.reached.wait())
+    if wait == "commit":
+        await gate.reached.wait()
+    read = ensure_future(log.read())
+    await until(lambda: calls._shared_count)
+    box.sidecar.set_lease(-1_000)
+    await until(lambda: not calls.has_lease())
+    asked = calls.has_lease = Mock(wraps=calls.has_lease)
+    gate.open.set()
+    await first
+    await until(lambda: read.done() or asked.call_count > 1)
+    assert not read.done()
+    box.sidecar.set_lease(600_000)
+    assert await read == (["x"] if wait == "commit" else [])
 
 
 async def test_a_call_that_has_run_is_not_turned_away_as_busy(

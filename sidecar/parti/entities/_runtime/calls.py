@@ -155,13 +155,17 @@ class Calls:
         """Load the entity, and give back a turn that should not begin after its wait."""
         if not cell.state and not message.ending and message.remaining:
             await self.memory.load(cell, kind)
+        await self._until_leased(message, cell)
+        if self.committer.trouble:
+            raise GiveBack(self.committer.trouble, after=limits.GIVE_BACK_S)
+
+    async def _until_leased(self, message: Message, cell: Cell) -> None:
+        """Return when a method may begin, or give its message back."""
         # It waits in its place: given back, it could be overtaken.
         while not (self.has_lease() or message.ending) and message.remaining:  # noqa: ASYNC110 - three causes
             await asyncio.sleep(limits.LEASE_PAUSE_S)
         if message.ending or cell.holding.dropped or not message.remaining:
             raise GiveBack("it was still waiting for its entity")
-        if self.committer.trouble:
-            raise GiveBack(self.committer.trouble, after=limits.GIVE_BACK_S)
 
     def _receipt_until_ms(self, message: Message, call: wire.Call) -> int:
         left_ms = max(message.remaining * 1000, call.until_ms - time.time() * 1000)
@@ -222,6 +226,7 @@ class Calls:
                 await self.memory.load(cell, target.kind)
             state = cell.state
             await _until_saved(cell)
+            await self._until_leased(message, cell)
             return await self._run_shared(message, cell, state, call, target, packed=packed)
         finally:
             self._shared_count -= 1
