@@ -15,8 +15,11 @@ from collections.abc import Awaitable, Callable, Coroutine
 from datetime import timedelta
 from typing import Any
 
+import msgspec
+
 from parti._arguments import as_text, send_timeout
-from parti._errors import NotExecuted, Reason, UnknownOutcome
+from parti._errors import Executed, NotExecuted, PartiError, Reason, UnknownOutcome
+from parti._pending import LOST_ON_THE_WAY
 from parti._values import Reply
 from parti.entities import _limits as limits
 from parti.entities._model import activity
@@ -68,10 +71,17 @@ class Proxy:
         call = Call(method.title, *method.write(args, kwargs))
         call.until_ms = int((time.time() + self._timeout_s) * 1000)
         self._identify(call)
-        answer, packed = await self._ask(pack(call))
-        if answer.error is not None:
-            raise answer.raised()
-        return method.result.read(answer.ok, packed=packed)
+        try:
+            answer, packed = await self._ask(pack(call))
+            if answer.error is None:
+                return method.result.read(answer.ok, packed=packed)
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            text = (
+                f"the reply to {call.call} cannot be read ({error}): "
+                "is the worker an EntityWorker, with the same version of this class?"
+            )
+            raise PartiError(text, Reason.INVALID_ARGUMENT, Executed.YES) from None
+        raise answer.raised()
 
     def _identify(self, call: Call) -> None:
         outer = activity.current()
@@ -91,11 +101,7 @@ class Proxy:
         deadline = time.monotonic() + left_s
         try:
             while True:
-                reply = await self._send(
-                    key=self._key, payload=payload, timeout=left_s, idempotent=True
-                )
-                packed = is_packed(reply.payload)
-                answer: Answer = ANSWERS.read(reply.payload, packed=packed)
+                answer, packed = await self._attempt(payload, left_s)
                 if not (answer.busy or answer.unknown or answer.refused):
                     return answer, packed
                 doubt = answer.unknown or doubt
@@ -105,6 +111,22 @@ class Proxy:
             if doubt:
                 raise UnknownOutcome(f"{doubt}; then: {error.message}", error.reason) from None
             raise
+        except RuntimeError as error:  # the client was closed
+            if doubt:
+                raise UnknownOutcome(f"{doubt}; then: {error}", Reason.CONNECTION_LOST) from None
+            raise
+
+    async def _attempt(self, payload: bytes, left_s: float) -> tuple[Answer, bool]:
+        # Not `idempotent`: the client and the sidecar would repeat it unseen, and a "busy" or
+        # "refused" for their repeat would hide that the first copy may have run.
+        try:
+            reply = await self._send(key=self._key, payload=payload, timeout=left_s)
+        except UnknownOutcome as error:
+            if error.reason not in LOST_ON_THE_WAY:
+                raise
+            return Answer(unknown=error.message or error.reason.name), True
+        packed = is_packed(reply.payload)
+        return ANSWERS.read(reply.payload, packed=packed), packed
 
 
 async def _pause(answer: Answer, pause_s: float, deadline: float) -> float:
