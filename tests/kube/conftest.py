@@ -30,6 +30,7 @@ _ORDER = (
     "test_upgrade.py",
     "test_manual.py",
     "test_graceful.py",
+    "test_applications.py",
     "test_operating.py",
     "test_encryption.py",
     "test_operator_away.py",

@@ -31,7 +31,7 @@ class Installation:
     def __init__(self, kubectl: Kubectl, api: Reader, images: Images) -> None:
         self.kubectl = kubectl.within(NAMESPACE)
         self._api = api
-        self._documents = rendered(images, {"watch": {"all": True}})
+        self._documents = rendered(images, {"watch": {"all": True}, "injection": {"enabled": True}})
 
     def install(self) -> None:
         """Apply everything and wait until it is there; a release that is there begins anew."""

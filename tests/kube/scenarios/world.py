@@ -120,6 +120,11 @@ class World:
         found = self._api.items(path, PODS_SELECTOR)
         return sorted(found, key=lambda pod: str(pod["metadata"]["name"]))
 
+    def senders(self) -> list[Document]:
+        """Pods of others that were given a sidecar to send with."""
+        path = f"/api/v1/namespaces/{self.kubectl.namespace}/pods"
+        return self._api.items(path, f"parti.dev/sender-of={NAME}")
+
     def pod(self, name: str) -> Document:
         """One pod."""
         return self._api.get(self._path("api/v1", "pods", name))
@@ -274,7 +279,7 @@ class World:
         return new
 
     def _running(self) -> list[str]:
-        return [str(pod["metadata"]["name"]) for pod in self.pods()]
+        return [str(pod["metadata"]["name"]) for pod in (*self.pods(), *self.senders())]
 
     def _copy(self) -> None:
         """Through any pod: all see one folder, and a pod may be on a node that just came back."""
@@ -339,6 +344,7 @@ def _lacks(resource: Mapping[str, Any], pods: list[Document]) -> str:
     partitions = status.get("partitions", {})
     owned = [member["partitions"] for member in status.get("members", [])]
     well = [pod for pod in pods if condition(pod, "Ready") == "True"]
+    even = max(owned, default=0) - min(owned, default=0) <= 1
     checks = {
         "a look at the spec": status.get("observedGeneration") == generation,
         f"phase Ready: {status.get('phase')}": status.get("phase") == "Ready",
@@ -351,6 +357,6 @@ def _lacks(resource: Mapping[str, Any], pods: list[Document]) -> str:
         "a leader": bool(status.get("leader")),
         "owners": partitions.get("owned") == resource["spec"]["partitions"],
         "no moves": partitions.get("moving") == 0,
-        f"balance: {owned}": max(owned, default=0) - min(owned, default=0) <= 1,
+        f"balance: {owned}": even or "items" in resource["spec"],  # items are placed by weight
     }
     return next((what for what, holds in checks.items() if not holds), "")

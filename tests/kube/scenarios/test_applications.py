@@ -1,0 +1,128 @@
+"""An HTTP server with items, fed also by a Deployment, through a split and a rolling update."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+
+from parti_cli.plugin import plugin
+from parti_operator import names
+from tests.kube.scenarios.objects import FOLDER, NAME, SIDECAR, WORKER, Document, parti_cluster
+from tests.kube.scenarios.world import World
+from tests.kube.testbed import programs
+from tests.kube.testbed.api import condition
+
+
+def template(image: str) -> Document:
+    made: Document = parti_cluster(image, {})["spec"]["template"]
+    made["spec"]["containers"][0]["args"] = ["tests.kube.app.http_worker", FOLDER]
+    return made
+
+
+def sending_pod(image: str, cluster: str) -> Document:
+    """The load alone, with nothing of parti but the annotation."""
+    pod = template(image)["spec"]
+    del pod["containers"][0]
+    pod["securityContext"] = {
+        "runAsNonRoot": True,
+        "fsGroup": 65_532,
+        "seccompProfile": {"type": "RuntimeDefault"},
+    }
+    metadata = {"labels": {"app": "web"}, "annotations": {names.SEND_TO_ANNOTATION: cluster}}
+    return {"metadata": metadata, "spec": pod}
+
+
+def change(world: World, **spec: Any) -> None:
+    world.kubectl("patch", "particluster", NAME, "--type=merge", "-p", json.dumps({"spec": spec}))
+
+
+def asked(world: World, *command: str) -> str:
+    return world.kubectl.exec(f"{NAME}-0", "parti", *command, "--output=json", container=SIDECAR)
+
+
+def regions(**weights: int) -> list[Document]:
+    rows = [{"name": name, "weight": weight} for name, weight in weights.items()]
+    return [{"set": "regions", "names": rows}]
+
+
+def weights_of_regions(world: World) -> dict[str, int]:
+    rows = map(json.loads, asked(world, "items", "list", "regions").splitlines())
+    return {row["name"]: row["weight"] for row in rows}
+
+
+def senders(world: World) -> list[Document]:
+    return [row for row in json.loads(asked(world, "members")) if row["name"].startswith("web-")]
+
+
+def test_an_http_server_serves_with_its_items_and_its_own_port(world: World) -> None:
+    with world.scenario("apply an HTTP server", graceful=True):
+        world.apply(
+            template=template(world.images.app),
+            http={"port": 8080, "container": WORKER},
+            items=regions(eu=1, us=1),
+            service={"type": "NodePort", "ports": [{"name": "web", "port": 80}]},
+        )
+    assert weights_of_regions(world) == {"eu": 1, "us": 1}
+    [port] = world.kubectl.json("service", NAME)["spec"]["ports"]
+    assert (port["port"], "nodePort" in port) == (80, True)
+
+
+def test_a_pod_that_names_no_cluster_is_refused_in_words(world: World) -> None:
+    pod = {"apiVersion": "v1", "kind": "Pod", **sending_pod(world.images.app, "odrers")}
+    pod["metadata"]["name"] = "misspelt"
+    refusal = world.kubectl.refused("create", "--filename=-", given=json.dumps(pod))
+    assert "has no PartiCluster 'odrers'" in refusal
+
+
+def test_an_annotated_deployment_sends_over_tls(world: World) -> None:
+    assert condition(world.resource(), "Encrypted") == "True"
+    pod = sending_pod(world.images.app, NAME)
+    spec = {"replicas": 2, "selector": {"matchLabels": pod["metadata"]["labels"]}, "template": pod}
+    deployment = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}}
+    with world.scenario("a Deployment of two senders", graceful=True):
+        world.kubectl.apply({**deployment, "spec": spec})
+        world.wait(
+            "the senders",
+            lambda: [condition(each, "Ready") for each in world.senders()] == ["True", "True"],
+            120.0,
+        )
+    assert [row["role"] for row in senders(world)] == ["learner", "learner"]
+    with world.scenario("one sender ends", graceful=True):
+        world.kubectl("scale", "deployment/web", "--replicas=1")
+        world.wait("the end of a sender", lambda: len(world.senders()) == 1)
+
+
+def test_a_split_and_other_items_replace_no_pod(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = world.processes()
+    with world.scenario("split 64 to 128 by the spec, other items", graceful=True):
+        change(world, partitions=128, items=regions(eu=2, asia=1))
+    assert weights_of_regions(world) == {"eu": 2, "asia": 1}
+    monkeypatch.setenv("PATH", str(programs.programs_folder()), prepend=":")
+    where = [f"--kubeconfig={world.kubectl.kubeconfig}", f"--namespace={world.kubectl.namespace}"]
+    with world.scenario("kubectl parti split to 256", graceful=True):
+        done = CliRunner().invoke(plugin, ["split", NAME, "256", "--yes", *where])
+        assert done.exit_code == 0, done.output
+    assert world.status()["partitions"]["owned"] == 256
+    assert world.processes() == before
+
+
+def test_a_server_that_exits_at_sigterm_fails_no_message(world: World) -> None:
+    with world.scenario("rolling update of an HTTP server", graceful=True):
+        change(world, template=template(world.images.app_next))
+    assert {pod["spec"]["containers"][0]["image"] for pod in world.pods()} == {
+        world.images.app_next
+    }
+    # In a roll the operator drains first. Here only the hook keeps the server alive.
+    with world.scenario("delete the pod of an HTTP server", graceful=True):
+        before = world.uid(f"{NAME}-1")
+        world.kubectl("delete", "pod", f"{NAME}-1", "--wait=false")
+        world.wait_replaced(f"{NAME}-1", before)
+
+
+def test_the_sender_that_ended_is_no_member_any_more(world: World) -> None:
+    world.wait("its removal", lambda: len(senders(world)) == 1, 90.0)
