@@ -15,6 +15,7 @@ import msgspec
 
 from parti_shard.ids import MemberId
 from parti_shard.levels import program_for
+from parti_shard.senders import is_sender
 from parti_shard.state_machine.commands import Command, Raise
 from parti_shard.state_machine.table import Table
 
@@ -106,5 +107,7 @@ class Raising:
         if self.is_old(member):
             return f"runs an older program: run {program_for(self.next_level)} there"
         if not self._table.members[member].session:
+            if is_sender(self._table.members[member].name):
+                return ""  # they come and go all the time, and nothing is lost with one
             return "is away: start it, or remove it from the cluster"
         return "" if member in self._said else "has not said yet which level it can"

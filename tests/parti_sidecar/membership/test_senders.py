@@ -68,3 +68,10 @@ async def test_a_sender_does_not_let_the_last_member_be_removed(world: DriverWor
     _check_others_stay(MemberId(5), run.member.table)
     with pytest.raises(PartiError, match="the last member that stays"):
         _check_others_stay(run.member.me, run.member.table)
+
+
+async def test_a_sender_that_is_away_does_not_hold_the_level_back(world: DriverWorld) -> None:
+    run = await world.found()
+    await run.driver.membership.admit(sender(5))
+    await run.driver.membership.admit(applicant(6))
+    assert [each.member for each in run.member.leadership.raising.holdups()] == [6]
