@@ -24,7 +24,7 @@ from typing import Final, Self
 from tests.mutants import witness
 from tests.mutants.mutant import Mutant
 
-_COPIED: Final = ("sidecar", "proto", "operator", "manifests", "examples", "tests")
+_COPIED: Final = ("sidecar", "proto", "operator", "manifests", "examples", "docs", "tests")
 _ON_PATH: Final = ("operator", "sidecar", "proto", ".")
 _PLUGIN: Final = "mutant_witness"
 TEST_SECONDS_MAX: Final = 60

@@ -6,6 +6,7 @@ from typing import Final
 
 from tests.mutants.disks import DISKS
 from tests.mutants.entities import ENTITIES
+from tests.mutants.feeds import FEEDS
 from tests.mutants.leases import LEASES
 from tests.mutants.levels import LEVELS
 from tests.mutants.messages import MESSAGES
@@ -29,6 +30,7 @@ MUTANTS: Final = (
     *SPLITS,
     *STORES,
     *ENTITIES,
+    *FEEDS,
     *OPERATING,
 )
 FAST: Final = tuple(mutant for mutant in MUTANTS if mutant.fast)

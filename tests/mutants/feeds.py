@@ -1,0 +1,67 @@
+"""Sabotages. Feeds: what may run, and which position is stored."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from tests.mutants.mutant import Mutant
+
+_FEEDS: Final = "tests/feeds/test_feeds.py::test_"
+_DATABASE: Final = "tests/feeds/test_database.py::test_"
+
+FEEDS: Final = (
+    Mutant(
+        "record-after-its-epoch",
+        "a record starts because there is a lease, although its epoch is over",
+        "parti/_lanes.py",
+        "Runners._run_offered",
+        "if assignment.ending:",
+        "if assignment.released:",
+        (_FEEDS + "a_new_lease_does_not_revive_an_old_epoch",),
+    ),
+    Mutant(
+        "position-overtakes",
+        "the position passes a record that is not done",
+        "parti/feeds/_window.py",
+        "Window.finish",
+        "while entries and entries[0].done:",
+        "while entries:",
+        (_FEEDS + "the_position_waits_for_the_first_unfinished_record",),
+    ),
+    Mutant(
+        "no-last-commit",
+        "a partition is released before its position is stored",
+        "parti/feeds/_reading.py",
+        "Reading.close",
+        "await self._commits.now(self._claim, timeout_s)",
+        "self._commits.soon(self._claim)",
+        (_FEEDS + "moves_splits_and_a_failing_broker_lose_and_repeat_nothing",),
+    ),
+    Mutant(
+        "former-owner-takes-position",
+        "an epoch that is over takes the position from its successor",
+        "parti/feeds/_start.py",
+        "_check",
+        "if stored.epoch > epoch:",
+        "if stored.epoch < 0:",
+        (_FEEDS + "an_owner_whose_commit_is_refused_stops",),
+    ),
+    Mutant(
+        "records-in-lanes-of-their-own",
+        "a record runs beside a direct message of its key",
+        "parti/_assignments.py",
+        "Tenure.lane_name",
+        "return None",
+        "return 0",
+        (_FEEDS + "messages_and_records_of_a_key_never_overlap",),
+    ),
+    Mutant(
+        "ancestors-position-forgotten",
+        "a child neither fences its parent nor goes on from its last effect",
+        "parti/feeds/_start.py",
+        "position_in_database",
+        "for one in slots_of(feed, tenure):",
+        "for one in slots_of(feed, tenure)[:1]:",
+        (_DATABASE + "children_fence_their_parent_and_go_on_from_its_last_effect",),
+    ),
+)
