@@ -75,7 +75,7 @@ class StorageWriter(Generic[Token]):
         self._queue: SimpleQueue[_Queued[Token] | None] = SimpleQueue()  # None: close
         self._held: _Queued[Token] | None = None  # taken, but not fit for the group before it
         self._closing = False
-        self._failed = False
+        self._failure: Exception | None = None
         # Each counter is written by one thread only; the difference is what is queued.
         self._submitted_batches = self._submitted_bytes = 0
         self._settled_batches = self._settled_bytes = 0
@@ -92,7 +92,10 @@ class StorageWriter(Generic[Token]):
 
     def submit(self, batch: WriteBatch, token: Token) -> None:
         """Queue the batch; its token comes back through `on_durable`, or never."""
-        if self._closing or self._failed:
+        if self._failure is not None:  # the caller may get here before `on_failure` reaches it
+            cause = f"{type(self._failure).__name__}: {self._failure}"
+            raise WriteFailed(f"the storage writer has ended: {cause}") from self._failure
+        if self._closing:
             raise WriteFailed("the storage writer has ended")
         size_bytes = _size_bytes(batch)
         if self.queued_batches >= QUEUE_BATCHES_MAX or (
@@ -128,7 +131,7 @@ class StorageWriter(Generic[Token]):
             self._fail(error)
 
     def _fail(self, error: Exception) -> None:
-        self._failed = True
+        self._failure = error
         self._on_failure(error)
 
     def _write_until_closed(self) -> None:

@@ -227,7 +227,7 @@ def test_nothing_is_written_after_a_failure(gated: GatedStorage) -> None:
         gated.allow(10)
         run.wait_for(lambda: bool(run.failures))
         run.writer._thread.join(DEADLINE_S)
-        with pytest.raises(WriteFailed, match="has ended"):
+        with pytest.raises(WriteFailed, match="has ended: DiskFull: asked for"):
             run.writer.submit(append(4, 4), 4)
     assert run.groups == []
     assert [str(error) for error in run.failures] == ["asked for"]
