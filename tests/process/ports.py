@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Final
 
 HOST: Final = "127.0.0.1"
@@ -21,12 +21,13 @@ def claimed_base_port() -> Iterator[int]:
     Its last port, which no process uses, is listened on as a sign.
     """
     for base in random.sample(BASE_PORTS, len(BASE_PORTS)):
-        try:
-            with socket.create_server((HOST, base)):
-                sign = socket.create_server((HOST, base + BASE_PORTS.step - 1))
-        except OSError:
-            continue
-        with sign:
+        with ExitStack() as stack:
+            try:
+                # The sign first: a look at a block of another test would take its port away.
+                stack.enter_context(socket.create_server((HOST, base + BASE_PORTS.step - 1)))
+                socket.create_server((HOST, base)).close()
+            except OSError:
+                continue
             yield base
         return
     raise OSError(f"no free ports in {BASE_PORTS}")
