@@ -19,6 +19,7 @@ from parti_cli.processes import Process, send_signal, spawn, wait_ended
 from parti_proto import admin_pb2, app_pb2
 from tests.process.history import Freeze, Sent, Verdict, judge
 from tests.process.load import PARTITIONS, Sender
+from tests.process.ports import claimed_base_port
 from tests.process.recorder import boottime_ns, read_executions
 from tests.released.programs import TODAY, Programs
 
@@ -55,6 +56,8 @@ class World:
 
     async def open(self, members: int, arguments: Sequence[str], partitions: int) -> None:
         """Start everything and wait until every partition is served."""
+        # A port that the kernel chose could go to another test while its member is down.
+        base_port = self._stack.enter_context(claimed_base_port())
         await asyncio.to_thread(self.cluster.__enter__)
         self._stack.push_async_callback(asyncio.to_thread, self.cluster.close)
         await asyncio.to_thread(
@@ -62,6 +65,7 @@ class World:
             members,
             partitions=partitions,
             worker=self.worker_command,
+            base_port=base_port,
             sidecar_arguments=arguments,
         )
         await self.wait_spread(members, partitions)
