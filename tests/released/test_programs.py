@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
+import parti
 from parti_cli.launching import import_path_environment
-from tests.released.programs import BASELINE, REQUIRED, ROOT, TODAY, missing_history, released
+from tests.released.programs import BASELINE, REQUIRED, TODAY, missing_history, released
 
 
 def test_a_released_program_runs_its_own_modules() -> None:
@@ -22,7 +23,8 @@ def test_a_released_program_runs_its_own_modules() -> None:
 
 def test_an_application_imports_the_sdk_that_it_is_given() -> None:
     old = released(BASELINE)
-    for programs, home in ((old, Path(old.python).parents[1]), (TODAY, ROOT / "sidecar")):
+    today = Path(parti.__file__).parents[1]  # the checkout, or its compiled copy
+    for programs, home in ((old, Path(old.python).parents[1]), (TODAY, today)):
         command = programs.with_sdk("inspect", "parti", "--details")
         said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
         assert f"Origin: {home}/" in said
