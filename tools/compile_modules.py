@@ -50,6 +50,7 @@ def build_library(folder: Path, package: str) -> None:
     # `make verify` checks the types of the rest, with all the packages that it imports.
     options = ["--config-file=", "--follow-imports=silent", "--ignore-missing-imports"]
     work = f"{WORK}/{package}"
+    options.append(f"--cache-dir={work}/cache")  # builds side by side would lock a common one
     with contextlib.chdir(folder):
         extensions = mypycify(
             [*options, *sources],
