@@ -59,6 +59,10 @@ class Authority:
                 self._read_at_ms = self._wall_ms()
         return self.pairs
 
+    def expire(self) -> None:
+        """Make the next look read the Secret: another replica may have replaced the CA."""
+        self._read_at_ms = -READ_AGAIN_MS
+
     async def _read(self) -> tuple[KeyPair, ...]:
         try:
             found = await self._kube.get(SECRET, self._namespace, self._name)

@@ -192,6 +192,7 @@ class Operator:
     async def _lead(self) -> None:
         """Stand by, then act until the end of the process."""
         await self._election.win()
+        self._authority.expire()  # the webhook read it while this replica stood by
         self._leads = True
         self._metrics.leader.set(1)
         for key in self._cache.clusters():
