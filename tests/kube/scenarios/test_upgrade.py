@@ -22,7 +22,7 @@ from tests.kube.scenarios.encryption import STEPS_DEADLINE_S, encrypted, kill_op
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import SIDECAR
 from tests.kube.scenarios.table import Table
-from tests.kube.scenarios.world import World
+from tests.kube.scenarios.world import World, is_ending
 from tests.kube.scratch import contents, scratch_namespace
 from tests.kube.testbed import layout, programs
 from tests.kube.testbed.api import condition
@@ -181,3 +181,36 @@ def test_a_rollback_brings_the_former_sidecars_back(fleet: Fleet) -> None:
         fleet.free.wait(
             "former sidecars", lambda: images_of(fleet.free) == {fleet.former}, ROLLED_DEADLINE_S
         )
+
+
+@pytest.mark.slow_on_kube
+def test_five_voters_upgrade_with_a_sidecar_restarted_at_each_step(
+    fleet: Fleet, images: Images
+) -> None:
+    """They keep a majority while one pod is replaced and another one's sidecar restarts."""
+    world, moments = fleet.free, set[tuple[str, str]]()
+    world.apply(replicas=5, voters=5)
+    world.wait_whole()
+
+    def goes_on() -> bool:
+        roll = world.status().get("roll") or {}
+        moment = (str(roll.get("phase")), str(roll.get("pod")))
+        if roll and moment not in moments:
+            moments.add(moment)
+            restart_a_sidecar(world, but=moment[1])
+        return images_of(world) == {images.sidecar} and not roll
+
+    with world.scenario("helm upgrade of five voters, a restart at each step", graceful=False):
+        fleet.helm("upgrade", "parti", CHART, "--reuse-values")
+        world.wait("new sidecars", goes_on, ROLLED_DEADLINE_S)
+    assert len(moments) >= 3, moments
+
+
+def restart_a_sidecar(world: World, *, but: str) -> None:
+    """One that was restarted least: the kubelet makes a container wait from its second time on."""
+    well = [pod for pod in world.pods() if condition(pod, "Ready") == "True" and not is_ending(pod)]
+    others = {pod["metadata"]["name"]: pod for pod in well if pod["metadata"]["name"] != but}
+    name = min(others, key=lambda each: world.restarts(each, SIDECAR))
+    world.kill_container(others[name], SIDECAR, "SIGTERM")
+    ended = others[name]["status"]["initContainerStatuses"][0]["containerID"]
+    world.wait("its restart", lambda: ended not in world.processes())
