@@ -140,7 +140,6 @@ def _run_process(
     from parti_sidecar.membership.removal import RemovedError  # noqa: PLC0415
     from parti_sidecar.metrics.meters import Meters  # noqa: PLC0415
     from parti_sidecar.process.lifecycle import live  # noqa: PLC0415
-    from parti_sidecar.process.open_data_dir import note_removal  # noqa: PLC0415
     from parti_sidecar.process.sidecar import Sidecar  # noqa: PLC0415 - see _run_on_disk
     from parti_sidecar.process.supervisor import run  # noqa: PLC0415
 
@@ -157,13 +156,11 @@ def _run_process(
         return _complain([str(error)], EXIT_DAMAGED)
     except RemovedError as error:
         storage.close()
-        try:
-            note_removal(config)
-        except StorageError as unwritten:  # the next start is told of the removal again
-            return _complain([str(error), str(unwritten)], EXIT_FAILED)
-        return _complain([str(error)], 0)
+        return _end_removed(config, str(error))
     except ClusterTooNewError as error:
         return _complain([str(error)])
+    except ImportError as error:  # of a feature that is loaded only when it is on
+        return _complain([why_not_imported("sidecar", error)])
     except NewQuorumOrderedError as error:
         return _complain([str(error)], EXIT_NEW_QUORUM)
     except Exception as error:  # noqa: BLE001 - the end of the process, whatever it is
@@ -172,6 +169,16 @@ def _run_process(
         event(_log, "process failed", level=logging.ERROR, error=error)
         return _complain([f"{type(error).__name__}: {error}"], EXIT_FAILED)
     return 0
+
+
+def _end_removed(config: SidecarConfig, reason: str) -> int:
+    from parti_sidecar.process.open_data_dir import note_removal  # noqa: PLC0415
+
+    try:
+        note_removal(config)
+    except StorageError as unwritten:  # the next start is told of the removal again
+        return _complain([reason, str(unwritten)], EXIT_FAILED)
+    return _complain([reason], 0)
 
 
 def _setting_of(config: SidecarConfig, address: str) -> str:

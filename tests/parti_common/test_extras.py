@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -56,6 +57,15 @@ def test_a_package_that_is_there_but_broken_is_named(tmp_path: Path) -> None:
     broken = "import sys; sys.modules['uvloop'] = None"
     ended, (line,) = run(broken, "parti_sidecar.main", "--data-dir", "d", directory=tmp_path)
     assert (ended, "'parti[sidecar]'` brings uvloop" in line) == (2, True), line
+
+
+def test_a_package_that_only_http_workers_need_is_named(tmp_path: Path) -> None:
+    broken = "import sys; sys.modules['httptools'] = None"
+    ports = [f"--{name}-address=127.0.0.1:0" for name in ("app", "peer", "admin", "http")]
+    with socket.create_server(("127.0.0.1", 0)) as worker:
+        arguments = ("--data-dir=d", f"--worker-url=127.0.0.1:{worker.getsockname()[1]}", *ports)
+        ended, lines = run(broken, "parti_sidecar.main", *arguments, directory=tmp_path)
+    assert (ended, "'parti[sidecar]'` brings httptools" in lines[-1]) == (2, True), lines
 
 
 def test_an_old_sqlite_is_refused_in_one_sentence(tmp_path: Path) -> None:

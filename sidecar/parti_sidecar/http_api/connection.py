@@ -159,7 +159,6 @@ class Connection(asyncio.Protocol):
         if not self._admitted:
             return
         self._callers.connections.pop(self, None)
-        self._reader.close()
         if self._streaming is not None:
             self._streaming.cancel()
         self._count(0)

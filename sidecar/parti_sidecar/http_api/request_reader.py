@@ -1,4 +1,4 @@
-"""Turns the bytes of one connection into whole requests. httptools (llhttp) does the parsing.
+"""Turns the bytes of one connection into whole requests, however they are cut into pieces.
 
 The first request that cannot be taken ends the reading: `refusal` is its answer, due after those
 of the requests before it.
@@ -6,11 +6,10 @@ of the requests before it.
 
 from __future__ import annotations
 
+import re
 from collections import deque
+from collections.abc import Callable
 from http import HTTPStatus
-from typing import NoReturn
-
-import httptools
 
 from parti_shard.errors import Executed, Failure, Reason
 from parti_sidecar.http_api.exchange import (
@@ -19,17 +18,26 @@ from parti_sidecar.http_api.exchange import (
     failure_response,
     plain_response,
 )
+from parti_sidecar.http_api.request_head import (
+    CHUNKED,
+    Head,
+    MalformedError,
+    body_length,
+    check_trailers,
+    members,
+    parse_head,
+)
 
-HEAD_BYTES_MAX = 16 << 10
-_LISTS = frozenset({"baggage", "tracestate", "transfer-encoding"})  # their lines add up
-
-
-class _StopParsingError(Exception):
-    """Raised through the parser, which has no other way to be stopped."""
+HEAD_BYTES_MAX = 16 << 10  # of an unfinished head, size line of a chunk, or block of trailers
+_EMPTY_LINE = re.compile(rb"\n\r?\n")  # scripts end their lines with LF alone
+_CHUNK_SIZE = re.compile(rb"([0-9A-Fa-f]{1,20})(?:;.*|[ \t]*)")
 
 
 class RequestReader:
-    """The methods named `on_...` are called by the parser."""
+    """Each `_read_...` step takes bytes from `at` on and returns where it stopped.
+
+    A step that returns `at` needs more bytes.
+    """
 
     def __init__(self, peer: str, body_bytes_max: int) -> None:
         self.requests: deque[tuple[HttpRequest, bool]] = deque()  # and whether more may follow
@@ -38,108 +46,108 @@ class RequestReader:
         self.body = bytearray()  # of the request that is not whole yet
         self._peer = peer
         self._body_bytes_max = body_bytes_max
-        self._target = b""
-        self._headers: dict[str, str] = {}
-        self._in_body = False
-        self._head_bytes = 0  # read since the parser last got on to something else than a head
-        self._parser: httptools.HttpRequestParser
-        self._new_parser()
+        self._unread = b""
+        self._head: Head | None = None
+        self._chunked = False
+        self._missing_bytes = 0  # of the body, or of its present chunk
+        # A bound method would refer back to this object, and garbage is seldom collected.
+        self._step: Callable[[RequestReader, bytes, int], int] = RequestReader._read_head
 
     @property
     def within_request(self) -> bool:
-        return bool(self._target or self._head_bytes)
+        return bool(self._head or self._unread)
 
     def feed(self, data: bytes) -> None:
-        if not self._target and data.endswith(b" HTTP/1.0\n", 0, data.find(b"\n") + 1):
-            data = data.replace(b"\n", b"\r\n", 1)  # llhttp would swallow an empty line after it
-        self._head_bytes += len(data)
-        while data and self.refusal is None:
-            try:
-                self._parser.feed_data(data)
-                break
-            except httptools.HttpParserUpgrade as upgrade:
-                data = self._without_upgrade() + data[upgrade.args[0] :]
-            except httptools.HttpParserError as error:
-                if not isinstance(error.__context__, _StopParsingError):
-                    self.refusal = plain_response(HTTPStatus.BAD_REQUEST)
-        if self._head_bytes > HEAD_BYTES_MAX and self.refusal is None:
-            self.refusal = plain_response(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
+        data, at = self._unread + data, 0
+        try:
+            while at < len(data) and self.refusal is None:
+                before, at = at, self._step(self, data, at)
+                if at == before:
+                    if len(data) - at > HEAD_BYTES_MAX:
+                        self.refusal = plain_response(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
+                    break
+        except MalformedError as error:
+            self.refusal = plain_response(error.status)
+        self._unread = data[at:] if self.refusal is None else b""
 
-    def close(self) -> None:
-        """Let go of the parser, which refers back to this: garbage is seldom collected."""
-        del self._parser
+    def _read_head(self, data: bytes, at: int) -> int:
+        empty_line = _EMPTY_LINE.search(data, at)
+        if empty_line is None:
+            if data[at] <= ord(" "):  # such as a TLS handshake, in which no empty line will come
+                raise MalformedError
+            return at
+        last, end = empty_line.span()
+        _, _, version, fields = head = parse_head(data[at : last + 1].decode("latin-1"))
+        length = body_length(fields)
+        if 0 <= length <= self._body_bytes_max and end + length <= len(data):
+            self._add(head, data[end : end + length])
+            return end + length
+        self._head, self._missing_bytes, self._chunked = head, length, length == CHUNKED
+        self._step = RequestReader._read_chunk_size if self._chunked else RequestReader._read_body
+        if "expect" in fields:
+            self.awaits_continue = version >= "1.1" and "100-continue" in members(fields["expect"])
+        return end
 
-    def on_url(self, part: bytes) -> None:
-        self._target += part
-
-    def on_header(self, raw_name: bytes, raw_value: bytes) -> None:
-        if self._in_body:
-            return  # a trailer
-        name, value = raw_name.lower().decode("latin-1"), raw_value.rstrip().decode("latin-1")
-        if name in self._headers:
-            if name == "host":
-                self._refuse(plain_response(HTTPStatus.BAD_REQUEST))
-            if name in _LISTS:
-                value = f"{self._headers[name]},{value}"
-        self._headers[name] = value
-
-    def on_headers_complete(self) -> None:
-        headers = self._headers
-        self._in_body, self._head_bytes = True, 0
-        if "host" not in headers and self._parser.get_http_version() != "1.0":
-            self._refuse(plain_response(HTTPStatus.BAD_REQUEST))
-        if "transfer-encoding" in headers and headers["transfer-encoding"].lower() != "chunked":
-            self._refuse(plain_response(HTTPStatus.NOT_IMPLEMENTED))
-        if "expect" in headers:
-            self.awaits_continue = headers["expect"].lower() == "100-continue"
-
-    def on_body(self, part: bytes) -> None:
-        self._head_bytes = 0
+    def _read_body(self, data: bytes, at: int) -> int:
+        part = data[at : at + self._missing_bytes]
         self.body += part
+        self._missing_bytes -= len(part)
         if len(self.body) > self._body_bytes_max:
             text = f"a body of more than {self._body_bytes_max} bytes"
-            self._refuse(failure_response(Failure(Reason.PAYLOAD_TOO_LARGE, Executed.NO, text)))
+            self.refusal = failure_response(Failure(Reason.PAYLOAD_TOO_LARGE, Executed.NO, text))
+        elif self._missing_bytes == 0:
+            if self._chunked:
+                self._step = RequestReader._read_chunk_end
+            else:
+                self._finish_body()
+        return at + len(part)
 
-    def on_message_complete(self) -> None:
-        parser, headers = self._parser, self._headers
-        if parser.should_upgrade():
-            return
-        path, _, query = self._target.decode("ascii").partition("?")
-        method = parser.get_method().decode()
-        request = HttpRequest(method, path, query, headers, bytes(self.body), self._peer)
-        # A caller of HTTP/1.0 that asks for keep-alive waits for the end unless it is confirmed.
-        more = parser.should_keep_alive() and (
-            "connection" not in headers or parser.get_http_version() != "1.0"
-        )
-        self.requests.append((request, more))
-        self._begin_anew()
+    def _read_chunk_size(self, data: bytes, at: int) -> int:
+        end = data.find(b"\r\n", at)
+        if end < 0:
+            return at
+        size = _CHUNK_SIZE.fullmatch(data, at, end)
+        if size is None:
+            raise MalformedError
+        self._missing_bytes = int(size[1], 16)
+        if self._missing_bytes == 0:
+            self._step = RequestReader._read_trailers
+            return end + 1  # the LF stays, so that an empty line right after it is found
+        start, stop = end + 2, end + 2 + self._missing_bytes
+        fits = len(self.body) + self._missing_bytes <= self._body_bytes_max
+        if fits and data.startswith(b"\r\n", stop):  # most chunks arrive whole
+            self.body += data[start:stop]
+            return stop + 2
+        self._step = RequestReader._read_body
+        return start
 
-    def _begin_anew(self) -> None:
-        self._target, self._headers, self._head_bytes = b"", {}, 0
-        self._in_body = self.awaits_continue = False
+    def _read_chunk_end(self, data: bytes, at: int) -> int:
+        if data.startswith(b"\r\n", at):
+            self._step = RequestReader._read_chunk_size
+            return at + 2
+        if data[at:] != b"\r":
+            raise MalformedError
+        return at
+
+    def _read_trailers(self, data: bytes, at: int) -> int:
+        empty_line = _EMPTY_LINE.search(data, at)
+        if empty_line is None:
+            return at
+        last, end = empty_line.span()
+        if last > at:
+            check_trailers(data[at + 1 : last + 1].decode("latin-1"))
+        self._finish_body()
+        return end
+
+    def _finish_body(self) -> None:
+        assert self._head is not None
+        self._add(self._head, bytes(self.body))
+        self._head, self._step, self.awaits_continue = None, RequestReader._read_head, False
         self.body.clear()
 
-    def _without_upgrade(self) -> bytes:
-        """The head once more, for a new parser.
-
-        Java's client offers HTTP/2 with every request, and httptools skips the body of such a one.
-        """
-        if self._headers.pop("upgrade", None) is None:  # CONNECT
-            self.refusal = plain_response(HTTPStatus.NOT_IMPLEMENTED)
-        lines = "".join(f"{name}: {value}\r\n" for name, value in self._headers.items())
-        rest = f"HTTP/{self._parser.get_http_version()}\r\n{lines}\r\n".encode("latin-1")
-        head = b" ".join((self._parser.get_method(), self._target, rest))
-        self._begin_anew()
-        self._new_parser()
-        return head
-
-    def _new_parser(self) -> None:
-        self._parser = httptools.HttpRequestParser(self)
-        # Scripts end their lines with LF alone. No proxy in front could read them another way.
-        self._parser.set_dangerous_leniencies(
-            lenient_optional_cr_before_lf=True, lenient_optional_lf_after_cr=True
-        )
-
-    def _refuse(self, answer: HttpResponse) -> NoReturn:
-        self.refusal = answer
-        raise _StopParsingError
+    def _add(self, head: Head, body: bytes) -> None:
+        method, target, version, fields = head
+        path, _, query = target.partition("?")
+        wish = fields.get("connection", "keep-alive")
+        more = version >= "1.1" and (wish == "keep-alive" or "close" not in members(wish))
+        self.requests.append((HttpRequest(method, path, query, fields, body, self._peer), more))

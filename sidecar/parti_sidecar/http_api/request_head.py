@@ -1,0 +1,101 @@
+"""The grammar of a request's first line and header fields (RFC 9112).
+
+It accepts exactly what h11 accepts, with which release 0.1 read requests, and a test compares the
+two. h11 itself costs several times as much as routing a message. llhttp cannot be configured to
+this grammar: it refuses unknown methods and repeated lengths, and its lenient modes accept more.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+from http import HTTPStatus
+
+CHUNKED = -1  # in place of a body's length
+
+_TOKEN = r"[\w!#$%&'*+.^`|~-]++"  # noqa: S105 - the grammar's word for a name
+_FIRST_LINE = re.compile(rf"({_TOKEN}) ([!-~]++) HTTP/(\d\.\d)\r?", re.ASCII)
+_FIELD = re.compile(rf"({_TOKEN}):([\x01-\t\x0e-\xff]*+)\r?", re.ASCII)
+_FOLD = re.compile(r"\r?\n[ \t]+")
+_LENGTH_DIGITS_MAX = 20
+_CACHED_LINES = 128  # a client repeats most of its lines in every request
+_CACHED_BYTES_MAX = 2_048  # the lines of a longer head are not kept
+# Their lines add up. Of any other repeated field the last line counts.
+_LISTS = frozenset(
+    {"baggage", "connection", "content-length", "expect", "tracestate", "transfer-encoding"}
+)
+
+Head = tuple[str, str, str, dict[str, str]]  # method, target, version, fields by lower-case name
+
+
+class MalformedError(Exception):
+    """The bytes are no request that this server can read."""
+
+    def __init__(self, status: HTTPStatus = HTTPStatus.BAD_REQUEST) -> None:
+        super().__init__(status.phrase)
+        self.status = status
+
+
+def parse_head(text: str) -> Head:
+    """Parse the lines before the first empty one."""
+    first, _, lines = text.partition("\n")
+    match = _FIRST_LINE.fullmatch(first)
+    if match is None:
+        raise MalformedError
+    method, target, version = match.groups()
+    fields = _fields(lines, single="host")
+    if "host" not in fields and version == "1.1":
+        raise MalformedError
+    return method, target, version, fields
+
+
+def check_trailers(text: str) -> None:
+    """Fields after the last chunk are dropped, but must be well-formed."""
+    body_length(_fields(text))
+
+
+def body_length(fields: dict[str, str]) -> int:
+    """The number of bytes that follow the head, or CHUNKED."""
+    length = fields.get("content-length", "0")
+    if not length.isdecimal():
+        length, *others = members(length)
+        if others or not length.isdecimal():
+            raise MalformedError
+    if len(length) > _LENGTH_DIGITS_MAX:
+        raise MalformedError
+    if "transfer-encoding" not in fields:
+        return int(length)
+    if fields["transfer-encoding"].lower() != "chunked":
+        raise MalformedError(HTTPStatus.NOT_IMPLEMENTED)
+    return CHUNKED
+
+
+def members(value: str) -> set[str]:
+    """The distinct members of a comma-separated value, in lower case."""
+    return {member.strip(" \t") for member in value.lower().split(",")}
+
+
+def _fields(text: str, single: str = "") -> dict[str, str]:
+    """The field named `single` must not be repeated."""
+    parse = _field if len(text) <= _CACHED_BYTES_MAX else _field.__wrapped__
+    lines = text.split("\n")[:-1]
+    try:
+        fields = dict(map(parse, lines))
+        if len(fields) == len(lines):
+            return fields
+    except MalformedError:
+        lines = _FOLD.sub(" ", text).split("\n")[:-1]
+    fields = {}
+    for name, value in map(parse, lines):
+        if name in fields and name == single:
+            raise MalformedError
+        fields[name] = f"{fields[name]},{value}" if name in fields and name in _LISTS else value
+    return fields
+
+
+@lru_cache(_CACHED_LINES)
+def _field(line: str) -> tuple[str, str]:
+    match = _FIELD.fullmatch(line)
+    if match is None:
+        raise MalformedError
+    return match[1].lower(), match[2].strip(" \t")

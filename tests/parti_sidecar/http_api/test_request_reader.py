@@ -1,0 +1,142 @@
+"""The reader against h11, with which release 0.1 read requests: both take and refuse the same."""
+
+from __future__ import annotations
+
+import random
+from itertools import pairwise
+
+import h11
+import pytest
+
+from parti_sidecar.http_api.request_reader import HEAD_BYTES_MAX, RequestReader
+
+POST = b"POST /v1/send?key=a HTTP/1.1\r\nHost: x\r\n"
+CHUNKS = POST + b"Transfer-Encoding: Chunked\r\n\r\n"
+NEXT = b"GET /next HTTP/1.1\r\nHost: x\r\n\r\n"
+TAKEN = {
+    "plain": POST + b"Content-Length: 5\r\n\r\nhello",
+    "folded": POST + b"A: b \r\n \tc\r\n\td\r\n \r\n\r\n",
+    "folded length": POST + b"Content-Length:\r\n 5\r\n\r\nhello",
+    "length twice": POST + b"Content-Length: 5\r\ncontent-length: 5\r\n\r\nhello",
+    "list of lengths": POST + b"Content-Length: 5, 5\r\n\r\nhello",
+    "padded length": POST + b"Content-Length:\t00000000000000000005\t\r\n\r\nhello",
+    "length and chunks": POST + b"Content-Length: 9\nTransfer-Encoding: chunked\n\n0\r\n\r\n",
+    "bare LF": b"PUT / HTTP/1.1\nHost: x\nContent-Length: 1\n\n\n",
+    "unknown method": b"brew / HTTP/1.1\r\nHost: x\r\n\r\n",
+    "connect": b"CONNECT x:1 HTTP/1.1\r\nHost: x\r\n\r\n",
+    "odd target": b'GET a{"b"}#|?? HTTP/1.1\r\nHost:\r\n\r\n',
+    "later version": b"GET / HTTP/1.2\r\n\r\n",
+    "earlier version": b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n",
+    "odd values": POST + b"A: \x01\x7f\x85\xa0\r\nB:\r\nB: 2\r\n\r\n",
+    "close": POST + b"Connection: TE, Close\r\nConnection: a\r\n\r\n",
+    "close for a proxy": POST + b"Proxy-Connection: close\r\n\r\n",
+    "upgrade": POST + b"Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: 1\r\n\r\na",
+    "chunks": CHUNKS + b'2 \r\nhe\r\nA;a b="\r\n0123456789\r\n00\r\n\n',
+    "trailers": CHUNKS + b"0\r\nA: b\r\n c\r\nHost: y\r\nHost: z\r\nContent-Length: 0\r\n\r\n",
+}
+REFUSED = {
+    "empty line first": b"\r\n" + NEXT,
+    "two spaces": b"GET  / HTTP/1.1\r\nHost: x\r\n\r\n",
+    "no version": b"GET /\r\nHost: x\r\n\r\n",
+    "folded first line": b"GET /\r\n HTTP/1.1\r\nHost: x\r\n\r\n",
+    "raw UTF-8": "GET /é HTTP/1.1\r\nHost: x\r\n\r\n".encode(),
+    "TLS": b"\x16\x03\x01",
+    "bare CR": POST + b"A: b\rC: d\r\n\r\n",
+    "two hosts": POST + b"Host: x\r\n\r\n",
+    "space before colon": POST + b"Content-Length : 0\r\n\r\n",
+    "different lengths": POST + b"Content-Length: 5, 05\r\n\r\nhello",
+    "signed length": POST + b"Content-Length: +5\r\n\r\nhello",
+    "long length": POST + b"Content-Length: " + b"0" * 21 + b"\r\n\r\n",
+    "chunked twice": POST + b"Transfer-Encoding: chunked\r\n" * 2 + b"\r\n",
+    "bare LF after a size": CHUNKS + b"1\na\r\n0\r\n\r\n",
+    "bare LF after a chunk": CHUNKS + b"1\r\na\n0\r\n\r\n",
+    "endless head": POST + b"A: " + b"b" * HEAD_BYTES_MAX,
+    "endless size": CHUNKS + b"1;" + b"b" * HEAD_BYTES_MAX,
+    "endless trailer": CHUNKS + b"0\r\nA: " + b"b" * HEAD_BYTES_MAX,
+}
+JOINED = ("connection", "content-length", "transfer-encoding")  # compared by their effect
+
+
+def _seen(method: str, target: str, fields: dict[str, str], body: bytes) -> object:
+    return method, target, {name: fields[name] for name in fields if name not in JOINED}, body
+
+
+def ours(pieces: list[bytes]) -> list[object]:
+    """The requests of a connection, and then how it stands."""
+    reader, seen = RequestReader("", 1 << 20), []
+    for piece in pieces:
+        reader.feed(piece)
+    for each, more in reader.requests:
+        seen.append(_seen(each.method, f"{each.path} {each.query}", dict(each.headers), each.body))
+        if not more:
+            return [*seen, "closed"]
+    return [*seen, "refused" if reader.refusal else "open"]
+
+
+def released(raw: bytes) -> list[object]:
+    connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
+    connection.receive_data(raw)
+    seen: list[object] = []
+    try:
+        while isinstance(head := connection.next_event(), h11.Request):
+            body = b""
+            while isinstance(part := connection.next_event(), h11.Data):
+                body += part.data
+            if part is h11.NEED_DATA:
+                break
+            path, _, query = head.target.decode().partition("?")
+            fields = {name.decode(): value.decode("latin-1") for name, value in head.headers}
+            seen.append(_seen(head.method.decode(), f"{path} {query}", fields, body))
+            connection.send(h11.Response(status_code=404, headers=[("content-length", "0")]))
+            connection.send(h11.EndOfMessage())
+            if connection.our_state is not h11.DONE:
+                return [*seen, "closed"]
+            connection.start_next_cycle()
+    except h11.RemoteProtocolError:
+        return [*seen, "refused"]
+    return [*seen, "open"]
+
+
+@pytest.mark.parametrize("form", TAKEN)
+def test_a_form_that_was_taken_is_taken_wherever_it_is_cut(form: str) -> None:
+    raw = NEXT + TAKEN[form] + NEXT
+    expected = released(raw)
+    assert "refused" not in expected
+    for cut in range(len(raw)):
+        assert ours([raw[:cut], raw[cut:]]) == expected
+    assert ours([bytes([byte]) for byte in raw]) == expected
+
+
+@pytest.mark.parametrize("form", REFUSED)
+def test_a_form_that_was_refused_is_refused(form: str) -> None:
+    assert ours([REFUSED[form]]) == released(REFUSED[form]) == ["refused"]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_damaged_requests_are_read_as_they_were(seed: int) -> None:
+    rng, forms = random.Random(seed), list(TAKEN.values())
+    lines = b"".join(forms).splitlines(keepends=True)
+    for _ in range(2_000):
+        raw = b"".join(rng.choices(forms, k=2))
+        for _ in range(rng.randint(1, 3)):
+            at, mark = rng.randrange(len(raw)), bytes([rng.choice(b"\r\n\t :;,0\0\v")])
+            new = rng.choice((b"", mark, rng.randbytes(1), rng.choice(lines)))
+            at = raw.find(b"\n", at) + 1 if len(new) > 1 else at
+            raw = raw[:at] + new + raw[at + rng.randint(0, 1) :]
+        cuts = [0, *sorted(rng.sample(range(len(raw)), 3)), len(raw)]
+        assert ours([raw[start:end] for start, end in pairwise(cuts)]) == released(raw), raw
+
+
+@pytest.mark.parametrize(("version", "awaits"), [(b"1.1", True), (b"1.0", False)])
+def test_only_a_caller_that_knows_interim_answers_gets_one(version: bytes, *, awaits: bool) -> None:
+    reader = RequestReader("", 1)
+    reader.feed(POST.replace(b"1.1", version) + b"Expect: a, 100-Continue\nContent-Length: 1\n\n")
+    assert reader.awaits_continue is awaits
+
+
+@pytest.mark.parametrize("form", ["plain", "chunks"])
+def test_a_body_that_comes_with_its_head_is_limited_too(form: str) -> None:
+    reader = RequestReader("", 4)
+    reader.feed(TAKEN[form])
+    assert reader.refusal is not None
+    assert (reader.refusal.status, len(reader.requests)) == (413, 0)
