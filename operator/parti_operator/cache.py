@@ -31,7 +31,7 @@ from parti_operator.kube_api import (
     Kind,
     Object,
 )
-from parti_operator.names import CLUSTER_LABEL
+from parti_operator.names import CLUSTER_LABEL, TLS_VOLUME
 
 _OF_POD_STATUS = (
     *("phase", "podIP", "startTime", "conditions", "reason", "message"),
@@ -251,10 +251,11 @@ def _trimmed(kind: Kind, object_: Object) -> Object:
 
 
 def _part_of_pod(pod: Object, metadata: dict[str, Any]) -> Object:
-    status = pod.get("status") or {}
+    spec, status = pod.get("spec") or {}, pod.get("status") or {}
+    tls = [volume for volume in spec.get("volumes") or () if volume["name"] == TLS_VOLUME]
     return {
         "metadata": metadata,
-        "spec": {"nodeName": (pod.get("spec") or {}).get("nodeName", "")},
+        "spec": {"nodeName": spec.get("nodeName", ""), **({"volumes": tls} if tls else {})},
         "status": {key: status[key] for key in _OF_POD_STATUS if key in status},
     }
 

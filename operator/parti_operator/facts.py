@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from parti_operator import names
-from parti_operator.children import mode_told
+from parti_operator.children import mode_told, tls_secret_of, tls_secret_of_pod
 from parti_operator.kube_api import (
     CONFIG_MAP,
     DISRUPTION_BUDGET,
@@ -74,6 +74,21 @@ def speaks_tls(cluster: str, found: Iterable[tuple[Kind, Object]]) -> bool:
         if kind == CONFIG_MAP and object_["metadata"]["name"] == name
     )
     return next(told, "") != TlsMode.ACCEPT
+
+
+def mounted_secret(
+    stateful_set: Object | None, pods: Iterable[Object], *, in_use: bool
+) -> str | None:
+    """The Secret with the members' certificate, see `TlsSeen.mounted`.
+
+    The operator changes it in the template only while members dial plain. So while it is `in_use`
+    the pods tell the truth, whatever people have done to the StatefulSet.
+    """
+    of_pods = {tls_secret_of_pod(pod) for pod in pods}
+    agreed = len(of_pods) == 1 and "" not in of_pods
+    if stateful_set is None or (agreed and in_use):
+        return max(of_pods, default=None)
+    return tls_secret_of(stateful_set)
 
 
 def is_config_map(cluster: str, name: str) -> bool:

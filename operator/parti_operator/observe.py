@@ -14,7 +14,6 @@ from typing import NamedTuple
 from parti_operator import facts, names
 from parti_operator.cache import Cache, ClusterKey
 from parti_operator.certificate_secrets import CertificateSecrets
-from parti_operator.children import tls_secret_of
 from parti_operator.fleet import Fleet
 from parti_operator.identities import Identities
 from parti_operator.kube_api import (
@@ -235,12 +234,12 @@ class Observer:
         # A pod that does not start may wait for its Secret.
         starting = any(facts.is_pending(pod) for pod in objects.pods)
         seen = await secrets.look(objects.resource, live=objects.live or starting)
-        mounted = tls_secret_of(objects.stateful_set) if objects.stateful_set is not None else ""
-        shown = None
-        if mounted and facts.speaks_tls(key.name, objects.children):
-            shown = secrets.identity(objects.resource, mounted)
-        identities.tell(key, _addresses(_own_pods(objects)).values(), shown)
-        return seen
+        own, orphans = _own_pods(objects), _orphans(key, objects)
+        in_use = facts.speaks_tls(key.name, objects.children)
+        mounted = facts.mounted_secret(objects.stateful_set, [*own, *orphans], in_use=in_use)
+        shown = secrets.identity(objects.resource, mounted) if mounted and in_use else None
+        identities.tell(key, _addresses(own).values(), shown)
+        return replace(seen, mounted=mounted, has_orphans=bool(orphans))
 
     def _look(self, objects: _Objects, said: SidecarsSeen, tls: TlsSeen | None) -> Look:
         resource = objects.resource
@@ -292,6 +291,17 @@ def _own_pods(objects: _Objects) -> list[Object]:
     if not facts.is_controlled_by(stateful_set, owner):
         return []
     return [pod for pod in objects.pods if facts.is_controlled_by(pod, uid)]
+
+
+def _orphans(key: ClusterKey, objects: _Objects) -> list[Object]:
+    """The pods of a deleted StatefulSet, until they end or the next one adopts them."""
+    own = {pod["metadata"]["name"] for pod in _own_pods(objects)}
+    return [
+        pod
+        for pod in objects.pods
+        if (name := pod["metadata"]["name"]) not in own
+        and name == names.pod(key.name, names.ordinal(name))
+    ]
 
 
 def _only(children: list[tuple[Kind, Object]], wanted: Kind) -> Object | None:

@@ -172,6 +172,8 @@ class TlsSeen:
     member: SecretSeen
     admin: SecretSeen
     given: SecretSeen | None = None  # the one that the spec names
+    mounted: str | None = None  # by the members; "": none. None: no StatefulSet or pod tells
+    has_orphans: bool = False  # pods of a deleted StatefulSet: they run, and nobody asks them
 
 
 @dataclass(frozen=True, slots=True)

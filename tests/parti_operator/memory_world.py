@@ -92,7 +92,10 @@ class MemoryWorld:
         metadata, spec = stateful_set["metadata"], stateful_set["spec"]
         namespace = metadata["namespace"]
         name = names.pod(metadata["name"], ordinal)
-        if self.kube.find(POD, namespace, name) is not None:
+        owners = [{"kind": "StatefulSet", "uid": metadata["uid"], "controller": True}]
+        if (found := self.kube.find(POD, namespace, name)) is not None:
+            if not found["metadata"].get("ownerReferences"):
+                self.kube.edit(POD, namespace, name, {"metadata": {"ownerReferences": owners}})
             return
         claim = self._ensure_claim(stateful_set, ordinal)
         if claim is not None and "deletionTimestamp" in claim["metadata"]:
@@ -112,9 +115,7 @@ class MemoryWorld:
                     "namespace": namespace,
                     "labels": labels,
                     "annotations": template["metadata"].get("annotations", {}),
-                    "ownerReferences": [
-                        {"kind": "StatefulSet", "uid": metadata["uid"], "controller": True}
-                    ],
+                    "ownerReferences": owners,
                 },
                 "spec": {
                     "volumes": template["spec"].get("volumes", []),

@@ -21,7 +21,12 @@ from parti_operator.children.release_marks import (
 )
 from parti_operator.children.services import client_service, headless_service
 from parti_operator.children.stateful_set import stateful_set
-from parti_operator.children.tls_files import mode_config_map, mode_told, tls_secret_of
+from parti_operator.children.tls_files import (
+    mode_config_map,
+    mode_told,
+    tls_secret_of,
+    tls_secret_of_pod,
+)
 from parti_operator.spec import ClusterSpec
 
 __all__ = [
@@ -47,6 +52,7 @@ __all__ = [
     "stateful_set",
     "template_hash",
     "tls_secret_of",
+    "tls_secret_of_pod",
     "with_pods",
 ]
 

@@ -46,7 +46,12 @@ def tls_volume(cluster: ClusterSpec, secret: str) -> dict[str, Any]:
 
 def tls_secret_of(stateful_set: Mapping[str, Any]) -> str:
     """The Secret that its pods mount, as it stands in the API; "" if there is none."""
-    volumes: list[Mapping[str, Any]] = stateful_set["spec"]["template"]["spec"].get("volumes") or []
+    return tls_secret_of_pod(stateful_set["spec"]["template"])
+
+
+def tls_secret_of_pod(pod: Mapping[str, Any]) -> str:
+    """The Secret that a pod or a pod template mounts; "" if there is none."""
+    volumes: list[Mapping[str, Any]] = (pod.get("spec") or {}).get("volumes") or []
     for volume in volumes:
         if volume["name"] == names.TLS_VOLUME:
             sources = (volume.get("projected") or {}).get("sources") or ()

@@ -16,7 +16,7 @@ from typing import Final
 
 from parti_operator import names
 from parti_operator.actions import WriteCertificate
-from parti_operator.children import mode_told, tls_secret_of
+from parti_operator.children import mode_told
 from parti_operator.observed import (
     CertificateRole,
     ChildKey,
@@ -55,9 +55,8 @@ def plan_encryption(look: Look) -> Encryption:
     tls = look.observed.tls
     if tls is None:
         return NOTHING
-    live = look.observed.children.get(ChildKey("StatefulSet", names.stateful_set(look.ref.name)))
-    mounted = tls_secret_of(live) if live is not None else ""
-    wanted = _wanted(look, tls, mounted)
+    wanted = _wanted(look, tls, tls.mounted or "")
+    mounted = wanted if tls.mounted is None else tls.mounted
     pods_stay = mounted not in ("", wanted) and not _dial_plain(look)
     secret = mounted if pods_stay else wanted
     if not secret:
@@ -65,7 +64,7 @@ def plan_encryption(look: Look) -> Encryption:
     changing = mounted not in ("", wanted) and look.exists
     goal = TlsMode.ACCEPT if changing else _goal(tls, secret)
     # Nobody speaks with anybody yet, unless pods without certificates are there already.
-    begins = not look.exists and (bool(mounted) or live is None)
+    begins = not look.exists and (bool(mounted) or look.observed.stateful_set is None)
     # What members were told before they had certificates does not count.
     told = _next_mode(look, goal) if mounted else TlsMode.ACCEPT
     mode = goal if begins else told
@@ -113,7 +112,7 @@ def _of_members(look: Look, tls: TlsSeen) -> WriteCertificate | None:
     role = CertificateRole.MEMBER
     if seen.problem:
         # Whoever runs trusts the former CA for certain, if there is one.
-        running = bool(look.observed.pods)
+        running = bool(look.observed.pods) or tls.has_orphans
         signs = tls.authorities[-1] if running else newest
         return _write(seen, role, signs, tls.authorities if running else (newest,))
     both = tuple(dict.fromkeys((*seen.authorities, newest)))
@@ -144,7 +143,11 @@ def _all_have(look: Look, seen: SecretSeen) -> bool:
         wanted = (seen.certificate, seen.trusted)
         if said is not None and (said.certificate, said.trusted) != wanted:
             return False
-    return True
+    return _sees_all_pods(look)
+
+
+def _sees_all_pods(look: Look) -> bool:
+    return look.observed.tls is None or not look.observed.tls.has_orphans
 
 
 # --- steps
@@ -192,7 +195,7 @@ def _as_members_are(look: Look) -> str:
 def _all_are_at(look: Look, mode: str, *, ready: bool = False) -> bool:
     """Whether every pod says so; `ready`: every one that serves."""
     said = [look.sidecar(pod) for pod in look.observed.pods if pod.ready or not ready]
-    return all(each is not None and each.tls and each.tls.mode == mode for each in said)
+    return _sees_all_pods(look) and all(s and s.tls and s.tls.mode == mode for s in said)
 
 
 def _dial_plain(look: Look) -> bool:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.kube.scenarios.encryption import mode
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import NAME
 from tests.kube.scenarios.world import World, is_ending
@@ -80,6 +81,7 @@ def test_children_that_are_deleted_come_back_at_once(world: World) -> None:
             return len(uids) == len(CHILDREN) and not uids & before
 
         world.wait("all children again", anew, REPAIRED_S)
+        assert mode(world) == "require"
 
 
 def test_children_that_are_edited_are_repaired_at_once(world: World) -> None:

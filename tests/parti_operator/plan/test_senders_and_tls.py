@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from parti_operator.children import children, pod_template, with_pods
+from parti_operator.children import children
 from parti_operator.observed import ChildKey, SecretSeen, TlsSaid, TlsSeen
 from parti_operator.plan.encryption import Encryption, plan_encryption
 from parti_operator.plan.look import Look
@@ -20,14 +20,15 @@ def said(mode: str, trusted: str = "ca") -> TlsSaid:
 def step(mode: str, sender: TlsSaid | None, *, enabled: bool = True) -> Encryption:
     seen = observed(spec={"tls": {"enabled": enabled}})
     assert seen.view is not None
-    *made, pods = children(seen.cluster, replicas=3, tls_mode=mode)
-    made.append(with_pods(pods, seen.cluster, pod_template(seen.cluster, "", "orders-tls")))
+    made = children(seen.cluster, replicas=3, tls_mode=mode)
     seen = replace(
         seen,
         children={ChildKey(each["kind"], each["metadata"]["name"]): each for each in made},
         sidecars={name: replace(each, tls=said(mode)) for name, each in seen.sidecars.items()},
         view=replace(seen.view, senders_tls={"web-1": sender}),
-        tls=TlsSeen(("ca",), SecretSeen("orders-tls"), SecretSeen("orders-admin")),
+        tls=TlsSeen(
+            ("ca",), SecretSeen("orders-tls"), SecretSeen("orders-admin"), mounted="orders-tls"
+        ),
     )
     return plan_encryption(Look(seen, NOW_MS))
 

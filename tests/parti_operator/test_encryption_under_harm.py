@@ -1,0 +1,102 @@
+"""Whatever people do to a cluster's StatefulSet, its members stay encrypted and together."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+import pytest
+
+from parti_operator import names
+from parti_operator.authority import file_of
+from parti_operator.certificates import authorities_of
+from parti_operator.kube_api import CONFIG_MAP, POD, STATEFUL_SET, Kind, Object
+from tests.parti_operator.test_encryption import ask_for_another_ca, begun, settled
+from tests.parti_operator.tls_world import TlsRig
+
+MODE = names.tls_mode("orders")
+
+
+def delete(rig: TlsRig) -> None:
+    rig.kube.remove(STATEFUL_SET, "shop", "orders")
+
+
+def orphan(rig: TlsRig) -> None:
+    """`kubectl delete --cascade=orphan`."""
+    for pod in rig.pods():
+        rig.kube.edit(POD, "shop", pod, {"metadata": {"ownerReferences": None}})
+    delete(rig)
+
+
+def orphan_and_delete_mode(rig: TlsRig) -> None:
+    orphan(rig)
+    rig.kube.remove(CONFIG_MAP, "shop", MODE)
+
+
+def unmount(rig: TlsRig) -> None:
+    pod = rig.kube.find(STATEFUL_SET, "shop", "orders")["spec"]["template"]["spec"]
+    volumes = [each for each in pod["volumes"] if each["name"] != names.TLS_VOLUME]
+    edit = {"spec": {"template": {"spec": {"volumes": volumes}}}}
+    rig.kube.edit(STATEFUL_SET, "shop", "orders", edit)
+
+
+def modes_written(rig: TlsRig) -> list[str]:
+    """Grows with every write from now on."""
+    modes: list[str] = []
+
+    def see(kind: Kind, object_: Object, _event: str) -> None:
+        if kind == CONFIG_MAP and object_["metadata"]["name"] == MODE:
+            modes.append(object_["data"]["mode"])
+
+    rig.kube.on_write.append(see)
+    return modes
+
+
+@pytest.mark.parametrize("harm", [delete, orphan, orphan_and_delete_mode, unmount])
+def test_members_keep_requiring_tls(harm: Callable[[TlsRig], None]) -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        await begun(rig)
+        written = modes_written(rig)
+        harm(rig)
+        await asyncio.sleep(100)
+        await settled(rig)
+        assert set(written) <= {"require"}
+        assert (rig.world.modes, rig.world.apart) == (["require"], [])
+
+    rig.play(script)
+
+
+def test_the_way_back_to_plain_waits_for_orphaned_pods() -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        await begun(rig)
+        written = modes_written(rig)
+        rig.change(tls={"enabled": False})
+        await rig.until(lambda: written == ["prefer"], "the first step")
+        orphan(rig)
+        await rig.until(lambda: rig.world.modes[-1] == "" and rig.is_settled(3), "plain", 600)
+        assert (rig.world.modes, rig.world.apart) == (["require", "prefer", "accept", ""], [])
+
+    rig.play(script)
+
+
+def test_another_ca_waits_for_orphaned_pods() -> None:
+    rig = TlsRig()
+
+    def trusted() -> int:
+        return len(authorities_of(file_of(rig.secret("orders-tls"), "ca.crt")))
+
+    async def script() -> None:
+        await (await begun(rig)).end()
+        ask_for_another_ca(rig)
+        await rig.operator()
+        await rig.until(lambda: trusted() == 2, "the first step")
+        orphan(rig)
+        await rig.until(lambda: trusted() == 1, "over", 600)
+        await asyncio.sleep(100)
+        assert rig.world.apart == []
+
+    rig.play(script)
