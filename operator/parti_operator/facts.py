@@ -147,6 +147,7 @@ def pod_seen(object_: Mapping[str, Any]) -> PodSeen:
         creating_since=_creating_since(status) if _is_creating(status) else "",
         unready_since=_unready_since(status),
         sidecar_exit_code=_sidecar_exit_code(status),
+        application_runs=_application_runs(status),
     )
 
 
@@ -302,6 +303,11 @@ def _waiting(container: Mapping[str, Any], waiting: Mapping[str, Any]) -> Troubl
 
 def _told(row: Mapping[str, Any]) -> Trouble:
     return Trouble(row.get("reason") or "Unknown", row.get("message") or "")
+
+
+def _application_runs(status: Mapping[str, Any]) -> bool:
+    states = [each.get("state") or {} for each in status.get("containerStatuses") or ()]
+    return bool(states) and all("running" in state for state in states)
 
 
 def _sidecar_exit_code(status: Mapping[str, Any]) -> int | None:

@@ -106,6 +106,7 @@ class PodSeen:
     creating_since: str = ""  # its containers are being created; "" when they are not
     unready_since: str = ""  # all of them have started, and the pod is not ready all the same
     sidecar_exit_code: int | None = None  # None while it runs
+    application_runs: bool = False  # all containers but the sidecar and other init containers
 
 
 @dataclass(frozen=True, slots=True)

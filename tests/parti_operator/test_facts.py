@@ -131,6 +131,14 @@ def test_since_when_a_pod_that_runs_is_not_ready(ready: str, *, started: bool, s
     ).unready_since == (since)
 
 
+@pytest.mark.parametrize(
+    ("states", "runs"), [([], False), (["running"], True), (["running", "waiting"], False)]
+)
+def test_whether_the_application_runs(states: list[str], *, runs: bool) -> None:
+    containers = [_container(state, state={state: {}}) for state in states]
+    assert facts.pod_seen(_pod({"containerStatuses": containers})).application_runs == runs
+
+
 def test_a_container_that_crashes_says_how_it_ended() -> None:
     """The kubelet's own words change with every attempt: back-off 10s, 20s, 40s."""
     waiting = {"reason": "CrashLoopBackOff", "message": "back-off 40s restarting failed container"}

@@ -45,6 +45,7 @@ WAITING = "Waiting"
 DRAINING = "Draining"
 TRANSFERRING = "TransferringLeadership"
 RESTARTING = "Restarting"
+RESTART_GRACE_MS = 30_000  # the kubelet waits 10 s before a second restart, 20 s before a third
 _PROGRESS_KEYS = ("phase", "revision", "pod", "pods", "updated", "remaining")
 
 
@@ -375,10 +376,23 @@ def _replacement(look: Look, step: _Step, *, skip: bool) -> EvictPod | DeletePod
         ready = forced or len(step.ordinals) == 1 or is_drained(look, ordinal)
         if ready and ordinal in turns and _is_to_go(look, ordinal):
             pod = look.pods[ordinal]
+            if not forced and _may_be_restarting(look, pod):
+                continue
             if look.spec.max_unavailable == 0:
                 return DeletePod(pod.name, pod.uid)  # such a budget refuses every eviction
             return EvictPod(pod.name, pod.uid)
     return None
+
+
+def _may_be_restarting(look: Look, pod: PodSeen) -> bool:
+    """Whether its application may hold messages for a sidecar that is back in a moment.
+
+    The kubelet restarts nothing in a pod that ends, so an eviction now would lose them.
+    """
+    if not pod.application_runs or (look.sidecar(pod) and _is_well(look, pod.ordinal)):
+        return False
+    moments = (pod.unready_since, look.status["roll"].get("lastProgress"))
+    return all(look.since_ms(moment) < RESTART_GRACE_MS for moment in moments if moment)
 
 
 def _wanted(

@@ -6,7 +6,7 @@ The page for people is docs/upgrades.md.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,7 +22,7 @@ from tests.kube.scenarios.encryption import STEPS_DEADLINE_S, encrypted, kill_op
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import SIDECAR
 from tests.kube.scenarios.table import Table
-from tests.kube.scenarios.world import World, is_ending
+from tests.kube.scenarios.world import Document, World, is_ending
 from tests.kube.scratch import contents, scratch_namespace
 from tests.kube.testbed import layout, programs
 from tests.kube.testbed.api import condition
@@ -130,22 +130,10 @@ def test_a_sidecar_that_restarts_at_any_moment_of_a_roll_reads_its_own_settings(
     leads: messages may fail then, but none may meet two owners, and all come back.
     """
     world = fleet.pinned
-    before, moments = uids(world), set[tuple[str, str]]()
-
-    def goes_on() -> bool:
-        """At each new step of the roll another pod's sidecar begins anew."""
-        roll = world.status().get("roll") or {}
-        moment = (str(roll.get("phase")), str(roll.get("pod")))
-        others = [pod for pod in world.pods() if pod["metadata"]["name"] != roll.get("pod")]
-        if roll and moment not in moments and all(condition(p, "Ready") == "True" for p in others):
-            moments.add(moment)
-            world.kill_container(others[len(moments) % len(others)], SIDECAR, "SIGTERM")
-        return not before & uids(world) and not roll
-
+    before = uids(world)
     with world.scenario("settings changed, a sidecar restarted at each step", graceful=False):
         world.apply(sidecar={"image": fleet.former}, timeouts={"drain": "25s"})
-        world.wait("new pods", goes_on, ROLLED_DEADLINE_S)
-    assert len(moments) >= 2, moments
+        roll_with_restarts(world, lambda: not before & uids(world))
     assert images_of(world) == {fleet.former}
     config_maps = {one["metadata"]["name"] for one in world.kubectl.items("configmaps")}
     assert names.config_map("orders") in config_maps
@@ -184,33 +172,40 @@ def test_a_rollback_brings_the_former_sidecars_back(fleet: Fleet) -> None:
 
 
 @pytest.mark.slow_on_kube
-def test_five_voters_upgrade_with_a_sidecar_restarted_at_each_step(
+def test_no_message_fails_in_an_upgrade_with_a_sidecar_restarted_at_each_step(
     fleet: Fleet, images: Images
 ) -> None:
-    """They keep a majority while one pod is replaced and another one's sidecar restarts."""
-    world, moments = fleet.free, set[tuple[str, str]]()
-    world.apply(replicas=5, voters=5)
-    world.wait_whole()
-
-    def goes_on() -> bool:
-        roll = world.status().get("roll") or {}
-        moment = (str(roll.get("phase")), str(roll.get("pod")))
-        if roll and moment not in moments:
-            moments.add(moment)
-            restart_a_sidecar(world, but=moment[1])
-        return images_of(world) == {images.sidecar} and not roll
-
-    with world.scenario("helm upgrade of five voters, a restart at each step", graceful=False):
+    world, pinned = fleet.free, uids(fleet.pinned)
+    with world.scenario("helm upgrade, a sidecar restarted at each step", graceful=True):
         fleet.helm("upgrade", "parti", CHART, "--reuse-values")
-        world.wait("new sidecars", goes_on, ROLLED_DEADLINE_S)
-    assert len(moments) >= 3, moments
+        roll_with_restarts(world, lambda: images_of(world) == {images.sidecar})
+    with world.scenario("helm rollback after it", graceful=True):
+        fleet.helm("rollback", "parti")
+        world.wait("former ones", lambda: images_of(world) == {fleet.former}, ROLLED_DEADLINE_S)
+    assert uids(fleet.pinned) == pinned
 
 
-def restart_a_sidecar(world: World, *, but: str) -> None:
+def roll_with_restarts(world: World, is_rolled: Callable[[], bool]) -> None:
+    """Wait for a roll; at each new step of it, the sidecar of another pod restarts."""
+    steps = set[tuple[str, str]]()
+
+    def is_over() -> bool:
+        roll = world.status().get("roll") or {}
+        step = (str(roll.get("phase")), str(roll.get("pod")))
+        others = [pod for pod in world.pods() if pod["metadata"]["name"] != roll.get("pod")]
+        well = all(condition(pod, "Ready") == "True" and not is_ending(pod) for pod in others)
+        if "pod" in roll and step not in steps and well:
+            steps.add(step)
+            restart_a_sidecar(world, others)
+        return not roll and is_rolled()
+
+    world.wait("the roll", is_over, ROLLED_DEADLINE_S)
+    assert len(steps) >= 2, steps
+
+
+def restart_a_sidecar(world: World, pods: list[Document]) -> None:
     """One that was restarted least: the kubelet makes a container wait from its second time on."""
-    well = [pod for pod in world.pods() if condition(pod, "Ready") == "True" and not is_ending(pod)]
-    others = {pod["metadata"]["name"]: pod for pod in well if pod["metadata"]["name"] != but}
-    name = min(others, key=lambda each: world.restarts(each, SIDECAR))
-    world.kill_container(others[name], SIDECAR, "SIGTERM")
-    ended = others[name]["status"]["initContainerStatuses"][0]["containerID"]
-    world.wait("its restart", lambda: ended not in world.processes())
+    pod = min(pods, key=lambda each: each["status"]["initContainerStatuses"][0]["restartCount"])
+    world.kill_container(pod, SIDECAR, "SIGTERM")
+    ended = pod["status"]["initContainerStatuses"][0]["containerID"]
+    world.wait("its restart", lambda: ended not in world.processes(), HELM_DEADLINE_S)

@@ -11,7 +11,7 @@ from parti_operator import names
 from parti_operator.actions import DeletePod, EvictPod, TransferLeader
 from parti_operator.names import EventReason
 from parti_operator.observed import Intent, MemberSeen, PodSeen, Role, StatefulSetSeen, Trouble
-from parti_operator.plan.rolling import Rolling, plan_rolling
+from parti_operator.plan.rolling import RESTART_GRACE_MS, Rolling, plan_rolling
 from tests.parti_operator.plan.looks import (
     NEWEST,
     UID,
@@ -171,6 +171,24 @@ def test_an_outdated_pod_that_serves_nothing_is_replaced_without_a_drain() -> No
     members = [member(0), member(1), dead(2)]
     made = roll([0, 1, 2], members, turn=2, pods={2: pod(2, revision=OLD, ready=False)})
     assert made.replace == EvictPod("orders-2", "pod-2")
+
+
+@pytest.mark.parametrize("restarting", [dead(2), drained(2, ready=False)])
+def test_a_pod_whose_sidecar_restarts_is_evicted_when_it_is_back_or_late(
+    restarting: MemberSeen,
+) -> None:
+    """Its application holds messages that no sidecar would take any more."""
+
+    def evicted(own: MemberSeen, waited_ms: int = 0, **seen: Any) -> bool:
+        pods = {2: pod(2, revision=OLD, application_runs=True, **seen)}
+        record = {"phase": "Restarting", "pod": "orders-2", "lastProgress": ago(waited_ms)}
+        made = roll([0, 1, 2], [member(0), member(1), own], pods=pods, status={"roll": record})
+        return made.replace == EvictPod("orders-2", "pod-2")
+
+    assert not evicted(restarting)
+    assert evicted(drained(2))
+    assert evicted(restarting, RESTART_GRACE_MS)
+    assert evicted(restarting, ready=False, unready_since=ago(RESTART_GRACE_MS))
 
 
 def test_its_vote_must_be_dispensable() -> None:
