@@ -10,10 +10,10 @@ import pytest
 from parti_operator import lifecycle
 from parti_operator.cache import ClusterKey
 from parti_operator.config import load_config
-from parti_operator.kube_api import SERVICE, KubeError
+from parti_operator.kube_api import SECRET, SERVICE, KubeError
 from parti_operator.lifecycle import Operator, Outside
 from parti_operator.metrics import Metrics
-from parti_operator.names import CLUSTER_LABEL
+from parti_operator.names import CLUSTER_LABEL, RENEW_CA_ANNOTATION
 from parti_operator.resync import RETURN_EVERY_MS
 from parti_operator.watching import WatchError
 from tests.parti_operator.defaults import particluster
@@ -89,5 +89,27 @@ def test_no_cluster_waits_in_the_queue_of_a_replica_that_stands_by() -> None:
         leading.cancel()
         await asyncio.gather(leading, return_exceptions=True)
         await operator._queue.drain(0)
+
+    run_virtual(main())
+
+
+def test_a_replica_that_begins_to_lead_reads_the_ca_anew() -> None:
+    """Else it would lead clusters back to the CA that it read while it stood by."""
+    kube = MemoryKube()
+
+    async def main() -> None:
+        outside = Outside(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+        config = load_config([], {"PARTI_OPERATOR_NAMESPACE": "shop"})
+        standby, former = Operator(config, outside), Operator(config, outside)
+        first = await standby._authority.look()
+        [secret] = kube.all(SECRET)
+        asked = {"metadata": {"annotations": {RENEW_CA_ANNOTATION: "true"}}}
+        kube.edit(SECRET, "shop", secret["metadata"]["name"], asked)
+        second = await former._authority.look()
+        leading = asyncio.create_task(standby._lead())
+        await asyncio.sleep(1)
+        assert await standby._authority.look() == second != first
+        leading.cancel()
+        await asyncio.gather(leading, return_exceptions=True)
 
     run_virtual(main())

@@ -11,6 +11,7 @@ import json
 import os
 import subprocess
 import sys
+from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from pathlib import Path
 
@@ -18,7 +19,16 @@ import pytest
 import yaml
 
 from parti_operator import names
-from parti_operator.certificates import authorities_of, is_signed_by
+from parti_operator.authority import as_data
+from parti_operator.certificates import (
+    CERTIFICATE_DAYS,
+    RENEW_DAYS,
+    KeyPair,
+    authorities_of,
+    ends,
+    is_signed_by,
+    issue,
+)
 from tests.kube.scenarios.encryption import STEPS_DEADLINE_S, encrypted, kill_operator, mode
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import NAME, SIDECAR, WORKER
@@ -48,15 +58,21 @@ for port in map(int, sys.argv[2:]):
             answer = b""
         print(port, way, "answers" if answer else "is silent")
 """
-# Says what the HTTP port answers to another pod, which claims to be of the same machine.
+# Says what an HTTP port answers to another pod, which claims to be of the same machine.
 SCAN = """
-import http.client, sys
+import http.client, ssl, sys
+scheme, address = sys.argv[1].split("://")
+context = ssl.create_default_context()
+context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
 for call in sys.argv[2:]:
-    connection = http.client.HTTPConnection(sys.argv[1], 5103, timeout=10)
+    connection = http.client.HTTPConnection(address, timeout=30)
+    if scheme == "https":
+        connection = http.client.HTTPSConnection(address, timeout=30, context=context)
     connection.request(*call.split(), headers={"Host": "localhost"})
     print(connection.getresponse().status)
 """
-OPEN = ("GET /startupz", "GET /healthz", "GET /readyz", "GET /metrics")
+OPEN_AT_OPERATOR = ("GET /healthz", "GET /readyz", "GET /metrics")
+OPEN = (*OPEN_AT_OPERATOR, "GET /startupz", "GET /wait-for-drain")
 CLOSED = (
     *("GET /", "POST /v1/send?key=a", "GET /send?partition=0", "GET /get?key=a"),
     *("GET /set?key=a&value=b", "GET /v1/kv/a", "PUT /v1/kv/a", "DELETE /v1/kv/a"),
@@ -80,13 +96,30 @@ def test_members_are_encrypted_and_strangers_get_no_answer(world: World) -> None
     said = world.kubectl.exec(f"{NAME}-0", *ask, container=WORKER, deadline_s=90)
     expected = [f"{port} {way} is silent" for port in ports for way in ("plain", "tls")]
     assert said.splitlines() == expected
-    scan = ("python", "-c", SCAN, address, *OPEN, *CLOSED)
-    statuses = world.kubectl.exec(f"{NAME}-0", *scan, container=WORKER).split()
-    answered = dict(zip((*OPEN, *CLOSED), statuses, strict=True))
+    answered = scan(world, f"http://{address}:5103", *OPEN, *CLOSED)
     assert answered == dict.fromkeys(OPEN, "200") | dict.fromkeys(CLOSED, "403")
     fetch = f"import urllib.request as u; print(u.urlopen('http://{address}:5103/metrics').read())"
     metrics = world.kubectl.exec(f"{NAME}-0", "python", "-c", fetch, container=WORKER)
     assert "parti_tls_plain_connections 0.0" in metrics
+
+
+def test_the_operator_answers_probes_metrics_and_reviews_only(
+    world: World, installation: Installation
+) -> None:
+    world.wait_whole()
+    installation.wait_ready()
+    address = installation.pod(installation.leader())["status"]["podIP"]
+    calls = (*OPEN_AT_OPERATOR, *CLOSED, "POST /inject")
+    unknown = dict.fromkeys(calls, "404")
+    answered = scan(world, f"http://{address}:8080", *calls)
+    assert answered == unknown | dict.fromkeys(OPEN_AT_OPERATOR, "200")
+    assert scan(world, f"https://{address}:8443", *calls) == unknown | {"POST /inject": "400"}
+
+
+def scan(world: World, url: str, *calls: str) -> dict[str, str]:
+    """The status of each call, made from a container without a certificate."""
+    said = world.kubectl.exec(f"{NAME}-0", "python", "-c", SCAN, url, *calls, container=WORKER)
+    return dict(zip(calls, said.split(), strict=True))
 
 
 @pytest.mark.timeout(300)
@@ -161,6 +194,39 @@ def file_of(world: World, name: str) -> bytes:
     return base64.b64decode(data["data"][name])
 
 
+@pytest.mark.slow_on_kube
+@pytest.mark.timeout(900)
+def test_a_renewal_that_a_dead_operator_missed_by_a_day_is_made_up(
+    world: World, installation: Installation
+) -> None:
+    """Nodes share this machine's clock, so the certificate is made older instead."""
+    world.wait_whole()
+    processes = world.processes()
+    with world.scenario("no operator, renewal a day overdue, then made up", graceful=True):
+        installation.kubectl("delete", "deployment", "parti-operator", "--cascade=foreground")
+        try:
+            overdue = age_certificate(world, installation, CERTIFICATE_DAYS - RENEW_DAYS + 1)
+            world.wait("members to have it", lambda: have_read(world, "tls.crt"), STEPS_DEADLINE_S)
+            assert file_of(world, "tls.crt") == overdue
+        finally:
+            installation.install()
+        world.wait("the renewal", lambda: ends(file_of(world, "tls.crt")) > ends(overdue))
+        world.wait("members to have it", lambda: have_read(world, "tls.crt"), STEPS_DEADLINE_S)
+    assert world.processes() == processes
+
+
+def age_certificate(world: World, installation: Installation, days: int) -> bytes:
+    """Give the members the certificate that they would have got so many days ago."""
+    data = json.loads(installation.kubectl("get", "secret", CA, "--output=json"))["data"]
+    ca = KeyPair(base64.b64decode(data["tls.crt"]), base64.b64decode(data["tls.key"]))
+    host = names.peers_host(NAME, world.kubectl.namespace)
+    then = datetime.now(UTC) - timedelta(days=days)
+    made = issue(ca, then, dns=[host], uris=[f"parti://{host}/member"])
+    patch = {"data": as_data({"tls.crt": made.certificate, "tls.key": made.key})}
+    world.kubectl("patch", "secret", f"{NAME}-tls", f"--patch={json.dumps(patch)}")
+    return made.certificate
+
+
 def ask_for_another_ca(world: World, installation: Installation) -> None:
     """An operator that begins to lead looks at once, else it would within ten minutes."""
     installation.kubectl("annotate", "secret", CA, f"{names.RENEW_CA_ANNOTATION}=true")
@@ -209,7 +275,9 @@ def test_another_ca_waits_for_a_node_that_is_cut_off(
         node.cut()
         try:
             ask_for_another_ca(world, installation)
-            world.wait("the others to trust both", lambda: trust_both(world, but=node.name))
+            world.wait(
+                "the others to trust both", lambda: have_read(world, "ca.crt", but=node.name)
+            )
             assert is_signed_by(file_of(world, "tls.crt"), first)
         finally:
             node.heal()
@@ -217,9 +285,9 @@ def test_another_ca_waits_for_a_node_that_is_cut_off(
     assert not is_signed_by(file_of(world, "tls.crt"), first)
 
 
-def trust_both(world: World, *, but: str) -> bool:
-    """Whether the members on all nodes but one have read today's `ca.crt`."""
-    digest = sha256(file_of(world, "ca.crt")).hexdigest()
+def have_read(world: World, file: str, *, but: str = "") -> bool:
+    """Whether the members, `but` those on one node, have read this file of their Secret."""
+    digest = sha256(file_of(world, file)).hexdigest()
     pods = [pod["metadata"]["name"] for pod in world.pods() if pod["spec"]["nodeName"] != but]
     ask = ("parti", "stats", "--output=json")
     return all(digest in world.kubectl.exec(pod, *ask, container=SIDECAR) for pod in pods)
