@@ -2,25 +2,32 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.kube.scenarios.objects import NAME, SIDECAR, WORKER
 from tests.kube.scenarios.world import World
+from tests.kube.testbed.layout import REPOSITORY
 
 # A client of the Service as the manual advises it: a short connect timeout, and another attempt.
+# It goes on until the Service has sent it to the dead pod three times.
 CLIENT = """
 import http.client, sys
-for _request in range(15):
-    for _attempt in range(30):
-        connection = http.client.HTTPConnection(sys.argv[1], 5103, timeout=0.3)
-        try:
-            connection.connect()
-        except OSError:
-            continue
-        connection.sock.settimeout(10)
-        connection.request("GET", "/healthz")
-        print(connection.getresponse().status)
+said = []
+for _attempt in range(200):
+    connection = http.client.HTTPConnection(sys.argv[1], 5103, timeout=float(sys.argv[2]))
+    try:
+        connection.connect()
+    except OSError:
+        said.append("retry")
+        continue
+    connection.sock.settimeout(10)
+    connection.request("GET", "/healthz")
+    said.append(connection.getresponse().status)
+    if said.count("retry") >= 3 and said.count(200) >= 15:
         break
+print(*said)
 """
 
 
@@ -52,15 +59,24 @@ def test_the_successor_of_a_pod_deleted_by_force_waits_for_its_end(world: World)
         world.wait_replaced(name, before)
 
 
+def advised_connect_timeout_s() -> str:
+    manual = "".join(page.read_text("utf-8") for page in (REPOSITORY / "docs").glob("*.md"))
+    advice = re.search(r"connect timeout of about ([\d.]+) s", manual)
+    assert advice, "no page tells clients how to get past a dead pod"
+    return advice[1]
+
+
 def test_a_node_without_power_is_left_and_comes_back(world: World) -> None:
     node = world.cluster.nodes().node(world.node_of(world.leader()))
     other = next(pod for pod in world.pods() if pod["spec"]["nodeName"] != node.name)
-    ask = ("python", "-c", CLIENT, world.child("api/v1", "services", NAME)["spec"]["clusterIP"])
+    service = world.child("api/v1", "services", NAME)["spec"]["clusterIP"]
+    ask = ("python", "-c", CLIENT, service, advised_connect_timeout_s())
     with world.scenario("power off of the leader's node", graceful=False):
         node.kill()
         try:
             said = world.kubectl.exec(other["metadata"]["name"], *ask, container=WORKER)
-            assert said.split() == ["200"] * 15, "while the Service still lists the dead pod"
+            assert set(said.split()) == {"200", "retry"}, "it meets the dead pod, and none fails"
+            assert said.split()[-1] == "200"
             world.wait_owned_without(node.name)
         finally:
             node.start()
