@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import time
 from collections.abc import AsyncIterator
 
@@ -10,10 +11,21 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 # How long an example takes says how busy the machine is; tests have time limits of their own.
-settings.register_profile("parti", suppress_health_check=[HealthCheck.too_slow], deadline=None)
+settings.register_profile("explore", suppress_health_check=[HealthCheck.too_slow], deadline=None)
+settings.register_profile("parti", settings.get_profile("explore"), derandomize=True, database=None)
 settings.load_profile("parti")
 
 CLOSED_WITHIN_S = 20.0
+LATE_S = 2.0  # behind its deadline, a message must have its answer from the sidecar
+
+
+def pytest_collection_finish() -> None:
+    """Keep the garbage collector from searching all tests and modules again and again.
+
+    Each search would stop the event loop of some test for longer than its leases and deadlines.
+    """
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture
@@ -29,3 +41,12 @@ async def connections_end() -> AsyncIterator[None]:
     while left := [each for each in transports.values() if each._sock is not None]:
         assert time.monotonic() < deadline, f"the test leaves connections open: {left}"
         await asyncio.sleep(0.005)
+
+
+@pytest.fixture
+def late_answers_count(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For tests of what the sidecar says of an expired message, also when this machine is busy.
+
+    A client waits only moments for that answer, then calls the outcome unknown.
+    """
+    monkeypatch.setattr("parti._pending.GRACE_S", LATE_S)

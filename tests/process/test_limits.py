@@ -13,23 +13,17 @@ from tests.process.history import Outcome, Sent
 from tests.process.recorder import read_executions
 from tests.process.world import World, eventually, running_world
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.timeout(120),
+    pytest.mark.usefixtures("late_answers_count"),
+]
 
 PARKED_MAX = 8
 CREDITS, PARTITION_CREDITS = 4, 2
 IN_FLIGHT_MAX = 4_096  # of one client stream, at the sidecar
 WINDOW = 256  # of them on their way to one partition, the others are parked
 SHORT_S = 0.4
-LATE_S = 2.0  # behind its deadline, a message must have its answer from the sidecar
-
-
-@pytest.fixture(autouse=True)
-def late_answers_count(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What the sidecar says is tested here, also when this machine is busy.
-
-    A client waits only moments for the answer to an expired message, then calls it unknown.
-    """
-    monkeypatch.setattr("parti._pending.GRACE_S", LATE_S)
 
 
 async def wait_parked(world: World, member: str, count: int) -> None:

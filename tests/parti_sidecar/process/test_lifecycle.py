@@ -62,10 +62,9 @@ class Recorder:
 
 @pytest.fixture(autouse=True)
 def _process_state() -> Iterator[None]:
-    """Life freezes the garbage collector; tests after it must not notice."""
+    """Life tunes the garbage collector; tests after it must not notice."""
     thresholds = gc.get_threshold()
     yield
-    gc.unfreeze()
     gc.set_threshold(*thresholds)
 
 

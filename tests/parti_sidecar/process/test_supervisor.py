@@ -75,17 +75,17 @@ def test_the_probe_sees_a_blocked_loop() -> None:
 
 
 @pytest.fixture
-def _thawed() -> Iterator[None]:
+def _thresholds_restored() -> Iterator[None]:
     thresholds = gc.get_threshold()
     yield
-    gc.unfreeze()
     gc.set_threshold(*thresholds)
 
 
-@pytest.mark.usefixtures("_thawed")
+@pytest.mark.usefixtures("_thresholds_restored")
 def test_what_lives_at_the_start_is_not_collected_again() -> None:
+    early: list[object] = []
     settle_memory()
-    assert gc.get_freeze_count() > 1000
+    assert not any(each is early for each in gc.get_objects())
     assert gc.get_threshold()[0] == 50_000
 
 
