@@ -347,10 +347,11 @@ async def test_preparing_to_stop_answers_when_it_is_done(
     assert sorted(host.preparing for host in asked) == [0, 1]  # only the one that was asked
 
 
+@pytest.mark.usefixtures("early_answers")
 async def test_preparing_to_stop_says_in_time_what_remains(cluster: FakeCluster) -> None:
     async with Client(cluster.nodes[0].bound.admin) as client:
         request = admin_pb2.PrepareToStopRequest()
-        failure = await client.fails("Admin.PrepareToStop", request, timeout=0.4)
+        failure = await client.fails("Admin.PrepareToStop", request)
     assert failure.reason is Reason.DEADLINE_EXCEEDED
     assert failure.message == "not yet: it owns 1 partitions"
 
@@ -457,12 +458,13 @@ async def test_a_ping_goes_to_the_owner_and_back(cluster: FakeCluster) -> None:
         assert reply.microseconds > 0
 
 
+@pytest.mark.usefixtures("early_answers")
 async def test_a_ping_that_nobody_answers_says_so_before_its_caller_gives_up(
     cluster: FakeCluster,
 ) -> None:
     """Partition 2 has no owner."""
     async with Client(cluster.nodes[0].bound.admin) as client:
-        failure = await client.fails("Admin.Ping", admin_pb2.PingRequest(partition=2), timeout=0.5)
+        failure = await client.fails("Admin.Ping", admin_pb2.PingRequest(partition=2))
     assert (failure.reason, failure.executed) == (Reason.DEADLINE_EXCEEDED, Executed.NO)
 
 

@@ -16,7 +16,7 @@ from parti_shard.ids import MemberId
 from parti_shard.keys import partition_of
 from parti_shard.limits import RouterLimits
 from parti_sidecar.app_api import router_service, send_stream, table_watch
-from parti_sidecar.rpc.deadlines import timeout_ms_of
+from parti_sidecar.rpc.deadlines import DEADLINE_MARGIN_MS, timeout_ms_of
 from parti_sidecar.rpc.status import failure_from
 from tests.parti_sidecar.api_clients import LIMIT_S, Client, EchoWorker, ends_with, until
 from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost, Node
@@ -106,11 +106,12 @@ async def test_a_wrong_message_is_refused_with_its_reason_and_the_server_goes_on
     assert reply.payload == b"still"
 
 
+@pytest.mark.usefixtures("early_answers")
 async def test_a_deadline_is_answered_before_the_call_ends_with_what_is_known(
     cluster: FakeCluster, client: Client
 ) -> None:
     """No worker and no owner: the message is parked and certainly not executed."""
-    failure = await client.fails("Router.Send", app_pb2.SendRequest(partition=0), timeout=0.8)
+    failure = await client.fails("Router.Send", app_pb2.SendRequest(partition=0))
     assert (failure.reason, failure.executed) == (Reason.DEADLINE_EXCEEDED, Executed.NO), failure
     errors = cluster.nodes[0].meter.errors  # the answer may overtake the handler's last step
     await until(lambda: errors["Router.Send", "DEADLINE_EXCEEDED"] == 1)
@@ -130,12 +131,17 @@ async def test_a_caller_that_goes_away_leaves_its_room_to_others(
 
 
 @pytest.mark.parametrize(
-    ("remaining_s", "timeout_ms"), [(None, 0), (10.0, 9_940), (0.08, 70), (0.0, 1), (-1.0, 1)]
+    ("remaining_s", "timeout_ms"), [(None, 0), (10.0, 9_840), (0.08, 70), (0.0, 1), (-1.0, 1)]
 )
 def test_the_deadline_margin_is_small_and_never_gives_for_ever(
     remaining_s: float | None, timeout_ms: int
 ) -> None:
     assert timeout_ms_of(remaining_s) == timeout_ms
+
+
+@pytest.mark.parametrize(("given_s", "arrives_s"), [(1, 1.01), (10, 10.1), (30, 30.1), (100, 101)])
+def test_the_margin_is_left_when_grpc_rounds_a_timeout_up(given_s: int, arrives_s: float) -> None:
+    assert timeout_ms_of(arrives_s) <= given_s * 1000 - DEADLINE_MARGIN_MS
 
 
 async def test_a_caller_that_gives_up_leaves_nothing_behind(

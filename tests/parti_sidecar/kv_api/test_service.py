@@ -314,10 +314,11 @@ async def test_who_waits_for_a_lock_gets_it_when_it_is_given_back(bench: Bench) 
     assert reply.token > held.token
 
 
+@pytest.mark.usefixtures("early_answers")
 async def test_waiting_ends_with_the_deadline_of_the_call(bench: Bench) -> None:
     one, two = await bench.session(), await bench.session()
     await bench.client.open("KV.Lock", lock(b"l", one, 0))
-    reply = await bench.client.open("KV.Lock", lock(b"l", two, 0), timeout=0.3)
+    reply = await bench.client.open("KV.Lock", lock(b"l", two, 0))
     assert not reply.held
     reply = await bench.client.open("KV.Lock", lock(b"l", two, 1, only_if_free=True))
     assert not reply.held  # it is still in the queue

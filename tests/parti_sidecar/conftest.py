@@ -1,0 +1,26 @@
+"""Fixtures that widen the sidecar's shortest real times, which a busy machine would miss."""
+
+from __future__ import annotations
+
+import pytest
+
+from parti_common import grpc_transport
+from parti_sidecar.admin_api import service
+from parti_sidecar.rpc import deadlines
+
+MARGIN_MS = 3_000
+
+
+@pytest.fixture
+def early_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Unary calls give up seconds before their deadline, so that the answer arrives in time."""
+    monkeypatch.setattr(deadlines, "DEADLINE_MARGIN_MS", MARGIN_MS)
+    monkeypatch.setattr(deadlines, "DEADLINE_MARGIN_SHARE", 1)
+    monkeypatch.setattr(service, "PREPARE_MARGIN_MS", MARGIN_MS)
+
+
+@pytest.fixture
+def patient_dials(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Members dial again when a handshake takes too long; a test's single call would fail."""
+    options = dict(grpc_transport._CHANNEL) | {"grpc.min_reconnect_backoff_ms": 20_000}
+    monkeypatch.setattr(grpc_transport, "_CHANNEL", list(options.items()))
