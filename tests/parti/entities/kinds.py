@@ -45,8 +45,9 @@ class Log(parti.Entity):
         await self.pass_on(self.key)
         raise FullError(room=len(self.lines)) if declared else KeyError("a bug")
 
-    async def erase(self) -> None:
+    async def erase(self, *lines: str) -> None:
         self.delete_state()
+        self.lines += lines
 
     @parti.shared
     async def read(self) -> list[str]:

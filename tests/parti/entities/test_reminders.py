@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from asyncio import gather
+from asyncio import CancelledError, gather
 from datetime import timedelta
 
 import pytest
@@ -28,6 +28,8 @@ class Ticker(Log):
 
     async def tick(self) -> None:
         await self.add(f"missed {self.missed_ticks}")
+        if self.trouble == "cancelled":
+            raise CancelledError  # as when it awaits a task that somebody has cancelled
         if self.trouble:
             await self.fail(declared=self.trouble == "declared")
 
@@ -43,7 +45,9 @@ async def test_missed_ticks_run_once_and_the_rhythm_stays() -> None:
         assert await ticker.read() == ["missed 999", "missed 0"]
 
 
-@pytest.mark.parametrize(("trouble", "failures", "runs"), [("bug", 2, 1), ("declared", 1, 0)])
+@pytest.mark.parametrize(
+    ("trouble", "failures", "runs"), [("bug", 2, 1), ("cancelled", 2, 1), ("declared", 1, 0)]
+)
 async def test_only_an_undeclared_error_is_retried(trouble: str, failures: int, runs: int) -> None:
     async with Sandbox(Ticker) as box:
         ticker = box.entity(Ticker, "a")

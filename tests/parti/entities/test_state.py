@@ -96,6 +96,16 @@ async def test_older_code_keeps_a_field_that_it_does_not_know(box: Sandbox) -> N
         assert await box.entity(Log, "a").add() == count
 
 
+async def test_deleted_state_loses_unknown_fields_also_if_the_turn_writes_on(box: Sandbox) -> None:
+    await box.restart(Wider)
+    await box.entity(Wider, "a").star()
+    await box.restart(Log)
+    await box.entity(Log, "a").add("closed")
+    await box.entity(Log, "a").erase("closed")
+    await box.restart(Wider)
+    assert await box.entity(Wider, "a").star() == 1
+
+
 async def test_state_is_upgraded_and_older_code_leaves_it_to_newer(box: Sandbox) -> None:
     await box.entity(Log, "a").add("abc")
     await box.restart(Newer)

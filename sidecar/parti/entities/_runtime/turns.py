@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import secrets
 from typing import Any
@@ -50,11 +51,16 @@ class Turns:
             work = getattr(entity, method.name)(*arguments[0], **arguments[1])
             result = await within(self._timeout_s, work, method.title)
             state = kind.state_of(entity)
+        except asyncio.CancelledError as error:
+            task = asyncio.current_task()
+            if task is None or task.cancelling():
+                raise
+            raise RuntimeError(f"{method.title} awaited something that was cancelled") from error
         finally:
             turn.running = False
             _keep(cell, kind, entity)
         answer = method.answer(result, packed=packed)
-        self._note_state(effect, kind, state, deleted=state == turn.blank)
+        self._note_state(effect, kind, state, turn.blank)
         self._note_due(effect, turn)
         return answer
 
@@ -99,15 +105,16 @@ class Turns:
             cell.instance = entity
         return entity
 
-    def _note_state(self, effect: Effect, kind: Kind, state: bytes, *, deleted: bool) -> None:
-        cell = effect.cell
+    def _note_state(self, effect: Effect, kind: Kind, state: bytes, blank: bytes | None) -> None:
+        cell, deleted = effect.cell, state == blank
+        unknown = cell.unknown if blank is None else b""  # `delete_state` means those fields, too
         if deleted:
-            effect.states[cell.id], cell.unknown = None, b""
-        elif state != cell.state or not cell.in_store:
-            data = with_unknown(kind.checked(state), cell.unknown)
+            effect.states[cell.id] = None
+        elif state != cell.state or unknown != cell.unknown or not cell.in_store:
+            data = with_unknown(kind.checked(state), unknown)
             effect.states[cell.id] = Saved(kind.version, data)
             effect.size_bytes += len(data)
-        cell.state, cell.in_store = state, not deleted
+        cell.state, cell.unknown, cell.in_store = state, unknown, not deleted
         if len(state) > limits.STATE_BYTES_WARNING and kind not in self._large:
             self._large.add(kind)
             logger.warning("%s %r has %d bytes, which each turn encodes", *cell.id, len(state))
