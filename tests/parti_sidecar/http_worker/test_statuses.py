@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from contextlib import suppress
 from unittest.mock import Mock
 
 import pytest
@@ -180,10 +181,23 @@ async def test_answers_have_limits() -> None:
         assert "bytes of headers" in (await failure_of(sent))[2]
 
 
-def test_a_head_without_its_body_is_acknowledged_at_once() -> None:
-    transport, reader = Mock(), Connection(Mock(), 100)
-    reader.connection_made(transport)
-    reader.ask(b"")
-    reader.data_received(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n")
-    held = transport.get_extra_info("socket")
-    held.setsockopt.assert_called_once_with(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+def body_follows_at_once(listener: socket.socket) -> bool:
+    """Whether the kernel holds the body back until the head is read, and no longer than that."""
+    head = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n"
+    with socket.create_connection(listener.getsockname()) as ours, listener.accept()[0] as theirs:
+        ours.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)  # as after some requests
+        reader = Connection(Mock(), 100)
+        reader.connection_made(Mock(get_extra_info=lambda _name: ours))
+        reader.ask(b"")
+        theirs.sendall(head)
+        theirs.sendall(b"hi")
+        reader.data_received(ours.recv(1_000))
+        with suppress(BlockingIOError):
+            return ours.recv(1_000, socket.MSG_DONTWAIT) == b"hi"
+        return False
+
+
+def test_a_body_in_a_second_packet_waits_for_no_delayed_acknowledgement() -> None:
+    """A connection shows nothing if this process stood still for the whole delay."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        assert any(body_follows_at_once(listener) for _ in range(50))

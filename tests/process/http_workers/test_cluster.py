@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import select
 import signal
 import socket
 from collections import defaultdict
@@ -126,6 +127,7 @@ async def test_a_server_killed_in_a_request_and_back_in_time_keeps_its_partition
         after = await waiting
         assert after.text == "m2"
         assert int(after.headers["Parti-Epoch"]) > int(before.headers["Parti-Epoch"])
+        await world.wait_settled()
         assert await world.owned("m2", "m1") == owned
 
 
@@ -141,17 +143,25 @@ async def test_the_partitions_of_a_frozen_server_move(tmp_path: Path) -> None:
 
 async def test_probes_are_answered_while_512_messages_wait(tmp_path: Path) -> None:
     server = [program("http-ledger"), tmp_path / "ledger"]
+
+    async def all_wait() -> bool:
+        return await world.metric("m1", "parti_messages_accepted_total") == 512
+
     async with serving(tmp_path, 1, server) as world:
         address = world.cluster.addresses("m1").http
         world.pause("m1", Part.WORKER)
         with ExitStack() as stack:
-            answers = []
+            answers, answered = [], select.poll()
             for key in range(512):
                 caller = stack.enter_context(socket.create_connection(split_address(address), 60))
                 head = f"POST /v1/send?key={key}&{PATIENT} HTTP/1.1\r\nHost: localhost\r\n\r\n"
+                answered.register(caller, select.POLLIN)
                 caller.sendall(head.encode())
                 answers.append(stack.enter_context(caller.makefile("rb")))
-            assert ask(address, "/healthz").status == 200
+            await eventually(all_wait, "the sidecar has taken all messages")
+            for probe in ("/healthz", "/readyz"):
+                assert ask(address, probe).status == 200
+            assert not answered.poll(0), "the probes waited for no message"
             world.resume("m1", Part.WORKER)
             assert {each.readline() for each in answers} == {b"HTTP/1.1 200 OK\r\n"}
 
