@@ -16,6 +16,7 @@ from parti_sidecar.process.grpc_servers import ApiAddresses, ApiServers, ApiSett
 from parti_sidecar.rpc.meter import RpcMeter
 from tests.parti_sidecar.driver_world import drivers
 from tests.parti_sidecar.fake_host import ANY_PORTS
+from tests.process.ports import HOST, claimed_base_port
 
 
 @dataclass
@@ -24,7 +25,7 @@ class Sidecar:
 
     driver: Driver
     meter: RpcMeter
-    addresses: ApiAddresses = ANY_PORTS
+    addresses: ApiAddresses
     servers: ApiServers | None = None
 
     @property
@@ -46,10 +47,9 @@ class Sidecar:
         return None if record is None else record.value
 
     async def open(self) -> None:
-        self.servers, bound = await ApiServers.start(
+        self.servers, _ = await ApiServers.start(
             self.driver, self.addresses, ApiSettings(), self.meter
         )
-        self.addresses = replace(ANY_PORTS, app=bound.app)
 
     async def close(self) -> None:
         if self.servers is not None:
@@ -61,9 +61,10 @@ class Sidecar:
 async def sidecar(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Sidecar]:
     async with drivers(monkeypatch) as world:
         run = await world.found()
-        made = Sidecar(run.driver, RpcMeter())
-        await made.open()
-        try:
-            yield made
-        finally:
-            await made.close()
+        with claimed_base_port() as port:  # no other test takes it while the servers are away
+            made = Sidecar(run.driver, RpcMeter(), replace(ANY_PORTS, app=f"{HOST}:{port}"))
+            await made.open()
+            try:
+                yield made
+            finally:
+                await made.close()

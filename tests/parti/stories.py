@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from parti import Message, Worker
+import pytest
+
+from parti import Client, Message, Reason, UnknownOutcome, Worker
 from parti._assignments import Concurrency
 from parti.testing import FakeSidecar
 
@@ -49,3 +51,14 @@ class Story:
             on_assigned=self.on_assigned,
             on_revoked=self.on_revoked,
         )
+
+
+async def send_and_let_expire(client: Client, sidecar: FakeSidecar) -> None:
+    """Send "late" to partition 0, and return when its time is over at the worker, too."""
+    timeout_s = 1.0
+    await client.ready()
+    with pytest.raises(UnknownOutcome) as caught:  # the fake cannot know that it will not start
+        await client.send(partition=0, payload=b"late", timeout=timeout_s)
+    assert caught.value.reason is Reason.DEADLINE_EXCEEDED
+    await sidecar.move(7)  # it follows the message, whose time the worker counts from its arrival
+    await asyncio.sleep(timeout_s)

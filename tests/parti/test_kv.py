@@ -316,11 +316,11 @@ async def test_a_lock_whose_session_ended_is_lost(world: Sidecar, client: parti.
 
 
 async def test_a_lock_is_kept_alive(world: Sidecar, client: parti.Client) -> None:
-    async with client.lock("l", ttl=1.0) as lock:
+    async with client.lock("l", ttl=4.0) as lock:
         session = lock._session
         assert isinstance(session, Session)
         until_ms = session.until_ms
-        await until(lambda: session.until_ms > until_ms + 1_000)
+        await until(lambda: session.until_ms > until_ms + session.ttl_ms)
         assert lock.held
         assert world.store.lock(b"l").token == lock.token
 

@@ -17,11 +17,10 @@ from parti import (
     NotExecuted,
     Outgoing,
     Reason,
-    UnknownOutcome,
     Worker,
 )
 from parti.testing import FakeSidecar
-from tests.parti.stories import Story, echo
+from tests.parti.stories import Story, echo, send_and_let_expire
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
 
@@ -112,10 +111,8 @@ async def test_message_whose_time_is_over_does_not_start(
     async with story.worker(sidecar), Client(sidecar.address) as client:
         first = asyncio.create_task(client.send(partition=0, payload=b"a"))
         await sidecar.wait_until(lambda: sidecar.running_count == 1, 5)
-        late = asyncio.create_task(client.send(partition=0, payload=b"late", timeout=0.1))
-        await sidecar.wait_until(lambda: sidecar.running_count == 2, 5)
-        with pytest.raises(UnknownOutcome):  # the fake cannot know that it will not start
-            await late
+        await send_and_let_expire(client, sidecar)
+        assert sidecar.running_count == 2
         story.go.set()
         await first
         await eventually(lambda: sidecar.running_count == 0)

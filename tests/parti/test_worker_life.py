@@ -23,7 +23,7 @@ from parti import (
 )
 from parti.testing import FakeSidecar
 from parti_proto import app_pb2
-from tests.parti.stories import Story, echo
+from tests.parti.stories import Story, echo, send_and_let_expire
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
 
@@ -183,9 +183,7 @@ async def test_what_waited_for_a_lease_beyond_its_deadline_does_not_start(
     async with story.worker(sidecar), Client(sidecar.address, retry=False) as client:
         await sidecar.wait_started()
         sidecar.set_lease(-1)
-        with pytest.raises(UnknownOutcome) as caught:
-            await client.send(partition=0, payload=b"late", timeout=0.05)
-        assert caught.value.reason is Reason.DEADLINE_EXCEEDED
+        await send_and_let_expire(client, sidecar)
         sidecar.set_lease(60_000)
         await client.send(partition=0, payload=b"in time")
     assert "enter 0:late" not in story.events

@@ -7,11 +7,10 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
-import pytest
-
-from parti import Client, Message, UnknownOutcome, Worker
+from parti import Client, Message, Worker
 from parti._limits import HANDLER_THREADS
 from parti.testing import FakeSidecar
+from tests.parti.stories import send_and_let_expire
 
 WAIT_S = 10.0
 
@@ -69,8 +68,7 @@ async def test_no_thread_takes_a_message_after_its_deadline(
 ) -> None:
     busy = Busy()
     async with busy.serve(sidecar, eventually) as client:
-        with pytest.raises(UnknownOutcome):
-            await client.send(partition=0, payload=b"late", timeout=0.05)
+        await send_and_let_expire(client, sidecar)
     assert b"late" not in busy.started
 
 

@@ -214,6 +214,6 @@ def test_a_disk_that_hangs_at_the_very_end_holds_up_no_exit(
     monkeypatch.setattr(main, "CLOSE_S", 0.01)
     began_s = time.monotonic()
     assert main._run_on_disk(SidecarConfig(data_dir=tmp_path), "") == 7
-    assert closing.is_set()
+    assert closing.wait(10)
     assert time.monotonic() - began_s < 10
     disk.set()

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from parti_proto import admin_pb2
-from tests.process.pods import WAIT_S, Pod, join_flags, pods, running_pods
+from tests.process.pods import WAIT_S, Pod, join_flags, pods, running_pods, wait_voters
 from tests.process.world import eventually
 from tests.released.programs import released
 
@@ -37,7 +37,8 @@ def old_program(pod: Pod, *flags: str) -> Iterator[subprocess.Popen[bytes]]:
 async def goes_on(pod: Pod, *flags: str) -> None:
     """Today's program finds its disk whole."""
     pod.start(*flags)
-    assert (await pod.wait_state("ready")).level == 2
+    await pod.wait_state("ready")
+    await pod.wait(lambda: pod.status().level == 2, lambda: "is not at level 2")
 
 
 async def test_released_programs_are_told_what_to_run_and_harm_nothing(tmp_path: Path) -> None:
@@ -45,6 +46,8 @@ async def test_released_programs_are_told_what_to_run_and_harm_nothing(tmp_path:
         first, *_, away, stranger = everybody
         flags = join_flags(everybody[:3])
         await running_pods(everybody[:3], lease_ttl_ms=10_000)
+        await wait_voters(first, 3)  # of two voters, none may be lost
+        await away.wait(lambda: away.status().session > 0, lambda: "has no session")
         away.kill()  # its session is open as long as its lease, and its disk stays at level 1
         await asyncio.to_thread(first.call, "RaiseLevel", admin_pb2.RaiseLevelRequest())
 

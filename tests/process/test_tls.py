@@ -154,7 +154,7 @@ async def test_a_founder_with_a_wrong_certificate_is_refused_beside_a_cluster(
         stranger.start(*join_flags(everybody), "--cluster-id", "uid", "--tls-dir", stranger.shown)
         with pytest.raises(CliError, match="may be of a cluster already: somebody listens"):
             await bootstrap(stranger)
-        assert "connection refused" in first.log.read_text()
+        await eventually(lambda: "connection refused" in first.log.read_text(), "it is logged")
 
 
 async def test_a_cluster_that_was_off_while_its_certificate_ran_out_comes_back(

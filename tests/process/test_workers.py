@@ -42,12 +42,12 @@ async def test_a_crashed_worker_is_waited_for_then_its_partitions_move(tmp_path:
         sender = await world.sender("m1")
         theirs = await world.owned("m2", "m1")
         epochs = {each.partition: each.epoch for each in await world.table("m1")}
+        ordered_at = time.monotonic()
         crash = await sender.send(partition=theirs[0], order="crash")
-        crashed_at = time.monotonic()
         assert (crash.outcome, crash.reason) == (Outcome.UNKNOWN, "WORKER_LOST")
         sent = await asyncio.gather(*(sender.send(partition=number) for number in theirs))
         assert {each.outcome for each in sent} == {Outcome.ACKNOWLEDGED}
-        assert time.monotonic() - crashed_at > GRACE_MS / 1000
+        assert time.monotonic() - ordered_at > GRACE_MS / 1000
         assert all(each.epoch > epochs[number] for each, number in zip(sent, theirs, strict=True))
         assert await world.owned("m2", "m1") == []
         world.judge()
@@ -145,7 +145,7 @@ async def test_a_frozen_worker_delays_only_its_own_partitions(tmp_path: Path) ->
     async with running_world(tmp_path, 2) as world:
         sender = await world.sender("m1")
         ours, theirs = await world.owned("m1", "m1"), await world.owned("m2", "m1")
-        slow = await begun(world, sender, theirs[0], "sleep 300", timeout_s=20)
+        slow = await begun(world, sender, theirs[0], "sleep 2000", timeout_s=20)
         world.pause("m2", Part.WORKER)
         waiting = [
             asyncio.create_task(sender.send(partition=number, timeout_s=20)) for number in theirs

@@ -249,7 +249,7 @@ class World:
         while True:
             table = await self.table(self.cluster.running()[0])
             owned = Counter(each.owner for each in table if each.phase == app_pb2.PHASE_OWNED)
-            if len(owned) == members and set(owned.values()) <= fair:
+            if (len(owned), owned.total()) == (members, len(table)) and set(owned.values()) <= fair:
                 return
             assert time.monotonic() < deadline, f"not spread evenly: {owned}"
             await asyncio.sleep(POLL_S)

@@ -232,7 +232,7 @@ async def test_a_slow_handler_is_given_up(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 async def test_a_slow_request_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http_connection, "REQUEST_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(http_connection, "REQUEST_TIMEOUT_S", 1.0)  # its start must arrive
     async with serving() as (_, address):
         assert (await talk(address, b"GET / HTTP/1.1\r\nHost:"))[0] == 408
 

@@ -80,7 +80,7 @@ class Desk:
 
 
 @pytest.fixture
-async def desk(tmp_path: Path, connections_end: None) -> AsyncIterator[Desk]:
+async def desk(tmp_path: Path, connections_end: None, patient_dials: None) -> AsyncIterator[Desk]:
     ca = authority()
     doors = Doors(Tls(folder(tmp_path / "server", ca)), tmp_path / "sockets", DoorStats())
     server, door = make_server(), doors.behind("admin")

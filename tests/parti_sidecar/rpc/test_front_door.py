@@ -7,6 +7,7 @@ import errno
 import functools
 import socket
 import ssl
+import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -85,7 +86,7 @@ async def opened(
 
 
 @pytest.fixture
-def house(tmp_path: Path, connections_end: None) -> Open:
+def house(tmp_path: Path, connections_end: None, patient_dials: None) -> Open:
     return functools.partial(opened, tmp_path)
 
 
@@ -248,6 +249,7 @@ async def test_who_says_nothing_is_sent_away(house: Open, monkeypatch: pytest.Mo
         assert here.stats.refused == {"silent": 1}
 
 
+@pytest.mark.usefixtures("patient_dials")
 @on_uvloop
 async def test_the_loop_of_the_process_serves_both_kinds() -> None:
     """uvloop reads once more after a pause that comes with the connection."""
@@ -306,11 +308,13 @@ async def test_a_process_without_files_rests_and_accepts_again(
         member = folder(tmp_path / "member", here.ca)
         await here.ask(member)
         asking = asyncio.create_task(here.ask(member))
+        began = time.monotonic()
         with monkeypatch.context() as patch:
             patch.setattr(socket.socket, "accept", _no_files)
             await until(lambda: here.stats.refused["files"], "an accept that failed")
             await asyncio.sleep(0.1)
-            assert here.stats.refused["files"] == 1, "it does not spin"
+            rests = (time.monotonic() - began) / front_door.ACCEPT_AGAIN_S
+            assert here.stats.refused["files"] <= 1 + rests, "it does not spin"
         assert "MEMBER" in await asking
         assert "MEMBER" in await here.ask(member)
 

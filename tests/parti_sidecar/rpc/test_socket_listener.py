@@ -159,20 +159,20 @@ async def test_an_oversized_frame_ends_the_stream_by_its_header(
 
 
 async def test_a_silent_stream_is_sent_away(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(socket_listener, "FIRST_FRAME_MS", 50)
+    monkeypatch.setattr(socket_listener, "FIRST_FRAME_MS", 2_000)
     async with RawStream(node.bound.peer_streams) as stream:
         await stream.send(frame(PING))
         assert (await stream.read())[0] == PONG
         failure = await stream.ends_with()
     assert failure.reason is Reason.MALFORMED_FRAME
-    assert "no first frame within 50 ms" in failure.message
+    assert "no first frame within 2000 ms" in failure.message
     assert node.meter.errors["Peer.Stream", "MALFORMED_FRAME"] == 1
 
 
 async def test_an_accepted_stream_may_be_silent(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(socket_listener, "FIRST_FRAME_MS", 50)
+    monkeypatch.setattr(socket_listener, "FIRST_FRAME_MS", 2_000)
     async with (
         RawStream(node.bound.peer_streams) as stream,
         RawStream(node.bound.peer_streams) as silent,
