@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import hashlib
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -24,6 +25,7 @@ ROOT = Path(__file__).resolve().parent.parent
 IMAGES = ("sidecar", "operator", "example")
 SUMS = "SHA256SUMS"
 STEP_S = 3_600
+_PINNED = re.compile(r"\S+@sha256:[0-9a-f]{64}")
 
 
 def run(*command: str | Path, **variables: str) -> None:
@@ -53,18 +55,44 @@ def engine() -> list[str]:
     return shlex.split(os.environ.get("ENGINE", "")) or ["docker"]
 
 
+def is_buildah() -> bool:
+    """Docker and Podman take the same commands; buildah has its own."""
+    return Path(engine()[0]).name == "buildah"
+
+
+def pinned_base() -> str:
+    """The base image by digest, so that a tag that moves cannot change it within a release."""
+    [default] = re.findall(r"^ARG BASE=(\S+)", (ROOT / "Dockerfile").read_text(), re.MULTILINE)
+    name = os.environ.get("BASE") or default
+    if _PINNED.fullmatch(name):
+        return name
+    if not name.startswith("localhost/"):  # Podman and buildah call local images so
+        run(*engine(), "pull", name)  # a stored copy may lack security updates
+    if is_buildah():
+        inspect = ["inspect", "--type=image", "--format={{.FromImage}}@{{.FromImageDigest}}"]
+    else:
+        inspect = ["image", "inspect", "--format={{index .RepoDigests 0}}"]
+    found = subprocess.check_output([*engine(), *inspect, name], text=True, timeout=STEP_S).strip()
+    if not _PINNED.fullmatch(found):
+        sys.exit(f"{engine()[0]} knows no digest of the base image {name}: it says {found!r}")
+    return re.sub(r":[^:/]+@", "@", found)  # some engines refuse a tag beside a digest
+
+
 def images(out: Path) -> None:
-    """An archive of each image, and the lists of their packages."""
+    """An archive of each image, the lists of their packages, and the digest of their base."""
+    base = pinned_base()
+    (out / "base-image.txt").write_text(f"{base}\n")
+    build = [*engine(), "build", f"--build-arg=BASE={base}"]
+    label = f"--label=org.opencontainers.image.base.name={base}"
     for target in IMAGES:
         name = f"ghcr.io/parti-dev/parti-{target}:{VERSION}"
         archive = out / f"parti-{target}-{VERSION}.image.tar"
-        run(*engine(), "build", "--target", target, "--tag", name, ".", BUILDAH_LAYERS="true")
-        if Path(engine()[0]).name == "buildah":
+        run(*build, label, "--target", target, "--tag", name, ".", BUILDAH_LAYERS="true")
+        if is_buildah():
             run(*engine(), "push", name, f"docker-archive:{archive}:{name}")
         else:
             run(*engine(), "save", "--output", archive, name)
-    files = f"--output=type=local,dest={out}"
-    run(*engine(), "build", "--target", "sboms", files, ".", BUILDAH_LAYERS="true")
+    run(*build, "--target", "sboms", f"--output=type=local,dest={out}", ".", BUILDAH_LAYERS="true")
 
 
 PARTS: dict[str, Callable[[Path], None]] = {
