@@ -14,6 +14,7 @@ ROOT = Path(__file__).parents[1]
 EXAMPLE = ROOT / "examples" / "grpc-go"
 PROTOS = ("parti/v1/app.proto", "parti/v1/errors.proto", "parti/v1/kv.proto")
 OPTIONS = ("--go_out=paths=source_relative:.", "--go-grpc_out=paths=source_relative:.")
+INSTALL = ("go", "install", "tool")
 SOURCES = [EXAMPLE / name for name in ("main.go", "go.mod", "go.sum")]
 BUILD_S = 1_200.0
 
@@ -29,9 +30,10 @@ def build(home: Path) -> None:
         shutil.copy(source, home)
     path = f"{home}{os.pathsep}{os.environ['PATH']}"
     environment = {**os.environ, "GOBIN": str(home), "CGO_ENABLED": "0", "PATH": path}
+    environment["GOFLAGS"] = f"{os.environ.get('GOFLAGS', '')} -trimpath"
     for command in (
-        ["go", "install", "-trimpath", "tool"],
+        list(INSTALL),
         [sys.executable, "-m", "grpc_tools.protoc", f"-I{ROOT / 'proto'}", *OPTIONS, *PROTOS],
-        ["go", "build", "-trimpath", "-o", "grpc-go", "."],
+        ["go", "build", "-o", "grpc-go", "."],
     ):
         run(command, environment=environment, folder=home, deadline_s=BUILD_S)

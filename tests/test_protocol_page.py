@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from pathlib import Path
 
@@ -15,10 +16,10 @@ from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.limits import RouterLimits
 from parti_sidecar.app_api.worker_service import CREDITS_MAX, NAME_CHARACTERS_MAX
-from parti_sidecar.config.connections import Connections
 from parti_sidecar.rpc.status import detail_of, failure_from
 from tests import go_client
 from tests.bench.batching import echoing, send
+from tests.manual.pages import command_lines, fenced
 
 PAGE = (go_client.ROOT / "docs" / "protocol.md").read_text()
 UNITS = {"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "s": 1_000}
@@ -30,15 +31,12 @@ def test_the_limits_are_those_of_the_code() -> None:
     found = re.findall(r"(\d+) (KiB|MiB|s|)", cells.replace(",", ""))
     limits = RouterLimits()
     assert [int(number) * UNITS[unit] for number, unit in found] == [
-        *(limits.payload_bytes_max, limits.key_bytes_max, limits.headers_bytes_max),
+        *(limits.key_bytes_max, limits.headers_bytes_max),
         grpc_transport.FROM_APPLICATIONS_BYTES_MAX,
         *(limits.default_timeout_ms, limits.timeout_ms_max),
         *(limits.client_in_flight_max, limits.client_in_flight_bytes_max),
         *(limits.answers_unread_max, limits.answers_unread_bytes_max),
-        *(limits.parked_messages_per_partition, limits.parked_bytes_per_partition),
-        *(limits.parked_messages_max, limits.parked_bytes_max, limits.parked_age_ms_max),
-        *(CREDITS_MAX, NAME_CHARACTERS_MAX, limits.handover_ms),
-        *(grpc_transport.CONCURRENT_STREAMS_MAX, Connections().client_calls),
+        *(CREDITS_MAX, NAME_CHARACTERS_MAX, grpc_transport.CONCURRENT_STREAMS_MAX),
         grpc_transport.KEEPALIVE_ACCEPTED_MS,
     ]
 
@@ -47,8 +45,13 @@ def test_options_and_commands_are_those_in_use() -> None:
     shown = {(name, int(value)) for name, value in re.findall(r"`(grpc\.\w+)` \| (\d+)", PAGE)}
     assert shown
     assert shown <= set(CHANNEL_OPTIONS)
-    assert " ".join(go_client.OPTIONS) in PAGE
-    assert " ".join(go_client.PROTOS) in PAGE
+    protos = os.path.relpath(go_client.ROOT / "proto", go_client.EXAMPLE)
+    assert command_lines(*fenced(PAGE)[0]) == [
+        ["cd", str(go_client.EXAMPLE.relative_to(go_client.ROOT))],
+        list(go_client.INSTALL),
+        ["protoc", f"-I{protos}", *go_client.OPTIONS, *go_client.PROTOS],
+        ["go", "run", "."],  # the test below runs the program built from this folder
+    ]
 
 
 def test_a_missing_detail_never_reads_as_not_executed() -> None:

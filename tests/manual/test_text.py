@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 
 import parti
+from parti_sidecar.config.settings import SETTINGS
 from tests.manual.pages import DOCS, PAGES, ROOT, name_of, product_strings, prose, written
 
 README_WORDS_MAX = 599
-PASSAGE_WORDS = 14
+PASSAGE_WORDS = 12
 
 
 def repeated(pages: dict[str, str]) -> dict[tuple[str, str], str]:
@@ -44,6 +45,22 @@ def test_a_copied_passage_is_noticed() -> None:
     passage = " ".join(map(str, range(PASSAGE_WORDS)))
     pages = {"a": f"So {passage}.", "b": passage.replace(" ", "\n"), "c": passage[2:]}
     assert repeated(pages) == {("a", "b"): passage}
+
+
+def repeated_defaults(text: str) -> list[str]:
+    """Settings with a number in parentheses or in the next cell of a table."""
+    names = "|".join(row.name for row in SETTINGS)
+    return re.findall(rf"`({names})`,?\s(?:\(|\| |by default )?\d[\d,]*(?: \w+)?(?:\)| \|)", text)
+
+
+def test_defaults_stand_in_the_reference_only() -> None:
+    assert len(repeated_defaults("after `drain_ms`\n(20 s) | `capacity` | 100 |")) == 2
+    assert [(page.name, one) for page in PAGES for one in repeated_defaults(written(page))] == []
+
+
+def test_table_rows_are_whole() -> None:
+    rows = [row for page in PAGES for row in re.findall(r"^\|.*", written(page), re.MULTILINE)]
+    assert [row for row in rows if not row.endswith("|")] == []
 
 
 def test_troubleshooting_quotes_what_parti_says() -> None:
