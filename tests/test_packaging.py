@@ -5,8 +5,10 @@ from __future__ import annotations
 import hashlib
 import os
 import re
+import shutil
 import subprocess
 import sys
+import sysconfig
 import tarfile
 import tomllib
 import zipfile
@@ -18,8 +20,12 @@ import pytest
 
 from parti_common.version import VERSION
 from tests.compiled import MODULES
+from tests.manual.pages import DOCS, blocks
+from tests.manual.terminal import type_in
+from tools import dist
 
 ROOT = Path(__file__).resolve().parent.parent
+PINNED = f"python@sha256:{'0' * 64}"
 
 
 @pytest.fixture(scope="module")
@@ -65,6 +71,79 @@ def test_a_release_has_its_files_and_their_sums(built: Path) -> None:
     assert sums.keys() == {chart, "install.yaml", *packages}
     for name, digest in sums.items():
         assert hashlib.sha256((built / name).read_bytes()).hexdigest() == digest
+
+
+@pytest.mark.timeout(300)
+def test_the_first_page_installs_working_programs(built: Path, tmp_path: Path) -> None:
+    """Without a network: pip finds the dependencies among the packages of this environment."""
+    (archive,) = built.glob("*.tar.gz")
+    type_in(tmp_path, f"mkdir clone packages && tar -xf '{archive}' -C clone --strip-components=1")
+    for path in Path(sysconfig.get_path("purelib")).iterdir():
+        if not re.match(r"(parti|pip|setuptools)\b", path.name):
+            (tmp_path / "packages" / path.name).symlink_to(path)
+    offline = f"export PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0 PYTHONPATH='{tmp_path}/packages'"
+    [steps] = blocks(DOCS / "getting-started.md", "sh")
+    # Without a pip of the new environment, the steps must not change the one that runs the tests.
+    guard = 'pip() { test "$VIRTUAL_ENV" -ef .venv && command pip "$@"; }'
+    printed = type_in(tmp_path / "clone", f"set -e; exec 2>&1; {offline}; {guard}\n{steps}")
+    assert "does not provide the extra" not in printed
+    for name in ("parti", "parti-sidecar"):
+        assert VERSION in type_in(tmp_path, f"{offline}; clone/.venv/bin/{name} --version")
+
+
+@pytest.fixture
+def calls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A log of the calls to programs that need a registry, which stand-ins replace."""
+    for name in ("docker", "helm", "pipx"):
+        script = f'echo {name} "$@" >> "{tmp_path}/calls"; [ "$2" != inspect ] || echo "$FOUND"'
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setenv("ENGINE", str(tmp_path / "docker"))
+    monkeypatch.setenv("FOUND", PINNED)
+    monkeypatch.delenv("BASE", raising=False)
+    return tmp_path / "calls"
+
+
+@pytest.mark.parametrize(("base", "pulls"), [("", 1), ("localhost/python:3", 0), (PINNED, 0)])
+def test_all_images_are_built_on_one_recorded_digest(
+    base: str, pulls: int, calls: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("BASE", base)
+    dist.images(tmp_path)
+    log = calls.read_text()
+    assert log.count("docker pull ") == pulls
+    assert log.count("docker build ") == log.count(f"--build-arg=BASE={PINNED} ") == 4
+    assert log.count(f"image.base.name={PINNED} ") == len(dist.IMAGES)
+    assert (tmp_path / "base-image.txt").read_text() == f"{PINNED}\n"
+
+
+def test_a_base_without_a_digest_is_refused(calls: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FOUND", "python@")
+    with pytest.raises(SystemExit, match="knows no digest"):
+        dist.images(calls.parent)
+    assert "docker build" not in calls.read_text()
+
+
+def test_the_release_page_publishes_what_was_built(
+    built: Path, calls: Path, tmp_path: Path
+) -> None:
+    dist.images(shutil.copytree(built, tmp_path / "dist"))
+    saved = re.findall(r"save --output .*/(dist/\S+) (\S+)", calls.read_text())
+    calls.unlink()
+    [steps] = blocks(DOCS / "releasing.md", "sh")
+    before = f"""set -e; V={VERSION}; PATH="$PWD:$PATH"; mkdir wheelhouse; touch wheelhouse/a.whl
+        unset GIT_DIR GIT_INDEX_FILE; export GIT_CONFIG_GLOBAL=/dev/null
+        git init; git init --bare remote; git remote add origin remote
+        git -c user.name=test -c user.email=test@localhost commit --allow-empty -m release"""
+    assert type_in(tmp_path, f"{before}\n{steps}git -C remote tag").endswith(f"\nv{VERSION}\n")
+    chart, source, wheel = (next(built.glob(f"*.{end}")).name for end in ("tgz", "tar.gz", "whl"))
+    registry = saved[0][1].rpartition("/")[0]
+    assert calls.read_text() == (
+        "".join(f"docker load --input {file}\ndocker push {name}\n" for file, name in saved)
+        + f"helm push dist/{chart} oci://{registry}/charts\n"
+        + f"pipx run twine upload dist/{source} dist/{wheel} wheelhouse/a.whl\n"
+    )
 
 
 @pytest.mark.parametrize(

@@ -1,52 +1,76 @@
 """Compare a command line with the project, without running it.
 
-parti's own programs parse their lines. Of other programs, such as kubectl, helm and docker, only
-what names something of this project is compared: files, values, images, annotations, ports.
+parti's own programs parse their lines, and the names in any line must exist (`mentions.py`).
+`parsers.py` gives the lines of kubectl and helm to those programs.
 """
 
 from __future__ import annotations
 
-import json
+import importlib.util
 import re
-import tomllib
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from pathlib import Path
 
 import click
 
 from parti_cli.main import root as cli_root
 from parti_cli.plugin import plugin
-from parti_operator import names
 from parti_sidecar.config.sources import ConfigError, parse_arguments
-from tests.manual.pages import ROOT
+from tests.manual.mentions import is_value, mentions
 
+INCOMPLETE = "an argument is missing"
 _PLACEHOLDER = re.compile(r"\b[A-Z][A-Z-]*\b")
-_NAMES = {str(value) for name, value in vars(names).items() if name.isupper()}
 
 
 def comparisons(line: list[str]) -> Iterator[str]:
     """For each thing that can be compared: what is wrong with it, or nothing."""
     match line:
+        case [variable, *rest] if "=" in variable:
+            yield from filter(None, mentions(variable))
+            yield from comparisons(rest)
+            return
         case ["parti", *arguments]:
             yield wrong_command(arguments)
+            yield from map(_wrong_module, re.findall(r"python -m (\S+)", " ".join(arguments)))
         case ["parti-sidecar", *arguments]:
             yield _wrong_flags(arguments)
-        case ["kubectl", "parti", command, *_]:
-            yield "" if command in plugin.commands else f"no command {command}"
-        case ["helm", *rest]:
-            for name in re.findall(r"--set ([\w.]+)=", " ".join(rest)):
-                yield "" if _is_value(name) else f"no value {name}"
+        case ["kubectl", "parti", *arguments]:
+            yield wrong_command(arguments, plugin)
         case ["kubectl", "exec", *rest] if "--" in rest:
             yield from comparisons(rest[rest.index("--") + 1 :])
-    for what, (pattern, exists) in _MENTIONS.items():
-        for name in re.findall(pattern, " ".join(line)):
-            yield "" if exists(name) else f"no {what} {name}"
+        case ["helm", *rest]:
+            for name in re.findall(r"--set ([\w.]+)=", " ".join(rest)):
+                yield "" if is_value(name) else f"no value {name}"
+        case ["python", "-m", module, *arguments]:
+            yield _wrong_module(module, *arguments)
+        case ["python", "-c", code]:
+            exec(code, {})
+            yield ""
+    yield from mentions(" ".join(line))
 
 
-def wrong_command(arguments: list[str]) -> str:
+def _source(module: str) -> str:
+    """What `python -m` would run; nothing if there is no such module."""
+    spec = importlib.util.find_spec(module)
+    if spec and spec.submodule_search_locations:
+        return _source(f"{module}.__main__")
+    text = Path(spec.origin).read_text(encoding="utf-8") if spec and spec.origin else ""
+    return text + "".join(map(_source, re.findall(r"from (\S+) import main\n", text)))
+
+
+def _wrong_module(module: str, *arguments: str) -> str:
+    """These run for minutes, so their options are looked up in their source."""
+    if not (source := _source(module)):
+        return f"no module {module}"
+    options = {part.partition("=")[0] for part in arguments if part.startswith("--")} - {"--help"}
+    return "; ".join(f"no option {one}" for one in sorted(options) if f'"{one}"' not in source)
+
+
+def wrong_command(arguments: list[str], root: click.Group = cli_root) -> str:
     """Why `parti` would not take this command line; nothing if it would."""
     # A command remembers its help option as the first context has it: this one is as in `parti`.
-    context = click.Context(cli_root, info_name="parti", **cli_root.context_settings)
-    command: click.Command = cli_root
+    context = click.Context(root, info_name="parti", **root.context_settings)
+    command: click.Command = root
     # A placeholder stands for a number where a number is wanted: 1 serves as name, id and number.
     rest = [_PLACEHOLDER.sub("1", part) for part in arguments]
     while isinstance(command, click.Group):
@@ -61,7 +85,7 @@ def wrong_command(arguments: list[str]) -> str:
         try:
             context = command.make_context(command.name, rest, parent=context)
         except click.MissingParameter:
-            return ""  # prose names a command without its arguments
+            return INCOMPLETE
         except click.UsageError as error:
             return error.format_message()
     if command.name == "run" and context.params["command"][0] == "parti":
@@ -75,41 +99,3 @@ def _wrong_flags(arguments: list[str]) -> str:
     except ConfigError as error:
         return str(error)
     return ""
-
-
-def _in(file: str, pattern: str) -> Callable[[str], bool]:
-    return lambda name: pattern.format(name) in (ROOT / file).read_text(encoding="utf-8")
-
-
-def _is_module(name: str) -> bool:
-    path = ROOT / name.replace(".", "/")
-    return path.with_suffix(".py").is_file() or (path / "__main__.py").is_file()
-
-
-def _is_value(name: str) -> bool:
-    schema = json.loads((ROOT / "charts/parti/values.schema.json").read_text())
-    for part in name.split("."):
-        schema = schema.get("properties", {}).get(part, {})
-    return bool(schema)
-
-
-_PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-_MENTIONS: dict[str, tuple[str, Callable[[str], bool]]] = {
-    "file": (
-        r" ((?:charts|manifests|examples|tools|tests)/[\w./-]+)",
-        lambda name: (ROOT / name).exists(),
-    ),
-    "module": (r" ((?:tests|tools|examples)\.[\w.]+)", _is_module),
-    "target": (r"^make ([a-z-]+)", _in("Makefile", "\n{}:")),
-    "extra": (r"^pip install \S+\[(\w+)\]", _PROJECT["optional-dependencies"].__contains__),
-    "release": (r"^helm (?:upgrade|rollback) (\S+)", _in("docs/kubernetes.md", "install {} ")),
-    "stage": (r"--target (\S+)", _in("Dockerfile", " AS {}\n")),
-    "file in the image": (r"^docker .* (/opt/\S+)", _in("Dockerfile", "{}")),
-    "image": (r"(ghcr\.io/\S+/parti-)", _in("charts/parti/values.yaml", "{}sidecar")),
-    "version": (r"ghcr\.io/\S+:(\d\S*)", lambda version: version == _PROJECT["version"]),
-    "annotation or label": (r"(parti\.dev/[\w-]+)=", _NAMES.__contains__),
-    "container": (r"^kubectl .* -c (parti\S*)", _NAMES.__contains__),
-    "volume": (r" pvc (\S+)-orders-\d", _NAMES.__contains__),
-    "port": (r"port-forward pod/\S+ (\d+)", _NAMES.__contains__),
-    "route": (r"^curl localhost:8000(/\w+/)", _in("examples/cart/web.py", '"{}')),
-}

@@ -7,6 +7,7 @@ import re
 import shlex
 import textwrap
 from functools import cache
+from itertools import groupby
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -20,6 +21,12 @@ SHELLS = ("sh", "bash", "console")
 _GENERATED = re.compile(r"<!-- generated: .*?<!-- end -->", re.DOTALL)
 _BLOCK = re.compile(r"^ *(```|~~~)([^\n]*)\n(.*?)^ *\1$", re.MULTILINE | re.DOTALL)
 _CODE = re.compile(r"`([^`\n]+)`")
+# Prose has names, messages and Python between backticks, too. A command begins like this:
+_COMMAND = re.compile(
+    r"([A-Z_]+=\S+ )*(parti|parti-sidecar|kubectl|helm|kind|oc|docker|podman|buildah|make|python3?"
+    r"|pytest|mypy|pipx?|uv|git|go|cargo|java|npm|protoc|curl|openssl|sudo|\.) |node \S+/"
+)
+_OPERATORS = ("|", "||", "&&", "&", ";")
 
 
 def name_of(page: Path) -> str:
@@ -50,10 +57,21 @@ def words(page: Path) -> set[str]:
 
 
 def command_lines(language: str, code: str) -> list[list[str]]:
+    """The words of each command; a pipeline or a list has several."""
     lines = code.replace("\\\n", " ").splitlines()
     if language == "console":
         lines = [line[2:] for line in lines if line.startswith("$ ")]
-    return [parts for line in lines if (parts := shlex.split(line, comments=True))]
+    found = []
+    for line in lines:
+        lexer = shlex.shlex(line, posix=True, punctuation_chars="|&;")
+        lexer.whitespace_split = True
+        groups = groupby(lexer, _OPERATORS.__contains__)
+        found += [list(parts) for is_operator, parts in groups if not is_operator]
+    return found
+
+
+def commands_in_prose(text: str) -> list[list[str]]:
+    return command_lines("sh", "\n".join(filter(_COMMAND.match, _CODE.findall(prose(text)))))
 
 
 @cache

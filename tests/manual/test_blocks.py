@@ -1,9 +1,8 @@
-"""No page has a code block that no test runs or compares."""
+"""No page has a code block or a command that no test runs or compares."""
 
 from __future__ import annotations
 
-import re
-import shlex
+import subprocess
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,8 +13,18 @@ import pytest
 import yaml
 
 from tests.charts import crd
-from tests.manual.commands import comparisons
-from tests.manual.pages import PAGES, ROOT, SHELLS, command_lines, fenced, name_of, words, written
+from tests.manual.commands import INCOMPLETE, comparisons
+from tests.manual.pages import (
+    PAGES,
+    ROOT,
+    SHELLS,
+    command_lines,
+    commands_in_prose,
+    fenced,
+    name_of,
+    written,
+)
+from tests.manual.parsers import is_parsed
 
 _HERE = "manual/test_examples.py"
 # For a page and a language: how many blocks there are, and the file below tests/ that runs them.
@@ -30,7 +39,11 @@ RUN: dict[str, dict[str, tuple[int, str]]] = {
         "postgresql": (1, "parti/entities/test_frozen.py"),
     },
     "docs/from-arloliu-parti.md": {"console": (1, "feeds/test_pages.py")},
-    "docs/getting-started.md": {"python": (2, _HERE), "console": (3, _HERE)},
+    "docs/getting-started.md": {
+        "python": (2, _HERE),
+        "console": (3, _HERE),
+        "sh": (1, "test_packaging.py"),
+    },
     "docs/http.md": {
         "go": (1, "process/http_workers/test_hello.py"),
         "console": (1, "process/http_workers/test_hello.py"),
@@ -38,6 +51,9 @@ RUN: dict[str, dict[str, tuple[int, str]]] = {
     "docs/items.md": {"python": (2, "parti/test_items.py")},
     "docs/kubernetes.md": {"console": (4, "kube/scenarios/test_manual.py")},
     "docs/kv.md": {"python": (4, _HERE), "console": (2, _HERE)},
+    "docs/protocol.md": {"sh": (1, "test_protocol_page.py")},
+    "docs/releasing.md": {"sh": (1, "test_packaging.py")},
+    "docs/runbooks.md": {"sh": (1, _HERE)},
     "docs/sdk.md": {"python": (1, _HERE)},
     "docs/security.md": {"bash": (1, "parti_cli/test_tls.py")},
     "docs/senders.md": {"yaml": (1, "parti_operator/injection/test_review.py")},
@@ -53,7 +69,6 @@ RUN: dict[str, dict[str, tuple[int, str]]] = {
         "console": (6, "examples/test_tutorial.py"),
     },
 }
-_PROGRAM = re.compile(r"(parti|parti-sidecar|kubectl|helm|make|python|pytest|pip|docker) ")
 
 
 def unchecked(text: str, run: dict[str, tuple[int, str]]) -> Iterator[str]:
@@ -66,12 +81,16 @@ def unchecked(text: str, run: dict[str, tuple[int, str]]) -> Iterator[str]:
         found = list(_compared(language, code))
         yield from filter(None, found or [f"nothing runs or compares: {code[:60]}"])
     yield from (f"too few blocks of {language}" for language in +left)
+    for line in commands_in_prose(text):
+        found = list(comparisons(line)) or ["" if is_parsed(line) else "nothing runs or compares"]
+        # Prose may name a command without its arguments.
+        yield from (f"{why}: {line}" for why in found if why not in {"", INCOMPLETE})
 
 
 def _compared(language: str, code: str) -> Iterator[str]:
     if language in SHELLS:
         for line in command_lines(language, code):
-            yield from comparisons(line)
+            yield from list(comparisons(line)) or [f"nothing runs or compares: {line}"]
     if language == "console" and not all(line.startswith("$ ") for line in code.splitlines()):
         yield f"nothing compares the output of: {code[:60]}"
     if language == "yaml":
@@ -91,7 +110,7 @@ def _wrong_manifest(code: str) -> str:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=name_of)
-def test_every_block_is_run_or_compared(page: Path) -> None:
+def test_every_block_and_command_is_run_or_compared(page: Path) -> None:
     assert list(unchecked(written(page), RUN.get(name_of(page), {}))) == []
 
 
@@ -102,10 +121,14 @@ def test_the_tests_that_run_blocks_name_their_pages() -> None:
             assert Path(page).name in (ROOT / "tests" / test).read_text(), (page, test)
 
 
-@pytest.mark.parametrize("page", PAGES, ids=name_of)
-def test_commands_in_the_prose_can_be_typed(page: Path) -> None:
-    lines = filter(_PROGRAM.match, words(page))
-    assert [(line, why) for line in lines for why in comparisons(shlex.split(line)) if why] == []
+def test_every_page_of_the_repository_is_checked() -> None:
+    tracked = subprocess.check_output(["git", "ls-files", "*.md"], cwd=ROOT, text=True, timeout=60)
+    assert set(tracked.splitlines()) <= set(map(name_of, PAGES))
+
+
+@pytest.mark.parametrize("command", ["git gc", "make cake", "parti members | sort", "A=1 go vet"])
+def test_a_bad_command_in_the_prose_is_noticed(command: str) -> None:
+    assert len(list(unchecked(f"Run `{command}`.", {}))) == 1
 
 
 @pytest.mark.parametrize(
@@ -122,12 +145,28 @@ def test_commands_in_the_prose_can_be_typed(page: Path) -> None:
         ("sh", "parti dev resurrect m1", "no command resurrect"),
         ("sh", "parti-sidecar --colour red", "--colour"),
         ("sh", "kubectl parti explode orders", "no command explode"),
-        ("sh", "kubectl exec a -- parti explode", "no command explode"),
+        ("sh", "kubectl exec orders-0 -- parti explode", "no command explode"),
         ("sh", "kubectl apply -f manifests/gone.yaml", "no file"),
         ("sh", "kubectl annotate ptc a parti.dev/force=1", "no annotation"),
         ("sh", "helm install a charts/parti --set rolls.min=1 --set rolls.max=1", "no value"),
         ("sh", "docker build --target cake .", "no stage"),
         ("sh", "python -m tests.gone", "no module"),
+        ("sh", "python -m tests.chaos --hours 1", "no option --hours"),
+        ("sh", "parti dev up --worker 'python -m examples.gone'", "no module"),
+        ("sh", "make demo\nls", "nothing runs"),
+        ("sh", "make demo && ls", "nothing runs"),
+        ("sh", "parti drain", INCOMPLETE),
+        ("sh", "PARTI_SEDE=1 make demo", "no variable"),
+        ("sh", "docker build --build-arg FAST=1 .", "no build argument"),
+        ("sh", "kubectl get particlustr orders", "no resource"),
+        ("sh", "kubectl delete pod orders-3", "no pod"),
+        ("sh", "kubectl create secret generic cart-db", "no Secret"),
+        ("sh", "kubectl create secret generic cart-database --from-literal=uri=a", "no key"),
+        ("sh", "kubectl port-forward service/cart 8080", "no port"),
+        ("sh", "kubectl logs orders-0 | grep 'all is lost'", "no log line"),
+        ("sh", """parti send --key a '{"call": "Site.close"}'""", "no call"),
+        ("sh", "sleep 5", "no time"),
+        ("sh", "rm twin.db*", "no database"),
         ("yaml", "spec: {replica: 3}", "no field"),
         ("yaml", "spec: {voters: 2}", "not one of"),
     ],

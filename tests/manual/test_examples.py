@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import shlex
 import sqlite3
 from contextlib import nullcontext
@@ -43,6 +44,14 @@ def test_the_commands_of_the_store(tmp_path: Path) -> None:
 def test_wrong_settings_are_named_as_shown(tmp_path: Path) -> None:
     [pasted] = commands(written(DOCS / "configuration.md"))
     assert not difference(pasted, type_in(tmp_path, pasted.command, exit_code=2))
+
+
+def test_the_runbook_reads_the_expiry_of_a_certificate(tmp_path: Path) -> None:
+    [pipeline] = blocks(DOCS / "runbooks.md", "sh")
+    fetch, _, decode = pipeline.partition("|")
+    [file] = re.findall(r"jsonpath='\{\.data\.(\w+\\\.\w+)\}'", fetch)
+    type_in(tmp_path, blocks(DOCS / "security.md", "bash")[0])
+    assert type_in(tmp_path, f"base64 {file} | {decode}").startswith("notAfter=")
 
 
 async def test_the_programs_of_the_store(

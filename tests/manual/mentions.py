@@ -1,0 +1,99 @@
+"""What a command line can name of this project, and how to tell that it exists."""
+
+from __future__ import annotations
+
+import json
+import pydoc
+import re
+import tomllib
+from collections.abc import Callable, Iterator
+from functools import cache
+
+import yaml
+
+from examples.twin import twin
+from parti_operator import names
+from tests.manual.pages import DOCS, ROOT, blocks, product_strings
+
+_NAMES = {str(value) for name, value in vars(names).items() if name.isupper()}
+_PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+_CART = "examples/cart/cluster.yaml"
+
+
+def mentions(line: str) -> Iterator[str]:
+    """For each name in the line: a complaint, or nothing if it exists."""
+    for what, (pattern, exists) in _MENTIONS.items():
+        for name in re.findall(pattern, line):
+            yield "" if exists(name) else f"no {what} {name}"
+
+
+@cache
+def _text(files: str) -> str:
+    return "".join(path.read_text(encoding="utf-8") for path in ROOT.glob(files))
+
+
+def _in(files: str, pattern: str) -> Callable[[str], bool]:
+    return lambda name: pattern.format(name) in _text(files)
+
+
+def _is_pod(name: str) -> bool:
+    """Of the example in the PartiCluster's reference, which the other pages refer to."""
+    cluster = yaml.safe_load(blocks(DOCS / "crd.md", "yaml")[0])
+    return name in {
+        f"{cluster['metadata']['name']}-{n}" for n in range(cluster["spec"]["replicas"])
+    }
+
+
+def _is_call(name: str) -> bool:
+    kind, _, method = name.partition(".")
+    return hasattr(getattr(twin, kind, None), method)
+
+
+def is_value(name: str) -> bool:
+    schema = json.loads((ROOT / "charts/parti/values.schema.json").read_text())
+    for part in name.split("."):
+        schema = schema.get("properties", {}).get(part, {})
+    return bool(schema)
+
+
+_MENTIONS: dict[str, tuple[str, Callable[[str], bool]]] = {
+    "file": (
+        r" ((?:charts|manifests|examples|tools|tests)/[\w./-]+)",
+        lambda name: (ROOT / name).exists(),
+    ),
+    "application": (r"uvicorn (\S+):app", lambda name: pydoc.locate(f"{name}.app") is not None),
+    "name": (r"-m pydoc (\S+)", lambda name: pydoc.locate(name) is not None),
+    "test": (r"::(test_\w+)", _in("tests/**/test_*.py", "def {}(")),
+    "marker": (r"^pytest -m (\w+)", _in("pyproject.toml", '"{}: ')),
+    "variable": (r"^(PARTI_\w+)=", _in("t[eo]*s/**/*.py", '"{}"')),
+    "environment": (r"^\. (\S+)/bin/activate$", _in("Makefile", "VENV := {}\n")),
+    "configured tool": (r"^pipx run (\S+)$", _in("pyproject.toml", "[tool.{}]")),
+    "target": (r"^make ([a-z-]+)", _in("Makefile", "\n{}:")),
+    "extra": (r"^pip install \S+\[(\w+)\]", _PROJECT["optional-dependencies"].__contains__),
+    "release": (r"^helm (?:upgrade|rollback) (\S+)", _in("docs/kubernetes.md", "install {} ")),
+    "stage": (r"--target (\S+)", _in("Dockerfile", " AS {}\n")),
+    "build argument": (r"--build-arg (\w+)=", _in("Dockerfile", "\nARG {}=")),
+    "file in the image": (r"^docker .* (/opt/\S+)", _in("Dockerfile", "{}")),
+    "image": (r"(ghcr\.io/\S+/parti-)", _in("charts/parti/values.yaml", "{}sidecar")),
+    "version": (r"ghcr\.io/\S+:(\d\S*)", lambda version: version == _PROJECT["version"]),
+    "annotation or label": (r"(parti\.dev/[\w-]+)=", _NAMES.__contains__),
+    "container": (r"^kubectl .* -c (parti\S*)", _NAMES.__contains__),
+    "volume": (r" pvc (\S+)-orders-\d", _NAMES.__contains__),
+    "port": (r"port-forward pod/\S+ (\d+)", _NAMES.__contains__),
+    "pod": (r"^kubectl (?:\w+ pod|logs|exec) (\S+)", _is_pod),
+    "resource": (r"^kubectl \w+ (parti\w+)", _in("manifests/crd.yaml", "singular: {}\n")),
+    "CRD": (r"^kubectl \w+ crd (\S+)", _in("manifests/crd.yaml", "name: {}\n")),
+    "condition": (r"--for=condition=(\w+)", lambda name: f"\n{name}\n" in product_strings()),
+    "log line": (r"^grep (.+)", lambda text: text in product_strings()),
+    "Secret": (r"create secret generic (\S+)", _in(_CART, "secretKeyRef: {{name: {},")),
+    "key of the Secret": (r"--from-literal=(\w+)=", _in(_CART, ", key: {}}}")),
+    "Service": (r"port-forward service/(\S+)", _in(_CART, "metadata:\n  name: {}\n")),
+    "port of the Service": (r" service/\S+ (\d+)", _in(_CART, "containerPort: {}}}")),
+    "database": (r"^rm (\S+)\*$", _in("examples/*/*.py", '"sqlite:///{}"')),
+    "call": (r'"call": "([\w.]+)"', _is_call),
+    "time for a device to go offline in": (
+        r"^sleep (\d+)$",
+        lambda s: int(s) > twin.SILENT_AFTER_S,
+    ),
+    "route": (r"^curl localhost:8000(/\w+/)", _in("examples/cart/web.py", '"{}')),
+}
