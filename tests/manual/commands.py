@@ -63,7 +63,7 @@ def _wrong_module(module: str, *arguments: str) -> str:
     if not (source := _source(module)):
         return f"no module {module}"
     options = {part.partition("=")[0] for part in arguments if part.startswith("--")} - {"--help"}
-    return "; ".join(f"no option {one}" for one in sorted(options) if f'"{one}"' not in source)
+    return "; ".join(f"no option {one}" for one in sorted(options) if f'{one[2:]}"' not in source)
 
 
 def wrong_command(arguments: list[str], root: click.Group = cli_root) -> str:

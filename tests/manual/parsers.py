@@ -32,8 +32,10 @@ def is_parsed(line: list[str]) -> bool:
 
 def _refusal(line: tuple[str, ...], programs: Path) -> str:
     program, *arguments = takewhile("--".__ne__, line)
+    command = list(takewhile(lambda word: word[0] not in "-.", arguments))
+    arguments.insert(len(command), "--help")  # buildah takes no option after its argument
     done = subprocess.run(
-        ["buildah" if program == "docker" else programs / program, *arguments, "--help"],
+        ["buildah" if program == "docker" else programs / program, *arguments],
         env=os.environ | {"KUBECONFIG": os.devnull, "LC_ALL": "C"},
         capture_output=True,
         text=True,
@@ -43,7 +45,8 @@ def _refusal(line: tuple[str, ...], programs: Path) -> str:
     if done.returncode:
         return f"exit code {done.returncode}: {done.stderr}"
     # An unknown subcommand gets the help of its group.
-    return "no such subcommand" if re.search(r"^\w.* Commands:$", done.stdout, re.MULTILINE) else ""
+    is_group = re.search(r"^\w.* Commands:$", done.stdout, re.MULTILINE)
+    return "no such subcommand" if is_group and " ".join(command) not in done.stdout else ""
 
 
 def assert_that_all_parse(programs: Path) -> None:
