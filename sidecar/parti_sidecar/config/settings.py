@@ -178,8 +178,8 @@ class SidecarConfig:
     )
     removal_grace_ms: int = _ms(
         1_000,
-        "being removed, and owning nothing any more: go on sending for the application for so "
-        "long, so that it can be stopped first; a grant that was on its way is handed back",
+        "how long a member that is being removed keeps sending for its application after it has "
+        "handed over its partitions",
         minimum=0,
     )
     zone: str = _setting(LABEL, "failure domain; voters are spread over zones", default="")
@@ -207,22 +207,23 @@ class SidecarConfig:
     heartbeat_ms: int = _ms(100, "between two heartbeats of the leader")
     election_ms: int = _ms(
         500,
-        "silence before an election; drawn from here to twice as long, short if the leader is gone",
+        "election timeout; each wait is random, up to twice this, and shorter if the leader has "
+        "exited",
     )
-    drain_ms: int = _ms(20_000, "at most this long to hand everything over at the end")
+    drain_ms: int = _ms(20_000, "longest time to hand everything over at shutdown")
     termination_grace_ms: int = _ms(
-        30_000, "after a first signal the process is killed from outside in this time"
+        30_000, "time from the first signal until the supervisor kills the process"
     )
     handover_ms: int = _ms(
         _ROUTER.handover_ms, "a worker that does not release in this time is cut off"
     )
     worker_grace_ms: int = _ms(
-        _ROUTER.worker_grace_ms, "partitions wait so long for a worker that went away"
+        _ROUTER.worker_grace_ms, "how long partitions wait for a lost worker to return"
     )
     worker_silence_ms: int = _setting(
         Number(WORKER_SILENCE_MS_MIN, _HOUR_MS, "MS"),
-        "a worker that says nothing for so long, though asked, is given up: frozen, or its event "
-        "loop is blocked",
+        "a worker that answers no ping for this long is dropped: it is frozen, or its event loop "
+        "is blocked",
         default=_ROUTER.worker_silence_ms,
     )
     worker_url: str = _setting(
@@ -277,7 +278,7 @@ class SidecarConfig:
     )
     kv_bytes_max: int = _setting(
         Number(1 << 20, STORE_BYTES_MAX_MAX, "BYTES"),
-        "what the key-value store may hold; that of the leader counts",
+        "size limit of the key-value store; the leader's value applies",
         default=STORE_BYTES_MAX,
     )
     voters_max: int = _setting(
@@ -291,8 +292,8 @@ class SidecarConfig:
     )
     level_after_ms: int = _setting(
         Number(0, 720 * _HOUR_MS, "MS"),
-        "all members must have been able for so long before the cluster's level rises, after which "
-        "no older version can be run; that of the leader counts",
+        "the cluster's level rises when all members have supported it for this long; older "
+        "versions cannot run after that; the leader's value applies",
         default=LEVEL_AFTER_MS,
     )
     page_controls: PageControls = _setting(

@@ -76,7 +76,7 @@ OWNERSHIP = (
     ),
     gauge("parti_members", "Members of the cluster.", of_member(lambda member: member.members)),
     gauge("parti_level", "What members write (`parti level`).", of_member(lambda m: m.level)),
-    gauge("parti_level_newest", "What it could write.", of_member(lambda m: m.newest_level)),
+    gauge("parti_level_newest", "Highest level it supports.", of_member(lambda m: m.newest_level)),
     gauge(
         "parti_load_imbalance_ratio",
         "Largest load of a member over the mean; the leader's.",

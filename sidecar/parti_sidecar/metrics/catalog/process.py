@@ -71,7 +71,7 @@ PROCESS = (
         "rpc",
         "reason",
     ),
-    histogram("parti_rpc_seconds", "Length of calls.", of_process_by(_rpc_seconds), "rpc"),
+    histogram("parti_rpc_seconds", "Duration of calls.", of_process_by(_rpc_seconds), "rpc"),
     counter(
         "parti_rpc_frames_total",
         "Frames of streams.",

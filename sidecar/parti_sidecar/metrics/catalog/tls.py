@@ -37,13 +37,13 @@ TLS_METRICS = (
     MetricDefinition(
         "parti_tls_reloads_total",
         MetricKind.COUNTER,
-        "Files of tls_dir that were taken while running.",
+        "Reloads of tls_dir.",
         _of(lambda tls: tls.reloads),
     ),
     MetricDefinition(
         "parti_tls_reloads_failed_total",
         MetricKind.COUNTER,
-        "Files of tls_dir that were not taken.",
+        "Failed reloads of tls_dir.",
         _of(lambda tls: tls.reloads_failed),
     ),
     MetricDefinition(
