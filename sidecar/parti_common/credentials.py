@@ -11,6 +11,7 @@ has the cluster's name and no such URI may do everything: people make it by hand
 
 from __future__ import annotations
 
+import codecs
 import hashlib
 import re
 import ssl
@@ -167,7 +168,9 @@ def _file(path: Path) -> bytes:
         raise CredentialsError(f"{path}: {error.strerror}") from error
     if not data.strip() or len(data) > _FILE_BYTES_MAX:
         raise CredentialsError(f"{path}: {'too large' if data.strip() else 'empty'}")
-    return data
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        raise CredentialsError(f"{path}: is in UTF-16; save it in UTF-8")
+    return data.replace(codecs.BOM_UTF8, b"")  # OpenSSL skips the mark, gRPC's library does not
 
 
 def _context(protocol: Any, directory: Path, files: tuple[bytes, bytes, bytes]) -> ssl.SSLContext:

@@ -3,6 +3,7 @@ from __future__ import annotations
 from datetime import timedelta
 from pathlib import Path
 
+import grpc.aio
 import pytest
 
 from parti_common.credentials import CredentialsError, Role, judged, load_credentials
@@ -26,6 +27,7 @@ def test_one_that_has_run_out_is_read(tmp_path: Path) -> None:
         ("tls.crt", b"", "empty"),
         ("tls.key", None, "No such file"),
         ("ca.crt", b"hello", "no certificates in PEM"),
+        ("tls.key", "-----BEGIN".encode("utf-16"), "UTF-16"),
         ("tls.key", "of another", "do not fit"),
         ("ca.crt", "of another", "does not confirm"),
     ],
@@ -70,3 +72,25 @@ def test_half_a_certificate_is_refused(tmp_path: Path) -> None:
 )
 def test_names_give_a_role(dns: list[str], uris: list[str], role: Role | None) -> None:
     assert judged(dns, uris, CLUSTER).role is role
+
+
+@pytest.mark.parametrize("file", ["tls.crt", "tls.key", "ca.crt"])
+async def test_a_file_saved_on_windows_works_with_grpc_too(tmp_path: Path, file: str) -> None:
+    """gRPC has a TLS library of its own, which the check of the folder does not use."""
+    good = folder(tmp_path, authority())
+    plain = load_credentials(good)
+    (good / file).write_text((good / file).read_text(), encoding="utf-8-sig", newline="\r\n")
+    shown = load_credentials(good).channel
+    served = grpc.ssl_server_credentials(
+        [(plain.key, plain.certificate)], plain.trusted, require_client_auth=True
+    )
+    server = grpc.aio.server()
+    address = f"127.0.0.1:{server.add_secure_port('127.0.0.1:0', served)}"
+    options = [("grpc.ssl_target_name_override", CLUSTER), ("grpc.enable_http_proxy", 0)]
+    await server.start()
+    try:
+        async with grpc.aio.secure_channel(address, shown, options) as channel:
+            call = channel.unary_unary("/no.Such/Method")(b"", timeout=60)
+            assert await call.code() is grpc.StatusCode.UNIMPLEMENTED
+    finally:
+        await server.stop(None)
