@@ -7,6 +7,7 @@ A port that is left out is that of the API which is asked for, never one of the 
 from __future__ import annotations
 
 import ipaddress
+import re
 from typing import Final
 
 from parti_common.typed_text import bare
@@ -16,6 +17,7 @@ UNIX: Final = "unix:"
 PORT_MAX: Final = 65_535
 
 _PLAIN_SCHEMES: Final = frozenset({"http", "grpc", "tcp", "dns"})
+_GRPC_RESOLVER: Final = re.compile(r"^(?:dns|ipv4|ipv6):(?=[^/]+:)")  # as in ipv4:10.0.0.7:5100
 
 
 class BadAddressError(ValueError):
@@ -57,7 +59,7 @@ def _without_scheme(text: str, rest: str) -> str:
         if scheme.lower() not in _PLAIN_SCHEMES:
             raise BadAddressError(text, f"{scheme}: is not known; write HOST:PORT")
         rest = behind.removeprefix("/") if scheme.lower() == "dns" else behind
-    rest = rest.rstrip("/")
+    rest = _GRPC_RESOLVER.sub("", rest).rstrip("/")
     if "," in rest or ";" in rest:
         raise BadAddressError(text, "one address is wanted, not several")
     if "/" in rest or "?" in rest or "#" in rest:

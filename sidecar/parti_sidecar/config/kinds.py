@@ -61,7 +61,7 @@ class Number(msgspec.Struct, frozen=True):
     def _read(self, raw: object) -> int:
         text = str(raw)
         try:
-            return int(text, 16 if text.lower().startswith("0x") else 10)
+            return int(text, 0 if text.lower().lstrip("+").startswith(("0x", "0b")) else 10)
         except ValueError:
             pass
         try:

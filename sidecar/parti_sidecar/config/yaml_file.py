@@ -43,15 +43,15 @@ def read_settings(text: str) -> dict[str, Written]:
     loader = yaml.SafeLoader(text)
     try:
         node = loader.get_single_node()
-        if node is None:  # nothing but comments
+        if node is None or node.tag == _NOTHING:  # nothing but comments, perhaps below `---`
             return {}
         if not isinstance(node, yaml.MappingNode):
             raise SettingsFileError("must hold settings as `name: value`")
         own = _settings(loader, node)
         loader.flatten_mapping(node)  # what is merged in (<<) gives way to what stands here
-        merged = {name: each for name, each in _settings(loader, node).items() if name not in own}
+        merged = {str(name.value): _written(loader, value) for name, value in node.value}
         own.pop("<<", None)
-        return own | merged
+        return merged | own
     except yaml.YAMLError as error:
         raise SettingsFileError(f"is not YAML: {' '.join(str(error).split())}") from error
     finally:
@@ -69,7 +69,7 @@ def _settings(loader: yaml.SafeLoader, node: yaml.MappingNode) -> dict[str, Writ
             _written(loader, value),
         )
         before = settings.get(name)
-        if before is not None and before != written:
+        if before is not None and (before.twice or before.raw != written.raw):
             written = replace(written, twice=f"has two values, in lines {lines[name]} and {line}")
         settings[name], lines[name] = written, line
     return settings

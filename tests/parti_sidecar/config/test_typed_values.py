@@ -174,3 +174,21 @@ def test_flags_copied_from_a_web_page_are_flags() -> None:
 def test_what_is_printed_is_read_again_as_it_is() -> None:
     config = load("name: '007'\ncluster_id: '12:30'\nzone: '\u201ca\u201d'")
     assert load(dump_config(config)) == config
+
+
+@pytest.mark.parametrize("content", ["", "# name: a\n", "---\n# name: a\n", "null\n", "{}"])
+def test_a_file_without_settings_leaves_the_defaults(content: str) -> None:
+    assert load(content) == SidecarConfig(data_dir=Path("d"))
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        "partitions: 0b1000",
+        "partitions: +0x8",
+        "<<: [{partitions: 8}, {partitions: 4}]",
+        "partitions: 8\npartitions: '8'",
+    ],
+)
+def test_what_had_one_meaning_in_the_first_release_keeps_it(content: str) -> None:
+    assert load(content).partitions == 8
