@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any
@@ -27,7 +28,10 @@ class Seconds(click.FloatRange):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """Give the seconds, or end with the usage."""
-        return super().convert(_as_number(self, float, value, SECONDS, param, ctx), param, ctx)
+        seconds = super().convert(_as_number(self, float, value, SECONDS, param, ctx), param, ctx)
+        if math.isnan(seconds):  # it passes every comparison with a bound
+            self.fail(f"{value} is not a time", param, ctx)
+        return seconds
 
 
 def _as_number(

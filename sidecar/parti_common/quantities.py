@@ -15,6 +15,8 @@ MILLISECONDS: Final[Mapping[str, int | Decimal]] = {
     "ms": 1,
     **dict.fromkeys(("s", "sec", "second", "seconds"), 1_000),
     **dict.fromkeys(("m", "min", "minute", "minutes"), 60_000),
+    **dict.fromkeys(("h", "hour", "hours"), 3_600_000),
+    **dict.fromkeys(("d", "day", "days"), 86_400_000),
 }
 SECONDS: Final[Mapping[str, int | Decimal]] = {
     unit: Decimal(factor) / 1_000 for unit, factor in MILLISECONDS.items()

@@ -55,7 +55,7 @@ def test_preparing_waits_as_long_as_it_is_told(
     assert seconds - 1 < cluster.prepare_time_s < seconds + 0.5
 
 
-@pytest.mark.parametrize("wait", ["0", "-1s", "soon", "5h", ""])
+@pytest.mark.parametrize("wait", ["0", "-1s", "soon", "5 MB", ""])
 def test_a_time_that_is_none_is_refused(run: Run, cluster: FakeCluster, wait: str) -> None:
     assert run("prepare-to-stop", "--wait", wait).exit_code == 2
     assert not cluster.asked

@@ -23,12 +23,19 @@ from tests.parti_cli.fakes import FakeCluster
         ("5 s", 5),
         ("500ms", 0.5),
         ("2 min", 120),
+        ("24h", 86_400),
+        ("7 days", 604_800),
         ("\u201c5\u201d", 5),
         ("1e2", 100),
     ],
 )
 def test_a_time_is_read(typed: str, seconds: float) -> None:
     assert Seconds(min=0).convert(typed, None, None) == seconds
+
+
+def test_nan_is_no_time() -> None:
+    with pytest.raises(click.BadParameter, match="not a time"):
+        Seconds(min=1, max=2).convert("NaN", None, None)
 
 
 @pytest.mark.parametrize(("typed", "number"), [("032", 32), ("10\u00a0000", 10_000), ("8.0", 8)])
