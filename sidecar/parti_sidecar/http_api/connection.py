@@ -28,6 +28,7 @@ from parti_sidecar.http_api.request_reader import HEAD_BYTES_MAX, RequestReader
 REQUEST_TIMEOUT_S = 10.0  # also how long a new connection may stay silent
 ANSWER_TIMEOUT_S = 10.0
 UNANSWERED_BYTES_MAX = 64 << 20  # of the requests of one group of callers
+UNREAD_BODIES_MAX = 64  # the unread answers of one group take at most so many largest bodies
 OTHER_ROUTE = "other"  # unknown paths share one counter: a scanner must not make metrics
 
 _STATUS_LINES = {each.value: f"HTTP/1.1 {each.value} {each.phrase}\r\n" for each in HTTPStatus}
@@ -42,6 +43,7 @@ class Callers:
     idle_s: float
     connections: dict[Connection, None] = field(default_factory=dict)  # the oldest first
     unanswered_bytes: int = 0
+    unread: dict[Connection, int] = field(default_factory=dict)  # bytes, the oldest answer first
 
     @property
     def held_max(self) -> int:
@@ -54,6 +56,7 @@ class Server(Protocol):
 
     answers: Counter[tuple[str, int]]
     body_bytes_max: int
+    connections_refused: int
 
     def admit(self, connection: Connection, peer: str) -> Callers | None: ...
     def dispatch(self, request: HttpRequest, connection: Connection) -> None: ...
@@ -96,6 +99,7 @@ class Connection(asyncio.Protocol):
     def abort(self) -> None:
         """End it without waiting for bytes that nobody takes."""
         self._callers.connections.pop(self, None)
+        self._callers.unread.pop(self, None)
         self._transport.abort()
 
     def expire(self) -> None:
@@ -145,8 +149,15 @@ class Connection(asyncio.Protocol):
     def pause_writing(self) -> None:
         self._blocked = asyncio.Event()
         self.deadline = self._now() + ANSWER_TIMEOUT_S
+        unread, server = self._callers.unread, self._server
+        unread[self] = self._transport.get_write_buffer_size()
+        # Callers that do read are served on: the one that has waited longest loses its answer.
+        while len(unread) > 1 and sum(unread.values()) > UNREAD_BODIES_MAX * server.body_bytes_max:
+            server.connections_refused += 1
+            next(iter(unread)).abort()
 
     def resume_writing(self) -> None:
+        self._callers.unread.pop(self, None)
         blocked, self._blocked = self._blocked, None
         if blocked is not None:
             blocked.set()
@@ -159,6 +170,7 @@ class Connection(asyncio.Protocol):
         if not self._admitted:
             return
         self._callers.connections.pop(self, None)
+        self._callers.unread.pop(self, None)
         if self._streaming is not None:
             self._streaming.cancel()
         self._count(0)

@@ -252,6 +252,24 @@ async def test_an_answer_nobody_takes_is_given_up(monkeypatch: pytest.MonkeyPatc
         writer.close()
 
 
+async def test_unread_answers_are_limited_in_bytes_and_the_oldest_goes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(http_connection, "ANSWER_TIMEOUT_S", 600.0)
+    async with serving() as (server, address), contextlib.AsyncExitStack() as callers:
+        readers = []
+        for _ in range(3):
+            reader, writer = await asyncio.open_connection(*split_address(address))
+            callers.callback(writer.close)
+            writer.write(f"GET /large HTTP/1.1\r\n{CLOSE}\r\n".encode())
+            await reader.readuntil(b"\r\n\r\n")
+            readers.append(reader)
+        assert (len(server.connections), server.connections_refused) == (1, 2)
+        assert len(await readers[-1].read()) == LARGE_BYTES
+        await until(lambda: not server.connections)
+        assert not server.local.unread
+
+
 async def test_a_slow_caller_gets_the_rest_of_the_last_answer() -> None:
     async with serving() as (server, address), asyncio.timeout(DEADLINE_S):
         with socket.socket() as caller:

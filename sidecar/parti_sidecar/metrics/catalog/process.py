@@ -104,7 +104,7 @@ PROCESS = (
     ),
     counter(
         "parti_http_connections_refused_total",
-        "Connections to the HTTP port closed because there were too many.",
+        "Connections to the HTTP port closed because of their number or their unread answers.",
         of_process(lambda sources: sources.http.connections_refused),
     ),
     counter(
