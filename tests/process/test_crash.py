@@ -113,7 +113,7 @@ async def test_a_frozen_pod_finishes_late_under_its_old_epoch(tmp_path: Path) ->
         theirs = await world.owned(victim, witness)
         inside, outside = await world.sender(victim), await world.sender(witness)
         slow = [
-            asyncio.create_task(sender.send(partition=number, order="sleep 800"))
+            asyncio.create_task(sender.send(partition=number, order="sleep 2500"))
             for sender, number in zip((inside, outside), theirs, strict=False)
         ]
         before = world.executions_count()
