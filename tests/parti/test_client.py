@@ -154,15 +154,18 @@ async def test_timeout_of_a_running_message_is_unknown(sidecar: FakeSidecar) -> 
     handler = Counting()
     async with Worker(handler, sidecar.address), Client(sidecar.address) as client:
         await sidecar.wait_started()
+        await client.ready()
         with pytest.raises(UnknownOutcome) as caught:
-            await client.send(partition=0, timeout=0.2)
+            await client.send(partition=0, timeout=1)
         assert caught.value.reason is Reason.DEADLINE_EXCEEDED
         handler.go.set()
 
 
+@pytest.mark.usefixtures("late_answers_count")
 async def test_timeout_of_a_parked_message_is_not_executed(sidecar: FakeSidecar) -> None:
     sidecar.hold()
     async with Client(sidecar.address) as client:
+        await client.ready()
         with pytest.raises(NotExecuted) as caught:
             await client.send(partition=0, timeout=0.1)
     assert caught.value.reason is Reason.DEADLINE_EXCEEDED
@@ -199,11 +202,13 @@ async def test_refusals_are_raised_at_once_without_retry(sidecar: FakeSidecar) -
     assert sidecar.received_count == 1
 
 
+@pytest.mark.usefixtures("late_answers_count")
 async def test_refusals_until_the_deadline_name_the_last_one(sidecar: FakeSidecar) -> None:
     sidecar.refuse(Reason.NO_WORKER, times=10_000, retry_after_ms=5)
     async with Client(sidecar.address) as client:
+        await client.ready()
         with pytest.raises(NotExecuted, match="NO_WORKER"):
-            await client.send(partition=0, timeout=0.5)
+            await client.send(partition=0, timeout=1.5)
     assert sidecar.received_count > 1
 
 

@@ -249,7 +249,7 @@ def test_who_is_told_to_end_while_waiting_gives_the_place_back(
 
 def test_a_command_whose_lock_is_lost_is_ended(served: Served) -> None:
     script = "trap '' TERM; echo begun; while :; do sleep 0.1; done"
-    process = start_lock(served, "l", "--ttl", "1", "--", "sh", "-c", script)
+    process = start_lock(served, "l", "--ttl", "3", "--", "sh", "-c", script)
     assert process.stdout is not None
     assert process.stdout.readline() == "begun\n"
     served.run(served.world.close())
@@ -262,12 +262,19 @@ def test_a_command_whose_lock_is_lost_is_ended(served: Served) -> None:
 @pytest.mark.skipif(sys.platform != "linux", reason="the kernel's help is Linux's")
 def test_a_command_dies_with_the_killed_keeper_of_its_lock(served: Served) -> None:
     script = "trap '' TERM INT HUP; echo $$; while :; do sleep 0.1; done"
-    process = start_lock(served, "l", "--ttl", "1", "--", "sh", "-c", script)
+    process = start_lock(served, "l", "--ttl", "3", "--", "sh", "-c", script)
     assert process.stdout is not None
     command = Path("/proc") / process.stdout.readline().strip() / "cmdline"
     assert b"sleep" in command.read_bytes()
+
+    def gone() -> bool:
+        try:
+            return not command.read_bytes()
+        except (FileNotFoundError, ProcessLookupError):
+            return True
+
     process.kill()
-    wait_for(lambda: not command.exists() or not command.read_bytes())
+    wait_for(gone)
     finish(process)
     wait_for(lambda: not served.world.store.locks.queues)
 

@@ -325,7 +325,7 @@ async def test_answers_go_to_a_client_that_is_done_for_a_bounded_time(
     await stream.send(_data(app_pb2.SendFrame(id=[1], partition=[0])), frame(DONE))
     with pytest.raises(EOFError):
         await stream.read()
-    assert worker.delivered
+    await until(lambda: worker.delivered, "the delivery")
 
 
 async def test_a_client_that_goes_away_takes_its_writer_along(

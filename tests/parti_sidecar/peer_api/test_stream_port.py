@@ -6,12 +6,14 @@ import asyncio
 import logging
 import socket
 from collections.abc import AsyncIterator
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
 from parti_common.grpc_transport import split_address
+from parti_common.listening_sockets import stop_listening
 from parti_shard.ids import MemberId
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.peer_api import link
@@ -91,6 +93,7 @@ async def test_streams_that_cannot_be_reached_are_named_at_both_ends(
     assert {record.message.split()[0] for record in warnings()} == {"cannot", "a"}
 
 
+@pytest.mark.usefixtures("connections_end")
 async def test_a_port_that_is_mapped_outside_can_be_advertised() -> None:
     """As behind a NAT: others dial another port than the one that is listened at."""
     cluster = FakeCluster(count=2)
@@ -109,10 +112,10 @@ async def test_a_port_that_is_mapped_outside_can_be_advertised() -> None:
     one.links.send(TWO, [b"x"], [])
     await until(lambda: two.peer_frames, "the frame")
     await cluster.stop()
-    outside.close()
+    await stop_listening(outside)
 
 
 async def _pipe(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    while data := await reader.read(1 << 16):
-        writer.write(data)
-    writer.close()
+    with closing(writer), suppress(ConnectionError):
+        while data := await reader.read(1 << 16):
+            writer.write(data)
