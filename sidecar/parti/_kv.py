@@ -203,7 +203,8 @@ class Kv:
         timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
     ) -> CasResult:
         """Set a key (`None`: delete it) only if it is at revision `expect`; 0: if it is absent."""
-        if not 0 <= whole(expect, "expected revision") < NO_CONDITION:
+        expect = whole(expect, "expected revision")
+        if not 0 <= expect < NO_CONDITION:
             raise NotExecuted(f"{expect} is no revision", Reason.INVALID_ARGUMENT)
         op, data = (_DELETE, b"") if value is None else (_PUT, checked_value(value))
         status, revision, _ = await self._write(op, checked_key(key), data, expect, timeout)

@@ -14,6 +14,7 @@ from typing import ClassVar
 from parti import _limits as limits
 from parti._errors import NotExecuted, PartiError, Reason, UnknownOutcome
 from parti._kv_pending import Answer, Pending, Write, Writes
+from parti._loop import as_coroutine
 from parti._sidecar import Sidecar, decoded
 from parti._stream_keeper import StreamKeeper
 from parti_proto import kv_pb2, stream_pb2
@@ -29,7 +30,7 @@ class KvLink(StreamKeeper):
         super().__init__(sidecar)
         self.pending = Pending()
         self._resume: asyncio.TimerHandle | None = None  # after a pause that the store asked for
-        self._sweep = self.loop.create_task(self._expire(), name="parti-kv-sweep")
+        self._sweep = self.loop.create_task(as_coroutine(self._expire), name="parti-kv-sweep")
 
     def check_open(self, queue: Sized) -> None:
         """Raise if asking is pointless, or too much waits in the queue already."""

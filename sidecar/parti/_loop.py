@@ -25,6 +25,11 @@ def run_with_best_loop(main: Coroutine[Any, Any, T]) -> T:
         return runner.run(main)
 
 
+async def as_coroutine(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    """Wrap compiled code for a task: tools that list tasks expect Python's own coroutines."""
+    return await work()
+
+
 def running_loop() -> asyncio.AbstractEventLoop | None:
     """Return the loop that runs in this thread, if one does."""
     try:

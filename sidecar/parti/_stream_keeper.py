@@ -12,6 +12,7 @@ from abc import ABC, abstractmethod
 from typing import ClassVar
 
 from parti._errors import NotExecuted, PartiError, Reason, UnknownOutcome
+from parti._loop import as_coroutine
 from parti._sidecar import Sidecar
 from parti._transport import Backoff, lasting
 from parti_proto import stream_pb2
@@ -30,7 +31,7 @@ class StreamKeeper(ABC):
         self.refusal: PartiError | None = None  # why using the stream is pointless now
         self._sidecar = sidecar
         self._backoff = Backoff()
-        self._task = self.loop.create_task(self._run(), name="parti-stream")
+        self._task = self.loop.create_task(as_coroutine(self._run), name="parti-stream")
         self._task.add_done_callback(self._ended)
 
     # -- what a kind says

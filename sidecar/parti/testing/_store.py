@@ -7,6 +7,7 @@ errors are those of a sidecar, because the same code decides them.
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Hashable
 from typing import Any, Self
 
@@ -35,7 +36,7 @@ class FakeStore:
 
     def __init__(self, bytes_max: int) -> None:
         self.store = KvStore()
-        self.store.bytes_max = bytes_max
+        self.store.bytes_max = int(min(bytes_max, sys.maxsize))  # people write 1e6, too
         self.stats = KvStats()
         self.store_news = StoreNews()
         self._keeper = KvKeeper(self.store)
