@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from importlib import metadata
 
 _REQUIREMENT = re.compile(r"([\w.-]+).*;\s*extra\s*==\s*['\"]([\w-]+)['\"]")
 
 
 def missing_packages(extra: str) -> list[str]:
     """What this extra of parti would bring and is not installed."""
+    from importlib import metadata  # noqa: PLC0415 - large, and a complete program never needs it
+
     try:
         requirements = metadata.requires("parti") or []
     except metadata.PackageNotFoundError:  # run from its source
@@ -33,6 +34,8 @@ def why_not_imported(extra: str, error: ImportError) -> str:
 
 
 def _is_here(package: str) -> bool:
+    from importlib import metadata  # noqa: PLC0415 - as above
+
     try:
         metadata.distribution(package)
     except metadata.PackageNotFoundError:

@@ -68,6 +68,12 @@ def test_a_package_that_only_http_workers_need_is_named(tmp_path: Path) -> None:
     assert (ended, "'parti[sidecar]'` brings httptools" in lines[-1]) == (2, True), lines
 
 
+def test_a_package_that_is_loaded_late_is_missed_at_the_start(tmp_path: Path) -> None:
+    missing = "import sys; sys.modules['prometheus_client'] = None"
+    ended, (line,) = run(missing, "parti_sidecar.main", "--data-dir", "d", directory=tmp_path)
+    assert (ended, "brings prometheus-client" in line) == (2, True), line
+
+
 def test_an_old_sqlite_is_refused_in_one_sentence(tmp_path: Path) -> None:
     old = (
         "import sqlite3; sqlite3.sqlite_version, sqlite3.sqlite_version_info = '3.34.1', (3, 34, 1)"

@@ -198,6 +198,16 @@ def test_nothing_loads_grpc_before_its_variables_are_set(imported: str) -> None:
     assert subprocess.run([sys.executable, "-c", code], check=False, timeout=30).returncode == 0
 
 
+def test_an_idle_sidecar_does_without_large_modules() -> None:
+    code = (
+        "import sys; before = set(sys.modules);"
+        "import parti_sidecar.main, parti_sidecar.driver.driver, parti_sidecar.process.sidecar;"
+        "print(*set(sys.modules) - before)"
+    )
+    loaded = subprocess.check_output([sys.executable, "-c", code], text=True, timeout=60).split()
+    assert not {"difflib", "html", "importlib.metadata", "prometheus_client"} & set(loaded)
+
+
 def test_a_disk_that_hangs_at_the_very_end_holds_up_no_exit(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

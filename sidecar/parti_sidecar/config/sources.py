@@ -14,7 +14,6 @@ import argparse
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import MISSING
-from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -187,6 +186,8 @@ def _from_file(path: str, problems: list[str]) -> dict[str, _Given]:
 
 
 def _unknown(key: object, path: str) -> str:
+    from difflib import get_close_matches  # noqa: PLC0415 - only for a complaint
+
     near = get_close_matches(str(key), _BY_NAME, n=1)
     hint = f"; is {near[0]} meant?" if near else ""
     return f"{key} is not a setting{hint} (from {path})"

@@ -9,26 +9,14 @@ Names begin with `parti_` and end with their unit; counters end with `_total`.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import StrEnum
-from http import HTTPStatus
-from itertools import accumulate
 from typing import Protocol
 
 import msgspec
-from prometheus_client import CollectorRegistry, ProcessCollector
-from prometheus_client.core import (
-    CounterMetricFamily,
-    GaugeMetricFamily,
-    HistogramMetricFamily,
-    Metric,
-)
-from prometheus_client.exposition import choose_encoder
-from prometheus_client.registry import Collector
 
 from parti_common.checkpoints import Checkpoint
 from parti_shard.member.router import RouterStats
-from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
 from parti_sidecar.metrics.meters import DiskMeter, SpanCounts, TableMeter
 from parti_sidecar.rpc.door_stats import DoorStats
@@ -150,66 +138,3 @@ class MetricDefinition(msgspec.Struct, frozen=True):
     help_text: str
     read: Callable[[Readings], Iterable[Sample]]
     labels: tuple[str, ...] = ()
-
-    def family(self, readings: Readings) -> Metric:
-        """The metric with its present samples."""
-        if self.kind is MetricKind.COUNTER:
-            counter = CounterMetricFamily(self.name, self.help_text, labels=self.labels)
-            for values, sample in self.read(readings):
-                counter.add_metric(values, _number(sample))
-            return counter
-        if self.kind is MetricKind.GAUGE:
-            gauge = GaugeMetricFamily(self.name, self.help_text, labels=self.labels)
-            for values, sample in self.read(readings):
-                gauge.add_metric(values, _number(sample))
-            return gauge
-        histogram = HistogramMetricFamily(self.name, self.help_text, labels=self.labels)
-        for values, sample in self.read(readings):
-            assert isinstance(sample, HistogramValue), self.name
-            histogram.add_metric(values, _cumulated(sample), sample.counts.sum_seconds)
-        return histogram
-
-
-class SidecarCollector(Collector):
-    """Makes all metrics of a catalog from one view of the sources."""
-
-    def __init__(self, catalog: Sequence[MetricDefinition], sources: Sources) -> None:
-        self._catalog = catalog
-        self._sources = sources
-
-    def collect(self) -> Iterator[Metric]:
-        readings = Readings(self._sources, self._sources.member())
-        for definition in self._catalog:
-            yield definition.family(readings)
-
-    def describe(self) -> Iterable[Metric]:
-        """Nothing: asking the registry for names must not read a sidecar that is not started."""
-        return ()
-
-
-def make_registry(catalog: Sequence[MetricDefinition], sources: Sources) -> CollectorRegistry:
-    """A registry of our own, with the process's memory, CPU and descriptors."""
-    registry = CollectorRegistry(auto_describe=False)
-    registry.register(SidecarCollector(catalog, sources))
-    ProcessCollector(namespace="parti", registry=registry)
-    return registry
-
-
-def exposition(registry: CollectorRegistry) -> Handler:
-    """The page that Prometheus reads, in the format it asks for."""
-
-    async def answer(request: HttpRequest) -> HttpResponse:
-        encode, content_type = choose_encoder(request.headers.get("accept", ""))
-        return HttpResponse(HTTPStatus.OK, encode(registry), content_type)
-
-    return answer
-
-
-def _number(value: Value) -> float:
-    assert not isinstance(value, HistogramValue)
-    return value
-
-
-def _cumulated(value: HistogramValue) -> list[tuple[str, float]]:
-    bounds = [*(repr(bound) for bound in value.bounds), "+Inf"]
-    return list(zip(bounds, accumulate(value.counts.buckets), strict=True))

@@ -5,7 +5,9 @@ from __future__ import annotations
 import logging
 import sqlite3
 import warnings
+from importlib.util import find_spec
 
+from parti_common.extras import extra_missing, missing_packages
 from parti_common.logs import event
 
 SQLITE_MIN = (3, 37, 0)  # the first with STRICT tables
@@ -15,6 +17,8 @@ _log = logging.getLogger(__name__)
 
 def unmet() -> str:
     """Why the sidecar cannot run here, in one sentence; empty if it can."""
+    if find_spec("prometheus_client") is None:  # only the first scrape would notice
+        return extra_missing("sidecar", missing_packages("sidecar") or ["prometheus-client"])
     if sqlite3.sqlite_version_info >= SQLITE_MIN:
         return ""
     needed = ".".join(map(str, SQLITE_MIN[:2]))

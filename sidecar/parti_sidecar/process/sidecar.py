@@ -24,9 +24,9 @@ from parti_sidecar.http_api.pages import SidecarView, sidecar_routes
 from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.membership.own_membership import OwnMembership
-from parti_sidecar.metrics.catalog import CATALOG
-from parti_sidecar.metrics.exposition import MemberReading, Sources, exposition, make_registry
+from parti_sidecar.metrics.exposition import MemberReading, Sources
 from parti_sidecar.metrics.meters import Meters
+from parti_sidecar.metrics.scrapes import Scrapes
 from parti_sidecar.process.address_file import BoundAddresses
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiServers, ApiSettings
 from parti_sidecar.process.open_files import connections_for, http_connections_for, raise_limit
@@ -181,7 +181,7 @@ class Sidecar:
             tls=self._tls,
             spans=self._meters.spans,
         )
-        pages = exposition(make_registry(CATALOG, sources))
+        pages = Scrapes(sources).answer
         guarded = self._tls is not None
         server.add_routes(sidecar_routes(self._driver, pages, guarded=guarded))
         controls = self._config.page_takes_orders

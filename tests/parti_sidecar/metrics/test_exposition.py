@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+import threading
 from pathlib import Path
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -17,14 +20,13 @@ from parti_shard.state_machine.history import Change, PartitionChange
 from parti_shard.state_machine.table import Phase, Table
 from parti_sidecar.http_api.exchange import HttpRequest
 from parti_sidecar.http_api.server import HttpServer
+from parti_sidecar.metrics import prometheus
 from parti_sidecar.metrics.catalog import CATALOG
 from parti_sidecar.metrics.exposition import (
     MemberReading,
     MetricKind,
     Sources,
     StoreReading,
-    exposition,
-    make_registry,
 )
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
 from parti_sidecar.metrics.meters import (
@@ -36,6 +38,7 @@ from parti_sidecar.metrics.meters import (
     TableMeter,
     handover,
 )
+from parti_sidecar.metrics.scrapes import Scrapes
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.tls import Tls
 from parti_sidecar.storage.writer import CommitStats
@@ -106,7 +109,7 @@ async def scrape(member: MemberReading | None) -> dict[str, Metric]:
 
 
 async def scraped(seen: Sources) -> dict[str, Metric]:
-    answer = await exposition(make_registry(CATALOG, seen))(HttpRequest("GET", "/metrics", "", {}))
+    answer = await Scrapes(seen).answer(HttpRequest("GET", "/metrics", "", {}))
     assert answer.status == 200
     assert answer.content_type.startswith("text/plain")
     families = list(text_string_to_metric_families(answer.body.decode()))
@@ -230,7 +233,7 @@ async def test_no_load_is_no_imbalance() -> None:
 
 
 async def test_the_newer_format_is_given_to_who_asks() -> None:
-    answer = await exposition(make_registry(CATALOG, sources(reading())))(
+    answer = await Scrapes(sources(reading())).answer(
         HttpRequest("GET", "/metrics", "", {"accept": "application/openmetrics-text;version=1.0.0"})
     )
     assert answer.content_type.startswith("application/openmetrics-text")
@@ -341,3 +344,17 @@ def test_a_revoke_of_my_partition_is_no_grant() -> None:
     granted(table, P0, 2, [change(Change.GRANTED, 0), change(Change.REVOKED, 100)])
     meter.changed(table, SESSION, [P0], 0, 110)
     assert not meter.moves
+
+
+async def test_the_client_is_loaded_once_and_off_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    threads, make = [], prometheus.make_registry
+
+    def noting(*given: Any) -> Any:
+        threads.append(threading.current_thread())
+        return make(*given)
+
+    monkeypatch.setattr(prometheus, "make_registry", noting)
+    scrapes, request = Scrapes(sources(reading())), HttpRequest("GET", "/metrics", "", {})
+    await asyncio.gather(scrapes.answer(request), scrapes.answer(request))
+    [thread] = threads
+    assert thread is not threading.current_thread()

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import cache
-from html import escape
 from pathlib import Path
 from string import Template
 from typing import Final
@@ -47,6 +46,13 @@ class _Html(str):
     """Markup that is finished."""
 
     __slots__ = ()
+
+
+def escape(text: str) -> str:
+    """Text for an element or a quoted attribute."""
+    import html  # noqa: PLC0415 - its table of entities takes half a MB, and most never look
+
+    return html.escape(text)
 
 
 @cache

@@ -1,0 +1,91 @@
+"""The catalog in the types and formats of the Prometheus client; `scrapes` loads this module."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from http import HTTPStatus
+from itertools import accumulate
+
+from prometheus_client import CollectorRegistry, ProcessCollector
+from prometheus_client.core import (
+    CounterMetricFamily,
+    GaugeMetricFamily,
+    HistogramMetricFamily,
+    Metric,
+)
+from prometheus_client.exposition import choose_encoder
+from prometheus_client.registry import Collector
+
+from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse
+from parti_sidecar.metrics.exposition import (
+    HistogramValue,
+    MetricDefinition,
+    MetricKind,
+    Readings,
+    Sources,
+    Value,
+)
+
+
+class SidecarCollector(Collector):
+    """Makes all metrics of a catalog from one view of the sources."""
+
+    def __init__(self, catalog: Sequence[MetricDefinition], sources: Sources) -> None:
+        self._catalog = catalog
+        self._sources = sources
+
+    def collect(self) -> Iterator[Metric]:
+        readings = Readings(self._sources, self._sources.member())
+        for definition in self._catalog:
+            yield _family(definition, readings)
+
+    def describe(self) -> Iterable[Metric]:
+        """Nothing: asking the registry for names must not read a sidecar that is not started."""
+        return ()
+
+
+def make_registry(catalog: Sequence[MetricDefinition], sources: Sources) -> CollectorRegistry:
+    """A registry of our own, with the process's memory, CPU and descriptors."""
+    registry = CollectorRegistry(auto_describe=False)
+    registry.register(SidecarCollector(catalog, sources))
+    ProcessCollector(namespace="parti", registry=registry)
+    return registry
+
+
+def exposition(registry: CollectorRegistry) -> Handler:
+    """The page that Prometheus reads, in the format it asks for."""
+
+    async def answer(request: HttpRequest) -> HttpResponse:
+        encode, content_type = choose_encoder(request.headers.get("accept", ""))
+        return HttpResponse(HTTPStatus.OK, encode(registry), content_type)
+
+    return answer
+
+
+def _family(row: MetricDefinition, readings: Readings) -> Metric:
+    """The metric with its present samples."""
+    if row.kind is MetricKind.COUNTER:
+        counter = CounterMetricFamily(row.name, row.help_text, labels=row.labels)
+        for values, sample in row.read(readings):
+            counter.add_metric(values, _number(sample))
+        return counter
+    if row.kind is MetricKind.GAUGE:
+        gauge = GaugeMetricFamily(row.name, row.help_text, labels=row.labels)
+        for values, sample in row.read(readings):
+            gauge.add_metric(values, _number(sample))
+        return gauge
+    histogram = HistogramMetricFamily(row.name, row.help_text, labels=row.labels)
+    for values, sample in row.read(readings):
+        assert isinstance(sample, HistogramValue), row.name
+        histogram.add_metric(values, _cumulated(sample), sample.counts.sum_seconds)
+    return histogram
+
+
+def _number(value: Value) -> float:
+    assert not isinstance(value, HistogramValue)
+    return value
+
+
+def _cumulated(value: HistogramValue) -> list[tuple[str, float]]:
+    bounds = [*(repr(bound) for bound in value.bounds), "+Inf"]
+    return list(zip(bounds, accumulate(value.counts.buckets), strict=True))
