@@ -127,6 +127,7 @@ dependencies: $(STAMP) ## Try parti with the oldest and the newest packages that
 COMPILED := $(CURDIR)/build/compiled
 compiled: $(STAMP) ## A copy of the packages in build/compiled, with the busiest modules compiled
 	$(BIN)/python tools/compile_modules.py $(COMPILED)
+	$(BIN)/python -m compileall -q $(COMPILED)/parti*/
 
 # Sabotages change source files, which compiled modules do not read.
 test-compiled: compiled ## `make unit`, with the simulator's seeds, on compiled modules
@@ -138,8 +139,8 @@ dist: $(STAMP) ## Wheels, source distribution, chart, images and SBOMs in dist/
 	rm -rf dist
 	$(BIN)/python -m tools.dist
 
-bench: compiled ## Measure; prints a table and writes JSON below bench-results/
-	PYTHONPATH=$(COMPILED) $(BIN)/python -m tests.bench
+bench: compiled ## Measure beside NATS, etcd and hashicorp/raft; BENCH=--help lists the options
+	PYTHONPATH=$(COMPILED) $(BIN)/python -m tests.bench $(BENCH)
 
 format: $(STAMP) ## Format and fix what can be fixed
 	$(BIN)/ruff format .

@@ -29,6 +29,7 @@ from tests.optional import cannot
 
 REQUIRED: Final = "PARTI_PROGRAMS_REQUIRED"
 BUILD_S: Final = 1_200.0
+BENCH: Final = Path(__file__).with_name("bench")
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,12 +96,13 @@ def npm_package(name: str, version: str) -> Built:
     return Built(version, build)
 
 
-def go_folder(source: Path) -> Built:
-    """A Go program of this tree; it is built again when one of its files changes."""
+def go_folder(source: Path, package: str = ".", name: str = "") -> Built:
+    """A Go program of this tree, or one that its module pins; built again when a file changes."""
 
     def build(home: Path) -> None:
         environment = {**os.environ, "CGO_ENABLED": "0"}
-        command = ["go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", str(home), "."]
+        options = ["-buildvcs=false", "-ldflags=-s -w", "-o", str(home / name)]
+        command = ["go", "build", *options, package]
         run(command, environment=environment, folder=source, deadline_s=BUILD_S)
 
     files = b"".join(path.read_bytes() for path in sorted(source.iterdir()))
@@ -122,7 +124,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "pyright": npm_package("pyright", "1.1.414"),
     "curl": Packaged("curl"),
     "socat": Packaged("socat"),
-    "nats_go": go_folder(Path(__file__).with_name("bench") / "nats_go"),
+    "nats_go": go_folder(BENCH / "nats_go"),
     **{name: Built(version, build) for name, version, build in http_programs.recipes()},
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
     "java": Packaged("default-jre-headless"),
@@ -130,13 +132,21 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "chromium": Packaged("chromium"),
     "collector": go_folder(Path(__file__).with_name("collector")),
 }
+# No test needs these: `make bench` builds them when it first comes to them.
+BENCH_ONLY: Final = {
+    "etcd": go_folder(BENCH / "etcd_go", "go.etcd.io/etcd/server/v3", "etcd"),
+    "etcd-benchmark": go_folder(
+        BENCH / "etcd_go", "go.etcd.io/etcd/v3/tools/benchmark", "etcd-benchmark"
+    ),
+    "raft_go": go_folder(BENCH / "raft_go"),
+}
 
 
 @cache
 def program(name: str) -> Path:
     """Where a program is; the test is skipped where it cannot be had."""
     try:
-        return PROGRAMS[name].get(name)
+        return (PROGRAMS | BENCH_ONLY)[name].get(name)
     except (TestbedError, OSError) as error:
         cannot(f"{name} cannot be had: {error}", demanded_by=REQUIRED)
 

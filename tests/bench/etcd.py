@@ -1,15 +1,8 @@
-"""The peer of part (h): a three-member etcd (Debian's etcd-server), driven by etcd's own tool.
-
-The tool (`tools/benchmark` of etcd's source) is looked for as `etcd-benchmark` on the path, or
-where PARTI_ETCD_BENCHMARK says; it is a Go program, so that the load takes little of the machine.
-Without etcd or the tool parti is measured alone.
-"""
+"""The peer of part (h): a three-member etcd, driven by etcd's own benchmark."""
 
 from __future__ import annotations
 
-import os
 import re
-import shutil
 import socket
 import subprocess
 import tempfile
@@ -19,6 +12,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tests.bench.stats import Load
+from tests.programs import program
 
 MEMBERS = 3
 START_S = 20.0
@@ -32,19 +26,11 @@ _FIGURES = {
 }
 
 
-def tool() -> str | None:
-    """etcd's benchmark, if there is one."""
-    return os.environ.get("PARTI_ETCD_BENCHMARK") or shutil.which("etcd-benchmark")
-
-
-def is_there() -> bool:
-    """Whether etcd can be measured."""
-    return shutil.which("etcd") is not None and tool() is not None
-
-
 @contextmanager
 def etcd_cluster() -> Iterator[str]:
     """Three durable members on loopback; gives their client addresses."""
+    for name in ("etcd", "etcd-benchmark"):
+        program(name)  # a build must not count against the time for the start
     ports = free_ports(2 * MEMBERS)
     clients, peers = ports[:MEMBERS], ports[MEMBERS:]
     group = ",".join(f"m{n}=http://127.0.0.1:{port}" for n, port in enumerate(peers))
@@ -71,7 +57,7 @@ def _start(name: str, client: int, peer: int, group: str, scratch: Path) -> subp
         "initial-cluster": group,
         "log-level": "error",
     }
-    command = ["etcd", *(f"--{flag}={value}" for flag, value in arguments.items())]
+    command = [str(program("etcd")), *(f"--{flag}={value}" for flag, value in arguments.items())]
     return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
@@ -91,7 +77,8 @@ def measure(endpoints: str, kind: str, callers: int, seconds: float) -> Load:
     """`put` or `get` by so many clients, each with its connection, for about so long."""
     few = max(TRIAL_CALLS, 20 * callers)
     trial = _run(endpoints, callers, kind, few)
-    return _run(endpoints, callers, kind, max(few, int(trial.per_second * seconds)))
+    enough = int(trial.per_second * seconds)
+    return trial if enough <= few else _run(endpoints, callers, kind, enough)
 
 
 def _run(endpoints: str, callers: int, kind: str, total: int) -> Load:
@@ -101,7 +88,7 @@ def _run(endpoints: str, callers: int, kind: str, total: int) -> Load:
         else ["range", "key", "--consistency=l"]
     )
     command = [
-        str(tool()),
+        str(program("etcd-benchmark")),
         f"--endpoints={endpoints}",
         "--target-leader",
         f"--conns={callers}",
@@ -111,6 +98,7 @@ def _run(endpoints: str, callers: int, kind: str, total: int) -> Load:
     ]
     output = subprocess.run(command, capture_output=True, text=True, timeout=RUN_S, check=True)
     text = output.stdout + output.stderr
+    assert "Error distribution" not in text, f"calls to etcd failed: {text[-500:]}"
     found = {name: pattern.search(text) for name, pattern in _FIGURES.items()}
     assert all(found.values()), f"etcd's benchmark said: {text[-500:]}"
     per_second, p50_s, p99_s = (float(match[1]) for match in found.values() if match)

@@ -7,7 +7,7 @@ import os
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -15,15 +15,16 @@ from parti_common.grpc_environment import GRPC_ENVIRONMENT
 from tests.bench.stats import Load
 
 Process = subprocess.Popen[str]
+MEMBER = (sys.executable, "-m", "tests.bench.group_member")
 
 
 @contextmanager
-def durable_group() -> Iterator[Process]:
+def durable_group(command: Sequence[str] = MEMBER) -> Iterator[Process]:
     """Three member processes; gives the leader's."""
     members: list[Process] = []
     with tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch:
         try:
-            members = [_start(number, Path(scratch) / f"m{number}") for number in (1, 2, 3)]
+            members = [_start(command, n, Path(scratch) / f"m{n}") for n in (1, 2, 3)]
             addresses = [_answer(member).strip() for member in members]
             for member in reversed(members):
                 _tell(member, " ".join(["start", *addresses]))
@@ -43,9 +44,9 @@ def measure(leader: Process, writers: int, batch: int, seconds: float) -> Load:
     return Load(**json.loads(_answer(leader)))
 
 
-def _start(number: int, data_dir: Path) -> Process:
+def _start(command: Sequence[str], number: int, data_dir: Path) -> Process:
     return subprocess.Popen(
-        [sys.executable, "-m", "tests.bench.group_member", str(number), str(data_dir)],
+        [*command, str(number), str(data_dir)],
         env={**os.environ, **GRPC_ENVIRONMENT},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,

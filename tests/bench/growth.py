@@ -22,22 +22,29 @@ def measure(members: int, partitions: int) -> dict[str, float]:
     """
     gc.disable()
     try:
-        return _life(Cluster(members, partitions), MemberId(members))
+        figures = _life(Cluster(members, partitions), MemberId(members))
     finally:
         gc.enable()
+    return {"Members": members, "Partitions": partitions, **figures}
 
 
 def _life(cluster: Cluster, last: MemberId) -> dict[str, float]:
     table = cluster.leader.table
     _attach_all_but(cluster, last)
-    figures = _phase(cluster, "start", lambda: NO_MEMBER not in table.owner)
+    _, start_turn_s = _phase(cluster, lambda: NO_MEMBER not in table.owner)
     cluster.run(IDLE_MS)
     cluster.attach_worker(last)
     share = table.partitions // (len(cluster.nodes) - 1)
-    figures |= _phase(cluster, "join", lambda: table.owner.count(last) >= share)
-    figures |= _idle(cluster)
+    join_ms, join_turn_s = _phase(cluster, lambda: table.owner.count(last) >= share)
+    idle = _idle(cluster)
     del cluster.nodes[last]
-    return figures | _phase(cluster, "failover", lambda: {last, NO_MEMBER}.isdisjoint(table.owner))
+    failover_ms, turn_s = _phase(cluster, lambda: {last, NO_MEMBER}.isdisjoint(table.owner))
+    return {
+        "Join, s": join_ms / 1000,
+        "Failover, s": failover_ms / 1000,
+        "Longest turn, CPU ms": max(start_turn_s, join_turn_s, turn_s) * 1000,
+        **idle,
+    }
 
 
 def _attach_all_but(cluster: Cluster, last: MemberId) -> None:
@@ -48,13 +55,10 @@ def _attach_all_but(cluster: Cluster, last: MemberId) -> None:
         cluster.attach_worker(number)
 
 
-def _phase(cluster: Cluster, name: str, over: Callable[[], bool]) -> dict[str, float]:
+def _phase(cluster: Cluster, over: Callable[[], bool]) -> tuple[float, float]:
+    """Virtual milliseconds until it is over, and processor seconds of the leader's longest turn."""
     cluster.leader_steps_s.clear()
-    return {
-        f"{name}, virtual ms": cluster.wait(over),
-        f"{name}, leader's CPU ms": sum(cluster.leader_steps_s) * 1000,
-        f"{name}, leader's longest turn ms": max(cluster.leader_steps_s) * 1000,
-    }
+    return cluster.wait(over), max(cluster.leader_steps_s)
 
 
 def _idle(cluster: Cluster) -> dict[str, float]:
@@ -65,10 +69,10 @@ def _idle(cluster: Cluster) -> dict[str, float]:
     begun_s = time.thread_time()
     cluster.leader.coordinator.plan()
     return {
-        "plan, CPU ms": (time.thread_time() - begun_s) * 1000,
-        "idle, kB/s of all members": cluster.sent_bytes / IDLE_MS,
-        "idle, leader's CPU ms/s": sum(cluster.leader_steps_s) * 1e6 / IDLE_MS,
-        "leader's state, MB": _size_bytes(cluster.leader) / (1 << 20),
+        "Plan, CPU ms": (time.thread_time() - begun_s) * 1000,
+        "Idle, kB/s": cluster.sent_bytes / IDLE_MS,
+        "Idle, CPU ms/s": sum(cluster.leader_steps_s) * 1e6 / IDLE_MS,
+        "State, MB": _size_bytes(cluster.leader) / (1 << 20),
     }
 
 

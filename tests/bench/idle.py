@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import tempfile
 import time
+from collections.abc import Sequence
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 from parti_cli.devcluster import DevCluster
+from parti_cli.launching import SIDECAR_COMMAND
 from parti_shard.ids import NO_MEMBER, MemberId, PartitionId
 from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.policy import Strategy
@@ -37,16 +41,26 @@ def _timed(problem: Problem) -> tuple[float, list[MemberId]]:
     return (time.perf_counter() - begun) * 1000, owners
 
 
-def idle_memory_mb(partitions: int, *, tls: bool = False) -> float:
-    """Resident memory of the leading sidecar of an idle cluster of three."""
+def idle_memory_mb(
+    partitions: int, *, tls: bool = False, command: Sequence[str] = SIDECAR_COMMAND
+) -> tuple[float, float]:
+    """Resident memory of the leader of an idle cluster of three: before and after a scrape."""
     with (
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
-        DevCluster(Path(scratch)) as cluster,
+        DevCluster(Path(scratch), sidecar_command=command) as cluster,
     ):
         cluster.up(3, partitions=partitions, tls=tls)
         time.sleep(_SETTLE_S)
-        process = cluster.members()[0].sidecar
-        assert process is not None
-        status = Path(f"/proc/{process.pid}/status").read_text()
-        resident = next(line for line in status.splitlines() if line.startswith("VmRSS"))
-        return int(resident.split()[1]) / 1024
+        leader = cluster.members()[0]
+        assert leader.sidecar is not None
+        before = _resident_mb(leader.sidecar.pid)
+        with closing(HTTPConnection(cluster.addresses(leader.name).http, timeout=30)) as http:
+            http.request("GET", "/metrics")
+            assert b"parti_" in http.getresponse().read()
+        return before, _resident_mb(leader.sidecar.pid)
+
+
+def _resident_mb(pid: int) -> float:
+    status = Path(f"/proc/{pid}/status").read_text()
+    resident = next(line for line in status.splitlines() if line.startswith("VmRSS"))
+    return int(resident.split()[1]) / 1024

@@ -36,7 +36,7 @@ def run(command: list[str]) -> str:
 
 
 def test_a_short_round_has_all_its_figures(tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "tests.bench", "--quick", "--only", PARTS]
+    command = [sys.executable, "-m", "tests.bench", "--quick", "--alone", "--only", PARTS]
     printed = run([*command, "--out", str(tmp_path)])
     [path] = tmp_path.glob("*.json")
     written: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
@@ -58,4 +58,4 @@ def test_nats_and_growth_are_measured(tmp_path: Path) -> None:
     written: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
     assert len(written["ratios"]) == 6, "two peers, three loads"
     assert all(ratio["median"] > 0 for ratio in written["ratios"].values())
-    assert 1_000 < written["(k) 10 x 64: failover, virtual ms"]["median"] < 3_000
+    assert 1 < written["growth"][0]["Failover, s"] < 3

@@ -1,0 +1,123 @@
+"""What one run of the bench has measured: as JSON, and as the tables of docs/performance.md."""
+
+from __future__ import annotations
+
+import os
+import platform
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from statistics import median
+from typing import Any
+
+from tests.bench.stats import Load, Loads, Pauses, Spread
+from tests.compiled import MODULES, is_compiled
+
+
+def say(line: str) -> None:
+    """Progress, at once."""
+    sys.stderr.write(line + "\n")
+    sys.stderr.flush()
+
+
+def machine() -> dict[str, Any]:
+    """What the figures were taken on."""
+    return {
+        "python": platform.python_version(),
+        "system": f"{platform.system()} {platform.release()} {platform.machine()}",
+        "compiled": all(map(is_compiled, MODULES)),
+        "cores": os.cpu_count(),
+        "load_before": round(os.getloadavg()[0], 2),
+    }
+
+
+@dataclass(slots=True)
+class Report:
+    """Figures by name."""
+
+    setting: dict[str, Any] = field(default_factory=dict)
+    figures: dict[str, Spread | Pauses] = field(default_factory=dict)
+    loads: dict[str, list[Load]] = field(default_factory=dict)
+    # By work and peer: parti's figure and the peer's, of each round.
+    pairs: dict[tuple[str, str], list[tuple[float, float]]] = field(default_factory=dict)
+    growth: list[dict[str, float]] = field(default_factory=list)
+    left_out: list[str] = field(default_factory=list)
+
+    def load(self, name: str, load: Load) -> Load:
+        """One run of a closed loop."""
+        self.loads.setdefault(name, []).append(load)
+        say(f"  {name}: {load.per_second:,.0f}/s p50 {load.p50_ms:.2f} p99 {load.p99_ms:.2f} ms")
+        return load
+
+    def figure(self, name: str, figure: Spread | Pauses) -> None:
+        """What is no closed loop."""
+        self.figures[name] = figure
+        say(f"  {name}: {figure}")
+
+    def compare(self, work: str, in_flight: int, ours: Load, peer: str, theirs: Load) -> None:
+        """Two runs of one round: by latency for a lone call, otherwise by rate."""
+        if in_flight == 1:
+            unit, pair = "p50 in ms", (ours.p50_ms, theirs.p50_ms)
+        else:
+            unit, pair = "per second", (ours.per_second, theirs.per_second)
+        self.pairs.setdefault((f"{work}, {in_flight} in flight, {unit}", peer), []).append(pair)
+
+    def as_dict(self) -> dict[str, Any]:
+        """Everything, for JSON."""
+        loads = {}
+        for name, runs in self.loads.items():
+            of = Loads.of(runs)
+            loads[name] = {
+                "per_second": of.per_second.as_dict(),
+                "p50_ms": of.p50_ms.as_dict(),
+                "p99_ms": of.p99_ms.as_dict(),
+            }
+        return {
+            **self.setting,
+            "loads": loads,
+            "ratios": {" / ".join(key): _ratio(of).as_dict() for key, of in self.pairs.items()},
+            "growth": self.growth,
+            "left_out": self.left_out,
+            **{name: figure.as_dict() for name, figure in self.figures.items()},
+        }
+
+    def text(self) -> str:
+        """Medians (lowest..highest) of the rounds."""
+        growth = [[_number(value) for value in row.values()] for row in self.growth]
+        blocks = [
+            self._loads(),
+            [f"{name:60}{figure!s:>30}" for name, figure in self.figures.items()],
+            self._comparisons(),
+            _markdown(list(self.growth[0]), growth) if growth else [],
+            [f"{name}: {value}" for name, value in self.setting.items()],
+            [f"left out: {reason}" for reason in self.left_out],
+        ]
+        return "\n\n".join("\n".join(block) for block in blocks if block)
+
+    def _loads(self) -> list[str]:
+        lines = [f"{'load':44}{'per second':>38}{'p50 ms':>26}{'p99 ms':>28}"]
+        for name, runs in self.loads.items():
+            of = Loads.of(runs)
+            lines.append(f"{name:44}{of.per_second!s:>38}{of.p50_ms!s:>26}{of.p99_ms!s:>28}")
+        return lines if self.loads else []
+
+    def _comparisons(self) -> list[str]:
+        rows = []
+        for (work, peer), pairs in self.pairs.items():
+            ours, theirs = (_number(median(side)) for side in zip(*pairs, strict=True))
+            rows.append([work, ours, f"{peer}: {theirs}", str(_ratio(pairs))])
+        return _markdown(["Work", "parti", "Peer", "parti / peer"], rows) if rows else []
+
+
+def _ratio(pairs: Sequence[tuple[float, float]]) -> Spread:
+    return Spread.of([ours / theirs for ours, theirs in pairs])
+
+
+def _number(value: float) -> str:
+    """Counts in full; measurements with three digits at most."""
+    return f"{value:,}" if isinstance(value, int) else f"{float(f'{round(value, 2):.3g}'):,.9g}"
+
+
+def _markdown(heads: list[str], rows: list[list[str]]) -> list[str]:
+    head, *body = (f"| {' | '.join(row)} |" for row in (heads, *rows))
+    return [head, "|---" * len(heads) + "|", *body]
