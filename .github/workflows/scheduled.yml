@@ -1,0 +1,48 @@
+# The checks that are too slow for each commit, or that can fail without one.
+name: scheduled
+
+on:
+  schedule:
+    - cron: "17 3 * * *"
+    - cron: "47 4 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  compiled:
+    if: github.event_name == 'workflow_dispatch' || github.event.schedule == '17 3 * * *'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # released programs are built from the history
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache-dependency-path: tests/**/go.sum
+      - name: Install the servers that need root
+        run: sudo apt-get update && sudo apt-get install --yes postgresql redis-server socat
+      - run: make test-compiled
+        env:
+          PARTI_PROGRAMS_REQUIRED: "1"
+          PARTI_RELEASED_REQUIRED: "1"
+
+  dependencies:
+    if: github.event_name == 'workflow_dispatch' || github.event.schedule == '47 4 * * 1'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: make dependencies
