@@ -95,10 +95,10 @@ class Report:
         return "\n\n".join("\n".join(block) for block in blocks if block)
 
     def _loads(self) -> list[str]:
-        lines = [f"{'load':44}{'per second':>38}{'p50 ms':>26}{'p99 ms':>28}"]
+        lines = [f"{'load':44}{'per second':>38}{'p50 ms':>31}{'p99 ms':>31}"]
         for name, runs in self.loads.items():
             of = Loads.of(runs)
-            lines.append(f"{name:44}{of.per_second!s:>38}{of.p50_ms!s:>26}{of.p99_ms!s:>28}")
+            lines.append(f"{name:44}{of.per_second!s:>38}{of.p50_ms!s:>31}{of.p99_ms!s:>31}")
         return lines if self.loads else []
 
     def _comparisons(self) -> list[str]:
