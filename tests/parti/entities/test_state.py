@@ -155,7 +155,9 @@ def test_a_wrong_class_is_refused_at_the_start(body: dict[str, Any], cause: str)
         parti.EntityWorker(Log, type("Log", (parti.Entity,), body), store="sqlite:///unused.db")
 
 
-@pytest.mark.parametrize("given", [None, "", "mysql://me:secret@a", "sqlite://", "sqlite:///no/a"])
+@pytest.mark.parametrize(
+    "given", [None, "", "mysql://me:secret@a", "sqlite://", "sqlite:///no/a", "sqlite:///a?b=1"]
+)
 def test_a_wrong_store_is_refused_without_its_password(given: Any) -> None:
     with pytest.raises((TypeError, ValueError)) as raised:
         parti.EntityWorker(Log, store=given)

@@ -89,7 +89,7 @@ async def test_times_pages_and_odd_keys(store: Store) -> None:
 async def test_a_url_as_it_comes_from_a_secret_or_sqlalchemy(store: Store, url: str) -> None:
     await takes(store, Fence(1, 0, 1, 0))
     scheme, _, rest = url.partition(":")
-    same = store_at(f"\ufeff{scheme.upper()}+driver:{rest}\r\n")
+    same = store_at(f"\ufeff'{scheme.upper()}+driver:{rest}'\r\n")
     try:
         assert (await same.take("d", [Fence(1, 0, 1, 0)])).cluster_id == "c"
     finally:
