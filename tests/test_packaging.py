@@ -64,6 +64,11 @@ def test_the_source_distribution_has_the_protocol(built: Path) -> None:
     assert protocol <= names
 
 
+def test_kopf_is_bounded_because_the_operator_knows_the_names_of_its_tasks(built: Path) -> None:
+    (kopf,) = (each for each in metadata(built).get_all("Requires-Dist", []) if "kopf" in each)
+    assert "<" in kopf
+
+
 def test_a_release_has_its_files_and_their_sums(built: Path) -> None:
     sums = dict(line.split()[::-1] for line in (built / "SHA256SUMS").read_text().splitlines())
     chart = f"parti-{VERSION.replace('.dev', '-dev')}.tgz"

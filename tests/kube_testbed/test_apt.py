@@ -28,6 +28,18 @@ def test_a_lock_is_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     assert calls.read_text(encoding="utf-8").splitlines() == ["install --yes runc"] * 3
 
 
+def test_the_packages_of_the_testbed_wait_for_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    script = f'[ $(wc -l < {tmp_path}/calls) -ge 2 ] || {{ echo "{LOCKED}" >&2; exit 100; }}'
+    calls = fake(tmp_path, monkeypatch, script)
+    monkeypatch.setattr(host, "missing_packages", lambda: [] if calls.exists() else ["runc"])
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+    monkeypatch.setattr("time.sleep", lambda _: None)
+    host.install_packages()
+    assert calls.read_text(encoding="utf-8").split()[:3] == ["update", "update", "install"]
+
+
 def test_but_not_for_ever(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     fake(tmp_path, monkeypatch, f'echo "{LOCKED}" >&2; exit 100')
     with pytest.raises(TestbedError, match="Could not get lock"):

@@ -52,7 +52,7 @@ def processes(cluster: DevCluster) -> list[Process]:
     return [process for process in both if process is not None]
 
 
-def test_what_an_ended_cluster_left_can_be_looked_at_and_wiped(project: Path) -> None:
+def test_what_an_ended_cluster_left_can_be_looked_at(project: Path) -> None:
     assert dev("up", "-n", "1").exit_code == 0
     (project / ".parti/dev/members/m1/sidecar.log").write_text("one\ntwo\n")
     assert dev("down").stdout == "ended m1\n"
@@ -60,6 +60,11 @@ def test_what_an_ended_cluster_left_can_be_looked_at_and_wiped(project: Path) ->
     again = dev("down")
     assert again.exit_code == 1
     assert "`parti dev down --wipe` deletes what the last one left" in again.stderr
+
+
+def test_what_an_ended_cluster_left_can_be_wiped(project: Path) -> None:
+    assert dev("up", "-n", "1").exit_code == 0
+    assert dev("down").exit_code == 0
     wiped = dev("down", "--wipe")
     assert (wiped.exit_code, "deleted" in wiped.stdout) == (0, True), wiped.output
     assert not (project / ".parti/dev/members").exists()
@@ -92,10 +97,10 @@ root()
             running.send_signal(number)
             time.sleep(0.01)
         _, said = running.communicate(timeout=_DEADLINE_S)
+        assert not any(is_running(process) for process in started)
+        assert not cluster.files.exists()
     assert running.returncode == (130 if number == signal.SIGINT else 128 + number)
     assert "interrupted: the new cluster has been ended" in said
-    assert not any(is_running(process) for process in started)
-    assert not cluster.files.exists()
 
 
 @pytest.mark.usefixtures("project")

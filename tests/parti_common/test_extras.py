@@ -49,8 +49,8 @@ def run(code: str, program: str, *arguments: str, directory: Path) -> tuple[int,
 def test_a_missing_extra_is_named(
     tmp_path: Path, program: str, arguments: tuple[str, ...], code: int, says: str
 ) -> None:
-    ended, (line,) = run(WITHOUT_EXTRAS, program, *arguments, directory=tmp_path)
-    assert (ended, says in line) == (code, True), line
+    ended, lines = run(WITHOUT_EXTRAS, program, *arguments, directory=tmp_path)
+    assert (ended, [says in line for line in lines]) == (code, [True]), lines
 
 
 def test_a_package_that_is_there_but_broken_is_named(tmp_path: Path) -> None:

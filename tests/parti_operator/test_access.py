@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import socket
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -107,12 +109,28 @@ def user_of(kind: str, folder: Path) -> dict[str, Any]:
     }
 
 
+async def test_an_excepted_server_is_not_asked_through_the_proxy(
+    tmp_path: Path, server: tuple[str, list[str]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The libraries read these variables too, and know no networks in NO_PROXY."""
+    url, heard = server
+    with socket.socket() as proxy:
+        proxy.bind(("127.0.0.1", 0))  # it does not listen, so it refuses every request
+        monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{proxy.getsockname()[1]}")
+        monkeypatch.setenv("no_proxy", "127.0.0.0/8")
+        environ = os.environ | kubeconfig(tmp_path, url, user_of("token", tmp_path))
+        kube = await connect(lambda *_: None, environ)
+        try:
+            await kube.get(POD, "shop", "orders-0")
+        finally:
+            await kube.close()
+    assert heard == ["Bearer secret"]
+
+
 @pytest.mark.parametrize("kind", ["token", "tokenFile", "exec"])
 async def test_requests_and_watches_carry_the_same_token(
-    kind: str, tmp_path: Path, server: tuple[str, list[str]], monkeypatch: pytest.MonkeyPatch
+    kind: str, tmp_path: Path, server: tuple[str, list[str]]
 ) -> None:
-    """Also where the machine has proxy variables: this server is not behind one."""
-    monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:1")
     url, heard = server
     environ = kubeconfig(tmp_path, url, user_of(kind, tmp_path))
     kube = await connect(lambda *_: None, environ)

@@ -38,7 +38,9 @@ def test_the_second_operator_of_a_namespace_says_so_and_keeps_still() -> None:
         await rig.until(lambda: rig.is_settled(3), "ready")
         before = generation(rig)
         second = await rig.operator(**OTHER)
-        await rig.until(lambda: bool(second.rivals.known), "noticed", within_s=5)
+        await asyncio.sleep(5)
+        assert generation(rig) == before
+        assert second.rivals.known
         await asyncio.sleep(60)
         assert generation(rig) == before
         assert second.rivals.known == {ORDERS: "parti/operator"}

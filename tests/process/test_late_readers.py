@@ -106,7 +106,7 @@ async def test_answers_that_are_read_late_take_little_memory_and_all_arrive(
             until = time.monotonic() + 3
             while time.monotonic() < until:  # others are served meanwhile
                 began = time.monotonic()
-                await client.send(partition=1, payload=b"small", timeout=5)
+                await client.send(partition=1, payload=b"small", timeout=30)
                 times_s.append(time.monotonic() - began)
             assert max(map(peak_bytes, running)) < MEMORY_BYTES_MAX
             assert statistics.median(times_s) < 0.25

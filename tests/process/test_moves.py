@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import subprocess
 import sys
 import time
 from collections.abc import Sequence
@@ -19,7 +20,8 @@ from parti_proto.admin_pb2_grpc import AdminStub
 from tests.process.history import Outcome
 from tests.process.load import PARTITIONS, Load, Sender
 from tests.process.recorder import Execution, boottime_ns, read_executions
-from tests.process.world import World, running_world
+from tests.process.world import POLL_S, WAIT_S, World, running_world
+from tests.released.programs import TODAY
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
@@ -129,3 +131,21 @@ def spread(values: Sequence[float]) -> str:
     at = {share: ordered[int(share * (len(ordered) - 1))] for share in (0.5, 0.9, 0.99, 1.0)}
     shown = ", ".join(f"p{share * 100:g} {value:.1f} ms" for share, value in at.items())
     return f"{shown} of {len(ordered)}"
+
+
+async def test_without_rebalancing_the_plan_says_that_moves_wait(tmp_path: Path) -> None:
+    async with running_world(tmp_path, 1) as world:
+        address = world.cluster.addresses("m1").admin
+        off = [*TODAY.cli, "policy", "set", "rebalance=false", "--addr", address]
+        await asyncio.to_thread(subprocess.run, off, check=True, timeout=60)
+        added = await world.add(TODAY)
+        async with grpc.aio.insecure_channel(address) as channel:
+            said = ""
+            deadline = time.monotonic() + WAIT_S
+            while "a person moves them" not in said:  # once the new worker has attached
+                assert time.monotonic() < deadline, said
+                await asyncio.sleep(POLL_S)
+                plan = await AdminStub(channel).Plan(admin_pb2.PlanRequest(), timeout=WAIT_S)
+                said = plan.explanation
+        assert not plan.moves
+        assert {plan.member_names[move.to_member] for move in plan.waiting} == {added}

@@ -45,11 +45,14 @@ async def test_idle_clients_do_not_take_the_files_of_the_disk(tmp_path: Path) ->
     with limited(tmp_path / "m", 90, hard) as running:
         address = running.addresses()["app"]
         async with AsyncExitStack() as clients:
-            writer, *_ = [
-                await clients.enter_async_context(parti.Client(address)) for _ in range(50)
-            ]
+            writer = await clients.enter_async_context(parti.Client(address))
             await write(writer)
-        assert running.process.poll() is None, running.log
+            idle = [await clients.enter_async_context(parti.Client(address)) for _ in range(50)]
+            await asyncio.gather(*(each.ready(10) for each in idle), return_exceptions=True)
+            try:
+                await write(writer)
+            finally:
+                assert running.process.poll() is None, running.log
 
 
 async def test_clients_beyond_the_limit_are_told_why_and_counted(

@@ -198,3 +198,9 @@ def test_moves_that_wait_for_a_person_are_named() -> None:
     assert "0 from orders-0 to orders-2, 1 from orders-0 to orders-2" in said
     assert "kubectl parti move orders PARTITION POD" in said
     assert status["rebalance"] == {"state": "Manual", "waiting": 5}
+
+
+def test_partitions_without_an_owner_are_explained_by_the_missing_workers() -> None:
+    status = plan(SITUATIONS["no worker is attached anywhere"], NOW_MS).status
+    [said] = [row["message"] for row in status["conditions"] if row["type"] == "Ready"]
+    assert "no worker of the application is attached" in said
