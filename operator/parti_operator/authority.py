@@ -14,6 +14,7 @@ import hashlib
 import logging
 from collections.abc import Callable, Mapping
 from datetime import timedelta
+from http import HTTPStatus
 from typing import Final
 
 from parti_common.logs import event
@@ -22,10 +23,10 @@ from parti_operator.certificates import KeyPair, ends, fits, make_authority, now
 from parti_operator.kube_api import SECRET, KubeApi, KubeError, Object
 
 READ_AGAIN_MS: Final = 600_000
+ASK_AGAIN_MS: Final = 10_000  # without rights: at an install they may come a moment late
 REPLACE_BEFORE_END: Final = timedelta(days=365)
 _NEWEST: Final = ("tls.crt", "tls.key")
 _FORMER: Final = ("former.crt", "former.key")
-_FORBIDDEN: Final = (401, 403)
 
 _log = logging.getLogger(__name__)
 
@@ -42,6 +43,7 @@ class Authority:
         self._wall_ms = wall_ms
         self.pairs: tuple[KeyPair, ...] = ()  # as they were read last
         self._read_at_ms = -READ_AGAIN_MS
+        self._complained = False
         self._reading = asyncio.Lock()
 
     async def look(self) -> tuple[KeyPair, ...]:
@@ -49,7 +51,8 @@ class Authority:
         if nothing is known and the API server does not answer.
         """
         async with self._reading:
-            if self._wall_ms() - self._read_at_ms >= READ_AGAIN_MS:
+            again_ms = READ_AGAIN_MS if self.pairs else ASK_AGAIN_MS
+            if self._wall_ms() - self._read_at_ms >= again_ms:
                 try:
                     self.pairs = await self._read()
                 except KubeError as error:
@@ -67,7 +70,7 @@ class Authority:
         try:
             found = await self._kube.get(SECRET, self._namespace, self._name)
         except KubeError as error:
-            if error.status in _FORBIDDEN:
+            if error.status == HTTPStatus.FORBIDDEN:
                 return self._without_rights(error)
             if not error.is_missing:
                 raise
@@ -96,7 +99,7 @@ class Authority:
         try:
             await self._kube.create(secret)
         except KubeError as error:
-            if error.status in _FORBIDDEN:
+            if error.status == HTTPStatus.FORBIDDEN:
                 return self._without_rights(error)
             if not error.is_conflict:
                 raise
@@ -121,8 +124,10 @@ class Authority:
         return make_authority(f"parti operator {self._namespace}/{self._name}", now)
 
     def _without_rights(self, error: KubeError) -> tuple[KeyPair, ...]:
-        event(_log, "no rights on Secrets", level=logging.WARNING, reason=error.message)
-        return ()
+        if self.pairs or not self._complained:
+            event(_log, "no rights on Secrets", level=logging.WARNING, reason=error.message)
+        self._complained = True
+        return self.pairs
 
 
 def sum_of(content: bytes) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from typing import Any, Final
 
 from parti_operator import facts, names
@@ -32,7 +33,6 @@ from parti_operator.observed import CertificateRole, SecretSeen, TlsSeen
 from parti_operator.spec import ClusterRef, read_ref, read_tls
 
 READ_AGAIN_MS: Final = 3_600_000  # they are renewed weeks ahead
-_FORBIDDEN: Final = (401, 403)
 
 
 @dataclass(slots=True)
@@ -40,6 +40,7 @@ class _Held:
     """What was read for one cluster."""
 
     at_ms: int
+    mounted: str  # by the members; the spec may name another one by now
     objects: dict[str, Object | None] = field(default_factory=dict)  # None: there is none
     forbidden: set[str] = field(default_factory=set)
     seen: TlsSeen | None = None
@@ -55,7 +56,7 @@ class CertificateSecrets:
         self._held: dict[ClusterKey, _Held] = {}
         self._own: dict[str, KeyPair] = {}  # the operator's certificate, by the CA that signed
 
-    async def look(self, resource: Object, *, live: bool) -> TlsSeen:
+    async def look(self, resource: Object, mounted: str, *, live: bool) -> TlsSeen:
         """What the cluster's Secrets hold. Raises KubeError."""
         ref, given = read_ref(resource), read_tls(resource).secret
         key = ClusterKey(ref.namespace, ref.name)
@@ -65,9 +66,9 @@ class CertificateSecrets:
             given_serves = held.seen.given is None or not held.seen.given.problem
             is_new = given_serves and self._wall_ms() - held.at_ms < READ_AGAIN_MS
             same = (held.seen.authorities, _name(held.seen.given)) == (authorities, given)
-            if is_new and same:
+            if is_new and same and held.mounted == mounted and mounted not in held.forbidden:
                 return held.seen
-        held = await self._read(ref, given)
+        held = await self._read(ref, given, mounted)
         held.seen = self._seen(ref, held, given, authorities)
         self._held[key] = held
         return held.seen
@@ -81,10 +82,11 @@ class CertificateSecrets:
         if held is None or held.seen is None:
             return None
         seen = held.seen
-        if seen.given is not None and seen.given.name == mounted:
-            secret = held.objects.get(seen.given.name)
-            return None if secret is None or seen.given.problem else _as_person(secret)
-        secret = held.objects.get(seen.member.name)
+        secret = held.objects.get(mounted)
+        if mounted != seen.member.name or mounted == _name(seen.given):
+            if secret is None or self._secret_seen(ref, held, mounted).problem:
+                return None
+            return _as_person(secret)
         if secret is None or seen.member.problem or not seen.authorities:
             return None
         signs = seen.member.issuer if seen.member.issuer in seen.authorities else ""
@@ -110,10 +112,11 @@ class CertificateSecrets:
         """There is no such PartiCluster any more."""
         self._held.pop(key, None)
 
-    async def _read(self, ref: ClusterRef, given: str) -> _Held:
-        held = _Held(self._wall_ms())
+    async def _read(self, ref: ClusterRef, given: str, mounted: str) -> _Held:
+        held = _Held(self._wall_ms(), mounted)
         own = [names.tls_secret(ref.name), names.admin_secret(ref.name)]
-        await asyncio.gather(*(self._get(ref, name, held) for name in [*own, given] if name))
+        wanted = dict.fromkeys([*own, given, mounted])
+        await asyncio.gather(*(self._get(ref, name, held) for name in wanted if name))
         if _is_taken(ref, held.objects.get(own[0])):
             await self._get(ref, names.other_tls_secret(ref.name), held)
         return held
@@ -123,7 +126,7 @@ class CertificateSecrets:
         try:
             held.objects[name] = await self._kube.get(SECRET, ref.namespace, name)
         except KubeError as error:
-            if error.status in _FORBIDDEN:
+            if error.status == HTTPStatus.FORBIDDEN:
                 held.forbidden.add(name)
             elif not error.is_missing:
                 raise
@@ -132,8 +135,9 @@ class CertificateSecrets:
         self, ref: ClusterRef, held: _Held, given: str, authorities: tuple[str, ...]
     ) -> TlsSeen:
         usual, admin = names.tls_secret(ref.name), names.admin_secret(ref.name)
-        taken = _is_taken(ref, held.objects[usual])
-        member = names.other_tls_secret(ref.name) if taken else usual
+        other = names.other_tls_secret(ref.name)
+        keeps_other = held.mounted == other and not _is_taken(ref, held.objects[other])
+        member = other if keeps_other or _is_taken(ref, held.objects[usual]) else usual
         if member in held.forbidden or _is_taken(ref, held.objects[member]):
             authorities = ()
         return TlsSeen(

@@ -233,10 +233,10 @@ class Observer:
         secrets, identities = self.encryption
         # A pod that does not start may wait for its Secret.
         starting = any(facts.is_pending(pod) for pod in objects.pods)
-        seen = await secrets.look(objects.resource, live=objects.live or starting)
         own, orphans = _own_pods(objects), _orphans(key, objects)
         in_use = facts.speaks_tls(key.name, objects.children)
         mounted = facts.mounted_secret(objects.stateful_set, [*own, *orphans], in_use=in_use)
+        seen = await secrets.look(objects.resource, mounted or "", live=objects.live or starting)
         shown = secrets.identity(objects.resource, mounted) if mounted and in_use else None
         identities.tell(key, _addresses(own).values(), shown)
         return replace(seen, mounted=mounted, has_orphans=bool(orphans))

@@ -11,7 +11,8 @@ from parti_operator import names
 from parti_operator.authority import file_of
 from parti_operator.certificates import authorities_of
 from parti_operator.kube_api import CONFIG_MAP, POD, STATEFUL_SET, Kind, Object
-from tests.parti_operator.test_encryption import ask_for_another_ca, begun, settled
+from parti_operator.sidecars import SidecarAction
+from tests.parti_operator.test_encryption import ask_for_another_ca, begun, settled, uids
 from tests.parti_operator.tls_world import TlsRig
 
 MODE = names.tls_mode("orders")
@@ -38,6 +39,12 @@ def unmount(rig: TlsRig) -> None:
     volumes = [each for each in pod["volumes"] if each["name"] != names.TLS_VOLUME]
     edit = {"spec": {"template": {"spec": {"volumes": volumes}}}}
     rig.kube.edit(STATEFUL_SET, "shop", "orders", edit)
+
+
+def fail_readiness(rig: TlsRig) -> None:
+    """Of all pods for five seconds, as when the application's database is away."""
+    rig.world._serves = lambda _process: False
+    asyncio.get_running_loop().call_later(5, delattr, rig.world, "_serves")
 
 
 def modes_written(rig: TlsRig) -> list[str]:
@@ -68,7 +75,8 @@ def test_members_keep_requiring_tls(harm: Callable[[TlsRig], None]) -> None:
     rig.play(script)
 
 
-def test_the_way_back_to_plain_waits_for_orphaned_pods() -> None:
+@pytest.mark.parametrize("harm", [orphan, unmount, fail_readiness])
+def test_the_way_back_to_plain_leaves_no_step_out(harm: Callable[[TlsRig], None]) -> None:
     rig = TlsRig()
 
     async def script() -> None:
@@ -76,7 +84,7 @@ def test_the_way_back_to_plain_waits_for_orphaned_pods() -> None:
         written = modes_written(rig)
         rig.change(tls={"enabled": False})
         await rig.until(lambda: written == ["prefer"], "the first step")
-        orphan(rig)
+        harm(rig)
         await rig.until(lambda: rig.world.modes[-1] == "" and rig.is_settled(3), "plain", 600)
         assert (rig.world.modes, rig.world.apart) == (["require", "prefer", "accept", ""], [])
 
@@ -98,5 +106,28 @@ def test_another_ca_waits_for_orphaned_pods() -> None:
         await rig.until(lambda: trusted() == 1, "over", 600)
         await asyncio.sleep(100)
         assert rig.world.apart == []
+
+    rig.play(script)
+
+
+def test_a_split_waits_for_the_application_that_the_way_to_plain_holds_back() -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        await begun(rig)
+        before, rig.raft().level = uids(rig), 2
+        old_pods_at_split: list[int] = []
+        carry_out = rig.sidecars.carry_out
+
+        async def watched(address: str, action: SidecarAction) -> None:
+            if action.name == "Split":
+                old_pods_at_split.append(len(before & uids(rig)))
+            await carry_out(address, action)
+
+        rig.sidecars.carry_out = watched
+        template = {"spec": {"containers": [{"name": "app", "image": "follows-splits:2"}]}}
+        rig.change(tls={"enabled": False}, template=template, partitions=128)
+        await rig.until(lambda: bool(old_pods_at_split), "split", 600)
+        assert old_pods_at_split[0] == 0
 
     rig.play(script)

@@ -20,6 +20,7 @@ from parti_operator.children import mode_told
 from parti_operator.observed import (
     CertificateRole,
     ChildKey,
+    PodSeen,
     SecretSeen,
     TlsMode,
     TlsSeen,
@@ -55,14 +56,14 @@ def plan_encryption(look: Look) -> Encryption:
     tls = look.observed.tls
     if tls is None:
         return NOTHING
-    wanted = _wanted(look, tls, tls.mounted or "")
+    wanted = _wanted(look, tls, _presumed(look, tls) if tls.mounted is None else tls.mounted)
     mounted = wanted if tls.mounted is None else tls.mounted
     pods_stay = mounted not in ("", wanted) and not _dial_plain(look)
     secret = mounted if pods_stay else wanted
     if not secret:
         return Encryption(reason=_why_not(look, tls), message=_WHY_NOT[_why_not(look, tls)])
     changing = mounted not in ("", wanted) and look.exists
-    goal = TlsMode.ACCEPT if changing else _goal(tls, secret)
+    goal = TlsMode.ACCEPT if changing else _goal(look, tls, secret)
     # Nobody speaks with anybody yet, unless pods without certificates are there already.
     begins = not look.exists and (bool(mounted) or look.observed.stateful_set is None)
     # What members were told before they had certificates does not count.
@@ -111,10 +112,11 @@ def _of_members(look: Look, tls: TlsSeen) -> WriteCertificate | None:
     seen, newest = tls.member, tls.authorities[0]
     role = CertificateRole.MEMBER
     if seen.problem:
-        # Whoever runs trusts the former CA for certain, if there is one.
+        # Whoever runs trusts the former CA, unless the admin's Secret shows that it was retired.
         running = bool(look.observed.pods) or tls.has_orphans
-        signs = tls.authorities[-1] if running else newest
-        return _write(seen, role, signs, tls.authorities if running else (newest,))
+        if running and tls.admin.authorities != (newest,):
+            return _write(seen, role, tls.authorities[-1], tls.authorities)
+        return _write(seen, role, newest, (newest,))
     both = tuple(dict.fromkeys((*seen.authorities, newest)))
     if seen.due:
         return _write(seen, role, seen.issuer if seen.issuer in tls.authorities else newest, both)
@@ -153,10 +155,15 @@ def _sees_all_pods(look: Look) -> bool:
 # --- steps
 
 
+def _written(look: Look) -> str:
+    """The mode that members were last told; "" without its ConfigMap."""
+    held = look.observed.children.get(ChildKey("ConfigMap", names.tls_mode(look.ref.name)))
+    return mode_told(held) if held is not None else ""
+
+
 def _next_mode(look: Look, goal: str) -> str:
     """One step towards the goal, if every pod has taken the last one."""
-    held = look.observed.children.get(ChildKey("ConfigMap", names.tls_mode(look.ref.name)))
-    told = mode_told(held) if held is not None else ""
+    told = _written(look)
     if told not in _STEPS:
         return _as_members_are(look)
     up = told != goal and _STEPS.index(goal) > _STEPS.index(told)
@@ -193,16 +200,23 @@ def _as_members_are(look: Look) -> str:
 
 
 def _all_are_at(look: Look, mode: str, *, ready: bool = False) -> bool:
-    """Whether every pod says so; `ready`: every one that serves."""
-    said = [look.sidecar(pod) for pod in look.observed.pods if pod.ready or not ready]
+    """Whether every pod says so; `ready`: every one that serves or whose sidecar answers."""
+    pods = look.observed.pods
+    said = [look.sidecar(pod) for pod in pods if not ready or pod.ready or _has_tls(look, pod)]
     return _sees_all_pods(look) and all(s and s.tls and s.tls.mode == mode for s in said)
+
+
+def _has_tls(look: Look, pod: PodSeen) -> bool:
+    sidecar = look.sidecar(pod)
+    return sidecar is not None and sidecar.tls is not None
 
 
 def _dial_plain(look: Look) -> bool:
     """Whether pods can change their certificates. Those that do not serve are not waited for: it
     may be a certificate that keeps them from it.
     """
-    return not look.exists or _all_are_at(look, TlsMode.ACCEPT, ready=True)
+    is_told = _written(look) == TlsMode.ACCEPT
+    return not look.exists or (is_told and _all_are_at(look, TlsMode.ACCEPT, ready=True))
 
 
 def _may_go_back(look: Look) -> bool:
@@ -228,14 +242,23 @@ def _are_of_one_mind(look: Look) -> bool:
     return len({(each.certificate, each.trusted) for each in said}) <= 1
 
 
-def _goal(tls: TlsSeen, secret: str) -> str:
+def _goal(look: Look, tls: TlsSeen, secret: str) -> str:
     """Who may not read a person's Secret cannot show who he is: members go on taking plain."""
     given = tls.given
     is_closed = given is not None and given.name == secret and not given.readable
-    return TlsMode.PREFER if is_closed else TlsMode.REQUIRE
+    is_required = look.exists and _written(look) == TlsMode.REQUIRE  # a refusal may pass
+    return TlsMode.PREFER if is_closed and not is_required else TlsMode.REQUIRE
 
 
 # --- which Secret
+
+
+def _presumed(look: Look, tls: TlsSeen) -> str:
+    """The Secret of a cluster without pods. One that has encrypted waits for it rather than begin
+    again without.
+    """
+    has_encrypted = look.exists and _written(look) in (TlsMode.PREFER, TlsMode.REQUIRE)
+    return (look.spec.tls.secret or tls.member.name) if has_encrypted else ""
 
 
 def _wanted(look: Look, tls: TlsSeen, mounted: str) -> str:

@@ -182,7 +182,7 @@ def _act(look: Look, found: Findings) -> Plan:
         *plan_unread(look),
         *found.declaring.actions,
     )
-    if not actions and found.progressing is None:
+    if not actions and found.progressing is None and not found.encryption.pods_stay:
         actions = found.splitting.actions
     found = replace(found, asked=intents.records, writing=bool(children))
     if clearing:

@@ -17,7 +17,14 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from parti_operator import names
-from parti_operator.children import asked_hash, differs, pod_template, sidecar_image, template_hash
+from parti_operator.children import (
+    asked_hash,
+    differs,
+    pod_template,
+    sidecar_image,
+    template_hash,
+    tls_secret_of,
+)
 from parti_operator.names import ConditionType
 from parti_operator.observed import ChildKey, KubeObject
 from parti_operator.plan.config_maps import config_name
@@ -54,7 +61,7 @@ def plan_release(look: Look, encryption: Encryption = NOTHING) -> Release:
     newest one at once.
     """
     live = _stateful_set(look)
-    if live is not None and encryption.pods_stay:
+    if live is not None and encryption.pods_stay and tls_secret_of(live) == encryption.secret:
         marks = {key: text for key, text in _annotations(live).items() if key in _MARKS}
         return Release(live["spec"]["template"], turn=turn_begun(look), marks=marks)
     secret = encryption.secret

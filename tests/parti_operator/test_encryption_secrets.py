@@ -1,0 +1,157 @@
+"""Secrets are exchanged, lost or refused for a moment: members stay encrypted and together."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from parti_operator.authority import file_of
+from parti_operator.certificates import authorities_of
+from parti_operator.kube_api import SECRET, SERVICE, KubeError
+from tests.parti_operator.memory_kube import Call
+from tests.parti_operator.test_encryption import (
+    ENCRYPTED,
+    TO_OTHERS,
+    ask_for_another_ca,
+    begun,
+    of_a_person,
+    secret,
+    settled,
+)
+from tests.parti_operator.test_encryption_under_harm import delete, modes_written
+from tests.parti_operator.tls_world import CA, TlsRig
+
+
+async def begun_with_a_persons_secret(rig: TlsRig) -> None:
+    await rig.operator()
+    rig.kube.put(of_a_person())
+    rig.create(tls={"secretName": "mine"})
+    await settled(rig)
+
+
+def refuse_once(rig: TlsRig, name: str) -> list[Call]:
+    """The call that was refused, once it has come."""
+    refused: list[Call] = []
+
+    def refuse(call: Call) -> None:
+        if (call.kind, call.name) == (SECRET, name) and not refused:
+            refused.append(call)
+            raise KubeError(403, "Forbidden", "no rights")
+
+    rig.kube.rules.append(refuse)
+    return refused
+
+
+@pytest.mark.parametrize(
+    ("tls", "modes"),
+    [
+        (None, TO_OTHERS),
+        ({"secretName": "other"}, TO_OTHERS),
+        ({"secretName": None, "enabled": False}, ["prefer", "accept", ""]),
+    ],
+)
+def test_a_running_cluster_leaves_a_persons_secret(tls: Any, modes: list[str]) -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        await begun_with_a_persons_secret(rig)
+        rig.raft().level = 2
+        rig.kube.put({**of_a_person(), "metadata": {"name": "other", "namespace": "shop"}})
+        rig.change(tls=tls)
+        await rig.until(lambda: rig.world.modes[1:] == modes and rig.is_settled(3), "over", 900)
+        assert rig.world.apart == []
+
+    rig.play(script)
+
+
+def test_members_keep_their_secret_when_the_usual_name_becomes_free() -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        rig.kube.put(secret("orders-tls", {"tls.crt": b"of an Ingress"}))
+        await begun(rig)
+        before = rig.secret("orders-parti-tls")
+        rig.kube.remove(SECRET, "shop", "orders-tls")
+        rig.days = 61
+        await rig.until(lambda: rig.secret("orders-parti-tls") != before, "renewed")
+        await settled(rig)
+
+    rig.play(script)
+
+
+def test_a_lost_secret_does_not_bring_a_retired_ca_back() -> None:
+    rig = TlsRig()
+
+    def trusted(name: str) -> list[bytes]:
+        return authorities_of(file_of(rig.secret(name), "ca.crt"))
+
+    async def script() -> None:
+        await (await begun(rig)).end()
+        [retired] = trusted("orders-tls")
+        ask_for_another_ca(rig)
+        run = await rig.operator()
+        await rig.until(lambda: retired not in trusted("orders-admin"), "over", 600)
+        await run.end()
+        rig.kube.remove(SECRET, "shop", "orders-tls")
+        await rig.operator()
+        await rig.until(lambda: bool(rig.kube.find(SECRET, "shop", "orders-tls")), "made anew")
+        assert retired not in trusted("orders-tls")
+
+    rig.play(script)
+
+
+def test_a_ca_that_cannot_be_read_again_serves_on() -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        await begun(rig)
+        refused, rig.days = refuse_once(rig, CA), 1
+        await rig.until(lambda: bool(refused), "refused")
+        await asyncio.sleep(2)
+        assert (rig.is_settled(3), rig.condition()) == (True, ENCRYPTED)
+
+    rig.play(script)
+
+
+def test_rights_that_arrive_late_are_noticed_soon() -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        authority = rig.encryption()[0].secrets.authority
+        refuse_once(rig, CA)
+        assert not await authority.look()
+        await asyncio.sleep(11)
+        assert await authority.look()
+
+    rig.play(script)
+
+
+def test_a_persons_secret_that_is_refused_once_lowers_no_mode() -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        await begun_with_a_persons_secret(rig)
+        await asyncio.sleep(60)
+        written, refused = modes_written(rig), refuse_once(rig, "mine")
+        rig.kube.remove(SERVICE, "shop", "orders")  # its repair reads everything anew
+        await asyncio.sleep(100)
+        assert (len(refused), written) == (1, [])
+
+    rig.play(script)
+
+
+def test_pods_that_are_made_anew_while_the_named_secret_is_missing_are_not_plain() -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        await begun(rig)
+        rig.change(tls={"secretName": "mine"})
+        delete(rig)
+        await asyncio.sleep(60)
+        rig.kube.put(of_a_person())
+        await settled(rig)
+        assert rig.world.modes == ["require"]
+
+    rig.play(script)
