@@ -222,7 +222,8 @@ def test_it_leaves_as_asked_and_the_next_one_follows_at_once(
         with _operator(cluster, namespace, "--pod-name", "second") as second:
             first.send_signal(signal.SIGTERM)
             assert first.wait(ENDED_S) == 0
-            wait_for(lambda: _holder(namespace).startswith("second"), 8, "the second to follow")
+            assert not _holder(namespace).startswith("first"), "nobody waits for its lease to end"
+            wait_for(lambda: _holder(namespace).startswith("second"), READY_S, "the second one")
             second.send_signal(signal.SIGINT)
             assert second.wait(ENDED_S) == 0
     assert _holder(namespace) == ""

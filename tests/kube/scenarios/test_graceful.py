@@ -66,6 +66,7 @@ def test_the_leaders_pod_hands_over_too(world: World) -> None:
 
 
 def test_evictions_come_one_at_a_time_and_the_evicted_pod_hands_over(world: World) -> None:
+    world.kubectl("wait", f"pdb/{NAME}", "--for=jsonpath={.status.disruptionsAllowed}=1")
     with world.scenario("evict a pod", graceful=True):
         before = world.uid(f"{NAME}-2")
         world.evict(f"{NAME}-2")

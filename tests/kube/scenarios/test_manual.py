@@ -15,8 +15,11 @@ from tests.kube.parti_images import Images
 from tests.kube.proxy import Reader
 from tests.kube.scenarios.console import Pasted, commands, difference, section
 from tests.kube.scenarios.installation import Installation
+from tests.kube.scenarios.world import lacks
 from tests.kube.testbed import layout, programs
+from tests.kube.testbed.commands import wait_for
 from tests.kube.testbed.kubectl import Kubectl
+from tests.manual.parsers import assert_that_all_parse
 
 COMMAND_DEADLINE_S = 180.0
 _READABLE = ("charts", "manifests")
@@ -55,6 +58,19 @@ def test_every_command_works_as_written_and_prints_what_the_page_says(
     assert any(one.command.startswith("helm install") for one in pasted)
     for one in pasted:
         assert not difference(one, paste(one, bare, folder))
+        if "--for=condition=Ready" in one.command:  # a reader types slower than partitions move
+            wait_for(lambda: is_at_rest(bare), COMMAND_DEADLINE_S, "the partitions to rest")
+
+
+@pytest.mark.usefixtures("cluster")
+def test_the_commands_of_all_pages_parse() -> None:
+    assert_that_all_parse(programs.programs_folder())
+
+
+def is_at_rest(kubectl: Kubectl) -> bool:
+    [resource] = kubectl.items("particlusters")
+    selector = f"--selector=parti.dev/cluster={resource['metadata']['name']}"
+    return not lacks(resource, kubectl.items("pods", selector))
 
 
 def paste(pasted: Pasted, kubectl: Kubectl, folder: Path) -> str:

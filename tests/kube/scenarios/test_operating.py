@@ -11,7 +11,6 @@ import pytest
 from tests.kube.scenarios.installation import rendered
 from tests.kube.scenarios.objects import NAME
 from tests.kube.scenarios.world import World
-from tests.kube.testbed.api import condition
 
 STILL_S = 15.0
 QUOTA = "three"
@@ -46,8 +45,8 @@ def test_a_pause_in_the_middle_of_a_roll_leaves_everybody_serving(world: World) 
 
         world.wait("the pause", lambda: world.status().get("phase") == "Paused")
         world.wait("every member to own partitions", all_serve)
-        assert "have an older revision" in said(world, "Paused")[2]
-        assert "intents" not in world.status()
+        world.wait("the reason", lambda: "have an older revision" in said(world, "Paused")[2])
+        world.wait("the end of the drain", lambda: "intents" not in world.status())
         patch(world, paused=False)
 
 
@@ -56,6 +55,8 @@ def test_a_quota_that_refuses_a_pod_is_in_the_condition(world: World) -> None:
     quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": QUOTA}}
     with world.scenario("scale up against a quota", graceful=True):
         world.kubectl.apply({**quota, "spec": {"hard": hard}})
+        counted = "--for=jsonpath={.status.used.pods}"  # before, the quota is not enforced
+        world.kubectl("wait", f"resourcequota/{QUOTA}", counted)
         world.scale(4)
         world.wait("the refusal", lambda: said(world, "Degraded")[1] == "FailedCreate")
         assert "exceeded quota" in said(world, "Degraded")[2]
@@ -93,7 +94,7 @@ def test_the_admin_of_a_namespace_installs_an_operator_which_leaves_the_cluster_
         time.sleep(STILL_S)  # in which two that fight write the StatefulSet a dozen times
         assert generation() == before
         assert world.status()["operator"] == "parti-system/parti-operator"
-        [pod] = world.kubectl.items("pods", "--selector=app.kubernetes.io/instance=team")
-        assert condition(pod, "Ready") == "False"
+        second = "--selector=app.kubernetes.io/instance=team"
+        world.kubectl("wait", "pod", second, "--for=condition=Ready=False")
     finally:
         world.kubectl("delete", admin, "--filename=-", given=listing)

@@ -74,7 +74,7 @@ def test_children_that_are_deleted_come_back_at_once(world: World) -> None:
     names = [name for name in CHILDREN if not name.startswith("statefulset")]
     with world.scenario("children deleted", graceful=True):
         world.kubectl("delete", *names, "--wait=false")
-        world.kubectl("delete", "statefulset", NAME, "--cascade=orphan", "--wait=false")
+        world.kubectl("delete", "statefulset", NAME, "--cascade=orphan")
 
         def anew() -> bool:
             uids = {child["metadata"]["uid"] for child in children(world)}

@@ -199,7 +199,7 @@ class World:
             resource, pods = self.resource(), self.pods()
         except TestbedError as error:
             return str(error)
-        return _lacks(resource, pods)
+        return lacks(resource, pods)
 
     def said(self) -> str:
         """What one sees of it now."""
@@ -338,7 +338,8 @@ def _eviction(pod: str) -> str:
 _SHOWN = ("phase", "ready", "leader", "members", "partitions", "scaling", "roll")
 
 
-def _lacks(resource: Mapping[str, Any], pods: list[Document]) -> str:
+def lacks(resource: Mapping[str, Any], pods: list[Document]) -> str:
+    """What keeps a PartiCluster from being whole and at rest; empty if nothing does."""
     want, generation = resource["spec"]["replicas"], resource["metadata"]["generation"]
     status = resource.get("status", {})
     partitions = status.get("partitions", {})
