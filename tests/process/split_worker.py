@@ -1,8 +1,9 @@
-"""An application that follows splits: `python -m tests.process.split_worker NOTES_FOLDER`.
+"""An application that follows splits: `python -m tests.process.split_worker NOTES_FOLDER PORT`.
 
 It notes each message under the partition that its key has in the end, so that the usual judge
-checks owners, epochs and order across splits. While the folder has a file `revoked` or `assigned`,
-that callback waits, and says so with a file such as `revoked.MEMBER`.
+checks owners, epochs and order across splits. Numbered messages go to the fenced database at PORT.
+While the folder has a file such as `revoked-MEMBER`, that step waits, and says so with a file such
+as `revoked-MEMBER.reached`.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import sys
 from pathlib import Path
 
 import parti
+from tests.process.line import Line
 from tests.process.recorder import Recorder, boottime_ns
 
 COUNTS = (16, 64, 256)
@@ -25,8 +27,18 @@ class Application:
         self._recorder = Recorder(folder, member)
         self._times = os.open(folder / "times", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
         self._lineages: dict[int, parti.Lineage] = {}
+        self._database = Line()
+        self._numbers: dict[int, dict[str, int]] = {}  # the last of each key, by partition
+
+    async def run(self, port: int) -> None:
+        await self._database.open(port)
+        worker = parti.Worker(self.handle, on_assigned=self.on_assigned, on_revoked=self.on_revoked)
+        await worker._run_until_signal()
 
     async def handle(self, message: parti.Message) -> None:
+        if "number" in message.headers:
+            await self._count(message, int(message.headers["number"]))
+            return
         slot = message.partition
         if message.key:
             assert self._lineages[message.partition].owns(message.key), message
@@ -36,20 +48,42 @@ class Application:
 
     async def on_assigned(self, partition: int, epoch: int, lineage: parti.Lineage) -> None:
         self._lineages[partition] = lineage
+        fences = [(partition, epoch), *((one.partition, one.epoch) for one in lineage.ancestors)]
+        self._numbers[partition] = await self._database.call(
+            "take_over", partition, lineage.partitions, fences
+        )
         before = next((one.partition for one in lineage.ancestors if one.epoch == epoch), partition)
         await self._step("assigned", before, epoch - 1, lineage.partitions)
 
     async def on_revoked(self, partition: int, epoch: int) -> None:
         await self._step("revoked", partition, epoch, self._lineages[partition].partitions)
 
+    async def _count(self, message: parti.Message, number: int) -> None:
+        numbers, key = self._numbers[message.partition], message.key.decode()
+        if number <= numbers[key]:
+            return
+        if number > numbers[key] + 1:
+            raise LookupError("an earlier message is missing")
+        # Like a statement that is on its way, it arrives even if the handler is cancelled.
+        if not await asyncio.shield(self._write(key, number, message.partition, message.epoch)):
+            raise PermissionError("fenced")
+        numbers[key] = number
+
+    async def _write(self, *values: object) -> object:
+        await self._pass("writing")
+        return await self._database.call("write", *values)
+
     async def _step(self, step: str, partition: int, epoch: int, count: int) -> None:
         """Both ends of a pause are noted under the partition and epoch that ended."""
         os.write(self._times, f"{step} {partition} {epoch} {count} {boottime_ns()}\n".encode())
-        while (self._folder / step).exists():
-            (self._folder / f"{step}.{self._member}").touch()
+        await self._pass(step)
+
+    async def _pass(self, step: str) -> None:
+        gate = self._folder / f"{step}-{self._member}"
+        while gate.exists():
+            gate.with_suffix(".reached").touch()
             await asyncio.sleep(0.02)
 
 
 if __name__ == "__main__":
-    app = Application(Path(sys.argv[1]), os.environ["PARTI_MEMBER"])
-    parti.Worker(app.handle, on_assigned=app.on_assigned, on_revoked=app.on_revoked).run_forever()
+    asyncio.run(Application(Path(sys.argv[1]), os.environ["PARTI_MEMBER"]).run(int(sys.argv[2])))

@@ -1,7 +1,8 @@
 """Real clusters go from 16 to 64 to 256 partitions under load: `python -m tests.process.splitting`.
 
-Each split is stopped at two steps, while parents are revoked and while children start, and there
-an owner or an origin meets a fault. A run without faults compares the pauses with those of moves.
+Each split is stopped at one step: while a parent still writes, while it is revoked, or while its
+children start. There an owner or an origin meets a fault. A run without faults compares the pauses
+with those of moves, and one without splits compares the unknown outcomes.
 """
 
 # ruff: noqa: T201 - a program that prints
@@ -11,30 +12,44 @@ import asyncio
 import statistics
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, closing
+from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.process.history import Verdict
+from tests.process.history import Outcome
+from tests.process.insisting import PatientWorld, insist, shorten_cooldown
+from tests.process.line import answering
 from tests.process.load import Load, settled
+from tests.process.split_accounts import Accounts
 from tests.process.split_worker import COUNTS
 from tests.process.world import World, eventually
 from tests.released.programs import TODAY
 
 ORIGIN, OWNER, THIRD = "m2", "m1", "m3"  # m1 founds the cluster, and leads it at first
-STEPS = ("revoked", "assigned")
+STEPS = ("writing", "revoked", "assigned")
 SHORT_FREEZE_S = 0.3
 LONG_LEASE_MS = 20_000  # that a busy machine does not let lapse
 SHORT_LEASE_MS = 3_000
+TITLES = (
+    "| Fault | Step | Acknowledged | Refused | Unknown: owner | origin "
+    "| Effects, each once and in order | Unknown and sent again | Writes fenced off |"
+)
 
 
-class SplitWorld(World):
+class SplitWorld(PatientWorld):
+    def __init__(self, folder: Path, accounts: Accounts, port: int) -> None:
+        super().__init__(folder)
+        self.accounts = accounts
+        self.unknown: dict[str, int] = {}  # of the steady load, by the victim of the fault
+        self._port = port
+
     @property
     def worker_command(self) -> list[str]:
-        return self.sdk.with_sdk("tests.process.split_worker", str(self.notes))
+        return self.sdk.with_sdk("tests.process.split_worker", str(self.notes), str(self._port))
 
 
-Fault = Callable[[World, str, Path], Awaitable[None]]
+Fault = Callable[[SplitWorld, str, Path], Awaitable[None]]
 
 
 async def cli(world: World, member: str, *words: str) -> subprocess.CompletedProcess[str]:
@@ -45,40 +60,35 @@ async def cli(world: World, member: str, *words: str) -> subprocess.CompletedPro
     )
 
 
-async def insist(world: World, *words: str) -> None:
-    """Ask until it is done: there may be no leader, or the level may be about to rise."""
-
-    async def done() -> bool:
-        answer = await cli(world, THIRD, *words)
-        if answer.returncode:
-            print(answer.stderr, end="")
-        return not answer.returncode
-
-    await eventually(done, " ".join(words), 60)
-
-
 @asynccontextmanager
-async def loaded(folder: Path, lease_ms: int, per_s: float) -> AsyncIterator[World]:
+async def loaded(folder: Path, lease_ms: int, per_s: float) -> AsyncIterator[SplitWorld]:
     """Every member starts with `--partitions 16`, also after the splits."""
-    world = SplitWorld(folder)
     flags = ["--level-after-ms=0", f"--lease-ttl-ms={lease_ms}", f"--partitions={COUNTS[0]}"]
+    flags += [f"--worker-silence-ms={LONG_LEASE_MS}"]
 
     async def all_vote() -> bool:
         return all(each.role == "voter" for each in await world.member_list(THIRD))
 
-    try:
-        await world.open(3, flags, COUNTS[0])
-        await eventually(all_vote, "one member may be lost")
-        senders = [await world.sender(name) for name in (ORIGIN, THIRD)]
-        async with Load(senders, per_s=per_s, partitions=range(COUNTS[0]), by_key_share=0.9):
-            await settled(senders[0], 50)
-            yield world
-            await settled(senders[0], 100)
-    except BaseException as error:
-        error.add_note(world.logs())
-        raise
-    finally:
-        await world.close()
+    async with AsyncExitStack() as stack:
+        accounts = stack.enter_context(closing(Accounts()))
+        port = await stack.enter_async_context(answering(accounts.answer))
+        world = SplitWorld(folder, accounts, port)
+        stack.push_async_callback(world.close)
+        try:
+            await world.open(3, flags, COUNTS[0])
+            await eventually(all_vote, "one member may be lost")
+            await shorten_cooldown(world, THIRD)
+            senders = [await world.sender(name) for name in (ORIGIN, THIRD)]
+            async with (
+                Load(senders, per_s=per_s, partitions=range(COUNTS[0]), by_key_share=0.9),
+                accounts.sending([world.cluster.addresses(name).app for name in (ORIGIN, THIRD)]),
+            ):
+                await settled(senders[0], 50)
+                yield world
+                await settled(senders[0], 50)
+        except BaseException as error:
+            error.add_note(world.logs())
+            raise
 
 
 async def short_freeze(world: World, victim: str, gate: Path) -> None:
@@ -89,12 +99,12 @@ async def short_freeze(world: World, victim: str, gate: Path) -> None:
     world.resume(victim)
 
 
-async def loss(world: World, victim: str, gate: Path) -> None:
+async def loss(world: SplitWorld, victim: str, gate: Path) -> None:
     """The owner is killed, the origin frozen, until others have their partitions."""
     member_id = (await world.status(victim)).member_id
 
     async def replaced() -> bool:
-        return all(row.owner != member_id for row in await world.table(THIRD))
+        return all(row.owner not in (0, member_id) for row in await world.table(THIRD))
 
     if victim == OWNER:
         await world.kill(victim)
@@ -105,27 +115,30 @@ async def loss(world: World, victim: str, gate: Path) -> None:
     if victim == OWNER:
         await asyncio.to_thread(world.cluster.restart, victim)
     else:
+        await world.accounts.taken_from(victim)
         world.resume(victim)
 
 
-async def split_with(world: World, fault: Fault) -> None:
-    for count, victims in zip(COUNTS[1:], ((OWNER, ORIGIN), (ORIGIN, OWNER)), strict=True):
-        for step in STEPS:
-            for mark in world.notes.glob(f"{step}.*"):
-                mark.unlink()
-            (world.notes / step).touch()
-        await insist(world, "split", str(count), "--yes", "--no-wait")
-        for step, victim in zip(STEPS, victims, strict=True):
-            await eventually((world.notes / f"{step}.{victim}").exists, f"{victim} is {step}")
-            await fault(world, victim, world.notes / step)
-        await insist(world, "split", str(count))
-        await world.wait_spread(3, count)
+async def split_until(world: World, count: int, step: str, gate: Path) -> None:
+    reached = gate.with_suffix(".reached").exists
+    if step == "writing":
+        await eventually(reached, "a write is under way")
+    await insist(world, THIRD, "Split", partitions=count)
+    await eventually(reached, f"the split has come to {gate.name}")
 
 
-async def with_faults(folder: Path, fault: Fault, per_s: float) -> Verdict:
+async def with_faults(folder: Path, fault: Fault, step: str, per_s: float) -> SplitWorld:
+    """Without a step there is no split."""
     async with loaded(folder, SHORT_LEASE_MS if fault is loss else LONG_LEASE_MS, per_s) as world:
-        await split_with(world, fault)
-    return world.judge()
+        for count, victim in zip(COUNTS[1:], (OWNER, ORIGIN), strict=True):
+            (gate := world.notes / f"{step}-{victim}").touch()
+            if step:
+                await split_until(world, count, step, gate)
+            await fault(world, victim, gate)
+            await world.wait_spread(3, count if step else COUNTS[0])
+            unknown = sum(one.outcome is Outcome.UNKNOWN for one in world.sent)
+            world.unknown[victim] = unknown - sum(world.unknown.values())
+    return world
 
 
 def pauses_ms(notes: Path) -> dict[str, list[float]]:
@@ -143,27 +156,38 @@ def pauses_ms(notes: Path) -> dict[str, list[float]]:
     return found
 
 
-async def calm(folder: Path, per_s: float) -> Verdict:
+async def calm(folder: Path, per_s: float) -> SplitWorld:
     async with loaded(folder, LONG_LEASE_MS, per_s) as world:
         for count in COUNTS[1:]:
-            await insist(world, "split", str(count), "--yes")
-        await insist(world, "drain", ORIGIN)
+            await insist(world, THIRD, "Split", partitions=count)
+            await world.wait_spread(3, count)
+        assert not (await cli(world, THIRD, "drain", ORIGIN)).returncode
     for what, pauses in pauses_ms(world.notes).items():
         middle, longest = statistics.median(pauses), max(pauses)
         print(f"{what}: {len(pauses)} pauses, median {middle:.0f} ms, longest {longest:.0f} ms")
-    return world.judge()
+    return world
+
+
+def row(title: str, world: SplitWorld) -> str:
+    """The judge raises if a key had two owners, or a message came twice or out of order."""
+    outcomes, counts = world.judge().outcomes, world.accounts.counts
+    assert outcomes[Outcome.UNKNOWN] == sum(world.unknown.values()), "unknown without a fault"
+    figures = (
+        *(outcomes[one] for one in (Outcome.ACKNOWLEDGED, Outcome.REFUSED)),
+        *(world.unknown.get(victim, 0) for victim in (OWNER, ORIGIN)),
+        *(counts[name] for name in ("effects", "unknown", "fenced")),
+    )
+    return f"| {title} | {' | '.join(f'{figure:,}' for figure in figures)} |"
 
 
 async def main(per_s: float = 1_000) -> None:
-    """The judge raises if a key had two owners, or a message came twice or out of order."""
-    for fault in (None, short_freeze, loss):
+    with TemporaryDirectory(prefix="parti-split-") as name:
+        first = row("none | split", await calm(Path(name), per_s))
+    print(TITLES, first, sep="\n")
+    for fault, step in [*product((short_freeze, loss), STEPS), (loss, "")]:
         with TemporaryDirectory(prefix="parti-split-") as name:
-            run = (
-                calm(Path(name), per_s) if fault is None else with_faults(Path(name), fault, per_s)
-            )
-            verdict = await run
-        told = fault.__name__ if fault else "no fault"
-        print(f"{told}: {len(verdict.faults)} violations; {verdict}", flush=True)
+            world = await with_faults(Path(name), fault, step, per_s)
+            print(row(f"{fault.__name__} | {step or 'no split'}", world), flush=True)
 
 
 if __name__ == "__main__":

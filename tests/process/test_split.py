@@ -12,21 +12,27 @@ import parti
 from parti_proto import admin_pb2
 from tests.process.history import Outcome
 from tests.process.sending import load_from
-from tests.process.splitting import LONG_LEASE_MS, cli, loss, short_freeze, with_faults
+from tests.process.splitting import LONG_LEASE_MS, STEPS, cli, loss, short_freeze, with_faults
 from tests.process.world import World, running_world
 from tests.released.programs import TODAY, released
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
 
-async def test_no_message_fails_when_origin_and_owner_freeze_at_each_step(tmp_path: Path) -> None:
-    verdict = await with_faults(tmp_path, short_freeze, 200)
+@pytest.mark.parametrize("step", STEPS)
+async def test_no_message_fails_when_origin_and_owner_freeze(tmp_path: Path, step: str) -> None:
+    world = await with_faults(tmp_path, short_freeze, step, 200)
+    verdict = world.judge()
     assert set(verdict.outcomes) == {Outcome.ACKNOWLEDGED}, f"\n{verdict}"
+    assert set(+world.accounts.counts) == {"effects"}
 
 
-async def test_owners_and_order_hold_when_a_member_is_lost_at_each_step(tmp_path: Path) -> None:
-    verdict = await with_faults(tmp_path, loss, 200)
-    assert verdict.outcomes[Outcome.ACKNOWLEDGED], f"\n{verdict}"
+@pytest.mark.parametrize("step", STEPS)
+async def test_each_effect_comes_once_when_a_member_is_lost(tmp_path: Path, step: str) -> None:
+    world = await with_faults(tmp_path, loss, step, 200)
+    assert world.judge().outcomes[Outcome.ACKNOWLEDGED]
+    if step == "writing":
+        assert {"unknown", "fenced"} <= set(+world.accounts.counts)
 
 
 async def refusal(world: World, *words: str) -> str:

@@ -1,0 +1,51 @@
+"""Admin calls that wait and are repeated: the machine may be busy, or there may be no leader."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+from parti_cli.connection import AdminConnection
+from parti_cli.devcluster import DevCluster
+from parti_cli.errors import CliError
+from parti_proto import admin_pb2
+from tests.process.world import WAIT_S, World, eventually
+
+
+class PatientCluster(DevCluster):
+    def admin(self, name: str, timeout_s: float = WAIT_S) -> AdminConnection:
+        return super().admin(name, max(timeout_s, WAIT_S))
+
+
+class PatientWorld(World):
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder)
+        self.cluster = PatientCluster(self.cluster.files.directory)
+
+
+async def insist(world: World, member: str, method: str, **fields: Any) -> None:
+    request = getattr(admin_pb2, f"{method}Request")(**fields)
+    refusals: set[str] = set()
+
+    def taken() -> bool:
+        try:
+            with world.cluster.admin(member, WAIT_S) as admin:
+                admin.call(getattr(admin.stub, method), request)
+        except CliError as error:
+            refusals.add(str(error))
+            return False
+        return True
+
+    try:
+        await eventually(lambda: asyncio.to_thread(taken), f"{method} is taken", 3 * WAIT_S)
+    except AssertionError as error:
+        error.add_note("\n".join(refusals))
+        raise
+
+
+async def shorten_cooldown(world: World, member: str) -> None:
+    """Otherwise a member that comes back may wait ten seconds for its share."""
+    policy = (await world.status(member)).policy
+    policy.partition_cooldown_ms = 500
+    await insist(world, member, "SetPolicy", policy=policy)
