@@ -30,6 +30,7 @@ PARTI_CLUSTERS = "particlusters.parti.dev"
 CALL_TIMEOUT_S = 30.0
 _FORWARD_TIMEOUT_S = 15.0
 _END_TIMEOUT_S = 5.0
+_APP_PORT = 5100
 _ADMIN_PORT = 5102
 _FORWARDING = re.compile(r"Forwarding from 127\.0\.0\.1:(\d+)")
 
@@ -76,15 +77,22 @@ class Kubectl:
         pods = self.get("pods", "-l", selector)["items"]
         return sorted(pods, key=lambda pod: (not _is_ready(pod), pod["metadata"]["name"]))
 
-    @contextlib.contextmanager
-    def admin_address(self, cluster: str) -> Iterator[str]:
+    def admin_address(self, cluster: str) -> contextlib.AbstractContextManager[str]:
         """The admin API of one of its pods, reachable here while the context lasts."""
+        return self._address(cluster, _ADMIN_PORT)
+
+    def app_address(self, cluster: str) -> contextlib.AbstractContextManager[str]:
+        """The same for the app API."""
+        return self._address(cluster, _APP_PORT)
+
+    @contextlib.contextmanager
+    def _address(self, cluster: str, port: int) -> Iterator[str]:
         pods = [pod["metadata"]["name"] for pod in self.pods_of(cluster)]
         failure = CliError(f"particluster/{cluster} has no pods")
         for pod in pods:
             with contextlib.ExitStack() as stack:
                 try:
-                    address = stack.enter_context(self._forwarded(pod))
+                    address = stack.enter_context(self._forwarded(pod, port))
                 except CannotConnectError as error:
                     failure = error
                     continue
@@ -114,8 +122,8 @@ class Kubectl:
             yield folder
 
     @contextlib.contextmanager
-    def _forwarded(self, pod: str) -> Iterator[str]:
-        arguments = ("port-forward", "--address", "127.0.0.1", f"pod/{pod}", f":{_ADMIN_PORT}")
+    def _forwarded(self, pod: str, port: int) -> Iterator[str]:
+        arguments = ("port-forward", "--address", "127.0.0.1", f"pod/{pod}", f":{port}")
         process = subprocess.Popen(
             self._command(arguments),
             stdout=subprocess.PIPE,

@@ -1,7 +1,7 @@
 """The program `kubectl-parti`, which kubectl runs as `kubectl parti`: the same commands for the
 cluster of a PartiCluster, and three of its own: `status`, `split` and `report`.
 
-A command reaches the admin API of one of the cluster's pods through a forwarded port. Members have
+A command reaches the sidecar of one of the cluster's pods through a forwarded port. Members have
 the names of their pods.
 """
 
@@ -38,6 +38,10 @@ _FORWARDED = {
     "move": "Move a partition to a member, or back to automatic placement.",
     "transfer-leader": "Hand Raft leadership over.",
     "level": "Which versions can run here; what comes next and who is missing.",
+}
+_OF_THE_APP_API = {
+    "items": "Add, remove and find named items.",
+    "feeds": "How far the streams of brokers are read; set their positions.",
 }
 _Command = Callable[..., None]
 
@@ -184,12 +188,16 @@ def _forwarding(command: str, text: str) -> click.Command:
     @click.argument("rest", nargs=-1, type=click.UNPROCESSED, metavar="[ARGUMENTS]...")
     @_kubectl_options
     def run(kubectl: Kubectl, name: str, rest: tuple[str, ...]) -> None:
-        if {"-h", "--help"}.isdisjoint(rest):
+        if not {"-h", "--help"}.isdisjoint((name, *rest)):
+            _run(command, [*rest, "--help"] if command in _OF_THE_APP_API else ["--help"])
+        elif command in _OF_THE_APP_API:
+            verb, *others = rest or ["list"]
+            with kubectl.app_address(name) as address:
+                _run(command, [verb, "--addr", address, *others])
+        else:
             with kubectl.certificate(name) as folder, kubectl.admin_address(name) as address:
                 shown = ["--tls-dir", folder] if folder else []
                 _run(command, [*shown, *rest, "--addr", address])
-        else:
-            _run(command, ["--help"])
 
     settings = {"ignore_unknown_options": True, "help_option_names": []}
     return click.command(command, short_help=text, help=text, context_settings=settings)(run)
@@ -206,7 +214,7 @@ def _run(command: str, arguments: list[str]) -> None:
         click.get_current_context().exit(code)
 
 
-for _name, _text in _FORWARDED.items():
+for _name, _text in (_FORWARDED | _OF_THE_APP_API).items():
     plugin.add_command(_forwarding(_name, _text))
 
 

@@ -53,5 +53,10 @@ class OrderedKeys:
         for later in range(at + 1, len(self._buckets)):
             yield from self._buckets[later]
 
+    def rank(self, key: bytes) -> int:
+        """Give the number of keys before `key`."""
+        at = self._bucket_of(key)
+        return sum(map(len, self._buckets[:at])) + bisect_left(self._buckets[at], key)
+
     def _bucket_of(self, key: bytes) -> int:
         return max(0, bisect_right(self._firsts, key) - 1)

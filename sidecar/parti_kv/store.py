@@ -99,6 +99,10 @@ class KvStore:
         """Who holds a lock."""
         return self.locks.view(name)
 
+    def count(self, start: bytes, end: bytes) -> int:
+        """The number of keys from `start` on and before `end`."""
+        return self._keys.rank(end) - self._keys.rank(start)
+
     def page(self, prefix: bytes, after: bytes | None, items_max: int) -> Page:
         """The keys below `prefix`, in order, behind `after`; as many as fit into one page."""
         items_max = min(items_max, RANGE_ITEMS_MAX)

@@ -20,11 +20,11 @@ from typing import Any
 
 import parti
 from parti_cli.devcluster import Part
-from parti_cli.errors import CliError
 from parti_proto import admin_pb2, app_pb2
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.policy import Strategy
+from tests.process.insisting import PatientWorld, insist, shorten_cooldown
 from tests.process.recorder import boottime_ns
 from tests.process.world import World, eventually
 
@@ -36,7 +36,7 @@ WAIT_S = 90.0
 FREEZES = (Part.SIDECAR, Part.ALL)  # each may catch one step between the check and its sign
 
 
-class ItemsWorld(World):
+class ItemsWorld(PatientWorld):
     @property
     def worker_command(self) -> list[str]:
         return self.sdk.with_sdk("tests.bench.items_worker", str(self.notes))
@@ -55,9 +55,7 @@ class Trial:
         self._data = dict.fromkeys(self._weights, 0)
 
     async def balance(self) -> None:
-        policy = (await self._world.status("m1")).policy
-        policy.partition_cooldown_ms = 500  # or each step would wait ten seconds for balance
-        await self._admin("SetPolicy", policy=policy)
+        await shorten_cooldown(self._world, "m1")
         self.figures["heaviest member / mean, placed by count"] = await self._heaviest()
         specs = [parti.ItemSpec(name, weight, 0) for name, weight in self._weights.items()]
         await self._client.items("beating").add_many(specs)
@@ -112,6 +110,7 @@ class Trial:
         self.figures[f"s to add {count}"] = time.monotonic() - began_s
         await self._wait_count(count + 1)
         self.figures["s until all of them run"] = time.monotonic() - began_s
+        assert await self._world.metric("m1", "parti_items") == BEATING + count + 1
         began_s = time.monotonic()
         await self._world.kill("m3")
         await self._wait_count(count + 1)
@@ -182,19 +181,7 @@ class Trial:
         return running
 
     async def _admin(self, method: str, **fields: Any) -> None:
-        """All of these may be repeated, as they must be during an election."""
-
-        def taken() -> bool:
-            request = getattr(admin_pb2, f"{method}Request")(**fields)
-            try:
-                with self._world.cluster.admin("m1") as admin:
-                    admin.call(getattr(admin.stub, method), request)
-            except CliError as error:
-                print(f"{method} is repeated: {error}")
-                return False
-            return True
-
-        await _until(lambda: asyncio.to_thread(taken))
+        await insist(self._world, "m1", method, **fields)
 
 
 def _weight(chance: random.Random) -> int:

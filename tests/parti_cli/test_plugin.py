@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import sys
 import zipfile
@@ -12,9 +13,10 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
+from parti.testing import FakeSidecar
 from parti_cli.kubectl import PARTI_CLUSTERS
 from parti_cli.plugin import plugin
-from parti_operator.names import FORCE_SPLIT_ANNOTATION
+from parti_operator.names import APP_PORT, FORCE_SPLIT_ANNOTATION
 from tests.parti_cli.fakes import FakeCluster, served
 
 SELECTOR = "parti.dev/cluster=orders"
@@ -137,6 +139,22 @@ def test_arguments_after_the_name_go_to_the_command(run: Run) -> None:
     result = run("explain", "orders", "7")
     assert result.exit_code == 0, result.output
     assert "partition" in result.stdout
+
+
+async def test_items_and_feeds_go_to_the_app_port(run: Run, kubectl: Kubectl) -> None:
+    async with FakeSidecar() as sidecar:
+        (kubectl.folder / "port").write_text(sidecar.address.rpartition(":")[2])
+        for line, words in [
+            ("items orders add tenants acme --weight 5 -n shop", "1 added"),
+            ("items orders list tenants -o json", '"acme"'),
+            ("items orders", "tenants"),
+            ("items orders add --help", "--weight"),
+            ("items --help", "explain"),
+            ("feeds orders list", "feed"),
+        ]:
+            result = await asyncio.to_thread(run, *line.split())
+            assert (result.exit_code, words in result.output.lower()) == (0, True), result.output
+    assert {call[-1] for call in kubectl.calls if "port-forward" in call} == {f":{APP_PORT}"}
 
 
 def test_the_help_of_a_command_needs_no_cluster(run: Run, kubectl: Kubectl) -> None:

@@ -70,6 +70,13 @@ parti-clusters:
     annotations:
       summary: "The key-value store of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} is {{ $value | humanizePercentage }} full"
       description: Once it is full, writes that would let it grow are refused, and so are new locks and client sessions.
+  - alert: PartiFeedStalled
+    expr: sum by (namespace, parti_dev_cluster, feed) (parti_feed_stalled_partitions) > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "Feed {{ $labels.feed }} of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} stands still in {{ $value }} partitions"
+      description: Their records wait at the broker, which deletes them when its retention ends.
   - alert: PartiLeaderUnstable
     expr: max by (namespace, parti_dev_cluster) (increase(parti_raft_leader_changes_total[30m])) > 4
     labels: {severity: warning}

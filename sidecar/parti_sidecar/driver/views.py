@@ -11,6 +11,7 @@ from parti_sidecar.host.member_states import is_ready, raft_role
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.metrics.exposition import MemberReading, StoreReading
 from parti_sidecar.metrics.feeds import owned_checkpoints
+from parti_sidecar.metrics.items import items_by_set
 from parti_sidecar.metrics.meters import TableMeter
 
 
@@ -81,6 +82,7 @@ def reading(member: Member, table_meter: TableMeter, watchers: int, now_ms: int)
         feeds=owned_checkpoints(
             member.store, lambda p: p < table.partitions and table.owner[p] == member.me
         ),
+        items=items_by_set(member.store),
         commands_rejected={
             reason.name.lower(): count for reason, count in table.rejections.items() if count
         },

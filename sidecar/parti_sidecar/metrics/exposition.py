@@ -96,6 +96,7 @@ class MemberReading(msgspec.Struct, frozen=True):
     partitions_unsplit: int = 0
     member_loads: Sequence[float] = ()  # of members that may own partitions; on the leader
     feeds: Mapping[str, Sequence[Checkpoint]] = msgspec.field(default_factory=dict)  # owned ones
+    items: Mapping[str, int] = msgspec.field(default_factory=dict)  # of the cluster, by set
     commands_rejected: Mapping[str, int] = msgspec.field(default_factory=dict)  # by reason
 
 

@@ -78,6 +78,12 @@ OWNERSHIP = (
     gauge("parti_level", "What members write (`parti level`).", of_member(lambda m: m.level)),
     gauge("parti_level_newest", "Highest level it supports.", of_member(lambda m: m.newest_level)),
     gauge(
+        "parti_items",
+        "Named items of the cluster. Sets after the first 100 count as (other).",
+        of_member_by(lambda member: [((name,), count) for name, count in member.items.items()]),
+        "set",
+    ),
+    gauge(
         "parti_load_imbalance_ratio",
         "Largest load of a member over the mean; the leader's.",
         of_member_by(_imbalance),

@@ -1,0 +1,23 @@
+"""The number of items in each set."""
+
+from __future__ import annotations
+
+import pytest
+
+import parti
+from parti.testing import FakeSidecar
+from parti_sidecar.metrics import items
+
+
+async def test_sets_are_counted_up_to_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    sizes = {"a-b": 2, "a": 2_500, "a0": 3}
+    async with FakeSidecar() as sidecar, parti.Client(sidecar.address) as client:
+        store = sidecar.store.store
+        assert items.items_by_set(store) == {}
+        for name, size in sizes.items():
+            await client.items(name).add_many(f"東/{number}" for number in range(size))
+        for key in ("parti/feeds/a", "parti/items0", "parti/items/no-set"):
+            await client.kv.put(key, "")
+        assert items.items_by_set(store) == sizes | {"(other)": 1}
+        monkeypatch.setattr(items, "SETS_MAX", 1)
+        assert items.items_by_set(store) == {"a-b": 2, "(other)": 2_504}
