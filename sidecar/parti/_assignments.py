@@ -35,6 +35,8 @@ from parti_wire import chains
 logger = logging.getLogger("parti.worker")
 
 Concurrency = Literal["partition", "key", "free"]
+# Given a message and the number of partitions: why it must not run here, if it must not.
+KeyCheck = Callable[[Message, int], tuple[Reason, str] | None]
 
 
 class Assignment:
@@ -156,6 +158,7 @@ class Ownership:
         self.on_assigned = on_assigned
         self.on_revoked = on_revoked
         self.companions: list[Companion] = []
+        self.check_key: KeyCheck | None = None
         self.unreleased: dict[int, Assignment] = {}  # the newest of each partition
         self.tasks: set[asyncio.Task[None]] = set()
         self.callbacks = asyncio.Semaphore(limits.CALLBACKS_MAX)
@@ -260,7 +263,7 @@ class Assignments:
         epochs = frame.epoch[:] or (0,) * count
         headers = parse_headers(frame) if frame.headers_at else None
         now_ms = boottime_ms()
-        by_partition = self.by_partition
+        by_partition, check_key = self.by_partition, self._ownership.check_key
         items = zip(ids, partitions, epochs, keys, payloads, timeouts, strict=True)
         for position, (message_id, partition, epoch, key, payload, timeout_ms) in enumerate(items):
             assignment = by_partition.get(partition)
@@ -287,6 +290,9 @@ class Assignments:
                 chain,
                 assignment.end,
             )
+            if check_key and (refusal := check_key(message, assignment.lineage.partitions)):
+                self._refuse(message_id, *refusal)
+                continue
             if chain and self._waits_for(message):
                 self._refuse(message_id, Reason.INVALID_ARGUMENT, chains.refusal(partition))
                 continue

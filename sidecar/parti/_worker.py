@@ -127,7 +127,9 @@ class Worker:
             on_revoked=async_callback(on_revoked, self._callback_threads),
         )
         if sources:
-            self._ownership.companions.append(Feeds(sources, concurrency, partition_credits))
+            feeds = Feeds(sources, concurrency, partition_credits)
+            self._ownership.companions.append(feeds)
+            self._ownership.check_key = feeds.check_key
         self._follows_splits = on_assigned is None or takes_lineage(on_assigned)
         self._attachment: Attachment | None = None
         self._changed = asyncio.Event()  # attached, or ended

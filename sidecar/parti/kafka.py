@@ -15,7 +15,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
-from parti._arguments import as_bytes, checked_key
+from parti._arguments import as_bytes, as_text, checked_key
 from parti.feeds import Gap, Progress, Record, Source, SourceError
 from parti.feeds import _limits as limits
 from parti.feeds._hashes import KeyHash, hash_named
@@ -70,11 +70,14 @@ class KafkaTopic(Source):
         for name in options:
             if name not in known or name in _FIXED or name.endswith("serializer"):
                 raise TypeError(f"KafkaTopic takes no option {name}")
-        self.name = topic
+        self.name = as_text(topic, "topic")
         self._hash = hash_named(key_hash)
         found = servers_of(servers, "KAFKA_BOOTSTRAP_SERVERS", "127.0.0.1:9092")
         if any("@" in one for one in found):  # the client would log it as the name of a host
             raise ValueError("a Kafka server is HOST:PORT: give a password as sasl_plain_password=")
+        for scheme in {one.rpartition("://")[0].upper() for one in found} & {"SSL", "SASL_SSL"}:
+            if "SSL" not in options.get("security_protocol", ""):
+                raise ValueError(f'{scheme}:// needs security_protocol="{scheme}" and ssl_context=')
         hosts = [one.rpartition("://")[2] for one in found]
         self._options = {**_DEFAULTS, "bootstrap_servers": hosts, **options, **_FIXED}
         self._clients = contextlib.AsyncExitStack()
@@ -203,7 +206,10 @@ class KafkaTopic(Source):
             self._producer = await self._started(AIOKafkaProducer)
 
     async def _started(self, kind: Any) -> Any:
-        client = kind(**_taken_by(kind, self._options))
+        try:
+            client = kind(**_taken_by(kind, self._options))
+        except ValueError as error:
+            raise SourceError(f"an option of Kafka is wrong: {error}") from None
         try:
             await client.start()
         except BaseException:

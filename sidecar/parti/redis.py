@@ -13,7 +13,7 @@ from collections.abc import AsyncGenerator, Mapping
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
-from parti._arguments import as_bytes, bounded, checked_key
+from parti._arguments import as_bytes, as_text, bounded, checked_key
 from parti.feeds import Gap, Progress, Record, Source, SourceError
 from parti.feeds import _limits as limits
 from parti.feeds._hashes import KeyHash, hash_named
@@ -73,11 +73,11 @@ class RedisStreams(Source):
             key_hash: by which publishers choose the stream.
             **options: of `redis.asyncio.from_url`, such as `password`.
         """
-        self.name = name
+        self.name = as_text(name, "name")
         self.partitions = bounded(partitions, "number of partitions", 1, PARTITIONS_MAX)
         self._hash = hash_named(key_hash)
         self._layout = f"{partitions} partitions by {key_hash}"
-        url = bare(url or os.environ.get("REDIS_URL", "")) or "127.0.0.1"
+        url = bare(as_text(url or os.environ.get("REDIS_URL", ""), "URL")) or "127.0.0.1"
         self._url = checked_url(url if "://" in url else f"redis://{url}", "Redis")
         self._options = {
             "max_connections": CONNECTIONS_MAX,
@@ -194,7 +194,12 @@ class RedisStreams(Source):
         found, info = await pipeline.execute(raise_on_error=False)
         if isinstance(found, Exception):
             raise found
-        return found[0][1] if found else [], _extent_of(info)
+        entries = found[0][1] if found else []
+        if entries and _ordered(entries[0][0].decode()) <= _ordered(after):
+            # Replies carry no number, so a connection that is out of step would stay so.
+            await self._redis.connection_pool.disconnect()
+            raise ConnectionError(f"{stream} was answered with entries that were read before")
+        return entries, _extent_of(info)
 
 
 def _extent_of(info: Any) -> _Extent:

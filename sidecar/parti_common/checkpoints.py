@@ -33,7 +33,7 @@ class Slot(NamedTuple):
 class Checkpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     """The value of a slot's key, as JSON."""
 
-    epoch: int
+    epoch: int  # 0: no owner has begun to read
     position: str = ""  # everything up to it is done; empty: nothing is
     handled: str = ""  # what the application's database holds at that position, if it holds any
     ahead: tuple[str, ...] = ()  # records beyond the position that are done too

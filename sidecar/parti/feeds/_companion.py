@@ -9,13 +9,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 
 from parti._arguments import listed
 from parti._assignments import Concurrency, Tenure
 from parti._client import Client
+from parti._errors import Reason
 from parti._transport import Backoff
+from parti._values import Message
 from parti.feeds import _limits as limits
+from parti.feeds import _meeting as meeting
 from parti.feeds import _tasks as tasks
 from parti.feeds._commits import Commits
 from parti.feeds._feed import Feed
@@ -31,10 +34,12 @@ logger = logging.getLogger("parti.feeds")
 class _Connection:
     """Opens a source in a task of its own: no reader that is cancelled takes it along."""
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: Source, on_open: Callable[[Source], None]) -> None:
         self.tried = asyncio.Event()
+        self.trouble = ""  # why it is not open yet
         self.opening = asyncio.get_running_loop().create_task(self._open(), name="parti-feed-open")
         self._source = source
+        self._on_open = on_open
         self._refusal = ""
 
     def check(self, count: int) -> None:
@@ -54,9 +59,11 @@ class _Connection:
             try:
                 async with tasks.foreign_call():
                     await self._source.open()
+                self._on_open(self._source)
             except SourceError as error:
                 self._refusal = described(error)
             except Exception as error:  # noqa: BLE001 - whatever the broker's client raises
+                self.trouble = f"not connected: {described(error)}"
                 self.tried.set()
                 await self._close_source()
                 await troubles.pause(f"{self._source.name} is not connected", error, backoff)
@@ -88,6 +95,29 @@ class Feeds:
         self._share = 0.0  # of all partitions: about one over the number of workers
         self._open: list[tuple[Shared, _Connection]] = []
         self._committing: asyncio.Task[None] | None = None
+        self._sharing_keys = [feed for feed in self._feeds if not feed.separate_keys]
+        self._first_open: Feed | None = None  # of those; the others have to hash like it
+
+    def check_key(self, message: Message, count: int) -> tuple[Reason, str] | None:
+        """Refuse a direct message that could run beside a record of its key (`KeyCheck`)."""
+        meeting.restore_key(message)
+        if not message.key or not self._sharing_keys:
+            return None
+        feed = self._first_open or self._sharing_keys[0]
+        return meeting.refusal(message, count, feed.name, feed.source.hash_of)
+
+    def _check_hash(self, source: Source) -> None:
+        for feed in self._sharing_keys:
+            if feed.source is not source:
+                continue
+            first = self._first_open = self._first_open or feed
+            if source is not first.source and not meeting.agree(
+                source.hash_of, first.source.hash_of
+            ):
+                raise SourceError(
+                    f"{first.name} and {feed.name} use different hashes, so one key could run in "
+                    "two places: use one hash, or Feed(source, separate_keys=True)"
+                )
 
     @contextlib.asynccontextmanager
     async def opened(self, client: Client) -> AsyncIterator[None]:
@@ -96,7 +126,9 @@ class Feeds:
         async with contextlib.AsyncExitStack() as stack:
             for feed in self._feeds:
                 if (connection := connections.get(id(feed.source))) is None:
-                    connection = connections[id(feed.source)] = _Connection(feed.source)
+                    connection = connections[id(feed.source)] = _Connection(
+                        feed.source, self._check_hash
+                    )
                     stack.push_async_callback(connection.close)
                 self._open.append((Shared(feed, commits, self._records_max), connection))
             count = await _partition_count(client)
@@ -133,8 +165,11 @@ class _Follower:
         self._slot = Slot(shared.feed.name, tenure.lineage.partitions, tenure.partition)
 
     async def run(self) -> None:
-        await asyncio.wait({self._connection.opening})
-        self._connection.check(self._slot.partitions)
+        connection, kv = self._connection, self._shared.commits.kv
+        while not connection.opening.done():
+            await note_error(self._slot, self._tenure.epoch, kv, connection.trouble)
+            await asyncio.wait({connection.opening}, timeout=limits.LOOK_EVERY_S)
+        connection.check(self._slot.partitions)
         while True:
             self.reading = await self._begin()
             await self.reading.run()

@@ -42,6 +42,8 @@ class Feed:
             has stored there last, or None.
         on_gap: when the broker has deleted unread records, "report" logs and counts that and
             reads on; "stop" waits for `parti feeds set-position`.
+        separate_keys: its keys name other things than those of direct messages and other feeds.
+            Otherwise the worker refuses what would run beside the records of its key.
     """
 
     source: Source
@@ -52,6 +54,7 @@ class Feed:
     attempts: int = 5
     positions: Callable[[str, int], Awaitable[str | None]] | None = None
     on_gap: Literal["report", "stop"] = "report"
+    separate_keys: bool = False
 
     def __post_init__(self) -> None:
         if not isinstance(self.source, Source):

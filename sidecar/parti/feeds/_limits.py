@@ -21,6 +21,7 @@ CUT_COMMIT_S_MAX: Final = 0.5  # the sidecar may be gone
 
 CALL_S_MAX: Final = 10.0  # of a broker, or of the application's database
 LOOK_EVERY_S: Final = 5.0  # at the lag, and for a position that a person has set
+STUCK_LOOKS: Final = 12  # that find the same record undone: then its partition counts as stalled
 REFUSED_PAUSE_S: Final = 5.0  # after what only a person can mend
 LOG_EVERY_S: Final = 1.0  # troubles of one feed
 CANCEL_AGAIN_S: Final = 0.2

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import time
+from collections import deque
 from collections.abc import Coroutine
 from dataclasses import dataclass, field
 from typing import Any
@@ -36,6 +38,13 @@ class Shared:
     commits: Commits
     records_max: int
     troubles: Troubles = field(default_factory=Troubles)
+    began_s: float = field(default_factory=time.monotonic)
+
+    def until_look_s(self) -> float:
+        """All partitions look at the same moment, so that they share one read and one commit."""
+        every_s = limits.LOOK_EVERY_S
+        left_s = every_s - (time.monotonic() - self.began_s) % every_s
+        return left_s if left_s > every_s / 100 else left_s + every_s  # a timer may end early
 
 
 class Reading:
@@ -46,6 +55,7 @@ class Reading:
         self._source = shared.feed.source
         self._commits = shared.commits
         self._troubles = shared.troubles
+        self._until_look_s = shared.until_look_s
         self._tenure = tenure
         self._slot = slot
         self._slot_name = str(slot)
@@ -53,6 +63,7 @@ class Reading:
         self._notes = first  # the parts of the checkpoint that the window does not have
         self._done_before = set(first.ahead)
         self._failing: dict[int, str] = {}  # by the id of the message
+        self._looked_at: deque[str] = deque(maxlen=limits.STUCK_LOOKS)  # first undone records
         self._claim = Claim(slot, revision, self._checkpoint)
         self._window = Window(tenure, shared.records_max, self._changed, self._failed)
         self._window.position = self._window.read_until = first.position
@@ -92,12 +103,18 @@ class Reading:
             position=window.position,
             handled=window.handled if self._feed.positions else "",
             ahead=tuple(ahead[: 2 * limits.WINDOW_RECORDS_MAX]),
-            error=self._notes.error or self._handler_error(),
+            error=self._notes.error or self._handler_error() or self._stuck_error(),
         )
 
     def _handler_error(self) -> str:
         self._failing = {n: text for n, text in self._failing.items() if self._window.holds(n)}
         return next(iter(self._failing.values()), "")
+
+    def _stuck_error(self) -> str:
+        """A handler that hangs, or gives its record back again and again, raises no error."""
+        first = self._window.first_undone
+        stuck = first and self._looked_at.count(first) == limits.STUCK_LOOKS
+        return f"the record at {first} is still not done" if stuck else ""
 
     def _changed(self) -> None:
         self._commits.soon(self._claim)
@@ -193,7 +210,8 @@ class Reading:
 
     async def _keep_looking(self) -> None:
         while not self._window.closed:
-            await asyncio.sleep(limits.LOOK_EVERY_S)
+            await asyncio.sleep(self._until_look_s())
+            self._looked_at.append(self._window.first_undone)
             await self._commits.look_at(self._claim)
             self._note(lag=await self._lag())
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import Sequence
 from urllib.parse import urlsplit
 
@@ -11,9 +12,10 @@ from parti_common.typed_text import bare
 
 
 def servers_of(given: str | Sequence[str] | None, variable: str, default: str) -> list[str]:
-    """From a list or from text with commas; without any, from the environment."""
+    """From a list or from text; without any, from the environment."""
     given = given or os.environ.get(variable, "")
-    parts = bare(given).split(",") if isinstance(given, str) else given
+    separators = "," if "@" in given else r"[,;\s]"  # a password may hold the others
+    parts = re.split(separators, bare(given)) if isinstance(given, str) else given
     return [server for part in parts if (server := bare(part))] or [default]
 
 

@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import abc
+import functools
+import time
 from collections.abc import AsyncGenerator, Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Self
 
 import msgspec
 import xxhash
 
-from parti._arguments import as_bytes
+from parti._arguments import as_bytes, checked_key, seconds
+from parti._client import Client
+from parti._errors import NotExecuted
+from parti._values import Reply
+from parti.feeds import _meeting as meeting
 
 
 class SourceError(Exception):
@@ -51,6 +57,7 @@ class Source(abc.ABC):
 
     name: str  # of the feed, unless `Feed` gives another one
     partitions: int  # known after `open`; the cluster's number is a multiple of it
+    _cluster_partitions = 0  # as far as `send` has learnt
 
     @abc.abstractmethod
     def read(self, partition: int, after: str) -> AsyncGenerator[Record | Progress | Gap, None]:
@@ -61,12 +68,43 @@ class Source(abc.ABC):
         """
 
     def hash_of(self, key: bytes) -> int:
-        """The hash by which publishers choose the partition; by default that of `Client.send`."""
+        """The hash by which publishers choose the partition; by default that of `Client.send`.
+
+        It may raise ConnectionError before `open`, if only the broker knows which hash that is.
+        """
         return xxhash.xxh3_64_intdigest(key)
 
     def partition_of(self, key: bytes | str, count: int | None = None) -> int:
         """Where the records of a key run in a cluster of `count` partitions (default: as here)."""
         return self.hash_of(as_bytes(key, "key")) % (count or self.partitions)
+
+    async def send(
+        self,
+        client: Client,
+        key: bytes | str,
+        payload: bytes | str = b"",
+        headers: Mapping[str, str] | None = None,
+        *,
+        timeout: float | timedelta = 30.0,  # noqa: ASYNC109 - goes with the message to the owner
+        idempotent: bool = False,
+    ) -> Reply:
+        """As `Client.send`, to where the records of the key run. The source has to be open."""
+        key, left_s = checked_key(key), seconds(timeout)
+        deadline_s = time.monotonic() + left_s
+        send = functools.partial(client.send, payload=payload, idempotent=idempotent)
+        if meeting.agree(self.hash_of):
+            return await send(key=key, headers=headers, timeout=left_s)
+        headers = meeting.with_key(headers, key)
+        while True:
+            count = self._cluster_partitions or self.partitions
+            partition = self.partition_of(key, count)
+            try:
+                return await send(partition=partition, headers=headers, timeout=left_s)
+            except NotExecuted as error:
+                told, left_s = meeting.count_in(error), deadline_s - time.monotonic()
+                if told <= count or left_s <= 0:
+                    raise
+                self._cluster_partitions = max(told, self._cluster_partitions)
 
     async def open(self) -> None:  # noqa: B027 - optional
         """Connect. If it raises, `close` is called, and then this again."""

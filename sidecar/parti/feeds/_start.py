@@ -57,24 +57,25 @@ async def note_error(slot: Slot, epoch: int, kv: Kv, text: str) -> None:
     """Say in a checkpoint why its partition does not start, unless a later epoch has it."""
     with contextlib.suppress(PartiError):
         entry = await kv.get(slot.key)
-        if entry is None or (stored := checkpoint_of(entry.value)) is None:
-            return
-        if stored.epoch <= epoch and stored.error != text:
+        stored = Checkpoint(0) if entry is None else checkpoint_of(entry.value)
+        if stored is not None and stored.epoch <= epoch and stored.error != text:
             noted = replace(stored, error=text, lag=None)
-            await kv.cas(slot.key, noted.encoded(), expect=entry.revision)
+            await kv.cas(slot.key, noted.encoded(), expect=0 if entry is None else entry.revision)
 
 
 async def _stored(slots: list[Slot], kv: Kv) -> tuple[Checkpoint | None, int]:
-    slot, *ancestors = slots
-    if (entry := await kv.get(slot.key)) is not None:
-        return _decoded(slot, entry.value), entry.revision
-    for ancestor in ancestors:
-        if (entry := await kv.get(ancestor.key)) is not None:
-            inherited = _decoded(ancestor, entry.value)
-            if ancestor.partition != slot.partition:  # one child goes on counting
-                inherited = replace(inherited, dead_letters=0, gaps=0)
-            return inherited, 0
-    return None, 0
+    own, revision = slots[0], 0
+    for slot in slots:
+        if (entry := await kv.get(slot.key)) is None:
+            continue
+        found = _decoded(slot, entry.value)
+        if slot == own:
+            revision = entry.revision
+        if slot.partition != own.partition:  # one child goes on counting
+            found = replace(found, dead_letters=0, gaps=0)
+        if found.epoch or found.wanted:  # otherwise it only says why nothing has begun
+            return found, revision
+    return None, revision
 
 
 def _decoded(slot: Slot, value: bytes) -> Checkpoint:

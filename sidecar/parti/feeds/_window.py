@@ -66,6 +66,11 @@ class Window:
     def undone_count(self) -> int:
         return len(self._undone)
 
+    @property
+    def first_undone(self) -> str:
+        """The position of the record that holds up `position`; empty if there is none."""
+        return self._entries[0].position if self._entries else ""
+
     def holds(self, message_id: int) -> bool:
         return message_id in self._undone
 
@@ -92,15 +97,18 @@ class Window:
         if self._entries:
             self._entries.append(_Entry(position, position, 0, None, done=True))
         self.pass_over(position)
+        self._on_advance()
 
     def pass_over(self, position: str) -> None:
-        """Up to this position there is nothing more to do."""
+        """Up to this position there is nothing more to do.
+
+        That asks for no commit of its own: each heartbeat of an idle partition would cost one.
+        """
         self.read_until = position
         if self._entries:
             self._entries[-1].until = position
-        elif position != self.position:
+        else:
             self.position = position
-            self._on_advance()
 
     async def wait_for_room(self) -> None:
         self._room.clear()

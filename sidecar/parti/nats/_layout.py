@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from parti._arguments import bounded
@@ -14,12 +14,18 @@ PARTITIONS_MAX: Final = 65_536
 _SERVER_HASH: Final = "fnv1a"
 
 
+def hash_in_subjects(name: str) -> Callable[[bytes], int]:
+    """The server sees a key only as its token."""
+    plain = hash_named(name)
+    return (lambda key: plain(token_of(key).encode())) if name == _SERVER_HASH else plain
+
+
 class Layout:
     def __init__(self, subject: str, partitions: int, key_hash: str | None = None) -> None:
         self.template = Template(subject)
         self.partitions = bounded(partitions, "number of partitions", 1, PARTITIONS_MAX)
         self.key_hash = key_hash or (_SERVER_HASH if self.template.transformed else "xxh3")
-        self._hash = hash_named(self.key_hash)
+        self.hash_of = hash_in_subjects(self.key_hash)
         if self.template.transformed and self.key_hash != _SERVER_HASH:
             raise ValueError(
                 f"the server hashes by {_SERVER_HASH}: for {self.key_hash} publishers have to "
@@ -28,9 +34,6 @@ class Layout:
 
     def __str__(self) -> str:
         return f"{self.template.text} in {self.partitions} partitions by {self.key_hash}"
-
-    def hash_of(self, key: bytes) -> int:
-        return self._hash(token_of(key).encode() if self.key_hash == _SERVER_HASH else key)
 
     def metadata(self) -> dict[str, str]:
         return {

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Any, Final
+from urllib.parse import unquote, urlsplit
 
 import msgspec
 from nats import errors
@@ -49,6 +50,8 @@ class Server:
         given = servers_of(servers, "NATS_URL", "127.0.0.1")
         self._urls = [checked_url(_whole_url(one), "NATS") for one in given]
         self._options = {"name": "parti", "ping_interval": PING_EVERY_S, **options}
+        if len({url.rpartition("@")[0] for url in self._urls}) == 1:
+            self._options = _login_in(self._urls[0], options.get("password")) | self._options
         self._client: Client | None = None
         self._dial = SharedCall(self._connect)
         self._last_error: Exception | None = None
@@ -148,6 +151,16 @@ async def _close(client: Client) -> None:
         # A close that was interrupted leaves the socket open, and a second one does nothing.
         if transport := client._transport:  # noqa: SLF001
             transport.close()  # type: ignore[no-untyped-call, unused-ignore]
+
+
+def _login_in(url: str, password: object) -> dict[str, Any]:
+    """The library does not decode %2F, and takes a user whose password is an option for a token."""
+    parts = urlsplit(url)
+    if parts.username is None:
+        return {}
+    if parts.password is None and password is None:
+        return {"token": unquote(parts.username)}
+    return {"user": unquote(parts.username), "password": unquote(parts.password or "")}
 
 
 def _whole_url(server: str) -> str:

@@ -14,11 +14,11 @@ from typing import Any, Final
 
 from nats import errors
 
-from parti._arguments import as_bytes, checked_key
+from parti._arguments import as_bytes, as_text, checked_key
 from parti.feeds import Gap, Progress, Record, Source, SourceError
 from parti.feeds._hashes import KeyHash
 from parti.nats._consumer import Consumers, Pulls, SpentError
-from parti.nats._layout import Layout, noted_layout
+from parti.nats._layout import Layout, hash_in_subjects, noted_layout
 from parti.nats._server import ANSWER_S, Server
 from parti.nats._subjects import KEY, is_token, token_of
 
@@ -49,10 +49,11 @@ class NatsStream(Source):
             key_hash: by which its publishers choose the partition; default "xxh3".
             **options: of `nats.connect`, such as `user_credentials` or `tls`.
         """
-        self.name = stream
-        self._server = Server(stream, servers, options)
+        self.name = as_text(stream, "stream")
+        self._server = Server(self.name, servers, options)
         self._consumers = Consumers(self._server)
         self._given = subject, partitions, key_hash
+        self._hash = hash_in_subjects(key_hash) if key_hash else None
         self._opened: Layout | None = None
         self._consumers_max = 0  # 0: no limit
         self._readers: dict[int, set[Pulls]] = {}
@@ -64,7 +65,7 @@ class NatsStream(Source):
         version = (await self._server.client()).connected_server_version
         by_default = CONSUMERS_BY_DEFAULT if (version.major, version.minor) >= (2, 15) else 0
         self._consumers_max = max(config.get("max_consumers", 0), 0) or by_default
-        self._opened, self.partitions = layout, layout.partitions
+        self._opened, self.partitions, self._hash = layout, layout.partitions, layout.hash_of
 
     async def close(self) -> None:
         self._opened = None
@@ -79,7 +80,9 @@ class NatsStream(Source):
             )
 
     def hash_of(self, key: bytes) -> int:
-        return self._layout.hash_of(key)
+        if self._hash is None:
+            raise ConnectionError("the stream is not open, and no key_hash= was given")
+        return self._hash(key)
 
     async def publish(
         self, key: bytes | str, payload: bytes | str = b"", headers: Mapping[str, str] | None = None

@@ -50,6 +50,8 @@ def nats() -> None:
 @click.option("--server", metavar="URL,...", help="Default NATS_URL, then 127.0.0.1:4222.")
 @click.option("--creds", type=_FILE, envvar="NATS_CREDS", help="Credentials; or NATS_CREDS.")
 @click.option("--tls-ca", type=_FILE, envvar="NATS_CA", help="Whom to trust; or NATS_CA.")
+@click.option("--tls-cert", type=_FILE, envvar="NATS_CERT", help="The client's; or NATS_CERT.")
+@click.option("--tls-key", type=_FILE, envvar="NATS_KEY", help="Its key; or NATS_KEY.")
 @click.option("--dry-run", is_flag=True, help="Print the configuration as JSON; do not connect.")
 def prepare(stream: str, subject: str, partitions: int, **options: Any) -> None:
     """Make a stream whose subjects hold the partition; or check one that exists.
@@ -79,6 +81,10 @@ def prepare(stream: str, subject: str, partitions: int, **options: Any) -> None:
 
 
 def _access(options: dict[str, Any]) -> dict[str, Any]:
-    trusted = options["tls_ca"]
-    tls = ssl.create_default_context(cafile=trusted) if trusted else None
+    trusted, own, key = options["tls_ca"], options["tls_cert"], options["tls_key"]
+    if key and not own:
+        raise ValueError("--tls-key needs --tls-cert")
+    tls = ssl.create_default_context(cafile=trusted) if trusted or own else None
+    if tls and own:
+        tls.load_cert_chain(own, key)
     return {"user_credentials": options["creds"], "tls": tls}
