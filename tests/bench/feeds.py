@@ -4,21 +4,20 @@ faults   drain, rebalance, graceful stop, kill -9, a freeze of 6 s
 moves    of one partition, 100 times
 freezes  of worker, sidecar and both, for 1, 3 and 30 s
 rate     three workers beside a plain client
-large    commits a second and a rolling update, with `--members 50 --partitions 1000`
+large    commits, snapshots, a rolling update: `--members 50 --partitions 1000 --lease-ms 20000`
 """
 
 from __future__ import annotations
 
 import argparse
-import asyncio
 import tempfile
-import time
 from pathlib import Path
 
 import uvloop
 
 from parti_cli.devcluster import Part
 from tests.bench import feed_rate
+from tests.feeds import large
 from tests.feeds.run import MAY_REPEAT, Run, under_load
 from tests.feeds.servers import KINDS, Broker, running
 
@@ -39,26 +38,19 @@ async def freezes(run: Run) -> None:
             await run.freeze(seconds, part)
 
 
-async def large(run: Run) -> None:
-    began, before = time.monotonic(), await run.metric("m1", "parti_raft_commit_index")
-    await asyncio.sleep(10)
-    entries = await run.metric("m1", "parti_raft_commit_index") - before
-    rate = entries / (time.monotonic() - began)
-    print(
-        f"{run.size} members: {rate:.0f} log entries/s, so a snapshot every {10_000 / rate:.0f} s"
-    )
-    print(f"rolling update: {await run.rolling_update():.0f} s")
-
-
-STORIES = {story.__name__: story for story in (faults, moves, freezes, large)}
+STORIES = {story.__name__: story for story in (faults, moves, freezes)}
 
 
 async def row(folder: Path, broker: Broker, partitions: int, given: argparse.Namespace) -> str:
     if given.what == "rate":
         ours, plain = await feed_rate.measure(folder, broker, partitions, given.records)
         return f"{ours:,.0f} | {plain:,.0f} | {ours / plain:.1f}"
-    sizes = {"members": given.members, "rate": given.rate, "lease_ms": given.lease_ms}
-    async with under_load(folder, [broker], partitions, **sizes) as run:
+    load = {"rate": given.rate, "lease_ms": given.lease_ms}
+    if given.what == "large":
+        cluster = large.LargeRun(folder, given.members, partitions, given.at_once)
+        found = await large.measure(cluster, broker, steady_s=10, **load)
+        return "; ".join(f"{figure:,.0f} {what}" for what, figure in found.items())
+    async with under_load(Run(folder, given.members, partitions), [broker], **load) as run:
         await STORIES[given.what](run)
     cluster, database = run.ledger.tallies.values()
     excused = [cluster.repeated[fault] for fault in MAY_REPEAT]
@@ -75,15 +67,18 @@ async def row(folder: Path, broker: Broker, partitions: int, given: argparse.Nam
 
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
-    parser.add_argument("what", choices=[*STORIES, "rate"])
+    parser.add_argument("what", choices=[*STORIES, "rate", "large"])
     parser.add_argument("--sources", nargs="+", choices=KINDS, default=list(KINDS))
     parser.add_argument("--partitions", nargs="+", type=int, default=[64])
     for name, default in {"members": 3, "rate": 500, "lease-ms": 2_000, "records": 100_000}.items():
         parser.add_argument(f"--{name}", type=int, default=default)
+    parser.add_argument("--at-once", type=int, default=10, help="large: learners replaced together")
     given = parser.parse_args()
     titles = "Records | Lost | Out of order | Repeated: graceful | kill | freeze | with database"
     if given.what == "rate":
         titles = "Three workers, records/s | Plain client | Ratio"
+    if given.what == "large":
+        titles = f"{given.members} members"
     print(f"| Source | Partitions | {titles} |")
     for kind in given.sources:
         with tempfile.TemporaryDirectory() as home, running(kind, Path(home)) as broker:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import cache
 from typing import Any
 
@@ -11,12 +11,15 @@ import pytest
 
 from parti.feeds import _limits as limits
 from parti.testing import FakeSidecar
+from tests.feeds.database import Database
+from tests.feeds.memory import Seen
 from tests.feeds.servers import KINDS, running
 
 
 @pytest.fixture(autouse=True)
 def _hurry(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "LOOK_EVERY_S", 0.1)
+    monkeypatch.setattr(limits, "STUCK_LOOKS", 600)
     monkeypatch.setattr(limits, "REFUSED_PAUSE_S", 0.1)
 
 
@@ -24,6 +27,24 @@ def _hurry(monkeypatch: pytest.MonkeyPatch) -> None:
 async def sidecar() -> AsyncIterator[FakeSidecar]:
     async with FakeSidecar(partitions=1) as fake:
         yield fake
+
+
+@pytest.fixture
+def database() -> Iterator[Database]:
+    with closing(Database()) as made:
+        yield made
+
+
+@pytest.fixture
+def fenced(database: Database) -> Iterator[Seen]:
+    yield Seen(database)
+    assert not database.refused, "the fence has hidden a repetition"
+
+
+@pytest.fixture(params=["cluster", "database"])
+def seen(request: pytest.FixtureRequest, fenced: Seen) -> Seen:
+    """A handler for each place of positions."""
+    return fenced if request.param == "database" else Seen()
 
 
 @pytest.fixture(scope="package")

@@ -15,6 +15,7 @@ CREATE, TAKE_OVER, ADVANCE = re.findall(r"```sql\n(.*?)```", PAGE.read_text(), r
 class Database:
     def __init__(self) -> None:
         self.effects: list[tuple[str, int]] = []
+        self.refused = 0
         self._connection = sqlite3.connect(":memory:", isolation_level=None)
         self._connection.create_function("GREATEST", 2, max)
         self._connection.execute(CREATE)
@@ -29,10 +30,15 @@ class Database:
         self.effects.append((key, number))
         return True
 
-    async def handle(self, message: FeedMessage) -> None:
-        effect = message.key.decode(), int(message.payload)
-        if not self.write(message.slot, message.epoch, message.position, *effect):
+    def advance(self, message: FeedMessage) -> None:
+        values = {"slot": message.slot, "epoch": message.epoch, "position": message.position}
+        if not self._connection.execute(ADVANCE, values).rowcount:
+            self.refused += 1
             raise PermissionError("fenced")
+
+    async def handle(self, message: FeedMessage) -> None:
+        self.advance(message)
+        self.effects.append((message.key.decode(), int(message.payload)))
 
     def close(self) -> None:
         self._connection.close()

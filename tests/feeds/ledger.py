@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import json
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
 from tests.feeds.database import Database
+from tests.process.line import DIE
 
 
 @dataclass
@@ -34,24 +32,21 @@ class Ledger:
         self.tallies: dict[str, Tally] = {}
         self.fault = "start"
         self.fatal: tuple[str, str] | None = None  # a member's worker dies in its next such call
-        self.serving: list[Any] = []
+        self.slow: dict[str, float] = {}  # by feed: the seconds that its next handler takes
 
-    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.serving.append(asyncio.current_task())
-        with contextlib.closing(writer), contextlib.suppress(OSError, EOFError):
-            while True:
-                member, verb, *arguments = json.loads(await reader.readuntil())
-                answer = await self._answer(verb, arguments)
-                if self.fatal == (member, verb):
-                    self.fatal, answer = None, "die"
-                if not writer.is_closing():
-                    writer.write(json.dumps(answer).encode() + b"\n")
+    async def answer(self, member: str, verb: str, *arguments: Any) -> object:
+        answer = await self._answer(verb, arguments)
+        if self.fatal == (member, verb):
+            self.fatal, answer = None, DIE
+        return answer
 
-    async def _answer(self, verb: str, arguments: list[Any]) -> object:
+    async def _answer(self, verb: str, arguments: tuple[Any, ...]) -> object:
         if verb == "take_over":
             return await self.database.take_over(*arguments)
         if verb == "effect":
             feed = arguments[0].partition("/")[0]
+            if feed in self.slow:
+                return self.slow.pop(feed)
             if feed.endswith("database") and not self.database.write(*arguments):
                 return False
             self.tallies[feed].count(*arguments[3:], self.fault)

@@ -6,11 +6,13 @@ import asyncio
 import random
 from collections.abc import AsyncGenerator, Callable
 from datetime import datetime
+from typing import Any
 
 import parti
-from parti.feeds import Gap, Record, Source
+from parti.feeds import Feed, FeedMessage, Gap, Record, Source
 from parti.testing import FakeSidecar
 from parti_common.checkpoints import PREFIX, Checkpoint, checkpoint_of, current, slot_of
+from tests.feeds.database import Database
 from tests.process.world import eventually
 
 
@@ -59,9 +61,13 @@ class Memory(Source):
 
 
 class Seen:
-    """A handler. Payloads in `failing` raise; those in `gates` wait for their event."""
+    """A handler. Payloads in `failing` raise; those in `gates` wait for their event.
 
-    def __init__(self) -> None:
+    With a database, a record counts only if it has passed the fence there.
+    """
+
+    def __init__(self, database: Database | None = None) -> None:
+        self.database = database
         self.begun: list[str] = []
         self.messages: list[parti.Message] = []
         self.failing: set[str] = set()
@@ -74,7 +80,12 @@ class Seen:
             await self.gates[text].wait()
         if text in self.failing:
             raise ValueError("not\r\nthis one")
+        if self.database and isinstance(message, FeedMessage):
+            self.database.advance(message)
         self.messages.append(message)
+
+    def feed(self, source: Source, **settings: Any) -> Feed:
+        return Feed(source, positions=self.database and self.database.take_over, **settings)
 
     @property
     def texts(self) -> list[str]:

@@ -7,19 +7,24 @@ import contextlib
 import json
 import sys
 import time
+from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
+from parti.nats import NatsStream
 from parti_cli import launching
 from parti_cli.devcluster import Part
+from parti_proto import app_pb2
 from tests.feeds.commands import parti_command
 from tests.feeds.ledger import Ledger, Tally
 from tests.feeds.servers import Broker
 from tests.feeds.sources import source_of
 from tests.process.forking import spawn
-from tests.process.world import World, eventually
+from tests.process.insisting import PatientWorld, insist, shorten_cooldown
+from tests.process.line import answering
+from tests.process.world import POLL_S, WAIT_S, eventually
 
 KEYS_PER_PARTITION = 3
 BURSTS_PER_S = 20
@@ -27,11 +32,29 @@ CATCH_UP_S = 90.0
 MAY_REPEAT = ("kill", "freeze")
 
 
-class Run(World):
+async def publish_once(source: Any, key: str, number: int) -> None:
+    """NATS gets five seconds, which a busy machine may miss, and recognizes a second attempt."""
+    if not isinstance(source, NatsStream):
+        await source.publish(key, str(number))
+        return
+
+    async def stored() -> bool:
+        try:
+            await source.publish(key, str(number), {"Nats-Msg-Id": f"{key}-{number}"})
+        except ConnectionError:
+            return False
+        return True
+
+    await eventually(stored, "NATS has stored a record")
+
+
+class Run(PatientWorld):
     def __init__(self, folder: Path, members: int, partitions: int) -> None:
         super().__init__(folder)
         self.size, self.partitions = members, partitions
         self.keys = KEYS_PER_PARTITION * partitions
+        self.positions: Sequence[str] = ("cluster", "database")
+        self.flags: list[str] = []
         self.ledger = Ledger()
         self.command: list[str] = []
         self.published = 0  # to each source
@@ -50,7 +73,7 @@ class Run(World):
         while not self.enough:
             burst = range(self.published, self.published + rate // BURSTS_PER_S)
             records = [
-                one.publish(key, str(n)) for key, n in map(self.record, burst) for one in sources
+                publish_once(one, key, n) for key, n in map(self.record, burst) for one in sources
             ]
             await asyncio.gather(asyncio.sleep(1 / BURSTS_PER_S), *records)
             self.published = burst.stop
@@ -75,9 +98,39 @@ class Run(World):
     async def admin(self, line: str) -> None:
         await parti_command(f"{line} --addr {self.cluster.addresses('m1').admin}")
 
+    async def wait_spread(self, members: int, partitions: int = 0) -> None:
+        """A larger cluster gets more time, and is asked less often."""
+        fair = {partitions // members, -(-partitions // members)}
+
+        async def is_even() -> bool:
+            await asyncio.sleep(POLL_S * members)
+            table = await self.table(self.cluster.running()[0])
+            owned = Counter(row.owner for row in table if row.phase == app_pb2.PHASE_OWNED)
+            whole = (len(owned), owned.total()) == (members, partitions)
+            return whole and set(owned.values()) <= fair
+
+        await eventually(is_even, "the partitions are spread evenly", WAIT_S * members)
+
     async def spread(self) -> None:
         await self.wait_spread(self.size, self.partitions)
         await self.wait_settled()
+
+    async def move(self, partition: int, member: str, asked: str) -> None:
+        member_id = (await self.status(member)).member_id
+        await insist(self, asked, "Move", partition=partition, to_member=member_id)
+
+    async def next_to_replace(self, left: list[str]) -> list[str]:
+        return left[:1]
+
+    async def replace(self, member: str) -> None:
+        """As Kubernetes does in a rolling update: until the new pod is ready."""
+
+        async def attached() -> bool:
+            await asyncio.sleep(POLL_S * 5)
+            return (await self.status(member)).worker_attached
+
+        await asyncio.to_thread(self.cluster.restart, member, timeout_s=2 * CATCH_UP_S)
+        await eventually(attached, f"the worker of {member} is attached", CATCH_UP_S)
 
     async def start_again(self, member: str) -> None:
         await asyncio.to_thread(self.cluster.restart, member)
@@ -103,15 +156,18 @@ class Run(World):
     async def split(self, factor: int) -> None:
         async with self.fault("split"):
             self.partitions *= factor
-            await self.admin(f"split {self.partitions} --yes")
+            await insist(self, "m1", "Split", partitions=self.partitions)
             await self.spread()
 
     async def rolling_update(self) -> float:
         """Gives its seconds."""
         began = time.monotonic()
         async with self.fault("update"):
-            for member in self.cluster.running():
-                await asyncio.to_thread(self.cluster.restart, member)
+            left = self.cluster.running()
+            while left:
+                members = await self.next_to_replace(left)
+                await asyncio.gather(*map(self.replace, members))
+                left = [name for name in left if name not in members]
             await self.spread()
             return time.monotonic() - began
 
@@ -152,10 +208,12 @@ class Run(World):
 
 @contextlib.asynccontextmanager
 async def started(run: Run, lease_ms: int) -> AsyncIterator[None]:
-    arguments = ["--lease-ttl-ms", str(lease_ms), "--level-after-ms", "0"]
+    arguments = ["--lease-ttl-ms", str(lease_ms), "--level-after-ms", "0", *run.flags]
+    arguments += ["--worker-silence-ms", str(max(lease_ms, 5_000))]
     with patch.object(launching, "spawn", spawn):
         try:
             await run.open(run.size, arguments, run.partitions)
+            await shorten_cooldown(run, "m1")
             yield
         except BaseException as error:
             error.add_note(run.logs())
@@ -166,26 +224,17 @@ async def started(run: Run, lease_ms: int) -> AsyncIterator[None]:
 
 @contextlib.asynccontextmanager
 async def under_load(
-    folder: Path,
-    brokers: Sequence[Broker],
-    partitions: int,
-    *,
-    members: int = 3,
-    rate: int = 200,
-    lease_ms: int = 2_000,
+    run: Run, brokers: Sequence[Broker], *, rate: int = 200, lease_ms: int = 2_000
 ) -> AsyncIterator[Run]:
     """Fails at its end if a record was lost, out of order, or repeated without a reason."""
-    run = Run(folder, members, partitions)
+    partitions = run.partitions
     streams = [(one.kind, one.address, await one.stream(partitions), partitions) for one in brokers]
     for kind, *_ in streams:
-        run.ledger.tallies |= {f"{kind}-cluster": Tally(), f"{kind}-database": Tally()}
+        run.ledger.tallies |= {f"{kind}-{place}": Tally() for place in run.positions}
     async with contextlib.AsyncExitStack() as stack:
         stack.enter_context(contextlib.closing(run.ledger.database))
-        server = await asyncio.start_server(run.ledger.serve, "127.0.0.1", 0)
-        await stack.enter_async_context(server)
-        stack.push_async_callback(lambda: asyncio.gather(*run.ledger.serving))
-        port = server.sockets[0].getsockname()[1]
-        run.command = ["tests.feeds.worker", str(port), json.dumps(streams)]
+        port = await stack.enter_async_context(answering(run.ledger.answer))
+        run.command = ["tests.feeds.worker", str(port), json.dumps(streams), *run.positions]
         sources = [await stack.enter_async_context(source_of(*one)) for one in streams]
         await stack.enter_async_context(started(run, lease_ms))
         run.publishing = asyncio.create_task(run.publish(sources, rate))

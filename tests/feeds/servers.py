@@ -27,20 +27,37 @@ from tests.process.world import eventually
 from tests.programs import program
 
 START_S = 90.0
+USER, PASSWORD = "shop", "open/sesame@1"
+
+
+def certificate(folder: Path) -> Path:
+    """One file with a key and a certificate for loopback, which signs itself."""
+    if not (path := folder / "tls.pem").exists():
+        command = ["openssl", "req", "-x509", "-nodes", "-subj", "/CN=broker", "-keyout", "-"]
+        command += ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"]
+        command += ["-addext", f"subjectAltName=IP:{HOST}"]
+        made = subprocess.run(command, check=True, capture_output=True, timeout=START_S)
+        path.write_bytes(made.stdout)
+    return path
 
 
 class Broker:
     kind: str
+    arguments: tuple[object, ...] = ()
 
     def __init__(self, folder: Path, port: int) -> None:
         self.folder = folder
         self.port = port
         self.address = f"{HOST}:{port}"
         self.relayed_port = port  # for a relay, which listens at `port + 1`
+        self.secured_port = port
         self._process: subprocess.Popen[bytes] | None = None
         folder.mkdir(parents=True, exist_ok=True)
 
     def command(self) -> list[object]: ...
+
+    def secure(self) -> None:
+        """Ask for TLS and a password from the next start on."""
 
     async def create(self, name: str, partitions: int) -> None: ...
 
@@ -62,7 +79,10 @@ class Broker:
         tethered = [sys.executable, "-I", "-S", tether.__file__, os.getpid(), *self.command()]
         log = self.folder / "log"
         with log.open("ab") as output:
-            self._process = subprocess.Popen(list(map(str, tethered)), stdout=output, stderr=output)
+            # Linux shares the processor by session, and each sidecar has one of its own.
+            self._process = subprocess.Popen(
+                list(map(str, tethered)), stdout=output, stderr=output, start_new_session=True
+            )
         deadline = time.monotonic() + START_S
         while True:
             with contextlib.suppress(OSError), socket.create_connection((HOST, self.port)):
@@ -79,11 +99,14 @@ class Broker:
 
 class Nats(Broker):
     kind = "nats"
-    arguments: tuple[str, ...] = ()
 
     def command(self) -> list[object]:
         own = ["-js", "-a", HOST, "-p", self.port, "-sd", self.folder]
         return [program("nats-server"), *own, *self.arguments]
+
+    def secure(self) -> None:
+        files = (f"--tls{one}={certificate(self.folder)}" for one in ("cert", "key", "cacert"))
+        self.arguments = ("--tlsverify", *files, "--user", USER, "--pass", PASSWORD)
 
     async def publish(self, subject: str, *payloads: object) -> None:
         """As a publisher that knows nothing of parti."""
@@ -117,7 +140,15 @@ class RedisServer(Broker):
 
     def command(self) -> list[object]:
         own = ["--bind", HOST, "--port", self.port, "--dir", self.folder]
-        return [program("redis-server"), *own, "--save", "", "--appendonly", "yes"]
+        return [program("redis-server"), *own, "--save", "", "--appendonly", "yes", *self.arguments]
+
+    def secure(self) -> None:
+        own = certificate(self.folder)
+        self.arguments = (
+            *("--port", 0, "--tls-port", self.port),
+            *("--tls-cert-file", own, "--tls-key-file", own, "--tls-ca-cert-file", own),
+            *("--user", "default", "off", "--user", USER, "on", f">{PASSWORD}", "~*", "+@all"),
+        )
 
     async def delete(self, name: str) -> None:
         async with Redis(host=HOST, port=self.port) as redis:
@@ -135,7 +166,7 @@ class Kafka(Broker):
         frugal = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"]
         java = [program("java"), *frugal, "-cp", program("kafka") / "*"]
         settings = self.folder / "server.properties"
-        self.relayed_port = self.port + 2
+        self.relayed_port, self.secured_port = self.port + 2, self.port + 4
         if not settings.exists():
             settings.write_text(self._settings())
             tool = ["kafka.tools.StorageTool", "format", "-t", "cGFydGktZm9yLXRlc3RzIQ", "-c"]
@@ -145,15 +176,20 @@ class Kafka(Broker):
         return [*java, "kafka.Kafka", settings]
 
     def _settings(self) -> str:
-        relay, relayed, controller = (f"{HOST}:{self.port + n}" for n in (1, 2, 3))
+        relay, relayed, controller, safe = (f"{HOST}:{self.port + n}" for n in (1, 2, 3, 4))
+        login = "org.apache.kafka.common.security.plain.PlainLoginModule required"
         return f"""
             node.id=1
             process.roles=broker,controller
             controller.quorum.voters=1@{controller}
             controller.listener.names=CONTROLLER
-            listeners=PLAINTEXT://{self.address},RELAYED://{relayed},CONTROLLER://{controller}
-            advertised.listeners=PLAINTEXT://{self.address},RELAYED://{relay}
-            listener.security.protocol.map=PLAINTEXT:PLAINTEXT,RELAYED:PLAINTEXT,CONTROLLER:PLAINTEXT
+            listeners=PLAINTEXT://{self.address},RELAYED://{relayed},CONTROLLER://{controller},SAFE://{safe}
+            advertised.listeners=PLAINTEXT://{self.address},RELAYED://{relay},SAFE://{safe}
+            listener.security.protocol.map=PLAINTEXT:PLAINTEXT,RELAYED:PLAINTEXT,CONTROLLER:PLAINTEXT,SAFE:SASL_SSL
+            listener.name.safe.plain.sasl.jaas.config={login} user_{USER}="{PASSWORD}";
+            sasl.enabled.mechanisms=PLAIN
+            ssl.keystore.type=PEM
+            ssl.keystore.location={certificate(self.folder)}
             log.dirs={self.folder / "data"}
             log.cleaner.enable=false
             log.index.size.max.bytes=65536
@@ -201,9 +237,11 @@ KINDS = {one.kind: one for one in (Nats, RedisServer, Kafka)}
 
 
 @contextlib.contextmanager
-def running(kind: str, folder: Path) -> Iterator[Any]:
+def running(kind: str, folder: Path, *, secured: bool = False) -> Iterator[Any]:
     with claimed_base_port() as port:
         broker = KINDS[kind](folder / kind, port)
+        if secured:
+            broker.secure()
         try:
             broker.start()
             yield broker

@@ -36,28 +36,33 @@ async def publish(broker: Broker, name: str, *payloads: object) -> None:
             await source.publish("a", str(payload))
 
 
-async def test_any_key_and_payload_arrives_in_its_partition(broker: Broker) -> None:
-    name, seen = await broker.stream(4), Seen()
-    payloads = dict.fromkeys(KEYS, b"") | {b"large": b"\xfe" * 1_000_000}
+async def test_any_key_and_payload_arrives_in_its_partition(broker: Broker, fenced: Seen) -> None:
+    name = await broker.stream(4)
+    payloads = {key: [b"", b"1", b"2"] for key in KEYS} | {b"large": [b"\xfe" * 1_000_000] * 3}
     async with (
         FakeSidecar(partitions=8) as sidecar,
         broker.source(name, 4) as source,
-        parti.Worker(seen, sidecar.address, sources=[broker.source(name, 4)]),
+        parti.Worker(fenced, sidecar.address, sources=[fenced.feed(broker.source(name, 4))]),
+        parti.Client(sidecar.address) as client,
     ):
-        for key, payload in [*payloads.items()] * 3:
-            await source.publish(key, payload, {"Status": "grün"})
-        await seen.wait(3 * len(payloads))
-        assert all(one.partition == source.partition_of(one.key, 8) for one in seen.messages)
-    assert sorted((one.key, one.payload) for one in seen.messages) == sorted(
-        [*payloads.items()] * 3
-    )
-    assert {one.headers["Status"] for one in seen.messages} == {"grün"}
+        with pytest.raises(parti.NotExecuted, match="key"):
+            await source.publish("")
+        for key, sequence in payloads.items():
+            for payload in sequence:
+                await source.publish(key, payload, {"Status": "grün"})
+        await fenced.wait(3 * len(payloads))
+        for key in payloads:
+            await source.send(client, key, "direct", {"Status": "grün"})
+        assert all(one.partition == source.partition_of(one.key, 8) for one in fenced.messages)
+    for key, sequence in payloads.items():
+        assert [one.payload for one in fenced.messages if one.key == key] == [*sequence, b"direct"]
+    assert {one.headers["Status"] for one in fenced.messages} == {"grün"}
 
 
 async def test_a_connection_that_breaks_with_records_on_their_way(
-    broker: Broker, sidecar: FakeSidecar
+    broker: Broker, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
-    name, seen = await broker.stream(), Seen()
+    name = await broker.stream()
     marks = [b" 100 ", b" 300 ", b" 550 "]
     await publish(broker, name, *(f" {number} " for number in range(600)))
 
@@ -72,20 +77,22 @@ async def test_a_connection_that_breaks_with_records_on_their_way(
 
     async with relay(broker, breaking) as address:
         source = source_of(broker.kind, address, name, 1)
-        async with parti.Worker(seen, sidecar.address, sources=[source]):
-            await seen.wait(600)
-    assert (seen.by_key(), marks) == ({"a": list(range(600))}, [])
+        async with parti.Worker(fenced, sidecar.address, sources=[fenced.feed(source)]):
+            await fenced.wait(600)
+    assert (fenced.by_key(), marks) == ({"a": list(range(600))}, [])
 
 
 @pytest.mark.parametrize("kind", ["nats", "redis"])
 async def test_a_server_that_is_killed_and_started_again(
-    kind: str, tmp_path: Path, sidecar: FakeSidecar
+    kind: str, tmp_path: Path, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
     with running(kind, tmp_path) as broker:
-        name, seen = await broker.stream(), Seen()
+        name = await broker.stream()
         await publish(broker, name, 1)
-        async with parti.Worker(seen, sidecar.address, sources=[broker.source(name)]):
-            await seen.wait(1)
+        async with parti.Worker(
+            fenced, sidecar.address, sources=[fenced.feed(broker.source(name))]
+        ):
+            await fenced.wait(1)
             if kind == "nats":
                 await broker.edit(name)  # it is the same stream all the same
             broker.kill()
@@ -93,9 +100,9 @@ async def test_a_server_that_is_killed_and_started_again(
             broker.start()
             await stored(sidecar, lambda one: one.lag == 0)
             await publish(broker, name, 2)
-            await seen.wait(2)
+            await fenced.wait(2)
             await stored(sidecar, lambda one: not one.error)
-    assert seen.texts == ["1", "2"]
+    assert fenced.texts == ["1", "2"]
 
 
 async def test_a_feed_starts_where_it_is_told(broker: Broker, sidecar: FakeSidecar) -> None:
@@ -115,12 +122,12 @@ async def test_a_feed_starts_where_it_is_told(broker: Broker, sidecar: FakeSidec
     assert found == [("new", 3), ("time", 2), ("time", 3)]
 
 
-async def test_lag_and_a_dead_letter(broker: Broker, sidecar: FakeSidecar) -> None:
-    name, dead, seen = await broker.stream(), await broker.stream(), Seen()
+async def test_lag_and_a_dead_letter(broker: Broker, sidecar: FakeSidecar, seen: Seen) -> None:
+    name, dead = await broker.stream(), await broker.stream()
     await publish(broker, name, *range(20))
     seen.gates["3"], seen.failing = asyncio.Event(), {"3"}
     target = {"nats": f"{dead}.{{key}}", "redis": f"{dead}:0", "kafka": dead}[broker.kind]
-    feed = Feed(broker.source(name), dead_letters=target, attempts=2)
+    feed = seen.feed(broker.source(name), dead_letters=target, attempts=2)
     async with parti.Worker(seen, sidecar.address, sources=[feed], partition_credits=4):
         await stored(sidecar, lambda one: one.lag == 17)
         seen.gates["3"].set()
@@ -132,27 +139,29 @@ async def test_lag_and_a_dead_letter(broker: Broker, sidecar: FakeSidecar) -> No
 
 
 async def test_records_deleted_ahead_of_a_slow_reader_are_reported(
-    broker: Broker, sidecar: FakeSidecar
+    broker: Broker, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
-    name, seen = await broker.stream(), Seen()
+    name = await broker.stream()
     await publish(broker, name, "first", *["x" * 600_000] * 10, "last")
-    seen.gates["first"] = asyncio.Event()
-    async with parti.Worker(seen, sidecar.address, sources=[broker.source(name)]):
-        await stored(sidecar, lambda one: seen.begun)
+    fenced.gates["first"] = asyncio.Event()
+    async with parti.Worker(fenced, sidecar.address, sources=[fenced.feed(broker.source(name))]):
+        await stored(sidecar, lambda one: fenced.begun)
         await broker.trim(name, keep=1)
-        seen.gates["first"].set()
-        await stored(sidecar, lambda one: one.gaps and "last" in seen.begun)
+        fenced.gates["first"].set()
+        await stored(sidecar, lambda one: one.gaps and "last" in fenced.begun)
 
 
-async def test_a_stream_that_was_made_anew_is_noticed(broker: Broker, sidecar: FakeSidecar) -> None:
-    name, seen = await broker.stream(), Seen()
+async def test_a_stream_that_was_made_anew_is_noticed(
+    broker: Broker, sidecar: FakeSidecar, seen: Seen
+) -> None:
+    name = await broker.stream()
     await publish(broker, name, 1, 2)
-    async with parti.Worker(seen, sidecar.address, sources=[broker.source(name)]):
+    async with parti.Worker(seen, sidecar.address, sources=[seen.feed(broker.source(name))]):
         await seen.wait(2)
     await broker.delete(name)
     await broker.create(name, 1)
     await publish(broker, name, 3, 4, 5)
-    async with parti.Worker(seen, sidecar.address, sources=[broker.source(name)]):
+    async with parti.Worker(seen, sidecar.address, sources=[seen.feed(broker.source(name))]):
         if broker.kind == "redis":  # its ids go on rising
             await stored(sidecar, lambda one: one.gaps == 1)
         else:

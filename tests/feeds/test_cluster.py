@@ -11,6 +11,7 @@ import pytest
 
 from parti_cli.devcluster import Part
 from tests.bench import feed_rate
+from tests.feeds import large
 from tests.feeds.ledger import Tally
 from tests.feeds.run import Run, under_load
 from tests.feeds.servers import KINDS, Broker
@@ -24,10 +25,10 @@ NEVER_OVER_MS = 30_000  # a lease that no busy machine lets lapse
 
 async def test_nothing_graceful_repeats_a_record(tmp_path: Path, brokers: Brokers) -> None:
     every = [brokers(kind) for kind in KINDS]
-    async with under_load(tmp_path, every, 6, rate=100, lease_ms=NEVER_OVER_MS) as run:
+    async with under_load(Run(tmp_path, 3, 6), every, rate=100, lease_ms=NEVER_OVER_MS) as run:
         await run.graceful_faults()
         await run.split(2)
-        await run.moves(10)
+        await run.moves(100)
 
         async def lag_is_exported() -> bool:
             with contextlib.suppress(AssertionError):
@@ -38,10 +39,21 @@ async def test_nothing_graceful_repeats_a_record(tmp_path: Path, brokers: Broker
         await run.rolling_update()
 
 
+async def test_commits_snapshots_and_a_rolling_update(tmp_path: Path, nats: Broker) -> None:
+    run = large.LargeRun(tmp_path, members=3, partitions=30)
+    figures = await large.measure(run, nats, steady_s=1, lease_ms=NEVER_OVER_MS)
+    assert figures["snapshots seen"]
+
+
 async def test_kills_freezes_and_a_lost_quorum(tmp_path: Path, brokers: Brokers) -> None:
-    async with under_load(tmp_path, [brokers(kind) for kind in KINDS], 6, rate=100) as run:
+    run = Run(tmp_path, 3, 6)
+    run.ledger.fault = "freeze"  # a busy machine may let a lease lapse before the first fault
+    async with under_load(run, [brokers(kind) for kind in KINDS], rate=100):
+        async with run.fault("freeze"):
+            run.ledger.slow = dict.fromkeys(["nats-cluster", "nats-database"], 2.5)  # above a lease
         await run.crash()
         for part in Part:
+            await run.freeze(1, part)
             await run.freeze(3, part)
         await nothing_starts_without_a_quorum(run)
         for call in ("effect", "revoked", "assigned"):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import closing
 from typing import Any
 
 import pytest
@@ -15,12 +13,6 @@ from tests.feeds.commands import parti_command
 from tests.feeds.database import Database
 from tests.feeds.memory import Memory, stored
 from tests.process.world import eventually
-
-
-@pytest.fixture
-def database() -> Iterator[Database]:
-    with closing(Database()) as made:
-        yield made
 
 
 async def test_an_error_after_the_commit_repeats_nothing(

@@ -82,9 +82,9 @@ async def test_messages_and_records_of_a_key_never_overlap(
     assert steps == ["in", "out"] * 100
 
 
-async def test_a_new_lease_does_not_revive_an_old_epoch(sidecar: FakeSidecar) -> None:
-    source, seen = Memory(), Seen()
-    async with parti.Worker(seen, sidecar.address, sources=[source]) as worker:
+async def test_a_new_lease_does_not_revive_an_old_epoch(sidecar: FakeSidecar, seen: Seen) -> None:
+    source = Memory()
+    async with parti.Worker(seen, sidecar.address, sources=[seen.feed(source)]) as worker:
         await stored(sidecar, lambda one: one.epoch)
         runners = worker._attachment.runners
         before = runners.lease_until_ms
@@ -101,11 +101,13 @@ async def test_a_new_lease_does_not_revive_an_old_epoch(sidecar: FakeSidecar) ->
     assert [one.epoch for one in seen.messages] == [epoch, epoch]
 
 
-async def test_a_handler_that_outlasts_its_epoch_runs_again(sidecar: FakeSidecar) -> None:
-    source, seen = Memory(), Seen()
+async def test_a_handler_that_outlasts_its_epoch_runs_again(
+    sidecar: FakeSidecar, seen: Seen
+) -> None:
+    source = Memory()
     seen.gates["1"] = asyncio.Event()
     source.add("a", 1, 2)
-    async with parti.Worker(seen, sidecar.address, sources=[source]):
+    async with parti.Worker(seen, sidecar.address, sources=[seen.feed(source)]):
         await eventually(lambda: seen.begun, "it has begun")
         sidecar.cut_off(0)
         seen.gates.clear()
@@ -115,12 +117,12 @@ async def test_a_handler_that_outlasts_its_epoch_runs_again(sidecar: FakeSidecar
 
 
 async def test_an_owner_whose_commit_is_refused_stops(
-    sidecar: FakeSidecar, caplog: pytest.LogCaptureFixture
+    sidecar: FakeSidecar, caplog: pytest.LogCaptureFixture, seen: Seen
 ) -> None:
-    source, seen = Memory(), Seen()
+    source = Memory()
     theirs = Checkpoint(9, source_partitions=1)
     async with parti.Client(sidecar.address) as client:
-        async with parti.Worker(seen, sidecar.address, sources=[source]):
+        async with parti.Worker(seen, sidecar.address, sources=[seen.feed(source)]):
             await stored(sidecar, lambda one: one.epoch)
             await client.kv.put("parti/feeds/log/1/0", theirs.encoded())
             source.add("a", 1)
@@ -166,12 +168,14 @@ def test_the_commits_of_a_cluster_do_not_grow_with_its_pods(pods: int) -> None:
     assert pods / interval_s(1, 1 / pods) <= 200
 
 
-async def test_a_record_that_always_fails_holds_up_records_only(sidecar: FakeSidecar) -> None:
-    source, seen = Memory(), Seen()
+async def test_a_record_that_always_fails_holds_up_records_only(
+    sidecar: FakeSidecar, seen: Seen
+) -> None:
+    source = Memory()
     seen.failing = {"0"}
     source.add("a", *range(100))
     async with (
-        parti.Worker(seen, sidecar.address, sources=[source], partition_credits=10),
+        parti.Worker(seen, sidecar.address, sources=[seen.feed(source)], partition_credits=10),
         parti.Client(sidecar.address) as client,
     ):
         await stored(sidecar, lambda one: one.lag == 100 and "not this one" in one.error)
@@ -283,6 +287,40 @@ async def test_a_broker_that_comes_late_is_read_whatever_moved(sidecar: FakeSide
         await sidecar.move(0)
         source.trouble = None
         await seen.wait(2)
+
+
+async def test_a_broker_that_never_answered_is_told_and_leaves_the_start_as_it_is(
+    sidecar: FakeSidecar,
+) -> None:
+    source, seen = Late(), Seen()
+    source.add("a", 1)
+    async with parti.Worker(seen, sidecar.address, sources=[Feed(source, start="new")]):
+        await stored(sidecar, lambda one: one.error == "not connected: ConnectionError")
+        source.trouble = None
+        await stored(sidecar, lambda one: one.position == "1" and not one.error)
+    source.trouble = PermissionError()
+    for key in "abcdefgh":
+        source.add(key, 2)
+    async with parti.Worker(seen, sidecar.address, sources=[source]):
+        await stored(sidecar, lambda one: one.position == "1" and "Permission" in one.error)
+        await sidecar.split(2)
+        await stored(sidecar, lambda one: not one.epoch)
+        source.trouble = None
+        await seen.wait(8)
+    assert seen.texts == ["2"] * 8
+
+
+async def test_a_handler_that_hangs_counts_as_stalled(
+    sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("parti.feeds._limits.STUCK_LOOKS", 2)
+    source, seen = Memory(), Seen()
+    seen.gates["2"] = asyncio.Event()
+    source.add("a", 1, 2)
+    async with parti.Worker(seen, sidecar.address, sources=[source]):
+        await stored(sidecar, lambda one: one.error == "the record at 2 is still not done")
+        seen.gates["2"].set()
+        await stored(sidecar, lambda one: one.position == "2" and not one.error)
 
 
 async def test_a_worker_stops_while_its_source_is_opening(

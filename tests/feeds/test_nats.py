@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
@@ -103,7 +104,7 @@ async def test_streams_that_do_not_fit_are_refused(nats: Nats, sidecar: FakeSide
 
 
 async def test_consumers_at_their_limit_and_deleted_by_hand(
-    nats: Nats, sidecar: FakeSidecar
+    nats: Nats, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
     async def names() -> list[str]:
         return (await nats.call("CONSUMER.NAMES", "FULL"))["consumers"] or []
@@ -117,14 +118,13 @@ async def test_consumers_at_their_limit_and_deleted_by_hand(
     for name in ("a", "b"):
         request = {"stream_name": "FULL", "config": {"durable_name": name}}
         await nats.call("CONSUMER.CREATE", "FULL", request, name)
-    seen = Seen()
-    async with parti.Worker(seen, sidecar.address, sources=[nats.source("FULL")]):
+    async with parti.Worker(fenced, sidecar.address, sources=[fenced.feed(nats.source("FULL"))]):
         await stored(sidecar, lambda one: "maximum consumers" in one.error)
         for number in (1, 2):
             await delete_all()
             await nats.publish("FULL.a", number)
-            await seen.wait(number)
-    assert seen.texts == ["1", "2"]
+            await fenced.wait(number)
+    assert fenced.texts == ["1", "2"]
 
 
 async def test_a_full_stream_is_read_although_its_beginning_runs_away(
@@ -162,9 +162,9 @@ async def test_an_idle_partition_keeps_up_with_retention(nats: Nats) -> None:
 
 
 async def test_deliveries_that_are_lost_repeated_and_reordered(
-    nats: Nats, sidecar: FakeSidecar
+    nats: Nats, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
-    name, seen = await nats.stream(), Seen()
+    name = await nats.stream()
     await nats.publish(f"{name}.a", *range(40))
     plan = [(b"5", "lose"), (b"15", "repeat"), (b"25", "delay"), (b"39", "lose")]
     spoilt: set[bytes] = set()  # subscriptions: a second fault in one would not count
@@ -183,10 +183,10 @@ async def test_deliveries_that_are_lost_repeated_and_reordered(
 
     async with (
         relay(nats, spoil) as address,
-        parti.Worker(seen, sidecar.address, sources=[NatsStream(name, address)]),
+        parti.Worker(fenced, sidecar.address, sources=[fenced.feed(NatsStream(name, address))]),
     ):
-        await seen.wait(40)
-    assert (seen.by_key(), plan) == ({"a": list(range(40))}, [])
+        await fenced.wait(40)
+    assert (fenced.by_key(), plan) == ({"a": list(range(40))}, [])
 
 
 async def test_a_close_that_is_cancelled_leaves_no_socket(nats: Nats) -> None:
@@ -200,9 +200,12 @@ async def test_a_close_that_is_cancelled_leaves_no_socket(nats: Nats) -> None:
 
 
 async def insist(call: Callable[[], Awaitable[object]]) -> None:
+    patience_s = itertools.count(1)  # a call during an election is never answered
+
     async def worked() -> bool:
         try:
-            await asyncio.wait_for(call(), 2)
+            async with asyncio.timeout(next(patience_s)):
+                await call()
         except (OSError, errors.Error, ApiError, SourceError):
             return False
         return True
@@ -212,28 +215,36 @@ async def insist(call: Callable[[], Awaitable[object]]) -> None:
 
 @pytest.mark.timeout(400)
 async def test_each_of_three_servers_is_killed_and_then_two(
-    tmp_path: Path, sidecar: FakeSidecar
+    tmp_path: Path, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
     with three_nats_servers(tmp_path) as servers:
-        everywhere, seen = [one.address for one in servers], Seen()
+        everywhere = [one.address for one in servers]
         await insist(lambda: servers[0].create("R3", 1, num_replicas=3))
         for server in servers:
             await insist(partial(server.call, "STREAM.INFO", "R3"))
         stream = NatsStream("R3", everywhere)
 
         async def one_more() -> None:
-            text = str(len(set(seen.texts)))
+            text = str(len(set(fenced.texts)))
             await insist(lambda: stream.publish("a", text))
-            await eventually(lambda: text in seen.texts, f"record {text} has run", 90)
+            await eventually(lambda: text in fenced.texts, f"record {text} has run", 90)
 
-        async with parti.Worker(seen, sidecar.address, sources=[stream]):
+        async def all_are_current() -> None:
+            """A kill before that would be the loss of two copies, not of one."""
+            cluster = (await servers[0].call("STREAM.INFO", "R3"))["cluster"]
+            if [one["current"] for one in cluster.get("replicas", ())] != [True, True]:
+                raise ApiError(cluster)
+
+        async with parti.Worker(fenced, sidecar.address, sources=[fenced.feed(stream)]):
             await stored(sidecar, lambda one: one.epoch)
             await one_more()
             await insist(lambda: servers[0].edit("R3"))
+            await insist(all_are_current)
             for server in servers:
                 server.kill()
                 await one_more()
                 server.start()
+                await insist(all_are_current)
             for server in servers[:2]:
                 server.kill()
             await stored(sidecar, lambda one: one.error)
@@ -241,5 +252,5 @@ async def test_each_of_three_servers_is_killed_and_then_two(
                 server.start()
             await one_more()
     # A publisher that insists may store a record twice, so it is the sequences that are judged.
-    sequences = [int(one.position.partition("@")[0]) for one in seen.messages]
+    sequences = [int(one.position.partition("@")[0]) for one in fenced.messages]
     assert sequences == list(range(1, len(sequences) + 1))

@@ -8,6 +8,7 @@ from functools import partial
 
 import pytest
 
+from parti.feeds._settings import servers_of
 from parti.kafka import KafkaTopic
 from parti.nats import NatsStream
 from parti.redis import RedisStreams
@@ -38,3 +39,21 @@ def test_sound_urls_pass() -> None:
     REDIS("orders", "redis://127.0.0.1?password=a@b")
     REDIS("orders", "unix:///run/redis@shop/socket")
     NatsStream("orders", "shop:a@b@127.0.0.1, tls://[::1]")
+
+
+@pytest.mark.parametrize("scheme", ["SSL", "sasl_ssl"])
+def test_kafka_does_not_drop_a_wish_for_tls(scheme: str) -> None:
+    with pytest.raises(ValueError, match=f'security_protocol="{scheme.upper()}"'):
+        KafkaTopic("orders", f"{scheme}://127.0.0.1:9093")
+    KafkaTopic("orders", f"{scheme}://127.0.0.1:9093", security_protocol=scheme.upper())
+
+
+@pytest.mark.parametrize("source", [REDIS, NatsStream, KafkaTopic])
+def test_a_name_from_an_unset_variable_is_refused(source: Callable[..., object]) -> None:
+    with pytest.raises(TypeError, match="None"):
+        source(None)
+
+
+def test_servers_with_any_separator() -> None:
+    assert servers_of("a:1 b:2;c, d", "", "") == ["a:1", "b:2", "c", "d"]
+    assert servers_of("u:x;y@a,b", "", "") == ["u:x;y@a", "b"]

@@ -7,6 +7,7 @@ from typing import Final
 from tests.mutants.mutant import Mutant
 
 _FEEDS: Final = "tests/feeds/test_feeds.py::test_"
+_MEETING: Final = "tests/feeds/test_meeting.py::test_"
 _DATABASE: Final = "tests/feeds/test_database.py::test_"
 
 FEEDS: Final = (
@@ -54,6 +55,15 @@ FEEDS: Final = (
         "return None",
         "return 0",
         (_FEEDS + "messages_and_records_of_a_key_never_overlap",),
+    ),
+    Mutant(
+        "key-in-two-partitions",
+        "a direct message runs in another partition than the records of its key",
+        "parti/feeds/_meeting.py",
+        "refusal",
+        "if partition == message.partition:",
+        "if partition >= 0:",
+        (_MEETING + "a_message_is_refused_where_the_records_of_its_key_do_not_run",),
     ),
     Mutant(
         "ancestors-position-forgotten",

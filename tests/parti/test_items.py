@@ -7,7 +7,7 @@ import contextlib
 import os
 import random
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
 from subprocess import PIPE
@@ -21,6 +21,7 @@ from parti._items.names import Names
 from parti._items.runs import Job, Run
 from parti._kv import Kv
 from parti.testing import FakeSidecar
+from tests.feeds.database import Database
 from tests.manual.pages import ROOT, blocks
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
@@ -58,6 +59,12 @@ class App:
 
     async def _revoked(self, partition: int, _epoch: int) -> None:
         self.doubles += [one.name for one in self.running.values() if one.partition == partition]
+
+
+@pytest.fixture
+def database() -> Iterator[Database]:
+    with contextlib.closing(Database()) as made:
+        yield made
 
 
 @pytest.fixture
@@ -109,10 +116,19 @@ def beside(name: str, sidecar: FakeSidecar) -> str:
 
 @pytest.mark.parametrize("seed", range(3))
 async def test_items_added_removed_and_added_again_while_their_partition_moves(
-    app: App, sidecar: FakeSidecar, eventually: Eventually, seed: int
+    database: Database, app: App, sidecar: FakeSidecar, eventually: Eventually, seed: int
 ) -> None:
     chance = random.Random(seed)
     wanted: dict[str, int] = {}
+
+    async def count_up(item: parti.Item) -> None:
+        number = int(await database.take_over(item.name, item.epoch) or 0)
+        while database.write(item.name, item.epoch, str(number + 1), item.name, number):
+            number += 1
+            await asyncio.sleep(0.001)
+        app.doubles.append(item.name)
+
+    app.work = count_up
 
     async def change(name: str, step: int) -> None:
         await app.items.add(name, data=-1)
@@ -127,6 +143,9 @@ async def test_items_added_removed_and_added_again_while_their_partition_moves(
         await asyncio.gather(change(name, step), sidecar.move(sidecar.partition_of(name)))
     await eventually(lambda: {name: one.data for name, one in app.running.items()} == wanted)
     assert all(one.epoch == sidecar.epoch_of(one.partition) for one in app.running.values())
+    for name in {one.name for one in app.started}:
+        numbers = [number for key, number in database.effects if key == name]
+        assert numbers == list(range(numbers[-1] + 1))
 
 
 async def test_a_removed_item_does_not_start_at_an_owner_whose_watch_lags(

@@ -1,0 +1,65 @@
+"""What a feed costs a large cluster: commits, snapshots, and the time of a rolling update."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from parti.feeds._limits import CLUSTER_COMMITS_PER_S
+from tests.feeds.run import Run, under_load
+from tests.feeds.servers import Broker
+from tests.process.world import eventually
+
+# A hundred processes share the cores of one machine, so silence says little about one of them.
+PATIENT = ("--tick-ms=250", "--heartbeat-ms=500", "--election-ms=5000")
+SNAPSHOT_ENTRIES_PER_MEMBER = 20  # so that members start again from snapshots
+
+
+class LargeRun(Run):
+    def __init__(self, folder: Path, members: int, partitions: int, at_once: int = 1) -> None:
+        super().__init__(folder, members, partitions)
+        self._at_once = at_once  # learners; voters are replaced one by one
+        self.keys = max(partitions, 100)
+        self.positions = ("database",)  # it commits to the cluster too
+        self.flags += [
+            *PATIENT,
+            f"--snapshot-every-entries={SNAPSHOT_ENTRIES_PER_MEMBER * members}",
+        ]
+        self.snapshots: dict[str, int] = {}  # the sizes of those that were seen at m1
+
+    async def next_to_replace(self, left: list[str]) -> list[str]:
+        self.note_snapshots()
+        learners = {one.name for one in await self.member_list("m1") if one.role != "voter"}
+        return [name for name in left if name in learners][: self._at_once] or left[:1]
+
+    def note_snapshots(self) -> bool:
+        for one in self.cluster.files.data_directory("m1").glob("snapshot-*"):
+            with contextlib.suppress(FileNotFoundError):
+                self.snapshots[one.name] = one.stat().st_size
+        return bool(self.snapshots)
+
+
+async def measure(run: LargeRun, broker: Broker, steady_s: float, **load: int) -> dict[str, float]:
+    """Raises if a record was lost, repeated or out of order, or if commits pass their limit."""
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(run.size))  # for restarts
+    async with under_load(run, [broker], **load):
+        began, published = time.monotonic(), run.published
+        before = await run.metric("m1", "parti_kv_revision")
+        await asyncio.sleep(steady_s)
+        commits = await run.metric("m1", "parti_kv_revision") - before
+        seconds = time.monotonic() - began
+        assert commits <= CLUSTER_COMMITS_PER_S * seconds + run.size
+        figures = {
+            "records/s": (run.published - published) / seconds,
+            "commits/s": commits / seconds,
+        }
+        await eventually(run.note_snapshots, "there is a snapshot", 90)
+        figures["s for a rolling update"] = await run.rolling_update()
+    return figures | {
+        "snapshots seen": len(run.snapshots),
+        "kB in the largest": max(run.snapshots.values()) / 1000,
+        "records, each with one effect and in order": run.published,
+    }
