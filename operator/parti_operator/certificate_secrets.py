@@ -66,7 +66,7 @@ class CertificateSecrets:
             given_serves = held.seen.given is None or not held.seen.given.problem
             is_new = given_serves and self._wall_ms() - held.at_ms < READ_AGAIN_MS
             same = (held.seen.authorities, _name(held.seen.given)) == (authorities, given)
-            if is_new and same and held.mounted == mounted and mounted not in held.forbidden:
+            if is_new and same and held.mounted == mounted and held.seen.mounted_serves:
                 return held.seen
         held = await self._read(ref, given, mounted)
         held.seen = self._seen(ref, held, given, authorities)
@@ -84,9 +84,7 @@ class CertificateSecrets:
         seen = held.seen
         secret = held.objects.get(mounted)
         if mounted != seen.member.name or mounted == _name(seen.given):
-            if secret is None or self._secret_seen(ref, held, mounted).problem:
-                return None
-            return _as_person(secret)
+            return _as_person(secret) if secret is not None and seen.mounted_serves else None
         if secret is None or seen.member.problem or not seen.authorities:
             return None
         signs = seen.member.issuer if seen.member.issuer in seen.authorities else ""
@@ -145,6 +143,9 @@ class CertificateSecrets:
             member=self._secret_seen(ref, held, member),
             admin=self._secret_seen(ref, held, admin),
             given=self._secret_seen(ref, held, given, ours=False) if given else None,
+            mounted_serves=not (
+                held.mounted and self._secret_seen(ref, held, held.mounted).problem
+            ),
         )
 
     def _secret_seen(

@@ -174,6 +174,7 @@ class TlsSeen:
     admin: SecretSeen
     given: SecretSeen | None = None  # the one that the spec names
     mounted: str | None = None  # by the members; "": none. None: no StatefulSet or pod tells
+    mounted_serves: bool = True  # the operator could read that Secret, and its files fit
     has_orphans: bool = False  # pods of a deleted StatefulSet: they run, and nobody asks them
 
 

@@ -66,6 +66,22 @@ def test_a_running_cluster_leaves_a_persons_secret(tls: Any, modes: list[str]) -
     rig.play(script)
 
 
+def test_a_secret_that_was_deleted_too_early_is_asked_for() -> None:
+    """Kubelets bring no new mode into a volume whose Secret is gone."""
+    rig = TlsRig()
+
+    async def script() -> None:
+        await begun_with_a_persons_secret(rig)
+        data = rig.secret("mine")["data"]
+        rig.kube.remove(SECRET, "shop", "mine")
+        rig.change(tls={"secretName": None, "enabled": False})
+        await rig.until(lambda: rig.condition() == ("False", "SecretMissing"), "said")
+        rig.kube.put({**of_a_person(), "data": data})
+        await rig.until(lambda: rig.world.modes[-1] == "prefer", "on its way")
+
+    rig.play(script)
+
+
 def test_members_keep_their_secret_when_the_usual_name_becomes_free() -> None:
     rig = TlsRig()
 

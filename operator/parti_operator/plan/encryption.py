@@ -73,6 +73,9 @@ def plan_encryption(look: Look) -> Encryption:
     reason, message = _told(look, mode, goal)
     if secret == tls.member.name and not tls.authorities:
         complete, reason, message = False, "NoRights", f"no certificate is renewed: {_NO_RIGHTS}"
+    elif secret != tls.member.name and not tls.mounted_serves and goal != TlsMode.PREFER:
+        message = f"pods mount the Secret {secret}: restore it, and let the operator read it"
+        complete, reason = False, "SecretMissing"
     changes_ca = secret == tls.member.name and len(tls.member.authorities) > 1
     return Encryption(
         secret=secret,

@@ -185,12 +185,17 @@ def _may_answer_yet(look: Look, pod: PodSeen) -> bool:
     """It runs, for all that Kubernetes knows, and has only not answered this time."""
     if look.sidecar(pod) is not None or pod.deleting or not pod.node:
         return False
-    if pod.trouble is not None and pod.trouble.container in ("", names.SIDECAR_CONTAINER):
-        return False
-    if pod.creating_since and look.since_ms(pod.creating_since) >= CREATING_MS_MAX:
+    if sidecar_cannot_start(look, pod):
         return False
     nodes = look.observed.nodes
     return nodes is None or (pod.node in nodes and nodes[pod.node].state is NodeState.READY)
+
+
+def sidecar_cannot_start(look: Look, pod: PodSeen) -> bool:
+    """It fails, or its pod has waited long for a volume or a Secret."""
+    if pod.trouble is not None and pod.trouble.container in ("", names.SIDECAR_CONTAINER):
+        return True
+    return bool(pod.creating_since) and look.since_ms(pod.creating_since) >= CREATING_MS_MAX
 
 
 def _survivor(look: Look) -> tuple[PodSeen, SidecarSeen] | None:

@@ -30,6 +30,7 @@ from parti_operator.names import EventReason
 from parti_operator.observed import Intent, MemberSeen, PodSeen, Role
 from parti_operator.plan.look import Look
 from parti_operator.plan.progress import progress, stall_after_ms
+from parti_operator.plan.quorum import sidecar_cannot_start
 from parti_operator.plan.release import turn_begun
 from parti_operator.plan.together import (
     has_no_vote,
@@ -128,7 +129,7 @@ def _mend(look: Look) -> DeletePod | None:
     if look.spec.storage.ephemeral:
         return None
     for pod in look.desired_pods:
-        broken = pod.trouble is not None and pod.trouble.container in ("", names.SIDECAR_CONTAINER)
+        broken = sidecar_cannot_start(look, pod)
         if broken and look.sidecar(pod) is None and is_outdated(look, pod) and not pod.deleting:
             return DeletePod(pod.name, pod.uid)
     return None

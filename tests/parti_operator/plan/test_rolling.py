@@ -438,6 +438,8 @@ def test_without_a_leader_a_sidecar_that_cannot_run_gets_the_newest_revision() -
     assert mended(sidecars=alone) == DeletePod("orders-2", "pod-2")
     assert mended(sidecars={**alone, "orders-2": sidecar(2)}) is None
     assert mended(sidecars=alone, trouble=application) is None
+    assert mended(sidecars=alone, trouble=None, creating_since=ago(1_000)) is None
+    assert mended(sidecars=alone, trouble=None, creating_since=ago(3_600_000)) is not None
     assert mended(sidecars=alone, revision=NEWEST) is None
     assert mended(sidecars=alone, deleting=True) is None
     assert mended(sidecars=alone, spec={"storage": {"ephemeral": True}}) is None
