@@ -226,7 +226,8 @@ async def test_an_item_outlives_a_busy_loop_whose_lease_was_renewed() -> None:
 async def test_a_failing_item_is_called_again_and_one_that_returns_is_not(
     app: App, sidecar: FakeSidecar, eventually: Eventually, caplog: pytest.LogCaptureFixture
 ) -> None:
-    errors = [asyncio.CancelledError(), OSError("no database")]
+    group = BaseExceptionGroup("of its tasks", [asyncio.CancelledError()])
+    errors = [group, asyncio.CancelledError(), OSError("no database")]
 
     async def work(_item: parti.Item) -> None:
         if errors:
@@ -234,13 +235,13 @@ async def test_a_failing_item_is_called_again_and_one_that_returns_is_not(
 
     app.work = work
     await app.items.add("a")
-    await eventually(lambda: len(app.started) == 3 and not app.running)
+    await eventually(lambda: len(app.started) == 4 and not app.running)
     await app.items.add_many(["a", later := beside("a", sidecar)])
     await eventually(lambda: app.started[-1].name == later)
-    assert (len(app.started), app.worker.counts.item_failures) == (4, 2)
+    assert (len(app.started), app.worker.counts.item_failures) == (5, 3)
     assert "no database" in caplog.text
     await sidecar.move(sidecar.partition_of("a"))
-    await eventually(lambda: len(app.started) == 6)
+    await eventually(lambda: len(app.started) == 7)
 
 
 async def test_a_swallowed_cancellation_is_repeated(

@@ -99,7 +99,7 @@ class Run:
         """Call the application; tell whether it returned."""
         try:
             await self._job.function(self._item)
-        except (Exception, asyncio.CancelledError) as error:
+        except (Exception, BaseExceptionGroup, asyncio.CancelledError) as error:
             if isinstance(error, asyncio.CancelledError) and self.task.cancelling():
                 raise
             self._job.failed(self._item, error)
