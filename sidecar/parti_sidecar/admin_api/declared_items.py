@@ -14,7 +14,7 @@ from parti_kv.commands import Op
 from parti_kv.store import KvStore
 from parti_kv.txn import Action, Txn, TxnOp
 from parti_proto import admin_pb2
-from parti_shard.errors import Reason, refuse
+from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_sidecar.kv_api.calls import KvCalls, Write
 
 
@@ -33,7 +33,13 @@ async def declare_items(
         actions += Action(TxnOp.PUT, key, wanted[key]), Action(TxnOp.PUT, items.mark_of(key))
     for start in range(0, len(actions), items.BATCH_ITEMS):
         txn = Txn(then=tuple(actions[start : start + items.BATCH_ITEMS]))
-        await calls.write(Write(Op.TXN, b"", txn=txn), timeout_ms)
+        try:
+            await calls.write(Write(Op.TXN, b"", txn=txn), timeout_ms)
+        except PartiError as error:
+            if not start:
+                raise
+            text = f"{error}; {start // 2} of {len(actions) // 2} changes were made"
+            raise PartiError(Failure(error.failure.reason, Executed.UNKNOWN, text)) from error
     return admin_pb2.DeclareItemsReply(written=len(written), removed=len(removed))
 
 

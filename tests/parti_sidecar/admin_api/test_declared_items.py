@@ -7,7 +7,7 @@ import pytest
 import parti
 from parti.testing import FakeSidecar
 from parti_proto.admin_pb2 import DeclaredItem, DeclareItemsRequest
-from parti_shard.errors import PartiError
+from parti_shard.errors import Executed, PartiError, Reason, refuse
 from parti_sidecar.admin_api.declared_items import declare_items
 from parti_sidecar.kv_api.calls import KvCalls
 
@@ -52,3 +52,17 @@ async def test_a_wrong_list_changes_nothing(items: list[DeclaredItem], words: st
     with pytest.raises(PartiError, match=words):
         await declare(fake, DeclaredItem(set="a", name="good"), *items)
     assert fake.store.revision == 0
+
+
+async def test_a_list_that_is_refused_half_way_is_not_called_undone() -> None:
+    class FullSoon(KvCalls):
+        async def write(self, *arguments: object) -> object:
+            if fake.store.revision:
+                refuse(Reason.OVERLOADED, "full")
+            return await super().write(*arguments)
+
+    request = DeclareItemsRequest(items=[DeclaredItem(set="a", name=str(n)) for n in range(100)])
+    async with FakeSidecar() as fake:
+        with pytest.raises(PartiError, match="full; 64 of 100 changes") as raised:
+            await declare_items(FullSoon(fake.store), request, 0)
+    assert raised.value.failure.executed is Executed.UNKNOWN
