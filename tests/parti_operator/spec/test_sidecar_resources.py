@@ -6,8 +6,10 @@ from typing import Any
 
 import pytest
 
+from parti_operator.kube_api import STATEFUL_SET
 from parti_operator.spec.sidecar_resources import DEFAULTS, filled
 from tests.parti_operator.defaults import cluster_spec, crd_schema
+from tests.parti_operator.rig import Rig
 
 CASES: dict[str, tuple[dict[str, Any], dict[str, Any], dict[str, Any]]] = {
     # given -> requests, limits
@@ -49,3 +51,18 @@ def test_the_defaults_are_those_of_the_crd() -> None:
     sidecar = crd_schema()["properties"]["spec"]["properties"]["sidecar"]
     fields = sidecar["properties"]["resources"]["properties"]
     assert {name: field["default"] for name, field in fields.items()} == DEFAULTS
+
+
+def test_pods_that_ask_for_more_cpu_keep_their_memory() -> None:
+    rig = Rig()
+
+    async def script() -> None:
+        run = await rig.operator()
+        rig.create(sidecar={"resources": {"requests": {"cpu": "250m"}}})
+        await rig.until(lambda: rig.is_settled(3), "ready")
+        await run.end()
+
+    rig.play(script)
+    [pods] = rig.kube.all(STATEFUL_SET)
+    [sidecar] = pods["spec"]["template"]["spec"]["initContainers"]
+    assert sidecar["resources"]["requests"] == {"cpu": "250m", "memory": "128Mi"}
