@@ -135,16 +135,17 @@ def test_the_admin_of_a_namespace_holds_all_that_the_roles_in_it_grant(name: str
     for role in (one for one in chart.rendered({}) if one["kind"] == "ClusterRole"):
         assert any("aggregate-to-" in label for label in role["metadata"]["labels"])
         held |= rights_of(role["rules"])  # `admin` covers `edit` and `view`
-    assert operator_rights(chart.MATRIX[name]) - held == set()
+    assert operator_rights({**chart.MATRIX[name], "rbac": {"aggregate": False}}) - held == set()
 
 
 def test_podmonitors_may_be_made_where_somebody_may_grant_that() -> None:
     def verbs(values: dict[str, object]) -> set[str]:
         return {verb for _, resource, verb in operator_rights(values) if resource == "podmonitors"}
 
-    assert verbs({}) == set()
-    assert "create" in verbs({"rbac": {"podMonitors": True}})
-    assert "create" in verbs({"watch": {"all": True}})
+    assert "create" in verbs({})
+    assert verbs({"rbac": {"aggregate": False}}) == set()
+    assert "create" in verbs({"rbac": {"aggregate": False, "podMonitors": True}})
+    assert "create" in verbs({"watch": {"all": True}, "rbac": {"aggregate": False}})
     assert verbs({"watch": {"all": True}, "rbac": {"podMonitors": False}}) == set()
 
 
