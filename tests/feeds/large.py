@@ -15,7 +15,10 @@ from tests.process.world import eventually
 
 # A hundred processes share the cores of one machine, so silence says little about one of them.
 PATIENT = ("--tick-ms=250", "--heartbeat-ms=500", "--election-ms=5000")
-SNAPSHOT_ENTRIES_PER_MEMBER = 20  # so that members start again from snapshots
+SNAPSHOT_ENTRIES_PER_MEMBER = 10  # so that members start again from snapshots
+# Every member applies every commit. At their own pace fifty take all of two cores, and the leader
+# gets too little to answer members that come back. The commits of handovers are not slowed.
+COMMITS_PER_S_IN_UPDATE = 3
 
 
 class LargeRun(Run):
@@ -57,6 +60,7 @@ async def measure(run: LargeRun, broker: Broker, steady_s: float, **load: int) -
             "commits/s": commits / seconds,
         }
         await eventually(run.note_snapshots, "there is a snapshot", 90)
+        run.ledger.commit_every_s = run.size // COMMITS_PER_S_IN_UPDATE
         figures["s for a rolling update"] = await run.rolling_update()
     return figures | {
         "snapshots seen": len(run.snapshots),

@@ -32,6 +32,7 @@ class Ledger:
         self.tallies: dict[str, Tally] = {}
         self.fault = "start"
         self.fatal: tuple[str, str] | None = None  # a member's worker dies in its next such call
+        self.commit_every_s = 0  # told to workers with each effect; 0: as they choose
         self.slow: dict[str, float] = {}  # by feed: the seconds that its next handler takes
 
     async def answer(self, member: str, verb: str, *arguments: Any) -> object:
@@ -50,4 +51,4 @@ class Ledger:
             if feed.endswith("database") and not self.database.write(*arguments):
                 return False
             self.tallies[feed].count(*arguments[3:], self.fault)
-        return True
+        return {"commit_every_s": self.commit_every_s}

@@ -15,7 +15,7 @@ from typing import Any
 import uvloop
 
 import parti
-from parti.feeds import Feed
+from parti.feeds import Feed, _limits
 from tests.feeds.sources import source_of
 from tests.process.line import Line
 
@@ -31,6 +31,8 @@ async def main(port: str, sources: str, *positions: str) -> None:
             await asyncio.sleep(answer)
         if not answer:
             raise PermissionError("fenced")
+        if every_s := answer["commit_every_s"]:
+            _limits.COMMIT_EVERY_S_MIN = _limits.COMMIT_EVERY_S_MAX = every_s
 
     async def on_assigned(partition: int, epoch: int, lineage: parti.Lineage) -> None:
         await line.call("assigned")
