@@ -131,14 +131,21 @@ def make_server(
     patient: bool = False,
     receives_bytes_max: int = MESSAGE_BYTES_MAX,
     connections_max: int = CONNECTIONS_MAX,
+    sheds: bool = False,
 ) -> grpc.aio.Server:
     """Give a server without addresses. Keep the reference: a forgotten server shuts down.
 
     Whoever connects beyond `connections_max`, counted for each address, is hung up on.
+
+    gRPC takes up calls one by one, also those whose callers have given up. Once that queue is
+    longer than the deadline of callers who try again, none is answered any more. A server that
+    `sheds` drops the calls that have waited in it for a second.
     """
     options = dict([*_SERVER, *_ping_timeout(patient=patient)])
     options["grpc.max_receive_message_length"] = receives_bytes_max
     options["grpc.max_allowed_incoming_connections"] = connections_max
+    if sheds:
+        options["grpc.server_max_unrequested_time_in_server"] = 1
     return grpc.aio.server(options=list(options.items()))
 
 

@@ -173,7 +173,8 @@ class ApiServers:
         stream_port = settings.advertise_stream_port or split_address(streams)[1]
         peer = PeerService(host, meter, calls, stream_port)
         peer_server = await self._serve(
-            make_server(patient=True, connections_max=limits.peer_calls),  # for snapshots
+            # Patient for snapshots; it sheds because all members dial a leader at once.
+            make_server(patient=True, sheds=True, connections_max=limits.peer_calls),
             {PEER: peer, ADMIN: admin},
             who,
         )
