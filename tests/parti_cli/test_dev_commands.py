@@ -83,6 +83,7 @@ from parti_cli.main import root
 dev.DevCluster.workers_ended.__kwdefaults__["timeout_s"] = 60.0  # the signal comes before
 dev.DevCluster = partial(dev.DevCluster, sidecar_command={_STUB!r})
 signal.signal(signal.SIGINT, signal.SIG_IGN)  # as for what a script starts with &
+signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
 root()
 """
     command = [sys.executable, "-c", program, "dev", "up", "-n", "2", "--worker", _SLEEP]
