@@ -104,6 +104,8 @@ def test_a_split_and_other_items_replace_no_pod(
     assert weights_of_regions(world) == {"eu": 2, "asia": 1}
     monkeypatch.setenv("PATH", str(programs.programs_folder()), prepend=":")
     where = [f"--kubeconfig={world.kubectl.kubeconfig}", f"--namespace={world.kubectl.namespace}"]
+    listed = CliRunner().invoke(plugin, ["items", NAME, "list", "regions", *where])
+    assert (listed.exit_code, "asia" in listed.output) == (0, True), listed.output
     with world.scenario("kubectl parti split to 256", graceful=True):
         done = CliRunner().invoke(plugin, ["split", NAME, "256", "--yes", *where])
         assert done.exit_code == 0, done.output
