@@ -19,7 +19,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
-from itertools import islice, takewhile
+from itertools import takewhile
 
 from msgspec.structs import replace
 
@@ -27,7 +27,7 @@ from parti_kv.store import KvStore
 from parti_shard.ids import NO_MEMBER, Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.leader.debounce import Coalescing
 from parti_shard.leader.load_meter import LoadMeter
-from parti_shard.leader.proposals import GRANTS_AT_ONCE, Proposals, entries, moves_at_once
+from parti_shard.leader.proposals import GRANTS_AT_ONCE, Proposals, cost, entries, moves_at_once
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, judge, may_be_urgent, receivers
 from parti_shard.placement.item_weights import ItemWeights
@@ -352,12 +352,14 @@ class Coordinator:
         ended = frozenset(over)
         plan = self._make_plan(ended)
         commands: list[Command] = [ExpireSession(session) for session in over]
+        room = GRANTS_AT_ONCE - len(commands)
         for move in plan.orphans:
             if self._table.session[move.partition] in ended and move.target:
                 if isinstance(self._proposals.of(move.partition), Grant):
                     continue
                 commands.append(self._grant(move.partition, move.target, Cause.EXPIRED))
-                if len(commands) >= GRANTS_AT_ONCE:
+                room -= cost(self._table, (move.partition,))
+                if room <= 0:
                     break  # the expiry frees the rest, and they follow as orphans
         self.stats.expired += len(over)
         self._tell(now_ms, f"expires sessions {over} with {len(commands) - len(over)} grants")
@@ -375,9 +377,9 @@ class Coordinator:
         homeless = {p: cause for p, cause in answers.items() if isinstance(cause, Cause)}
         if homeless or not self._free:
             self._homes.clear()
-        if self._receivers and self._proposals.room:
-            free = (p for p in sorted(self._free) if self._proposals.of(p) is None)
-            homeless.update(dict.fromkeys(islice(free, self._proposals.room), Cause.ORPHAN))
+        if self._receivers and self._free:
+            free = self._proposals.portion(self._table, self._free)
+            homeless.update(dict.fromkeys(free, Cause.ORPHAN))
         if homeless:
             commands.extend(self._house(homeless))
             self.stats.orphans_placed += len(homeless)
@@ -416,7 +418,7 @@ class Coordinator:
         table, targets = self._table, self._homes
         if not homeless.keys() <= targets.keys():
             targets = self._make_plan(released=homeless.keys()).targets
-            self._homes = targets if len(self._free) > GRANTS_AT_ONCE else {}
+            self._homes = targets if cost(table, self._free) > GRANTS_AT_ONCE else {}
         commands: list[Command] = []
         for partition, cause in homeless.items():
             target = targets.get(partition, NO_MEMBER)

@@ -7,7 +7,7 @@ harmless, since every command names the epoch that it expects.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from itertools import takewhile
 
 from parti_shard.ids import NO_MEMBER, PartitionId, SessionId
@@ -40,10 +40,19 @@ class Proposals:
     def moving(self) -> int:
         return self._moving
 
-    @property
-    def room(self) -> int:
-        """How many more orphans may be granted now."""
-        return max(0, GRANTS_AT_ONCE - len(self._partitions))
+    def portion(self, table: TableState, free: set[PartitionId]) -> list[PartitionId]:
+        """Return the orphans to grant now. The last may exceed the limit: a parent goes whole."""
+        room = GRANTS_AT_ONCE - cost(table, self._partitions)
+        found: list[PartitionId] = []
+        if room <= 0:
+            return found
+        for partition in sorted(free):
+            if partition not in self._partitions:
+                found.append(partition)
+                room -= cost(table, (partition,))
+                if room <= 0:
+                    break
+        return found
 
     def add(self, commands: Iterable[Command], now_ms: int) -> None:
         until_ms = now_ms + PROPOSAL_DEADLINE_MS
@@ -99,6 +108,14 @@ def entries(commands: list[Command]) -> Iterable[list[Command]]:
     """Cut a batch that is too long for one entry; an expiry stays with the first grants."""
     for start in range(0, len(commands), COMMANDS_MAX):
         yield commands[start : start + COMMANDS_MAX]
+
+
+def cost(table: TableState, partitions: Collection[PartitionId]) -> int:
+    """Count these partitions and the unborn children that are granted with them."""
+    if not table.splits.pending:
+        return len(partitions)
+    children = table.partitions // table.splits.counts[-2] - 1
+    return len(partitions) + children * len(table.splits.pending.intersection(partitions))
 
 
 def moves_at_once(table: TableState) -> int:

@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+import pytest
 from msgspec.structs import replace
 
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.leader.explain import explain
 from parti_shard.leader.proposals import GRANTS_AT_ONCE
-from parti_shard.state_machine.commands import Intent, Raise, Revoke, SetIntent, SetPolicy, Split
-from tests.parti_shard.leader.test_coordinator import POLICY, Scene, settled
+from parti_shard.state_machine.commands import (
+    Grant,
+    Intent,
+    Raise,
+    Revoke,
+    SetIntent,
+    SetPolicy,
+    Split,
+)
+from tests.parti_shard.leader.test_coordinator import POLICY, TIMES, Scene, settled
 
 
 def splitting(intent: Intent = Intent.NONE) -> Scene:
@@ -59,3 +68,33 @@ def test_a_large_factor_divides_fewer_parents_at_once() -> None:
     scene = settled()
     scene.apply([Raise(2), Split(4 * GRANTS_AT_ONCE)])
     assert len(scene.turn()) == 1
+
+
+@pytest.mark.parametrize(("parents", "factor"), [(32, 512), (4, GRANTS_AT_ONCE + 1)])
+def test_a_failover_divides_parents_in_portions(parents: int, factor: int) -> None:
+    scene = settled(parents)
+    scene.apply([Raise(2), Split(parents * factor)])
+    scene.now_ms += 2 * TIMES.ttl_ms
+    scene.renew(1)
+    plans = set()
+    left = parents // 2
+    while left:
+        portion = scene.turn()
+        grants = sum(isinstance(each, Grant) for each in portion)
+        assert 0 < grants * factor <= max(factor, GRANTS_AT_ONCE)
+        assert scene.turn() == [], "the next portion waits until this one is applied"
+        scene.apply(portion)
+        plans.add(scene.coordinator.stats.plans)
+        left -= grants
+    assert len(plans) == 2, "the leader plans for the expiry, and once for all that it left"
+
+
+def test_divided_partitions_fail_over_together_while_other_parents_wait() -> None:
+    scene = settled()
+    scene.apply([Raise(2), Split(GRANTS_AT_ONCE)])
+    scene.renew(2, tuple((p, scene.table.epoch[p]) for p in range(4) if scene.table.owner[p] == 2))
+    scene.apply(scene.turn())
+    scene.now_ms += 2 * TIMES.ttl_ms
+    scene.renew(1)
+    assert scene.table.splits.pending
+    assert sum(isinstance(each, Grant) for each in scene.turn()) == GRANTS_AT_ONCE // 2
