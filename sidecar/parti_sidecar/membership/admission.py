@@ -96,5 +96,10 @@ def _check_sender_fits(member: Member) -> None:
     table = member.table
     if sum(is_sender(record.name) for record in table.members.values()) >= SENDERS_MAX:
         refuse(Reason.OVERLOADED, f"this cluster has {SENDERS_MAX} senders, which is the limit")
-    if table.level == FIRST_LEVEL and any(map(member.leadership.raising.is_old, table.members)):
-        refuse(Reason.CONFLICT, "a member runs parti 0.1, which would give a sender a vote")
+    if table.level != FIRST_LEVEL:
+        return
+    for each, record in table.members.items():
+        # This leader may never have heard a member that is away; the table has its last version.
+        if member.leadership.raising.is_old(each) or record.version.startswith("0.1."):
+            text = f"{record.name} last ran parti 0.1, which would give a sender a vote"
+            refuse(Reason.CONFLICT, f"{text}: upgrade it, or remove it from the cluster")

@@ -15,8 +15,8 @@ from parti_sidecar.admin_api.service import _check_others_stay
 from parti_sidecar.config.kinds import LABEL, BadValueError
 from parti_sidecar.config.settings import Role
 from parti_sidecar.host.host import Applicant
-from parti_sidecar.membership import admission
-from tests.parti_sidecar.driver_world import DriverWorld, applicant, drivers
+from parti_sidecar.membership import admission, initial_state
+from tests.parti_sidecar.driver_world import DriverWorld, applicant, drivers, until
 
 
 @pytest.fixture
@@ -75,3 +75,23 @@ async def test_a_sender_that_is_away_does_not_hold_the_level_back(world: DriverW
     await run.driver.membership.admit(sender(5))
     await run.driver.membership.admit(applicant(6))
     assert [each.member for each in run.member.leadership.raising.holdups()] == [6]
+
+
+async def test_a_new_leader_knows_by_the_table_whether_an_absent_member_is_old(
+    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run = await world.found()
+
+    async def come_and_go(version: str) -> None:
+        monkeypatch.setattr(initial_state, "VERSION", version)
+        other = await world.start(2, join=("127.0.0.1:6001",))
+        await until(lambda: not other.driver.ready_missing())
+        await world.stop(2)
+        await until(lambda: not run.member.table.members[MemberId(2)].session)
+        run.member.leadership.raising.forget(MemberId(2))  # as a restart of the leader does
+
+    await come_and_go("0.1.0")
+    with pytest.raises(PartiError, match=r"m2 last ran parti 0\.1"):
+        await run.driver.membership.admit(sender(5))
+    await come_and_go("0.10.0")
+    await run.driver.membership.admit(sender(5))
