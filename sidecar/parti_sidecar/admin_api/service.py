@@ -59,7 +59,7 @@ from parti_sidecar.host.host import Host
 from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.membership.drain import remaining
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
-from parti_sidecar.rpc.deadlines import timeout_ms_of
+from parti_sidecar.rpc.deadlines import ROUNDING_SHARE, timeout_ms_of
 from parti_sidecar.rpc.doors import Doors
 from parti_sidecar.traffic.survey import Survey
 
@@ -334,7 +334,8 @@ def _prepare_timeout_s(remaining_s: float | None) -> float:
     """So long that the caller still hears what remains."""
     if remaining_s is None:
         return PREPARE_TIMEOUT_MS / 1000
-    return max(remaining_s - PREPARE_MARGIN_MS / 1000, remaining_s / 2)
+    margin_s = PREPARE_MARGIN_MS / 1000 + remaining_s / ROUNDING_SHARE
+    return max(remaining_s - margin_s, remaining_s / 2)
 
 
 def _unless_leader_away(error: PartiError) -> None:
