@@ -27,6 +27,7 @@ __all__ = ["AdminConnection", "AppConnection"]
 
 _Reply = TypeVar("_Reply")
 _PROBE_TIMEOUT_S = 2.0
+_TIMEOUT_S_MAX = 3_650 * 86_400.0  # gRPC takes a deadline centuries away for one that has passed
 # By gRPC, or by this program for a stream that does not begin.
 _TIME_IS_OVER = frozenset({grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED})
 _OPTIONS = [
@@ -56,7 +57,7 @@ class _Connection:
 
     def __init__(self, address: str, timeout_s: float) -> None:
         self.address = address
-        self._timeout_s = timeout_s
+        self._timeout_s = min(timeout_s, _TIMEOUT_S_MAX)
         self.channel = self._open()
 
     def _open(self) -> grpc.Channel:

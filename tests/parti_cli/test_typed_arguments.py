@@ -80,3 +80,9 @@ def test_dashes_of_a_web_page_are_named(
         main.main()
     assert ended.value.code == 2
     assert "\u2014timeout begins with a dash of Word or a web page" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("typed", ["inf", "9999999999"])
+def test_an_endless_timeout_is_not_over_at_once(run: Run, typed: str) -> None:
+    ended = run("members", "--timeout", typed)
+    assert (ended.exit_code, ended.stderr) == (0, "")
