@@ -46,6 +46,7 @@ def read_json(text: str, where: str) -> Any:
 
 
 def _rows(text: str) -> _Rows:
+    text = _without_opening_comments(text)
     lines = [
         (f"line {number}", trimmed(line))
         for number, line in enumerate(text.split("\n"), 1)
@@ -54,17 +55,44 @@ def _rows(text: str) -> _Rows:
     first = lines[0][1] if lines else ""
     if first.startswith("["):
         return ((f"entry {at}", one) for at, one in enumerate(read_json(text, "the list"), 1))
+    if first == "{":
+        return iter([(lines[0][0], read_json(text, "the object"))])
     if first.startswith("{"):
         return ((where, read_json(line, where)) for where, line in lines)
+    if _is_laid_out(first, lines[1][1] if len(lines) > 1 else ""):
+        raise ValueError(
+            f"{lines[0][0]} begins a table that is laid out with spaces: save it as CSV or JSON, "
+            "as `parti items list -o json` does"
+        )
     for separator in _SEPARATORS:
         if "name" in (bare(title).lower() for title in first.split(separator)):
             return _table(text, separator)
     return _names(lines)
 
 
+def _is_comment(line: str) -> bool:
+    return line == "#" or line.startswith("# ")
+
+
+def _without_opening_comments(text: str) -> str:
+    """The other lines keep their numbers."""
+    lines = text.split("\n")
+    for at, line in enumerate(map(trimmed, lines)):
+        if line and not _is_comment(line):
+            return "\n" * at + "\n".join(lines[at:])
+    return ""
+
+
+def _is_laid_out(first: str, second: str) -> bool:
+    """Whether a table for people begins so: our own titles, or underlined ones of PowerShell."""
+    titles = set(first.lower().split(" ")) - {""}
+    underlined = "----" in second and not second.strip("- ")
+    return "name" in titles and (underlined or {"name"} < titles <= _COLUMNS | _LISTED)
+
+
 def _names(lines: list[tuple[str, str]]) -> _Rows:
     for where, line in lines:
-        if line == "#" or line.startswith("# "):
+        if _is_comment(line):
             continue
         if bare(line) == line and any(separator in line for separator in _SEPARATORS):
             raise ValueError(

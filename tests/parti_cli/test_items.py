@@ -32,6 +32,7 @@ async def run(fake: FakeSidecar, line: str, stdin: str | bytes | None = None) ->
     [
         'name,weight\n"Müller, Inc.",1200\n007,\n',
         "\nWeight ; NAME ;\n1 200;Müller, Inc.;\n;;\n1,0;007",
+        "# tenants\n#\n\nname;weight\nMüller, Inc.;1200\n007",
         "sep=;\nname;weight\nMüller, Inc.;1200\n007",
         '#TYPE Tenant\n"Name","Weight"\n"Müller, Inc.","1200"\n"007","1"',
         ',name,weight\n0,"Müller, Inc.",1200.0\n1,007,1.0',
@@ -42,6 +43,19 @@ async def run(fake: FakeSidecar, line: str, stdin: str | bytes | None = None) ->
 )
 def test_the_same_items_however_they_were_saved(text: str) -> None:
     assert read_items(text) == [ItemSpec("Müller, Inc.", 1200), ItemSpec("007")]
+
+
+def test_a_header_below_a_comment_is_no_item() -> None:
+    assert read_items("# tenants\nname\na\n") == [ItemSpec("a")]
+
+
+def test_one_object_may_take_several_lines() -> None:
+    """PowerShell writes a list of one so."""
+    assert read_items('{\n  "Name": "a",\n  "Weight": 2\n}\n') == [ItemSpec("a", 2)]
+
+
+def test_a_name_may_hold_the_word_name() -> None:
+    assert read_items("name server\ndata") == [ItemSpec("name server"), ItemSpec("data")]
 
 
 def test_a_name_on_each_line() -> None:
@@ -63,6 +77,11 @@ def test_a_name_on_each_line() -> None:
         ("name,weight\na,1\na,2", "line 3: 'a' is listed before"),
         ("name,data\na,{", "line 2: the data is not JSON"),
         ('name\n"a\nb', "unexpected end"),
+        ("# tenants\nname,weight\na,0", "line 3: the weight of 'a'"),
+        ("NAME  WEIGHT  PARTITION  OWNER  DATA\na     1       3          m1     -", "laid out"),
+        ("name weight\na 2", "line 1 begins a table that is laid out"),
+        ("\nName\n----\na", "line 2 begins a table that is laid out"),
+        ("Id Name\n-- ----\n 1 a", "laid out"),
         ("[[]]", r"entry 1: \[\] is not a name"),
     ],
 )
