@@ -7,6 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import grpc
 import pytest
@@ -210,3 +211,11 @@ def test_every_command_has_help(run: Run) -> None:
     assert len(names) >= 26
     for name in names:
         assert run(name, "--help").exit_code == 0, name
+
+
+def test_a_script_that_may_not_be_run_is_not_called_missing(run: Run, tmp_path: Path) -> None:
+    script = tmp_path / "report.sh"
+    script.write_text("#!/bin/sh\n")
+    ended = run("lock", "nightly", str(script))
+    assert ended.exit_code == 1
+    assert "it is not executable" in ended.stderr

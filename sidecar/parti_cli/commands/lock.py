@@ -66,7 +66,9 @@ def lock(
     if settings.as_json:
         raise UsageError("a lock prints nothing of its own: there is no JSON")
     if shutil.which(command[0]) is None:
-        raise CliError(f"cannot run {command[0]}: there is no such program")
+        exists = shutil.which(command[0], os.F_OK)
+        why = "it is not executable (chmod +x)" if exists else "there is no such program"
+        raise CliError(f"cannot run {command[0]}: {why}")
     _wait_for_sidecar(settings)
     try:
         code = asyncio.run(_run(settings, name, command, ttl=ttl, wait=not no_wait, wait_s=wait_s))
