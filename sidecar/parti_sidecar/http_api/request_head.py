@@ -15,6 +15,7 @@ CHUNKED = -1  # in place of a body's length
 
 _TOKEN = r"[\w!#$%&'*+.^`|~-]++"  # noqa: S105 - the grammar's word for a name
 _FIRST_LINE = re.compile(rf"({_TOKEN}) ([!-~]++) HTTP/(\d\.\d)\r?", re.ASCII)
+_UNENCODED_URL = re.compile(rf"{_TOKEN} /[ -~\x80-\xff]* HTTP/\d\.\d\r?", re.ASCII)
 _FIELD = re.compile(rf"({_TOKEN}):([\x01-\t\x0e-\xff]*+)\r?", re.ASCII)
 _FOLD = re.compile(r"\r?\n[ \t]+")
 _LENGTH_DIGITS_MAX = 20
@@ -31,8 +32,8 @@ Head = tuple[str, str, str, dict[str, str]]  # method, target, version, fields b
 class MalformedError(Exception):
     """The bytes are no request that this server can read."""
 
-    def __init__(self, status: HTTPStatus = HTTPStatus.BAD_REQUEST) -> None:
-        super().__init__(status.phrase)
+    def __init__(self, status: HTTPStatus = HTTPStatus.BAD_REQUEST, advice: str = "") -> None:
+        super().__init__(f"{status.phrase}: {advice}" if advice else status.phrase)
         self.status = status
 
 
@@ -41,6 +42,8 @@ def parse_head(text: str) -> Head:
     first, _, lines = text.partition("\n")
     match = _FIRST_LINE.fullmatch(first)
     if match is None:
+        if _UNENCODED_URL.fullmatch(first):  # curl sends a query as it was typed
+            raise MalformedError(advice="percent-encode spaces and non-ASCII characters in the URL")
         raise MalformedError
     method, target, version = match.groups()
     fields = _fields(lines, single="host")

@@ -67,7 +67,7 @@ class RequestReader:
                         self.refusal = plain_response(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
                     break
         except MalformedError as error:
-            self.refusal = plain_response(error.status)
+            self.refusal = HttpResponse(error.status, f"{error.status} {error}\n".encode())
         self._unread = data[at:] if self.refusal is None else b""
 
     def _read_head(self, data: bytes, at: int) -> int:

@@ -140,3 +140,12 @@ def test_a_body_that_comes_with_its_head_is_limited_too(form: str) -> None:
     reader.feed(TAKEN[form])
     assert reader.refusal is not None
     assert (reader.refusal.status, len(reader.requests)) == (413, 0)
+
+
+@pytest.mark.parametrize("key", ["café", "a b"])
+def test_a_key_that_was_typed_into_the_url_is_refused_with_the_cause(key: str) -> None:
+    reader = RequestReader("", 1)
+    reader.feed(POST.replace(b"=a", f"={key}".encode()) + b"\r\n")
+    assert reader.refusal is not None
+    assert reader.refusal.status == 400
+    assert b"percent-encode" in reader.refusal.body
