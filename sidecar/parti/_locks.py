@@ -58,7 +58,10 @@ class Lock:
         self._key = checked_key(name)
         self.name = self._key.decode(errors="backslashreplace")
         self._value = checked_value(value)
-        self._ttl_ms = limits.LOCK_TTL_MS if ttl is None else round(seconds(ttl, "ttl") * 1000)
+        ttl_ms = limits.LOCK_TTL_MS if ttl is None else seconds(ttl, "ttl") * 1000
+        if math.isinf(ttl_ms):
+            raise ValueError(f"the ttl must be 1 s to 1 h, not {ttl}")
+        self._ttl_ms = round(ttl_ms)
         self._writes: Writes | None = None
         self._session: Session | None = None
         self._taking: asyncio.Task[bool] | None = None  # until `acquire` has its outcome

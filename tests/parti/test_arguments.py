@@ -80,7 +80,7 @@ CALLS: list[tuple[str, Call, list[Any]]] = [
     ("ready timeout", lambda c, v: c.ready(v), [*NO_SECONDS, None]),
     ("lock name", lambda c, v: c.lock(v), NO_TEXT),
     ("lock value", lambda c, v: c.lock("l", value=v), NO_TEXT),
-    ("lock ttl", lambda c, v: c.lock("l", ttl=v), NO_SECONDS),
+    ("lock ttl", lambda c, v: c.lock("l", ttl=v), [*NO_SECONDS, math.inf]),
     ("lock timeout", lambda c, v: c.lock("l").acquire(timeout=v), NO_SECONDS),
     ("elect value", lambda c, v: c.elect("l", v), NO_TEXT),
     ("get key", lambda c, v: c.kv.get(v), NO_TEXT),
