@@ -11,6 +11,7 @@ import click
 
 from parti_cli.connection import AdminConnection, AppConnection
 from parti_cli.numbers import Seconds, Whole
+from parti_cli.paths import HomePath
 from parti_common.typed_text import bare, trimmed
 from parti_wire.addresses import BadAddressError, read_address
 
@@ -53,6 +54,7 @@ def admin_options(command: _Command) -> _Command:
     """Add -o, --addr and --timeout; the command gets them as its first argument `settings`."""
     tls_option = click.option(
         "--tls-dir",
+        type=HomePath(readable=False),
         envvar="PARTI_TLS_DIR",
         default="",
         metavar="FOLDER",

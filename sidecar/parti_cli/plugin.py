@@ -20,6 +20,7 @@ from parti_cli.errors import CliError, UsageError
 from parti_cli.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_cli.main import root
 from parti_cli.numbers import Whole
+from parti_cli.paths import HomePath
 from parti_cli.report import write_report
 
 __all__ = ["main", "plugin"]
@@ -168,7 +169,7 @@ def split(kubectl: Kubectl, name: str, partitions: int, *, force: bool, yes: boo
 @click.option(
     "--file",
     "path",
-    type=click.Path(path_type=Path, dir_okay=False),
+    type=HomePath(path_type=Path, dir_okay=False),
     help="Where to write it; default: parti-report-NAME.zip.",
 )
 @_kubectl_options

@@ -23,6 +23,7 @@ from parti_cli.devstate import DEFAULT_DIRECTORY, MemberState, nearest_directory
 from parti_cli.errors import CliError, DevClusterError, ExitCode
 from parti_cli.launching import application_environment, log_tail
 from parti_cli.numbers import Whole
+from parti_cli.paths import HomePath
 from parti_cli.processes import is_paused, is_running
 from parti_common.extras import extra_missing, missing_packages
 
@@ -88,7 +89,7 @@ def _on_cluster_in(
         @click.option(
             "--dir",
             "directory",
-            type=click.Path(file_okay=False, path_type=Path),
+            type=HomePath(file_okay=False, path_type=Path),
             envvar="PARTI_DEV_DIR",
             help="Where the cluster keeps its data and logs; or PARTI_DEV_DIR.  "
             f"[default: {DEFAULT_DIRECTORY}]",

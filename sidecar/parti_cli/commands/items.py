@@ -19,6 +19,7 @@ from parti_cli.errors import CliError, UsageError
 from parti_cli.item_files import read_items, read_json
 from parti_cli.numbers import Whole
 from parti_cli.options import Settings, app_options
+from parti_cli.paths import HomePath
 from parti_common import items as stored
 from parti_common.items import ItemSpec
 from parti_common.text_files import decode_text
@@ -28,7 +29,13 @@ from parti_proto import app_pb2, kv_pb2
 __all__ = ["items"]
 
 _set_argument = click.argument("set_name", metavar="SET")
-_file_option = click.option("--file", "-f", metavar="FILE", help="With more; - is standard input.")
+_file_option = click.option(
+    "--file",
+    "-f",
+    type=HomePath(readable=False),
+    metavar="FILE",
+    help="With more; - is standard input.",
+)
 
 
 @click.group()

@@ -11,11 +11,12 @@ import click
 from parti_cli import output
 from parti_cli.errors import CliError
 from parti_cli.numbers import Seconds, Whole
+from parti_cli.paths import HomePath
 from parti_common.typed_text import bare
 
 __all__ = ["nats"]
 
-_FILE = click.Path(exists=True, dir_okay=False)
+_FILE = HomePath(exists=True, dir_okay=False)
 
 
 @click.group()
