@@ -13,6 +13,7 @@ from typing import Any
 
 import click
 
+from parti_cli import output
 from parti_cli.errors import CliError, ExitCode
 
 __all__ = ["main", "root"]
@@ -119,6 +120,7 @@ def root() -> None:
 
 def main() -> None:
     """Entry point."""
+    output.escape_unencodable()
     try:
         root(prog_name="parti", windows_expand_args=False)
     except SystemExit as ended:

@@ -6,15 +6,30 @@ that `parti partitions | grep m2` works.
 
 from __future__ import annotations
 
+import codecs
+import io
 import json
 import sys
 from collections.abc import Sequence
 
 import click
 
-__all__ = ["document", "fields", "line", "note", "table"]
+__all__ = ["document", "escape_unencodable", "fields", "line", "note", "table"]
 
 _GAP = "  "
+
+
+def escape_unencodable() -> None:
+    """From now on, print what the locale's encoding lacks as escapes, which JSON reads back."""
+    stdout = sys.stdout
+    if isinstance(stdout, io.TextIOWrapper) and codecs.lookup(stdout.encoding).name != "utf-8":
+        codecs.register_error("json-escape", _escaped)
+        stdout.reconfigure(errors="json-escape")
+
+
+def _escaped(error: UnicodeError) -> tuple[str, int]:
+    assert isinstance(error, UnicodeEncodeError), "standard output is only written"
+    return json.dumps(error.object[error.start : error.end])[1:-1], error.end
 
 
 def document(value: object) -> None:

@@ -221,4 +221,5 @@ for _name, _text in (_FORWARDED | _OF_THE_APP_API).items():
 
 def main() -> None:
     """Entry point."""
+    output.escape_unencodable()
     plugin(prog_name="kubectl parti", windows_expand_args=False)
