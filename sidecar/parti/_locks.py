@@ -30,6 +30,7 @@ from parti_proto import kv_pb2
 
 _ACQUIRE = int(kv_pb2.KV_OP_ACQUIRE)
 _IF_FREE = 0
+ONE_TRY_S = 1.0  # even a free lock takes two commits
 
 
 class LockLost(PartiError):  # noqa: N818 - the name states the fact callers branch on
@@ -113,9 +114,12 @@ class Lock:
 
         Args:
             wait: line up behind whoever holds it.
-            timeout: seconds to wait at most; None waits as long as it takes.
+            timeout: seconds to wait at most; None waits as long as it takes. 0 asks once
+                whether the lock is free, and waits up to a second for the answer.
         """
         timeout_s = seconds_or_none(timeout)
+        if timeout_s == 0:
+            wait, timeout_s = False, ONE_TRY_S
         if self._taking is not None or self._session is not None:
             raise RuntimeError(f"the lock {self.name!r} is taken already, or waited for")
         self.lost = asyncio.Event()

@@ -281,6 +281,16 @@ async def test_trying_and_waiting_with_a_limit(world: Sidecar, client: parti.Cli
     await until(lambda: not world.store.locks.queues)
 
 
+async def test_a_timeout_of_zero_takes_a_free_lock(
+    client: parti.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("parti._locks.ONE_TRY_S", None)  # so a busy machine is never late
+    first = client.lock("l")
+    assert await first.acquire(timeout=0)
+    assert not await client.lock("l").acquire(timeout=0)
+    await first.release()
+
+
 async def test_a_released_lock_is_not_held(client: parti.Client) -> None:
     lock = client.lock("l")
     async with lock:
