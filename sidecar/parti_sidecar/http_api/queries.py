@@ -35,7 +35,7 @@ def required(query: Query, name: str) -> str:
 
 
 def flag(query: Query, name: str) -> bool:
-    return query.get(name, "false").lower() in ("true", "1", "")
+    return query.get(name, "false").lower() in ("true", "yes", "on", "1", "")
 
 
 def timeout_ms(query: Query, longest_ms: int) -> int:
