@@ -35,14 +35,22 @@ class Answer(msgspec.Struct):
     attributes: dict[str, Any] = {}  # of the error
     module: str = ""  # of the error, for classes of the same name
 
-    def raised(self) -> EntityError:
+    def raised(self, called: type) -> EntityError:
         """Make the error again, without its constructor, whose arguments nobody knows."""
         assert self.error is not None
         name, arguments = self.error
         known = _DECLARED.get(name, {})
         kind = known.get(self.module) or next(iter(known.values()), EntityError)
+        own = getattr(called, name, None)  # Cart.NotFound and Order.NotFound may share a module
+        if (
+            isinstance(own, type)
+            and issubclass(own, EntityError)
+            and (own.__module__ == self.module or self.module not in known)
+        ):
+            kind = own
         error = kind.__new__(kind)
-        error.args = tuple(arguments) if kind.__name__ == name else (name, *arguments)
+        args = arguments if kind.__name__ == name else (name, *arguments)
+        BaseException.__init__(error, *args)  # a frozen dataclass refuses assignments
         vars(error).update(self.attributes)
         return error
 

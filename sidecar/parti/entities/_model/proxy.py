@@ -81,7 +81,7 @@ class Proxy:
                 "is the worker an EntityWorker, with the same version of this class?"
             )
             raise PartiError(text, Reason.INVALID_ARGUMENT, Executed.YES) from None
-        raise answer.raised()
+        raise answer.raised(self._kind.made_of)
 
     def _identify(self, call: Call) -> None:
         outer = activity.current()
