@@ -210,7 +210,7 @@ class Calls:
                 plan.failures += 1
                 effect.due[row[:3]] = _moved(row, plan, self.common.now_ms() + pause_ms)
                 text += f" and runs again in {pause_ms / 1000:g} s"
-            self.common.warn("due", text, error)
+            self.common.warn(f"{row.kind}.{plan.method}", text, error)
         return effect
 
     # -- shared calls
