@@ -256,7 +256,7 @@ class Calls:
         try:
             async with limit:
                 return await self.turns.shared(cell, state, *target, shared, packed=packed)
-        except TimeoutError:
+        except (TimeoutError, asyncio.CancelledError):  # the latter as in `within`
             if not limit.expired():
                 raise
             return answer(packed=packed, unknown=f"a move or its deadline interrupted {call.call}")

@@ -18,9 +18,11 @@ async def within(timeout_s: float, work: Coroutine[Any, Any, Any], title: str) -
     try:
         async with limit:
             return await _rest(work, waits_for)
-    except TimeoutError as error:
+    except (TimeoutError, asyncio.CancelledError) as error:
+        # Before Python 3.13 a failed TaskGroup leaves its task marked as being cancelled, and the
+        # limit then takes its own cancellation for somebody else's.
         if limit.expired():
-            error.args = (f"{title} ran longer than {timeout_s:g} s",)
+            raise TimeoutError(f"{title} ran longer than {timeout_s:g} s") from error
         raise
 
 
