@@ -65,4 +65,7 @@ async def test_a_list_that_is_refused_half_way_is_not_called_undone() -> None:
     async with FakeSidecar() as fake:
         with pytest.raises(PartiError, match="full; 64 of 100 changes") as raised:
             await declare_items(FullSoon(fake.store), request, 0)
+        with pytest.raises(PartiError, match=r"full$") as at_once:
+            await declare_items(FullSoon(fake.store), request, 0)
     assert raised.value.failure.executed is Executed.UNKNOWN
+    assert at_once.value.failure.executed is Executed.NO
