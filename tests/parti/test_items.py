@@ -244,6 +244,33 @@ async def test_a_failing_item_is_called_again_and_one_that_returns_is_not(
     await eventually(lambda: len(app.started) == 7)
 
 
+async def test_an_item_that_cancels_its_own_task_has_failed_and_pauses(
+    app: App, eventually: Eventually, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pauses_s: list[float] = []
+    sleep = asyncio.sleep
+
+    async def noted_sleep(delay_s: float) -> None:
+        if delay_s >= 1_000:
+            pauses_s.append(delay_s)
+            delay_s = 0
+        await sleep(delay_s)
+
+    async def work(_item: parti.Item) -> None:
+        if len(app.started) < 4 and (task := asyncio.current_task()):
+            task.cancel()
+        await for_ever()
+
+    monkeypatch.setattr(_limits, "ITEM_PAUSE_MS", 1_000_000)
+    monkeypatch.setattr(_limits, "ITEM_PAUSE_MS_MAX", 3_000_000)
+    monkeypatch.setattr(random, "uniform", max)
+    monkeypatch.setattr(asyncio, "sleep", noted_sleep)
+    app.work = work
+    await app.items.add("a")
+    await eventually(lambda: len(app.started) == 4)
+    assert (pauses_s, app.worker.counts.item_failures) == ([1_000, 2_000, 3_000], 3)
+
+
 async def test_a_swallowed_cancellation_is_repeated(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -50,7 +50,7 @@ class Job:
 class Run:
     """One version of one item under one epoch."""
 
-    __slots__ = ("_again", "_item", "_job", "_may_run", "task", "version")
+    __slots__ = ("_again", "_item", "_job", "_may_run", "_pause_ms", "task", "version")
 
     def __init__(self, job: Job, item: Item, version: object, may_run: Callable[[], bool]) -> None:
         self.version = version
@@ -58,12 +58,23 @@ class Run:
         self._item = item
         self._may_run = may_run
         self._again: asyncio.TimerHandle | None = None
+        self._pause_ms = limits.ITEM_PAUSE_MS
         self.task = asyncio.create_task(self._run(), name=f"parti-item {job.set_name}/{item.name}")
 
     @property
     def stopped(self) -> bool:
         """Whether it was told to end, as opposed to having returned by itself."""
         return self._again is not None
+
+    @property
+    def interrupted(self) -> bool:
+        """Whether the application has cancelled the task."""
+        return self.task.cancelled() and not self.stopped
+
+    def restart(self) -> None:
+        """Go on in a new task: the old one could not tell its cancellation from the loop's end."""
+        self._job.failed(self._item, RuntimeError("the application has cancelled the item's task"))
+        self.task = asyncio.create_task(self._run(pause=True), name=self.task.get_name())
 
     def stop(self) -> None:
         """Cancel it once, so that it can clean up."""
@@ -81,25 +92,28 @@ class Run:
         assert self._again is not None
         self._again.cancel()
 
-    async def _run(self) -> None:
+    async def _run(self, *, pause: bool = False) -> None:
+        if pause:
+            await self._pause()
         await self._while_leased(self._until_it_returns())
 
     async def _until_it_returns(self) -> None:
-        pause_ms = limits.ITEM_PAUSE_MS
-        while True:
-            began_ms = boottime_ms()
-            if await self._call() or self.stopped:
-                return
-            if boottime_ms() - began_ms > limits.ITEM_PAUSE_MS_MAX:
-                pause_ms = limits.ITEM_PAUSE_MS
-            await asyncio.sleep(pause_ms * random.uniform(0.5, 1.0) / 1000)  # noqa: S311 - jitter
-            pause_ms = min(2 * pause_ms, limits.ITEM_PAUSE_MS_MAX)
+        while not (await self._call() or self.stopped):
+            await self._pause()
+
+    async def _pause(self) -> None:
+        pause_ms = self._pause_ms
+        self._pause_ms = min(2 * pause_ms, limits.ITEM_PAUSE_MS_MAX)
+        await asyncio.sleep(pause_ms * random.uniform(0.5, 1.0) / 1000)  # noqa: S311 - jitter
 
     async def _call(self) -> bool:
         """Call the application; tell whether it returned."""
+        began_ms = boottime_ms()
         try:
             await self._job.function(self._item)
         except (Exception, BaseExceptionGroup, asyncio.CancelledError) as error:
+            if boottime_ms() - began_ms > limits.ITEM_PAUSE_MS_MAX:
+                self._pause_ms = limits.ITEM_PAUSE_MS
             if isinstance(error, asyncio.CancelledError) and self.task.cancelling():
                 raise
             self._job.failed(self._item, error)

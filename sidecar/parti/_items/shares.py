@@ -66,6 +66,9 @@ class Share:
             version = entry.created, repr(spec.data)  # a new weight is no reason to start again
         if (run := self._runs.get(name)) is not None:
             if run.version == version:
+                if run.interrupted:
+                    run.restart()
+                    run.task.add_done_callback(functools.partial(self._ended, name, run))
                 return
             if not run.task.done():
                 run.stop()
@@ -77,6 +80,7 @@ class Share:
 
     def _ended(self, name: bytes, run: Run, task: asyncio.Task[None]) -> None:
         """One that returned by itself stays listed, so that it is not started again."""
-        if (run.stopped or task.cancelled()) and self._runs.get(name) is run:
-            del self._runs[name]
+        if (run.stopped or task.cancelled()) and self._runs.get(name) is run and run.task is task:
+            if run.stopped:
+                del self._runs[name]
             self.look_at(name)
