@@ -85,7 +85,7 @@ OWNERSHIP = (
     ),
     gauge(
         "parti_load_imbalance_ratio",
-        "Largest load of a member over the mean; the leader's.",
+        "Largest number of partitions of a member over the mean; the leader's.",
         of_member_by(_imbalance),
     ),
     histogram(
