@@ -20,6 +20,7 @@ _SEPARATORS: Final = "\t;,|"
 _COLUMNS: Final = frozenset({"name", "weight", "data"})
 _LISTED: Final = frozenset({"partition", "owner"})  # what `parti items list` adds
 _PREAMBLE: Final = re.compile(r'\A(?:"?sep=."?|#TYPE .*)$', re.MULTILINE)  # Excel, PowerShell
+_QUOTED_CELL: Final = re.compile(r'"((?:[^"]|"")+)"')
 
 _Rows = Iterator[tuple[str, Any]]  # where each stands, and its fields
 
@@ -75,10 +76,10 @@ def _is_comment(line: str) -> bool:
 
 
 def _without_opening_comments(text: str) -> str:
-    """The other lines keep their numbers."""
+    """Empty rows of a sheet go too. The other lines keep their numbers."""
     lines = text.split("\n")
     for at, line in enumerate(map(trimmed, lines)):
-        if line and not _is_comment(line):
+        if line.strip(_SEPARATORS) and not _is_comment(line):
             return "\n" * at + "\n".join(lines[at:])
     return ""
 
@@ -92,7 +93,10 @@ def _is_laid_out(first: str, second: str) -> bool:
 
 def _names(lines: list[tuple[str, str]]) -> _Rows:
     for where, line in lines:
-        if _is_comment(line):
+        if _is_comment(line) or line == '""':
+            continue
+        if cell := _QUOTED_CELL.fullmatch(line):
+            yield where, trimmed(cell[1].replace('""', '"'))
             continue
         if bare(line) == line and any(separator in line for separator in _SEPARATORS):
             raise ValueError(

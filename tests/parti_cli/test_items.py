@@ -33,6 +33,8 @@ async def run(fake: FakeSidecar, line: str, stdin: str | bytes | None = None) ->
         'name,weight\n"Müller, Inc.",1200\n007,\n',
         "\nWeight ; NAME ;\n1 200;Müller, Inc.;\n;;\n1,0;007",
         "# tenants\n#\n\nname;weight\nMüller, Inc.;1200\n007",
+        ";;\n;name;weight\n;Müller, Inc.;1200\n;007;",
+        "# name, weight\nname;weight\nMüller, Inc.;1200\n007",
         "sep=;\nname;weight\nMüller, Inc.;1200\n007",
         '#TYPE Tenant\n"Name","Weight"\n"Müller, Inc.","1200"\n"007","1"',
         ',name,weight\n0,"Müller, Inc.",1200.0\n1,007,1.0',
@@ -56,6 +58,10 @@ def test_one_object_may_take_several_lines() -> None:
 
 def test_a_name_may_hold_the_word_name() -> None:
     assert read_items("name server\ndata") == [ItemSpec("name server"), ItemSpec("data")]
+@pytest.mark.parametrize("top", ["", "name\n", "# tenants\nname\n", "# id, name\n"])
+def test_one_column_of_a_spreadsheet(top: str) -> None:
+    found = read_items(top + '"Hotel ""Post"""\n""\n"27"", black"\n')
+    assert found == [ItemSpec('Hotel "Post"'), ItemSpec('27", black')]
 
 
 def test_a_name_on_each_line() -> None:
