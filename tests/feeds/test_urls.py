@@ -8,6 +8,7 @@ from functools import partial
 
 import pytest
 
+from parti.feeds import Feed, Source
 from parti.feeds._settings import servers_of
 from parti.kafka import KafkaTopic
 from parti.nats import NatsStream
@@ -32,6 +33,14 @@ def test_a_password_is_not_taken_for_an_address(source: Callable[..., object], u
     with pytest.raises(ValueError, match="password") as raised:
         source("orders", url)
     assert "sesame" not in "".join(traceback.format_exception(raised.value))
+
+
+@pytest.mark.parametrize("source", [REDIS, NatsStream, KafkaTopic])
+def test_a_url_in_place_of_the_name_is_not_quoted(source: Callable[..., Source]) -> None:
+    url = "tls://shop:sesame@127.0.0.1"
+    with pytest.raises(ValueError, match="a URL") as raised:
+        Feed(source(url, "127.0.0.1"))
+    assert "sesame" not in str(raised.value)
 
 
 def test_sound_urls_pass() -> None:

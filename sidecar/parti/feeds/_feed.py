@@ -10,6 +10,7 @@ from typing import Final, Literal
 from parti._arguments import kind_of, whole
 from parti._handler import is_async
 from parti._values import Message
+from parti.feeds._settings import quoted_name
 from parti.feeds._source import Source
 
 NAME_CHARS_MAX: Final = 250
@@ -63,7 +64,7 @@ class Feed:
         if not (0 < len(name) <= NAME_CHARS_MAX and name.isprintable()) or "/" in name:
             raise ValueError(
                 f"a feed's name has 1 to {NAME_CHARS_MAX} printable characters and no slash, "
-                f"unlike {name!r}: give one with Feed(source, name=...)"
+                f"unlike {quoted_name(name)}: give one with Feed(source, name=...)"
             )
         if whole(self.attempts, "number of attempts") < 1:
             raise ValueError("attempts must be at least 1")

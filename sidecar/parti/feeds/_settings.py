@@ -19,6 +19,11 @@ def servers_of(given: str | Sequence[str] | None, variable: str, default: str) -
     return [server for part in parts if (server := bare(part))] or [default]
 
 
+def quoted_name(name: str) -> str:
+    """Quote a wrong name for an error, unless it is a server's URL, which may hold a password."""
+    return "a URL" if "://" in name or "@" in name.partition(":")[2] else repr(name)
+
+
 def checked_url(url: str, broker: str) -> str:
     """Refuse a URL whose password a client would take for host or port, and quote in errors."""
     with contextlib.suppress(ValueError):

@@ -17,7 +17,7 @@ from nats import errors
 from nats.aio.client import Client
 
 from parti.feeds import SourceError
-from parti.feeds._settings import checked_url, servers_of
+from parti.feeds._settings import checked_url, quoted_name, servers_of
 from parti.feeds._tasks import SharedCall
 from parti.nats._subjects import is_token
 
@@ -36,7 +36,8 @@ class ApiError(Exception):
 
 def checked_name(stream: str) -> str:
     if not is_token(stream) or "/" in stream or "\\" in stream:
-        raise ValueError(f"{stream!r} is no name of a stream: it has no dots, spaces or slashes")
+        shown = quoted_name(stream)
+        raise ValueError(f"{shown} is no name of a stream: a name has no dots, spaces or slashes")
     return stream
 
 
