@@ -58,7 +58,7 @@ class _Connection:
         while True:
             try:
                 async with tasks.foreign_call():
-                    await self._source.open()
+                    await tasks.apart(self._source.open())
                 self._on_open(self._source)
             except SourceError as error:
                 self._refusal = described(error)

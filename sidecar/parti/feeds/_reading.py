@@ -129,7 +129,7 @@ class Reading:
         backoff = Backoff()
         while not self._window.closed:
             try:
-                await self._read(backoff)
+                await tasks.apart(self._read(backoff))
             except (Exception, asyncio.CancelledError) as error:
                 if isinstance(error, asyncio.CancelledError) and tasks.is_cancelled():
                     raise
@@ -219,7 +219,8 @@ class Reading:
         undone = self._window.undone_count
         try:
             async with tasks.foreign_call():
-                unread = await self._source.lag(self._source_partition, self._window.read_until)
+                asking = self._source.lag(self._source_partition, self._window.read_until)
+                unread = await tasks.apart(asking)
         except Exception:  # noqa: BLE001 - whatever the broker's client raises; reading reports it
             return None
         sharing = self._slot.partitions // self._source.partitions
@@ -266,7 +267,7 @@ class Reading:
     async def _given_up(self, message: FeedMessage, error: BaseException) -> bool:
         if self._feed.dead_letters is None or message.attempt < self._feed.attempts:
             return False
-        await failures.put_aside(self._feed, message, error)
+        await tasks.apart(failures.put_aside(self._feed, message, error))
         self._note(dead_letters=self._notes.dead_letters + 1)
         return True
 

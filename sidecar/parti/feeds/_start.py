@@ -17,6 +17,7 @@ from parti._errors import PartiError
 from parti._kv import Kv
 from parti.feeds._feed import Feed
 from parti.feeds._source import Source, SourceError
+from parti.feeds._tasks import apart
 from parti_common.checkpoints import Checkpoint, Slot, checkpoint_of
 
 
@@ -45,7 +46,7 @@ async def position_in_database(feed: Feed, tenure: Tenure) -> str:
     if feed.positions is None:
         return ""
     for one in slots_of(feed, tenure):
-        position: object = await feed.positions(str(one), tenure.epoch)
+        position: object = await apart(feed.positions(str(one), tenure.epoch))
         if not isinstance(position, str | None):
             raise SourceError(f"positions must return text or None, not {kind_of(position)}")
         if position:

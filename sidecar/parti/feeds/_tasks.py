@@ -33,6 +33,11 @@ async def foreign_call() -> AsyncIterator[None]:
         raise ConnectionError("what it waited for was cancelled") from error
 
 
+def apart(call: Awaitable[T]) -> Awaitable[T]:
+    """Give a call a task of its own: if it cancels that task, its caller sees a failed call."""
+    return asyncio.ensure_future(call)
+
+
 async def end(tasks: Iterable[asyncio.Task[Any]]) -> None:
     """Cancel until they have ended, for a limited time."""
     left = set(tasks)

@@ -1,0 +1,51 @@
+"""Code that cancels its own task, as a watchdog does, has failed once and is called again."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+
+import pytest
+
+import parti
+from parti.feeds import Feed, Gap, Record
+from parti.testing import FakeSidecar
+from tests.feeds.memory import Memory, Seen, stored
+
+
+@pytest.mark.parametrize("place", ["open", "read", "lag", "positions", "dead_letters"])
+async def test_a_feed_goes_on(sidecar: FakeSidecar, place: str) -> None:
+    places = {place}
+
+    async def cancel_once(here: str) -> None:
+        if here in places and (task := asyncio.current_task()):
+            places.clear()
+            task.cancel()
+            await asyncio.Event().wait()
+
+    class Watched(Memory):
+        async def open(self) -> None:
+            await cancel_once("open")
+
+        async def read(self, partition: int, after: str) -> AsyncGenerator[Record | Gap, None]:
+            await cancel_once("read")
+            for record in self.logs[partition][int(after or 0) :]:
+                yield record
+
+        async def lag(self, partition: int, after: str) -> int:
+            await cancel_once("lag")
+            return 0
+
+    async def take_over(*_: object) -> None:
+        await cancel_once("positions")
+
+    async def put_aside(*_: object) -> None:
+        await cancel_once("dead_letters")
+
+    source, seen = Watched(), Seen()
+    source.add("a", 1, 2)
+    seen.failing = {"1"}
+    feed = Feed(source, positions=take_over, dead_letters=put_aside, attempts=1)
+    async with asyncio.timeout(60), parti.Worker(seen, sidecar.address, sources=[feed]):
+        await stored(sidecar, lambda one: (one.position, one.dead_letters, one.lag) == ("2", 1, 0))
+    assert (places, seen.texts) == (set(), ["2"])
