@@ -58,6 +58,8 @@ def test_one_object_may_take_several_lines() -> None:
 
 def test_a_name_may_hold_the_word_name() -> None:
     assert read_items("name server\ndata") == [ItemSpec("name server"), ItemSpec("data")]
+
+
 @pytest.mark.parametrize("top", ["", "name\n", "# tenants\nname\n", "# id, name\n"])
 def test_one_column_of_a_spreadsheet(top: str) -> None:
     found = read_items(top + '"Hotel ""Post"""\n""\n"27"", black"\n')
