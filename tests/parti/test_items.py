@@ -384,6 +384,8 @@ async def test_the_blocking_client_has_the_same_calls(sidecar: FakeSidecar) -> N
             items = client.items("tenants")
             assert items.add("a", weight=2, data=[1])
             assert items.add_many(name for name in "bcd") == 3
+            with pytest.raises(TypeError, match="a list of names"):
+                items.add_many(None)  # type: ignore[arg-type]
             assert items.remove("b")
             assert items.remove_many(["b", "c", "d"]) == 2
             assert items.list() == [items.get("a")] == [parti.ItemSpec("a", 2, [1])]

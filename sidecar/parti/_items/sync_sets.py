@@ -47,4 +47,5 @@ class SyncItemSet:
 
 def _read_here(values: Iterable[T]) -> Iterable[T]:
     """A generator or a query belongs to the caller's thread; `ItemSet` refuses what is no list."""
-    return values if isinstance(values, str | tuple | Mapping) else list(values)
+    readable = not isinstance(values, str | tuple | Mapping) and isinstance(values, Iterable)
+    return list(values) if readable else values
