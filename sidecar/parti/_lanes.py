@@ -58,6 +58,11 @@ class Crash:
     def __init__(self) -> None:
         self._error: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
+    @property
+    def awaited(self) -> bool:
+        """Whether the attachment goes on; a loop that ends cancels `wait` with all other tasks."""
+        return not self._error.done()
+
     def watch(self, task: asyncio.Task[None]) -> None:
         """Look at a task that has ended."""
         error = None if task.cancelled() else task.exception()
@@ -253,9 +258,10 @@ class Runners:
             outcome = error
             if assignment.cut:
                 forget_cancellation(lane)
-            elif _is_loop_ending(lane, error):
+            elif _is_cancelled(lane, error) and not self.crash.awaited:
                 raise
             else:
+                forget_cancellation(lane)  # the handler may have cancelled its own task
                 self._count_failure(message, error)
         self.offered.pop(message.id)(message, outcome)
         assignment.open_count -= 1
@@ -373,7 +379,7 @@ def text_of(error: BaseException) -> str:
     return text.encode(errors="backslashreplace").decode()
 
 
-def _is_loop_ending(lane: Lane, error: BaseException) -> bool:
+def _is_cancelled(lane: Lane, error: BaseException) -> bool:
     assert lane.runner is not None
     return isinstance(error, asyncio.CancelledError) and lane.runner.cancelling() > 0
 

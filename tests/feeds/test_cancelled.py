@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import AsyncGenerator
+from subprocess import PIPE, run
 
 import pytest
 
@@ -13,7 +15,7 @@ from parti.testing import FakeSidecar
 from tests.feeds.memory import Memory, Seen, stored
 
 
-@pytest.mark.parametrize("place", ["open", "read", "lag", "positions", "dead_letters"])
+@pytest.mark.parametrize("place", ["open", "read", "lag", "positions", "dead_letters", "handler"])
 async def test_a_feed_goes_on(sidecar: FakeSidecar, place: str) -> None:
     places = {place}
 
@@ -42,10 +44,52 @@ async def test_a_feed_goes_on(sidecar: FakeSidecar, place: str) -> None:
     async def put_aside(*_: object) -> None:
         await cancel_once("dead_letters")
 
+    async def handle(message: parti.Message) -> None:
+        await cancel_once("handler")
+        await seen(message)
+
     source, seen = Watched(), Seen()
     source.add("a", 1, 2)
     seen.failing = {"1"}
     feed = Feed(source, positions=take_over, dead_letters=put_aside, attempts=1)
-    async with asyncio.timeout(60), parti.Worker(seen, sidecar.address, sources=[feed]):
+    async with asyncio.timeout(60), parti.Worker(handle, sidecar.address, sources=[feed]):
         await stored(sidecar, lambda one: (one.position, one.dead_letters, one.lag) == ("2", 1, 0))
     assert (places, seen.texts) == (set(), ["2"])
+
+
+LEAVES_ITS_WORKER_RUNNING = """
+import asyncio, os, sys
+import parti
+from parti.feeds import Record, Source
+
+class One(Source):
+    name, partitions = "one", 1
+
+    async def read(self, partition, after):
+        yield Record("1", b"", b"")
+        await asyncio.Event().wait()
+
+def tell():
+    print(worker.counts.handler_failures, flush=True)
+    os._exit(0)
+
+async def handle(message):
+    begun.set()
+    try:
+        await asyncio.Event().wait()
+    finally:
+        asyncio.get_running_loop().call_soon(tell)
+
+async def main():
+    await worker.__aenter__()
+    await begun.wait()
+
+begun, worker = asyncio.Event(), parti.Worker(handle, sys.argv[1], sources=[One()])
+asyncio.run(main())
+"""
+
+
+async def test_a_loop_that_ends_is_no_failure_of_a_record(sidecar: FakeSidecar) -> None:
+    command = [sys.executable, "-c", LEAVES_ITS_WORKER_RUNNING, sidecar.address]
+    ended = await asyncio.to_thread(run, command, stdout=PIPE, timeout=60, check=True)
+    assert ended.stdout == b"0\n"
