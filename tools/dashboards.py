@@ -102,7 +102,7 @@ _OWNERSHIP: Final = (
         ((f"parti_lease_margin_seconds{_OF}", "{{pod}}"),),
     ),
     Panel(
-        "Largest load over the mean",
+        "Most partitions over the mean",
         "1 is perfectly even.",
         "short",
         ((f"max(parti_load_imbalance_ratio{_OF})", "imbalance"),),

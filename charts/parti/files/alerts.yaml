@@ -122,7 +122,7 @@ parti-clusters:
     for: 30m
     labels: {severity: info}
     annotations:
-      summary: "One pod of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} carries {{ $value }} times the mean load"
+      summary: "One pod of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} owns {{ $value }} times the mean number of partitions"
       description: Placement cannot or may not even it out.
   - alert: PartiBug
     expr: increase(parti_rpc_bugs_total[15m]) > 0
