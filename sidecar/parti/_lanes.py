@@ -338,15 +338,15 @@ class Runners:
 
     def _interrupted(self, lane: Lane, message: Message, error: asyncio.CancelledError) -> None:
         """Tell our cancellation of a cut epoch from the loop's end and the handler's own doing."""
-        assert lane.runner is not None
-        if not lane.runner.cancelling():
-            self._failed(lane.assignment, message, error)
-            return
-        if not lane.assignment.cut:
+        assignment, cancelled = lane.assignment, _is_cancelled(lane, error)
+        if cancelled and not assignment.cut and not self.crash.awaited:
             raise error
         forget_cancellation(lane)
-        text = "its epoch was cut off while it ran"
-        lane.assignment.outbox.fail(message.id, Reason.OWNER_LOST, Executed.UNKNOWN, text)
+        if cancelled and assignment.cut:
+            text = "its epoch was cut off while it ran"
+            assignment.outbox.fail(message.id, Reason.OWNER_LOST, Executed.UNKNOWN, text)
+        else:
+            self._failed(assignment, message, error)
 
     def _finish(self, assignment: Assignment, message: Message, result: object) -> None:
         """Answer with what the handler returned."""
@@ -394,7 +394,7 @@ def _leave(lane: Lane) -> None:
 
 
 def forget_cancellation(lane: Lane) -> None:
-    """Make a runner usable again after its lane was cut."""
+    """Make a runner usable again after its task was cancelled."""
     assert lane.runner is not None
     while lane.runner.cancelling():
         lane.runner.uncancel()

@@ -240,6 +240,7 @@ async def test_runner_cancelled_by_the_ending_loop_ends(
     eventually: Eventually,
 ) -> None:
     monkeypatch.setattr(limits, "CLOSE_MS_MAX", 50)
+    monkeypatch.setattr("parti._lanes.Crash.awaited", False)  # an ending loop cancels that wait too
     worker = Worker(story.handle, sidecar.address, drain_timeout=0.05)
     async with worker, Client(sidecar.address) as client:
         sending = asyncio.create_task(client.send(partition=0))
@@ -251,6 +252,20 @@ async def test_runner_cancelled_by_the_ending_loop_ends(
             await asyncio.wait(runners)
     with pytest.raises(UnknownOutcome):
         await sending
+
+
+async def test_a_handler_that_cancels_its_task_fails_only_its_message(sidecar: FakeSidecar) -> None:
+    async def handle(message: Message) -> str:
+        task = asyncio.current_task()
+        if message.payload:
+            task.cancel()
+            await asyncio.Event().wait()
+        return f"{task.cancelling()} cancellations"
+
+    async with Worker(handle, sidecar.address), Client(sidecar.address) as client:
+        with pytest.raises(HandlerFailed, match="CancelledError"):
+            await client.send(partition=0, payload=b"cancel")
+        assert (await client.send(partition=0)).payload == b"0 cancellations"
 
 
 async def test_runner_is_as_new_after_a_handler_that_swallowed_its_cancellation(
