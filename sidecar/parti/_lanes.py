@@ -195,7 +195,8 @@ class Runners:
     async def _run_lane(self, lane: Lane) -> None:  # noqa: C901, PLR0912 - calls cost every message
         """Run the messages of a lane until there are none, or no lease."""
         queue, assignment = lane.queue, lane.assignment
-        handler = self._handler
+        handler, runner = self._handler, lane.runner
+        assert runner is not None
         while queue:
             now_ms = time.clock_gettime_ns(LEASE_CLOCK) // 1_000_000
             if now_ms > self._slice_until_ms:
@@ -204,6 +205,8 @@ class Runners:
                 lane.runner = None
                 self._unleased.append(lane)
                 return
+            if runner.cancelling():  # before Python 3.13 a handler's failed TaskGroup leaves this
+                forget_cancellation(lane)
             message = queue.popleft()
             if self.offered and message.id < 0:
                 await self._run_offered(lane, message)
