@@ -4,7 +4,7 @@
 in it a local cluster starts, a message reaches an application and the store keeps a value, or every
 module of the operator is imported. Warnings are errors there: they tell of the next version.
 
-The extras are tried apart, since the operator's packages ask for newer ones of the others.
+The operator is tried apart, since its packages ask for newer ones of the others.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 AGES = {"oldest": "lowest-direct", "newest": "highest"}
 TIMEOUT_S = 600
+CLIENTS = ("nats", "redis", "kafka", "postgres")  # modules of the SDK import these extras
 IMPORTS = """
 import importlib, pkgutil, sys
 for name in sys.argv[1:]:
@@ -32,7 +33,7 @@ import re, sys
 from importlib import metadata
 for each in sorted(metadata.requires("parti"), key=str.lower):
     name, marker = re.match(r"[\\w-]+", each)[0], each.partition("extra == ")[2].strip("'\\"")
-    if marker in ("", sys.argv[1]):
+    if marker in ("", *sys.argv[1:]):
         print(name, metadata.version(name), sep="==")
 """
 
@@ -45,10 +46,10 @@ class Environment:
         self.folder = folder
         self._programs = folder / "venv" / "bin"
 
-    def install(self, wheel: Path, extra: str, resolution: str) -> None:
+    def install(self, wheel: Path, extras: tuple[str, ...], resolution: str) -> None:
         """The packages that `pyproject.toml` names, then parti itself."""
         self._uv("venv", "--python", sys.executable, str(self.folder / "venv"))
-        named = ("-r", str(ROOT / "pyproject.toml"), "--extra", extra)
+        named = ("-r", str(ROOT / "pyproject.toml"), *(f"--extra={extra}" for extra in extras))
         self._uv("pip", "install", "--only-binary", ":all:", "--resolution", resolution, *named)
         self._uv("pip", "install", "--no-deps", str(wheel))
         self._uv("pip", "check")
@@ -101,17 +102,17 @@ def try_operator(environment: Environment) -> None:
 
 def main() -> None:
     """Try each extra with both sets, and say what was in them."""
-    trials = {"sidecar": try_sidecar, "operator": try_operator}
+    trials = {("sidecar", *CLIENTS): try_sidecar, ("operator",): try_operator}
     with tempfile.TemporaryDirectory() as scratch:
         build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", scratch]
         subprocess.run(build, cwd=ROOT, check=True, timeout=TIMEOUT_S, capture_output=True)
         (wheel,) = Path(scratch).glob("*.whl")
-        for (age, resolution), (extra, trial) in product(AGES.items(), trials.items()):
-            environment = Environment(Path(scratch) / f"{age}-{extra}")
-            environment.install(wheel, extra, resolution)
+        for (age, resolution), (extras, trial) in product(AGES.items(), trials.items()):
+            environment = Environment(Path(scratch) / f"{age}-{extras[0]}")
+            environment.install(wheel, extras, resolution)
             trial(environment)
-            versions = " ".join(environment.run("python", "-c", VERSIONS, extra).split())
-            sys.stdout.write(f"{extra} works with the {age} packages: {versions}\n")
+            versions = " ".join(environment.run("python", "-c", VERSIONS, *extras).split())
+            sys.stdout.write(f"{extras[0]} works with the {age} packages: {versions}\n")
 
 
 if __name__ == "__main__":
