@@ -291,6 +291,13 @@ async def test_a_timeout_of_zero_takes_a_free_lock(
     await first.release()
 
 
+async def test_a_timeout_of_zero_does_not_wait_for_a_sidecar_that_is_away(
+    client: parti.Client, world: Sidecar
+) -> None:
+    await world.close()
+    assert not await client.lock("l").acquire(timeout=0)  # a longer wait ends in an error
+
+
 async def test_a_released_lock_is_not_held(client: parti.Client) -> None:
     lock = client.lock("l")
     async with lock:

@@ -156,7 +156,7 @@ async def test_run_cancelled_again_cuts_off(
         sent = asyncio.create_task(client.send(partition=0, payload=b"a"))
         await eventually(lambda: story.running == 1)
         running.cancel()
-        await asyncio.sleep(0.01)
+        await eventually(lambda: "revoked 1 1" in story.events)  # idle partitions leave at once
         assert story.running == 1
         running.cancel()
         with pytest.raises(asyncio.CancelledError):
