@@ -60,7 +60,7 @@ class Environment:
         done = subprocess.run(
             [str(self._programs / program), *arguments],
             cwd=self.folder,
-            env={"PATH": paths, "HOME": str(self.folder)},
+            env={"PATH": paths, "HOME": str(self.folder), "GRPC_VERBOSITY": "ERROR"},
             capture_output=True,
             text=True,
             timeout=TIMEOUT_S,
@@ -90,6 +90,8 @@ def try_sidecar(environment: Environment) -> None:
         assert environment.run("parti", *beside, "kv", "get", "color") == "blue"
         environment.run("parti", *beside, "lock", "night", "--", "true")
         assert "leader" in environment.run("parti", *beside, "members")
+        logs = environment.run("parti", "dev", "logs")
+        assert "Unknown experiment" not in logs, logs
     finally:
         environment.run("parti", "dev", "down")
 

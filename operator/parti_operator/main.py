@@ -19,7 +19,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from parti_common.extras import why_not_imported
-from parti_common.grpc_environment import GRPC_ENVIRONMENT
+from parti_common.grpc_environment import grpc_environment
 from parti_common.logs import event, set_up_logs
 from parti_operator.config import ConfigError, OperatorConfig, load_config
 from parti_operator.failpoints import VARIABLE, FailpointError, Failpoints
@@ -48,7 +48,7 @@ def start(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     logging.getLogger("kopf").setLevel(logging.WARNING)
     # An error for every request that it repeats, of every watch: `resync` tells it once.
     logging.getLogger("kopf._cogs.clients").setLevel(logging.CRITICAL)
-    for name, value in GRPC_ENVIRONMENT.items():
+    for name, value in grpc_environment().items():
         os.environ.setdefault(name, value)
     _ensure_home()
     try:

@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from parti_common.extras import why_not_imported
-from parti_common.grpc_environment import GRPC_ENVIRONMENT
+from parti_common.grpc_environment import grpc_environment
 from parti_common.logs import event, set_up_logs
 from parti_common.version import VERSION
 from parti_sidecar.config.settings import SidecarConfig
@@ -99,7 +99,7 @@ def _run_on_disk(config: SidecarConfig, force_new_quorum: str) -> int:
     from parti_sidecar.process.open_data_dir import open_storage  # noqa: PLC0415
     from parti_sidecar.process.volume import fitted  # noqa: PLC0415
 
-    for name, value in GRPC_ENVIRONMENT.items():
+    for name, value in grpc_environment().items():
         os.environ.setdefault(name, value)
     from parti_common.credentials import CredentialsError  # noqa: PLC0415
     from parti_sidecar.rpc.tls import Tls  # noqa: PLC0415

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from parti_common.grpc_environment import GRPC_ENVIRONMENT
+from parti_common.grpc_environment import grpc_environment
 from tests.bench.stats import Load
 
 Process = subprocess.Popen[str]
@@ -47,7 +47,7 @@ def measure(leader: Process, writers: int, batch: int, seconds: float) -> Load:
 def _start(command: Sequence[str], number: int, data_dir: Path) -> Process:
     return subprocess.Popen(
         [*command, str(number), str(data_dir)],
-        env={**os.environ, **GRPC_ENVIRONMENT},
+        env={**os.environ, **grpc_environment()},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,

@@ -32,7 +32,7 @@ from typing import Final, NamedTuple, cast
 from parti_cli import processes
 from parti_cli.launching import import_path_environment
 from parti_cli.processes import Process, identify
-from parti_common.grpc_environment import GRPC_ENVIRONMENT
+from parti_common.grpc_environment import grpc_environment
 
 IMPORTED_BEFORE: Final = (
     "parti",
@@ -162,7 +162,7 @@ def main() -> None:
     """Answer `_ask`; a fork leaves this function and is the program."""
     requests = socket.socket(fileno=int(sys.argv[1]))
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # at a terminal: its owner decides
-    os.environ.update(GRPC_ENVIRONMENT)
+    os.environ.update(grpc_environment())
     while True:
         message, outputs, _, _ = socket.recv_fds(requests, REQUEST_BYTES_MAX, 1)
         if not message:
