@@ -24,6 +24,7 @@ from parti_sidecar.http_api.sending import EITHER_TARGET, TIMEOUT_MS_MAX
 
 LINES_MAX = 4_096  # as many unanswered messages as the router takes of all HTTP callers
 ANSWER_BYTES_MAX = 32 << 20  # that wait for the rest of their batch, of all batches
+_OF_THE_BODY = ("content-type", "content-encoding")  # they say nothing about its messages
 _JSON = app_pb2.Headers(values={"content-type": "application/json"}).SerializeToString()
 
 
@@ -87,9 +88,9 @@ def _messages(request: HttpRequest) -> list[SendRequest]:
     query = queries.parse_query(request.query)
     timeout_ms = queries.timeout_ms(query, TIMEOUT_MS_MAX)
     idempotent = queries.flag(query, "idempotent")
-    shared = from_http({k: v for k, v in request.headers.items() if k != "content-type"})
+    shared = from_http({k: v for k, v in request.headers.items() if k not in _OF_THE_BODY})
     messages: list[SendRequest] = []
-    for number, text in enumerate(_lines(request.body), 1):
+    for number, text in enumerate(_lines(request), 1):
         if not text.strip():
             continue
         if len(messages) == LINES_MAX:
@@ -104,11 +105,15 @@ def _messages(request: HttpRequest) -> list[SendRequest]:
     return messages
 
 
-def _lines(body: bytes) -> list[str]:
+def _lines(request: HttpRequest) -> list[str]:
+    body = request.body
     try:
         return body.decode(json.detect_encoding(body)).split("\n")
     except UnicodeDecodeError as error:
-        refuse(Reason.INVALID_ARGUMENT, f"the body is not {error.encoding} at byte {error.start}")
+        text = f"the body is not {error.encoding} at byte {error.start}"
+        if "content-encoding" in request.headers:
+            text += ": send a batch uncompressed, without Content-Encoding"
+        refuse(Reason.INVALID_ARGUMENT, text)
 
 
 def _target(line: _Line) -> tuple[int, bytes]:

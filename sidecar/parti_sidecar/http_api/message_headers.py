@@ -2,7 +2,8 @@
 
 `Content-Type`, the trace headers and `ce-*` keep their names and values. Any other header `tenant`
 is `Parti-H-Tenant`, with a percent-encoded value. So no sender can give the application a header
-that the sidecar or HTTP itself gives a meaning to, such as `Parti-Epoch`.
+that the sidecar or HTTP itself gives a meaning to, such as `Parti-Epoch`. A sender's
+`Content-Encoding` becomes such another header: the payload stays as it was sent.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ _OWN, _CLOUD_EVENT = "parti-h-", "ce-"
 _PREFIXES = (_OWN, _CLOUD_EVENT)
 _DISPENSABLE = ("baggage", "tracestate")
 _STANDARD = frozenset({"content-type", "traceparent", *_DISPENSABLE})
+_ENCODING = "content-encoding"
+_TAKEN = _STANDARD | {_ENCODING}
 _BYTES_MAX = RouterLimits().headers_bytes_max
 _PRINTABLE = f"{string.punctuation} "
 _UNESCAPED = _PRINTABLE.replace("%", "")
@@ -34,7 +37,7 @@ def from_http(headers: Mapping[str, str]) -> bytes:
 
 @lru_cache(_CACHED)
 def _travelling(names: tuple[str, ...]) -> list[str]:
-    return [name for name in names if name in _STANDARD or name.startswith(_PREFIXES)]
+    return [name for name in names if name in _TAKEN or name.startswith(_PREFIXES)]
 
 
 @lru_cache(_CACHED)
@@ -46,7 +49,7 @@ def _serialized(taken: tuple[tuple[str, str], ...]) -> bytes:
             headers.values[_text(unquote_to_bytes(name[len(_OWN) :]))] = _text(
                 unquote_to_bytes(raw)
             )
-        else:
+        elif name != _ENCODING or name not in headers.values:
             headers.values[name] = _text(raw)
     for name in _DISPENSABLE:  # libraries add them unasked: they must not make a message fail
         if name in headers.values and headers.ByteSize() > _BYTES_MAX:

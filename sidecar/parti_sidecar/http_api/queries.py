@@ -7,18 +7,21 @@ from urllib.parse import unquote_plus
 from parti_shard.errors import Reason, refuse
 
 TIMEOUT_MS = 10_000  # without `timeout_ms` in the query
+_SINGLE = frozenset({"key", "partition", "value", "message"})  # a second one would be lost
 
 Query = dict[str, str]
 
 
 def parse_query(text: str) -> Query:
-    """Of a name that comes twice the last value counts. `parse_qs` takes four times as long."""
+    """Of an option that comes twice the last value counts. `parse_qs` takes four times as long."""
     escaped = "%" in text or "+" in text
-    query = {}
+    query: Query = {}
     for pair in text.split("&"):
         name, _, value = pair.partition("=")
         if escaped:
             name, value = unquote_plus(name), unquote_plus(value, errors="surrogateescape")
+        if name in query and name in _SINGLE and query[name] != value:
+            refuse(Reason.INVALID_ARGUMENT, f"{name} is given twice, with different values")
         query[name] = value
     return query
 

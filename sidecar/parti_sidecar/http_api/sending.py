@@ -71,8 +71,11 @@ def _addressed(text: str) -> tuple[int, bytes, int, bool]:
     query = queries.parse_query(text)
     if ("key" in query) == ("partition" in query):
         refuse(Reason.INVALID_ARGUMENT, EITHER_TARGET)
+    partition = BY_KEY if "key" in query else queries.number(query["partition"], "partition")
+    if "partition" in query and partition == BY_KEY:
+        refuse(Reason.BAD_PARTITION, f"there is no partition {partition}")
     return (
-        BY_KEY if "key" in query else queries.number(query["partition"], "partition"),
+        partition,
         queries.as_bytes(query.get("key", "")),
         queries.timeout_ms(query, TIMEOUT_MS_MAX),
         queries.flag(query, "idempotent"),

@@ -20,6 +20,7 @@ from parti_sidecar.kv_api.calls import KvCalls, Write, Written, checked_key
 
 KV_PATH = "/v1/kv/"
 _TIMEOUT_MS_MAX = 25_000  # the server gives up a handler a little later
+_UNREACHABLE = ANY_REVISION - 1  # no key is ever at this revision
 _ACTIONS = {Op.PUT: TxnOp.PUT, Op.DELETE: TxnOp.DELETE}
 
 
@@ -79,11 +80,11 @@ def _timeout_ms(query: Query) -> int:
 def _condition(request: HttpRequest) -> int:
     """The revision that a write expects the key to be at."""
     unless = request.headers.get("if-none-match")
-    if unless == "*":
-        return NO_REVISION
+    given = request.headers.get("if-match")
+    if unless == "*":  # both conditions must hold, and only revision 0 means absent
+        return NO_REVISION if (given or "").strip('"') in ("", "0") else _UNREACHABLE
     if unless is not None:
         refuse(Reason.INVALID_ARGUMENT, "If-None-Match must be *")
-    given = request.headers.get("if-match")
     if given is None or _must_exist(request):
         return ANY_REVISION
     return number(given.strip().strip('"'), "If-Match")
@@ -91,7 +92,7 @@ def _condition(request: HttpRequest) -> int:
 
 def _must_exist(request: HttpRequest) -> bool:
     """Whether the key may be at any revision, but must be there."""
-    return request.headers.get("if-match", "") == "*"
+    return request.headers.get("if-match", "") == "*" and "if-none-match" not in request.headers
 
 
 def _if_it_exists(write: Write) -> Write:

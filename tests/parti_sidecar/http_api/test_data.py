@@ -320,3 +320,36 @@ async def test_strangers_get_403(bench: Bench) -> None:
     assert status == 403
     assert "other sites" in json.loads(body)["message"]
     assert bench.store.revision == 0
+
+
+@pytest.mark.parametrize("revision", ["*", '"1"'])
+async def test_no_key_is_both_there_and_absent(bench: Bench, revision: str) -> None:
+    both = {"if_match": revision, "if_none_match": "*"}
+    assert (await bench.ask("PUT", "/v1/kv/a", b"1", **both))[0] == 412
+    assert (await bench.ask("PUT", "/v1/kv/a", b"1", if_match='"0"', if_none_match="*"))[0] == 200
+    for method in ("PUT", "DELETE"):
+        status, headers, _ = await bench.ask(method, "/v1/kv/a", b"2", **both)
+        assert (status, headers["parti-revision"]) == (412, "1")
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "says"),
+    [
+        ("POST", "/v1/send?key=a&key=b", "key is given twice"),
+        ("POST", "/v1/send?partition=1&partition=2", "partition is given twice"),
+        ("GET", "/send?partition=1&message=a&message=b", "message is given twice"),
+        ("GET", "/set?key=a&value=1&value=2", "value is given twice"),
+        ("POST", f"/v1/send?partition={BY_KEY}", "BAD_PARTITION"),
+    ],
+)
+async def test_an_unclear_query_does_nothing(
+    bench: Bench, method: str, path: str, says: str
+) -> None:
+    status, _, body = await bench.ask(method, path)
+    assert (status, bench.sends.sent, bench.store.revision) == (400, [], 0)
+    assert says in body.decode()
+
+
+async def test_a_query_may_repeat_its_key_and_override_an_option(bench: Bench) -> None:
+    await bench.ask("POST", "/v1/send?key=a&timeout_ms=100&key=%61&timeout_ms=200&x=1&x=2")
+    assert [(sent.key, sent.timeout_ms) for sent in bench.sends.sent] == [(b"a", 200)]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 from unittest.mock import Mock
 
 import pytest
@@ -181,3 +182,26 @@ async def test_a_chain_with_an_endless_number_leaves_no_message_unanswered() -> 
         rig.app.echoes = True
         answer = await rig.post("/v1/send-many", lines % (b"1" * 5_000))
         assert answer.json_lines[1]["data"] == "fine"
+
+
+@pytest.mark.parametrize(
+    ("path", "own", "told"),
+    [
+        ("/v1/send?key=a", "", "gzip"),
+        ("/v1/send?key=a", "Parti-H-Content-Encoding: mine\r\n", "mine"),
+        ("/v1/send-many", "", None),
+    ],
+)
+async def test_the_encoding_of_a_payload_travels(path: str, own: str, told: str | None) -> None:
+    async with running() as rig, asyncio.TaskGroup() as group:
+        group.create_task(rig.post(path, b'{"key": "a"}', f"{own}Content-Encoding: gzip\r\n"))
+        request = await rig.app.next()
+        request.answer()
+    assert request.headers.get("parti-h-content-encoding") == told
+
+
+async def test_a_compressed_batch_is_refused_with_the_cause() -> None:
+    async with running() as rig:
+        body = gzip.compress(b'{"key": "a"}', mtime=0)
+        answer = await rig.post("/v1/send-many", body, "Content-Encoding: gzip\r\n")
+        assert "without Content-Encoding" in answer.json_lines[0]["message"]
