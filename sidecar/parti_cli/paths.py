@@ -7,6 +7,8 @@ from typing import Any
 
 import click
 
+from parti_common.text_files import typed_path
+
 __all__ = ["HomePath"]
 
 
@@ -15,6 +17,4 @@ class HomePath(click.Path):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """Give the path, or end with the usage."""
-        if not os.path.lexists(value):
-            value = os.path.expanduser(value)  # noqa: PTH111 - keeps "" and unknown homes
-        return super().convert(value, param, ctx)
+        return super().convert(typed_path(os.fspath(value)), param, ctx)

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import codecs
+import os
 from pathlib import Path
+
+from parti_common.typed_text import bare
 
 # The mark of UTF-32 begins with that of UTF-16.
 _MARKS = (
@@ -17,6 +20,13 @@ _MARKS = (
 
 class NotTextError(ValueError):
     """The bytes are no text; the words say where, and what to do about it."""
+
+
+def typed_path(text: str) -> str:
+    """The path without quotes around it and with ~ expanded, unless it exists as it is written."""
+    if os.path.lexists(text):
+        return text
+    return os.path.expanduser(bare(text) or text)  # noqa: PTH111 - keeps "" and unknown homes
 
 
 def read_text(path: Path) -> str:

@@ -34,3 +34,7 @@ def test_a_path_of_the_home_is_looked_for_there(run: Run, home: Path, line: str)
 def test_what_lies_in_a_folder_named_tilde_is_still_found(run: Run, home: Path) -> None:
     Path("~/x").mkdir(parents=True)
     assert f"{home.parent}/~/x" in run("dev", "status", "--dir=~/x").stderr
+
+
+def test_quotes_and_line_ends_of_a_file_of_variables_are_dropped(run: Run, home: Path) -> None:
+    assert f"cluster in {home}/x\n" in run("dev", "status", '--dir="~/x"\r').stderr

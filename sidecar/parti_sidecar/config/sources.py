@@ -19,7 +19,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from parti_common.text_files import NotTextError, read_text
+from parti_common.text_files import NotTextError, read_text, typed_path
 from parti_common.typed_text import bare, trimmed, typed_flags
 from parti_sidecar.config.kinds import (
     BadValueError,
@@ -149,10 +149,11 @@ def _add_flag(parser: argparse.ArgumentParser, row: Setting) -> None:
         "help": _help(row).replace("%", "%%"),
     }
     if isinstance(row.kind, Flag):
-        options["action"] = argparse.BooleanOptionalAction
+        parser.add_argument(row.flag, nargs="?", const=True, metavar="true|false", **options)
+        options["help"] = f"the same as {row.flag}=false"
+        parser.add_argument(f"--no-{row.flag[2:]}", action="store_false", **options)
     else:
-        options["metavar"] = row.kind.label
-    parser.add_argument(row.flag, **options)
+        parser.add_argument(row.flag, metavar=row.kind.label, **options)
 
 
 def _help(row: Setting) -> str:
@@ -165,9 +166,8 @@ def _from_file(path: str, problems: list[str]) -> dict[str, _Given]:
     # Imported where there is a file: YAML takes a twentieth of a start.
     from parti_sidecar.config.yaml_file import SettingsFileError, read_settings  # noqa: PLC0415
 
-    named = Path(path)
     try:
-        content = read_settings(read_text(named if named.exists() else named.expanduser()))
+        content = read_settings(read_text(Path(typed_path(path))))
     except OSError as error:
         problems.append(f"cannot read {path}: {error.strerror}")
         return {}

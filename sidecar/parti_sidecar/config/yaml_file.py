@@ -40,7 +40,7 @@ def read_settings(text: str) -> dict[str, Written]:
     if _ODD_SPACE.search(text):
         text = _INDENT.sub(lambda found: re.sub(r"\s", " ", found[0]), text)
         text = _AFTER_NAME.sub(r"\1: ", text)
-    loader = yaml.SafeLoader(text)
+    loader = _loader(text)
     try:
         node = loader.get_single_node()
         if node is None or node.tag == _NOTHING:  # nothing but comments, perhaps below `---`
@@ -56,6 +56,15 @@ def read_settings(text: str) -> dict[str, Written]:
         raise SettingsFileError(f"is not YAML: {' '.join(str(error).split())}") from error
     finally:
         loader.dispose()
+
+
+def _loader(text: str) -> yaml.SafeLoader:
+    try:
+        return yaml.SafeLoader(text)
+    except yaml.reader.ReaderError as error:
+        line, found = text.count("\n", 0, error.position) + 1, text[error.position]
+        words = f"is not YAML: line {line} holds {found!a}, which is not printable"
+        raise SettingsFileError(words) from None
 
 
 def _settings(loader: yaml.SafeLoader, node: yaml.MappingNode) -> dict[str, Written]:

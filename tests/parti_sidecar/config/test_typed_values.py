@@ -192,3 +192,22 @@ def test_a_file_without_settings_leaves_the_defaults(content: str) -> None:
 )
 def test_what_had_one_meaning_in_the_first_release_keeps_it(content: str) -> None:
     assert load(content).partitions == 8
+
+
+def test_a_control_character_is_named_with_its_line() -> None:
+    """`copy a + b` on Windows ends a file with Ctrl-Z."""
+    assert r"line 2 holds '\x1a'" in refused("name: a\n\x1a")
+
+
+@pytest.mark.parametrize("typed", ['"a.yaml"', "a.yaml\r", "'~/../a.yaml' "])
+def test_the_path_of_the_file_as_files_of_variables_leave_it(typed: str) -> None:
+    Path("home").mkdir()
+    Path("a.yaml").write_text(TEXT)
+    assert load_config(parse_arguments([], "0"), {"PARTI_CONFIG": typed}).name == "m1"
+
+
+def test_a_switch_may_be_given_a_value() -> None:
+    assert load("", "--bootstrap=true").bootstrap
+    assert not load("bootstrap: true", "--bootstrap", "off").bootstrap
+    assert not load("bootstrap: true", "--no-bootstrap").bootstrap
+    assert "must be true or false" in refused("", "--bootstrap=maybe")
