@@ -35,6 +35,7 @@ async def run(fake: FakeSidecar, line: str, stdin: str | bytes | None = None) ->
         "# tenants\n#\n\nname;weight\nMüller, Inc.;1200\n007",
         ";;\n;name;weight\n;Müller, Inc.;1200\n;007;",
         "# name, weight\nname;weight\nMüller, Inc.;1200\n007",
+        "| name | weight |\n|:---|---:|\n| Müller, Inc. | 1200 |\n| 007 | |",
         "sep=;\nname;weight\nMüller, Inc.;1200\n007",
         '#TYPE Tenant\n"Name","Weight"\n"Müller, Inc.","1200"\n"007","1"',
         ',name,weight\n0,"Müller, Inc.",1200.0\n1,007,1.0',
@@ -90,6 +91,10 @@ def test_a_name_on_each_line() -> None:
         ("name weight\na 2", "line 1 begins a table that is laid out"),
         ("\nName\n----\na", "line 2 begins a table that is laid out"),
         ("Id Name\n-- ----\n 1 a", "laid out"),
+        ('{"name": "a", "name": "b"}', "line 1: 'name' is given twice"),
+        ('[{"name": "a", "Name": "b"}]', "entry 1: 'name' is given twice"),
+        ('name;data\na;{"x": 1, "x": 2}', "line 2: the data: 'x' is given twice"),
+        ("tenants:\n  - name: a\n    weight: 2", "line 2 seems to be YAML"),
         ("[[]]", r"entry 1: \[\] is not a name"),
     ],
 )
@@ -143,3 +148,19 @@ async def test_failures_name_their_cause(fake: FakeSidecar, tmp_path: Path) -> N
         assert result.exit_code == code, result.output
         assert words in result.stderr
     assert fake.store.revision == 1
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("name,\na,5\nb,6", "column 2 has no title and is left out\n"),
+        (",name\neu,a\nus,b", "column 1 has no title and is left out\n"),
+        (",name,\n0,a,\n1,b,", ""),
+        ("name,weight\na,2\nTotal,2", "'Total' counts as an item, but looks like a row of sums\n"),
+        ("name,weight\na,2\nTotal,3", ""),
+        ('["a", {"name": "b", "name": "b", "Name": "b", "data": {"x": 1, "X": 2}}]', ""),
+    ],
+)
+async def test_what_may_be_a_mistake_is_said(fake: FakeSidecar, text: str, said: str) -> None:
+    result = await run(fake, "items add t -f -", text)
+    assert (result.stdout, result.stderr) == ("2 added, 0 replaced\n", said)

@@ -177,7 +177,7 @@ def _given(
         content = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
         if content.startswith(b"PK\x03\x04"):
             raise UsageError(f"{file} is a workbook or an archive: save the list as CSV")
-        return given + read_items(decode_text(content), weight, data)
+        return given + read_items(decode_text(content), weight, data, output.note)
     except OSError as error:
         raise UsageError(f"cannot read {file}: {error.strerror}") from None
     except ValueError as error:
