@@ -6,6 +6,7 @@ code tells apart that nobody answers (3) and that somebody refused (1).
 
 from __future__ import annotations
 
+import re
 import socket
 import ssl
 import threading
@@ -17,7 +18,7 @@ from typing import Any, Self, TypeVar
 from parti_cli.errors import AnotherApiError, CannotConnectError, CliError, UsageError
 from parti_cli.quiet_grpc import grpc
 from parti_common.error_details import error_detail, reason_name
-from parti_proto import errors_pb2
+from parti_proto import app_pb2, errors_pb2, kv_pb2
 from parti_proto.admin_pb2_grpc import AdminStub
 from parti_proto.app_pb2_grpc import RouterStub
 from parti_proto.kv_pb2_grpc import KVStub
@@ -34,6 +35,15 @@ _OPTIONS = [
     ("grpc.enable_http_proxy", 0),  # a proxy of the environment is not meant for cluster addresses
     ("grpc.use_local_subchannel_pool", 1),  # no back-off inherited from an earlier connection
 ]
+_UNSAFE_TO_REPEAT = (
+    app_pb2.SendRequest,
+    kv_pb2.KvPutRequest,
+    kv_pb2.KvDeleteRequest,
+    kv_pb2.KvCompareAndSetRequest,
+)
+# gRPC has one code for a connection that broke and for one that was never made.
+_NEVER_CONNECTED = re.compile("failed to connect|resol(ving|ution)", re.IGNORECASE)
+_UNKNOWN = " (it may have been executed)"
 _HINTS = {
     errors_pb2.REASON_NO_LEADER: "The cluster has no leader now. Are most of its voters running? "
     "`parti members` shows them.",
@@ -79,7 +89,10 @@ class _Connection:
         try:
             return method(request, timeout=self._timeout_s)
         except grpc.RpcError as error:
-            raise self._translate(error) from error
+            failure = self._translate(error)
+            if isinstance(request, _UNSAFE_TO_REPEAT) and _is_unanswered(error):
+                failure.message += _UNKNOWN
+            raise failure from error
 
     def stream(self, method: Callable[..., Any], request: object) -> Iterator[Any]:
         """A stream without an end, whose first item comes within the time."""
@@ -215,11 +228,20 @@ class AppConnection(_Connection):
         self.kv = KVStub(self.channel)  # type: ignore[no-untyped-call]  # generated
 
 
+def _is_unanswered(error: Any) -> bool:
+    """Whether the request may have arrived, and the sidecar has not said what became of it."""
+    if error_detail(error.trailing_metadata()) is not None:
+        return False
+    if error.code() is grpc.StatusCode.UNAVAILABLE:
+        return not _NEVER_CONNECTED.search(str(error.details()))
+    return error.code() in _TIME_IS_OVER
+
+
 def _refusal(detail: errors_pb2.ErrorDetail) -> CliError:
     reason = reason_name(detail)
     executed = {
         errors_pb2.EXECUTED_YES: " (it was executed)",
-        errors_pb2.EXECUTED_UNKNOWN: " (it may have been executed)",
+        errors_pb2.EXECUTED_UNKNOWN: _UNKNOWN,
     }.get(detail.executed, "")
     text = detail.message or "no further explanation"
     return CliError(f"{reason}: {text}{executed}", hint=_HINTS.get(detail.reason, ""))
