@@ -13,10 +13,21 @@ import ctypes
 import os
 import signal
 import sys
+from collections.abc import Mapping, Sequence
 
 CANNOT_RUN = 126  # what a shell gives for this
 
 _PR_SET_PDEATHSIG = 1
+
+
+def become(command: Sequence[str], environment: Mapping[str, str]) -> None:
+    """Replace this process with the command. Raises OSError."""
+    # Python ignores SIGPIPE, and the command would inherit that: `loop | head` would never end.
+    before = signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+    try:
+        os.execvpe(command[0], list(command), environment)  # noqa: S606 - no shell is wanted
+    finally:
+        signal.signal(signal.SIGPIPE, before)
 
 
 def main() -> None:
@@ -27,7 +38,7 @@ def main() -> None:
         if os.getppid() != parent:  # it died before it could be noticed
             os.kill(os.getpid(), signal.SIGKILL)
     try:
-        os.execvp(command[0], command)  # noqa: S606 - no shell is wanted
+        become(command, os.environ)
     except OSError as error:
         sys.stderr.write(f"parti: cannot run {command[0]}: {error.strerror}\n")
         sys.exit(CANNOT_RUN)

@@ -159,15 +159,21 @@ def test_watch_tells_changes(served: Served, run: Callable[..., Result]) -> None
 # --- parti lock -------------------------------------------------------------------------------
 
 
-def start_lock(served: Served, *arguments: str) -> subprocess.Popen[str]:
-    return subprocess.Popen(
-        [sys.executable, "-m", "parti_cli.main", "lock", *arguments],
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        env=served.environment,
-        text=True,
-    )
+def start_lock(
+    served: Served, *arguments: str, on_hangup: signal.Handlers = signal.SIG_DFL
+) -> subprocess.Popen[str]:
+    before = signal.signal(signal.SIGHUP, on_hangup)  # the tests may run under nohup
+    try:
+        return subprocess.Popen(
+            [sys.executable, "-m", "parti_cli.main", "lock", *arguments],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            env=served.environment,
+            text=True,
+        )
+    finally:
+        signal.signal(signal.SIGHUP, before)
 
 
 def finish(process: subprocess.Popen[str]) -> tuple[int, str, str]:
@@ -310,3 +316,34 @@ def test_without_a_sidecar(served: Served) -> None:
     )
     assert code == 3
     assert "cannot connect" in err
+
+
+def test_a_pipe_ends_under_a_lock_as_in_a_shell(served: Served) -> None:
+    ended = finish(start_lock(served, "l", "--", "sh", "-c", "yes | head -n 1"))
+    assert ended == (0, "y\n", "")
+
+
+def test_a_lock_under_nohup_outlasts_its_terminal(served: Served) -> None:
+    script = "kill -HUP $PPID $$; echo alive"
+    process = start_lock(served, "l", "--", "sh", "-c", script, on_hangup=signal.SIG_IGN)
+    assert finish(process) == (0, "alive\n", "")
+
+
+@pytest.mark.parametrize(
+    ("first_line", "cause"),
+    [
+        (b"#!/bin/sh\r\n", "CRLF"),
+        (b"#!/usr/bin/env sh\r\n", "CRLF"),
+        (b"\xef\xbb\xbf#!/bin/sh\n", "byte order mark"),
+        (b"#!/moved/bin/python -u\n", "/moved/bin/python, which does not exist"),
+    ],
+)
+def test_why_a_script_cannot_start_is_told(
+    served: Served, tmp_path: Path, first_line: bytes, cause: str
+) -> None:
+    script = tmp_path / "script"
+    script.write_bytes(first_line)
+    script.chmod(0o755)
+    code, _, err = finish(start_lock(served, "l", "--", str(script)))
+    assert cause in err
+    assert code == 1

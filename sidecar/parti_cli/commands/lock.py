@@ -18,6 +18,7 @@ from parti_cli import tether
 from parti_cli.errors import CannotConnectError, CliError, UsageError
 from parti_cli.numbers import Seconds
 from parti_cli.options import Settings, app_options, as_bytes
+from parti_cli.scripts import check_script
 from parti_proto import app_pb2
 
 __all__ = ["lock"]
@@ -69,6 +70,7 @@ def lock(
         exists = shutil.which(command[0], os.F_OK)
         why = "it is not executable (chmod +x)" if exists else "there is no such program"
         raise CliError(f"cannot run {command[0]}: {why}")
+    check_script(command[0])
     _wait_for_sidecar(settings)
     try:
         code = asyncio.run(_run(settings, name, command, ttl=ttl, wait=not no_wait, wait_s=wait_s))
@@ -105,7 +107,7 @@ async def _run(
 ) -> int:
     task = asyncio.current_task()
     assert task is not None
-    for number in (signal.SIGTERM, signal.SIGHUP):  # whoever waits gives the place back
+    for number in _ending_signals():  # whoever waits gives the place back
         asyncio.get_running_loop().add_signal_handler(number, task.cancel, number)
     async with parti.Client(settings.address) as client:
         held = client.lock(as_bytes(name), ttl=ttl, value=f"{os.uname().nodename}:{os.getpid()}")
@@ -124,6 +126,12 @@ async def _run(
     if lost:
         raise CliError(f"the lock {name} was lost, and the command was ended")
     return code
+
+
+def _ending_signals() -> list[signal.Signals]:
+    """Under nohup SIGHUP stays ignored, here and in the command."""
+    nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    return [signal.SIGTERM] if nohup else [signal.SIGTERM, signal.SIGHUP]
 
 
 async def _why_not(client: parti.Client, name: str) -> str:
@@ -149,7 +157,7 @@ async def _run_while_held(held: parti.Lock, command: Sequence[str]) -> int:
     tethered = (sys.executable, "-I", "-S", tether.__file__, str(os.getpid()), *command)
     process = await asyncio.create_subprocess_exec(*tethered, env=environment)
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGHUP):
+    for number in _ending_signals():
         loop.add_signal_handler(number, _signal, process, number)
     # The terminal sends Ctrl-C to the command as well, which decides what it means.
     loop.add_signal_handler(signal.SIGINT, lambda: None)
