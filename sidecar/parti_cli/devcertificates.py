@@ -6,6 +6,7 @@ It signs itself, so one file is everybody's certificate and all that anybody tru
 from __future__ import annotations
 
 import shutil
+import ssl
 import subprocess
 from pathlib import Path
 from typing import Final
@@ -27,6 +28,9 @@ def make_certificate(folder: Path) -> None:
             "--tls makes certificates with the program openssl, which is not on the PATH",
             hint="Install it: `apt install openssl`, `brew install openssl` and so on.",
         )
+    if _is_foreign(folder / "tls.crt"):
+        text = f"--tls would replace the certificate and the key in {folder}"
+        raise DevClusterError(text, hint="Move them, or name another directory with --dir.")
     folder.mkdir(mode=0o700, exist_ok=True)
     command = [program, "req", "-x509", "-nodes", "-days", str(_DAYS)]
     command += ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"]
@@ -42,3 +46,13 @@ def make_certificate(folder: Path) -> None:
         last = (done.stderr.strip().splitlines() or ["it says nothing"])[-1]
         raise DevClusterError(f"openssl makes no certificate: {last}")
     shutil.copyfile(folder / "tls.crt", folder / "ca.crt")
+
+
+def _is_foreign(certificate: Path) -> bool:
+    try:
+        text = certificate.read_text(encoding="ascii")
+        return bool(text) and _NAME.encode() not in ssl.PEM_cert_to_DER_cert(text)
+    except FileNotFoundError:
+        return False
+    except (OSError, ValueError):
+        return True

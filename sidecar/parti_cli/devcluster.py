@@ -201,7 +201,7 @@ class DevCluster:
             for name in names:
                 member = self._find(state, name)
                 assert not _runs(member.sidecar), f"{name} still runs"
-                if lose_disk:
+                if lose_disk and self.files.data_directory(name).exists():
                     shutil.rmtree(self.files.data_directory(name))
                 member.sidecar = launching.start_sidecar(
                     self.files,
@@ -246,8 +246,7 @@ class DevCluster:
     def remove(self, name: str, timeout_s: float = STOP_TIMEOUT_S) -> None:
         """Take it out of the cluster for good: drained, removed, ended, its data deleted."""
         deadline = time.monotonic() + timeout_s
-        others = (other for other in self.members() if other.name != name)
-        helper = next((other.name for other in others if _answers(other.sidecar)), None)
+        helper = next((other for other in self.answering() if other != name), None)
         if helper is None:
             raise DevClusterError(
                 f"{name} is the last running member",
@@ -289,6 +288,10 @@ class DevCluster:
     def running(self) -> list[str]:
         """Names of the members whose sidecar lives."""
         return [member.name for member in self.members() if _runs(member.sidecar)]
+
+    def answering(self) -> list[str]:
+        """Names of the members whose sidecar lives and is not frozen."""
+        return [member.name for member in self.members() if _answers(member.sidecar)]
 
     def addresses(self, name: str) -> Addresses:
         """Where the sidecar of a member listens."""

@@ -118,7 +118,7 @@ class ClusterFiles:
 
     def has_remains(self) -> bool:
         """Whether there are logs and data, of a cluster that runs or of one that has ended."""
-        return (self.directory / _MEMBERS).exists()
+        return bool(self.logged())
 
     def command(self, name: str, arguments: str = "") -> str:
         """A command of `parti dev` for this cluster, as people can type it."""
@@ -141,10 +141,8 @@ class ClusterFiles:
 
     def logged(self) -> list[str]:
         """Names of the members that have logs here, also after the end of the cluster."""
-        folders = sorted(
-            (self.directory / _MEMBERS).glob("m*"), key=lambda path: int(path.name[1:])
-        )
-        return [folder.name for folder in folders]
+        names = (path.name for path in (self.directory / _MEMBERS).glob("m*"))
+        return sorted((name for name in names if name[1:].isdecimal()), key=lambda n: int(n[1:]))
 
     @property
     def certificates(self) -> Path:
@@ -185,15 +183,17 @@ class ClusterFiles:
         self._path.unlink()
 
     def wipe(self) -> None:
-        """Delete what an earlier cluster left here."""
+        """Delete what an earlier cluster left here. With `--dir .` the rest is somebody's own."""
         self.reload_log.unlink(missing_ok=True)
         try:
-            shutil.rmtree(self.directory / _MEMBERS)
-        except FileNotFoundError:
-            pass
+            for name in self.logged():
+                with contextlib.suppress(FileNotFoundError):
+                    shutil.rmtree(self.member_directory(name))
         except OSError as error:
             text = f"cannot delete {error.filename}: {error.strerror}"
             raise DevClusterError(text) from error
+        with contextlib.suppress(OSError):  # it is absent, or holds other things
+            (self.directory / _MEMBERS).rmdir()
 
     def hide_from_git(self) -> None:
         """Keep logs and data out of `git add .`, unless the directory holds other things, too."""

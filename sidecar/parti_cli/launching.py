@@ -37,6 +37,7 @@ _HOST = "127.0.0.1"
 _PORTS_PER_MEMBER = 10
 # Below the ports that the kernel gives away, which it might do while a worker is not running.
 _WORKER_PORTS = range(30_000, 32_768)
+_UNBUFFERED = {"PYTHONUNBUFFERED": "1"}  # else prints reach the log late, and after a kill never
 _POLL_S = 0.02
 _TAIL_LINES = 8
 _TAIL_BYTES = 8192
@@ -99,12 +100,14 @@ def start_worker(files: ClusterFiles, state: ClusterState, member: MemberState) 
         return spawn(
             state.worker_command,
             log=files.log(member.name, "worker"),
-            environment=application_environment(member, state.tls_dir(member)) | port,
+            environment=_UNBUFFERED | application_environment(member, state.tls_dir(member)) | port,
             directory=state.worker_directory or None,
         )
     except OSError as error:
-        text = f"cannot run {state.worker_command[0]}: {error.strerror}"
-        raise DevClusterError(text) from error
+        program = state.worker_command[0]
+        for_shell = program in ("cd", "source", "export") or set(program) & set("=~$")
+        hint = "No shell reads the command: write --worker \"sh -c '...'\"." if for_shell else ""
+        raise DevClusterError(f"cannot run {program}: {error.strerror}", hint=hint) from error
 
 
 def start_reloader(files: ClusterFiles) -> Process:

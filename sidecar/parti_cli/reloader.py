@@ -51,7 +51,7 @@ def _python_files(folder: Path) -> Iterator[Path]:
 
 def _is_source(folder: Path) -> bool:
     hidden = folder.name.startswith(".") or folder.name in _PASSED_BY
-    return not hidden and not (folder / "pyvenv.cfg").exists()
+    return not hidden and not os.path.exists(folder / "pyvenv.cfg")  # noqa: PTH110 - never raises
 
 
 def main() -> None:

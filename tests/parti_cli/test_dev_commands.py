@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import os
+import shutil
 import signal
+import ssl
 import subprocess
 import sys
 import time
@@ -11,15 +14,20 @@ from collections.abc import Callable, Iterator
 from contextlib import closing
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
 
 from parti_cli.commands import dev as dev_commands
+from parti_cli.devcertificates import make_certificate
 from parti_cli.devcluster import DevCluster
 from parti_cli.devstate import ClusterFiles
+from parti_cli.errors import DevClusterError
+from parti_cli.launching import import_path_environment
 from parti_cli.main import root
 from parti_cli.processes import Process, is_running, wait_ended
+from parti_cli.reloader import look
 
 _STUB = (sys.executable, str(Path(__file__).with_name("stub_sidecar.py")))
 _SLEEP = f"{sys.executable} -c 'import signal; signal.pause()'"
@@ -171,9 +179,9 @@ def test_an_edit_starts_all_workers_again(project: Path) -> None:
     assert dev("up", "-n", "2", "--reload", "--worker", f"{sys.executable} app.py").exit_code == 0
     files = ClusterFiles(project / ".parti/dev")
     logs = [files.log(name, "worker") for name in ("m1", "m2")]
-    until(lambda: all("old" in log.read_text() for log in logs))
+    until(lambda: all("old\n" in log.read_text() for log in logs))
     app.write_text("print('newer', flush=True); import signal; signal.pause()")
-    until(lambda: all("newer" in log.read_text() for log in logs))
+    until(lambda: all("newer\n" in log.read_text() for log in logs))
     assert logs[0].read_text() == "old\nparti: app.py changed: starts again\nnewer\n"
     reloader = files.load().reloader
     assert reloader is not None
@@ -222,3 +230,98 @@ def test_logs_of_several_members_are_one_in_order_of_time(project: Path) -> None
     assert dev("logs", "m2", "--part", "worker").stdout == "no time\n"
     assert len(dev("logs", "m1", "m2", "--part", "sidecar", "-n", "1").stdout.splitlines()) == 2
     assert "There are: m1, m2." in dev("logs", "m3").stderr
+
+
+def test_a_folder_of_the_project_named_members_is_kept(project: Path) -> None:
+    own = project / "members/models.py"
+    own.parent.mkdir()
+    own.touch()
+    with closing(DevCluster(project)):
+        assert dev("down", "--wipe", "--dir", ".").exit_code == 1, "no cluster has left it"
+        for line in ("up -n 1", "logs", "down --wipe"):
+            assert dev(*line.split(), "--dir", ".").exit_code == 0
+    assert list(own.parent.iterdir()) == [own]
+
+
+def test_only_the_certificate_of_a_local_cluster_is_replaced(tmp_path: Path) -> None:
+    for _ in range(2):
+        make_certificate(tmp_path)
+    key = (tmp_path / "tls.key").read_bytes()
+    for other in (ssl.DER_cert_to_PEM_cert(b"example.org"), "no PEM"):
+        (tmp_path / "tls.crt").write_text(other)
+        with pytest.raises(DevClusterError, match="would replace"):
+            make_certificate(tmp_path)
+    assert (tmp_path / "tls.key").read_bytes() == key
+
+
+def test_a_disk_that_was_deleted_by_hand_can_be_lost(project: Path) -> None:
+    assert dev("up", "-n", "1").exit_code == 0
+    shutil.rmtree(project / ".parti/dev/members/m1/data")
+    assert dev("restart", "m1", "--lose-disk").exit_code == 0
+
+
+def dev_run(*command: str) -> str:
+    """In a process of its own, since it becomes the command."""
+    line = [sys.executable, "-m", "parti_cli.main", "dev", "run", *command]
+    done = subprocess.run(
+        line,
+        env=import_path_environment(),
+        capture_output=True,
+        text=True,
+        timeout=_DEADLINE_S,
+        check=False,
+    )
+    return done.stdout + done.stderr
+
+
+@pytest.mark.usefixtures("project")
+def test_run_passes_a_frozen_member_by() -> None:
+    assert dev("up", "-n", "2").exit_code == 0
+    assert dev("pause", "m1").exit_code == 0
+    until(lambda: "paused" in dev("status").stdout)
+    assert dev_run("printenv", "PARTI_MEMBER") == "m2\n"
+
+
+@pytest.mark.usefixtures("project")
+def test_a_pipe_ends_under_run_as_in_a_shell() -> None:
+    assert dev("up", "-n", "1").exit_code == 0
+    assert dev_run("sh", "-c", "yes | head -n 1") == "y\n"
+
+
+def test_a_script_saved_on_windows_is_named_as_such(project: Path) -> None:
+    (project / "app").write_bytes(b"#!/bin/sh\r\n")
+    (project / "app").chmod(0o755)
+    assert "CRLF" in dev("up", "-n", "1", "--worker", "./app").stderr
+    assert dev("up", "-n", "1").exit_code == 0
+    assert "CRLF" in dev_run("./app")
+
+
+@pytest.mark.usefixtures("project")
+def test_a_worker_that_needs_a_shell_is_told_so() -> None:
+    assert "sh -c" in dev("up", "-n", "1", "--worker", "DEBUG=1 python app.py").stderr
+
+
+def test_reload_passes_a_folder_by_that_it_may_not_enter(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Such as a database's volume. The refusal is made up, since root may enter everything."""
+    (tmp_path / "pgdata").mkdir()
+    (tmp_path / "app.py").touch()
+    real = os.stat
+
+    def stat(path: Path, **options: Any) -> os.stat_result:
+        if "/pgdata/" in str(path):
+            raise PermissionError(errno.EACCES, "Permission denied")
+        return real(path, **options)
+
+    monkeypatch.setattr(os, "stat", stat)
+    assert list(look(tmp_path, [])) == [str(tmp_path / "app.py")]
+
+
+@pytest.mark.usefixtures("project")
+def test_what_a_worker_prints_reaches_its_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
+    worker = f"{sys.executable} -c 'import os; print(42); os._exit(1)'"  # as when it is killed
+    dev("up", "-n", "1", "--worker", worker)
+    until(lambda: "ended" in dev("status").stdout)
+    assert dev("logs", "m1", "--part", "worker").stdout == "42\n"

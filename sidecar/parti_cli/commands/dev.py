@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 import signal
 import sys
@@ -25,6 +24,8 @@ from parti_cli.launching import application_environment, log_tail
 from parti_cli.numbers import Whole
 from parti_cli.paths import HomePath
 from parti_cli.processes import is_paused, is_running
+from parti_cli.scripts import check_script
+from parti_cli.tether import become
 from parti_common.extras import extra_missing, missing_packages
 
 __all__ = ["dev"]
@@ -173,6 +174,8 @@ def up(  # noqa: PLR0913 - one for each option
         raise DevClusterError(extra_missing("sidecar", missing))
     if (reload or http_path) and not command:
         raise click.UsageError(f"{'--reload' if reload else '--http'} needs a --worker")
+    if command:
+        check_script(command[0])
     with _interrupted_says("the new cluster has been ended"):
         cluster.up(
             members,
@@ -380,10 +383,11 @@ def run(cluster: DevCluster, member: str | None, command: tuple[str, ...]) -> No
     if not running:
         hint = f"`{cluster.files.command('restart')}` starts them again."
         raise DevClusterError("no member runs", hint=hint)
-    chosen = cluster.member(member or running[0])
+    chosen = cluster.member(member or (cluster.answering() or running)[0])
     environment = application_environment(chosen, cluster.files.load().tls_dir(chosen))
+    check_script(command[0])
     try:
-        os.execvpe(command[0], command, environment)  # noqa: S606 - asked for
+        become(command, environment)
     except OSError as error:
         raise CliError(f"cannot run {command[0]}: {error.strerror}") from None
 
