@@ -60,7 +60,7 @@ rbac:
   create: true
   # -- Let the roles view, edit and admin of Kubernetes cover PartiClusters.
   aggregate: true
-  # -- Let the operator make PodMonitors; null means with watch.all or rbac.aggregate, or if it already could.
+  # -- Let the operator make PodMonitors; null means if the chart makes a ClusterRole, the CRD or a PodMonitor, or if it already could.
   podMonitors: null
   # -- Let the operator keep the certificates of members in Secrets. Without, each PartiCluster names a Secret by spec.tls.secretName, or is not encrypted.
   secrets: true

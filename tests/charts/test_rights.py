@@ -126,6 +126,7 @@ OF_AN_ADMIN: dict[tuple[str, str], frozenset[str]] = {
     ("networking.k8s.io", "networkpolicies"): READ | WRITE,
     ("coordination.k8s.io", "leases"): READ | WRITE,
 }
+AS_AN_ADMIN: dict[str, object] = {"crds": {"install": False}, "rbac": {"aggregate": False}}
 
 
 @pytest.mark.parametrize("name", ["defaults", "two namespaces"])
@@ -135,7 +136,7 @@ def test_the_admin_of_a_namespace_holds_all_that_the_roles_in_it_grant(name: str
     for role in (one for one in chart.rendered({}) if one["kind"] == "ClusterRole"):
         assert any("aggregate-to-" in label for label in role["metadata"]["labels"])
         held |= rights_of(role["rules"])  # `admin` covers `edit` and `view`
-    assert operator_rights({**chart.MATRIX[name], "rbac": {"aggregate": False}}) - held == set()
+    assert operator_rights({**chart.MATRIX[name], **AS_AN_ADMIN}) - held == set()
 
 
 def test_podmonitors_may_be_made_where_somebody_may_grant_that() -> None:
@@ -143,9 +144,15 @@ def test_podmonitors_may_be_made_where_somebody_may_grant_that() -> None:
         return {verb for _, resource, verb in operator_rights(values) if resource == "podmonitors"}
 
     assert "create" in verbs({})
-    assert verbs({"rbac": {"aggregate": False}}) == set()
-    assert "create" in verbs({"rbac": {"aggregate": False, "podMonitors": True}})
-    assert "create" in verbs({"watch": {"all": True}, "rbac": {"aggregate": False}})
+    assert verbs(AS_AN_ADMIN) == set()
+    more: dict[str, object] = {
+        "rbac": {"aggregate": False, "podMonitors": True},
+        "watch": {"all": True},
+        "crds": {"install": True},
+        "injection": {"enabled": True},
+        "monitoring": {"podMonitor": {"enabled": True}},
+    }
+    assert [key for key in more if "create" not in verbs({**AS_AN_ADMIN, key: more[key]})] == []
     assert verbs({"watch": {"all": True}, "rbac": {"podMonitors": False}}) == set()
 
 

@@ -57,12 +57,14 @@ deleted by Kubernetes, with their PartiCluster, unless they go before it.
 {{/*
 The same for PodMonitors, which the admin of a namespace has no right to by default, and so cannot give
 to the operator. Takes {root, namespace}. Of a release that had the right it is not taken away.
-An installation that makes ClusterRoles is not that of such an admin.
+An installation that makes ClusterRoles, the CRD or a PodMonitor is not that of such an admin.
 */}}
 {{- define "parti.podMonitorRules" -}}
 {{- $wanted := .root.Values.rbac.podMonitors }}
 {{- if kindIs "invalid" $wanted }}
-{{- $wanted = or .root.Values.watch.all .root.Values.rbac.aggregate }}
+{{- with .root.Values }}
+{{- $wanted = or .watch.all .rbac.aggregate .crds.install (.injection).enabled (.monitoring.podMonitor).enabled }}
+{{- end }}
 {{- if not $wanted }}
 {{- $role := lookup "rbac.authorization.k8s.io/v1" "Role" .namespace (include "parti.operatorName" .root) }}
 {{- range (dig "rules" list $role) }}
