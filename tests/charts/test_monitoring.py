@@ -193,3 +193,15 @@ def test_dashboards_arrive_in_grafana_as_they_are() -> None:
     cluster = found["parti-dashboard-cluster"]
     assert cluster["metadata"]["labels"]["grafana_dashboard"] == "1"
     assert json.loads(cluster["data"]["cluster.json"]) == dashboards.cluster()
+
+
+@pytest.mark.parametrize("part", ["podMonitor", "prometheusRule", "dashboards"])
+def test_a_part_of_monitoring_that_is_null_is_off(part: str) -> None:
+    assert chart.rendered({"monitoring": {part: None}}) == chart.rendered({})
+
+
+@pytest.mark.parametrize("labels", [None, {"grafana_dashboard": None}], ids=str)
+def test_dashboards_need_no_label(labels: object) -> None:
+    made = chart.rendered({"monitoring": {"dashboards": {"enabled": True, "labels": labels}}})
+    found = chart.one(made, "ConfigMap", "parti-dashboard-cluster")
+    assert "grafana_dashboard" not in found["metadata"]["labels"]

@@ -9,7 +9,9 @@ metadata:
   name: {{ include "parti.fullname" $ }}-dashboard-{{ base $path | trimSuffix ".json" }}
   namespace: {{ $.Release.Namespace | quote }}
   labels:
-    {{- toYaml $options.labels | nindent 4 }}
+    {{- with $options.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
     {{- include "parti.labels" $ | nindent 4 }}
   {{- with $options.annotations }}
   annotations:

@@ -58,7 +58,7 @@ spec:
               value: {{ include "parti.operatorName" . }}
             - name: PARTI_OPERATOR_SIDECAR_IMAGE
               value: {{ include "parti.image" (dict "image" .Values.sidecarImage "root" .) }}
-            {{- with .Values.monitoring.podMonitor.labels }}
+            {{- with (.Values.monitoring.podMonitor).labels }}
             - name: PARTI_OPERATOR_POD_MONITOR_LABELS
               value: {{ toJson . | quote }}
             {{- end }}
