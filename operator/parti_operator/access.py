@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+import yaml
 from kubernetes.aio.client import Configuration
 from kubernetes.aio.config import ConfigException, load_kube_config
 from kubernetes.aio.config.incluster_config import (
@@ -21,6 +22,7 @@ from kubernetes.aio.config.incluster_config import (
     SERVICE_TOKEN_FILENAME,
     InClusterConfigLoader,
 )
+from kubernetes.aio.config.kube_config import KubeConfigMerger
 
 KUBECONFIG_VARIABLE: Final = "KUBECONFIG"
 TOKEN_AGE_S_MAX: Final = 60.0
@@ -55,8 +57,12 @@ async def load_access(environ: Mapping[str, str] = os.environ) -> Configuration:
 
 async def _load_kubeconfig(path: str, configuration: Configuration) -> None:
     loader = await load_kube_config(
-        config_file=path, client_configuration=configuration, persist_config=False
+        config_file=path,
+        context=_current_context(path),
+        client_configuration=configuration,
+        persist_config=False,
     )
+    configuration.api_key.update(_tokens(configuration))
     loaded_s = time.monotonic()
 
     async def refresh(used: Configuration) -> None:
@@ -65,9 +71,25 @@ async def _load_kubeconfig(path: str, configuration: Configuration) -> None:
             loaded_s = time.monotonic()
             fresh = Configuration()
             await loader.load_and_set(fresh)
-            used.api_key.update(fresh.api_key)
+            used.api_key.update(_tokens(fresh))
 
     configuration.refresh_api_key_hook = refresh
+
+
+def _current_context(paths: str) -> str | None:
+    """Of several files `kubectl` follows the first that names one, the library the last."""
+    try:
+        files = KubeConfigMerger(paths).config_files.values()
+    except (yaml.YAMLError, UnicodeError) as error:
+        raise ConfigException("a file is not YAML in UTF-8") from error
+    except (TypeError, AttributeError, KeyError) as error:
+        raise ConfigException("a file is empty, or not a kubeconfig") from error
+    return next(filter(None, (file.get("current-context") for file in files)), None)
+
+
+def _tokens(configuration: Configuration) -> dict[str, str]:
+    """A token's file often ends with a line break, which no header may hold."""
+    return {name: token.strip() for name, token in configuration.api_key.items()}
 
 
 def connection_of(configuration: Configuration) -> dict[str, Any]:

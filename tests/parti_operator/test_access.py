@@ -16,7 +16,7 @@ import yaml
 from aiohttp import web
 
 from parti_operator import access
-from parti_operator.access import connection_of, load_access, proxy_for
+from parti_operator.access import KubeConfigError, connection_of, load_access, proxy_for
 from parti_operator.cache import Cache
 from parti_operator.kube import connect
 from parti_operator.kube_api import POD
@@ -94,7 +94,7 @@ def user_of(kind: str, folder: Path) -> dict[str, Any]:
     if kind == "token":
         return {"token": "secret"}
     if kind == "tokenFile":
-        (folder / "token").write_text("secret")
+        (folder / "token").write_text("secret\n")
         return {"tokenFile": str(folder / "token")}
     version = "client.authentication.k8s.io/v1"
     told = {"apiVersion": version, "kind": "ExecCredential", "status": {"token": "secret"}}
@@ -152,7 +152,7 @@ async def test_a_token_that_was_renewed_is_used(
     url, heard = server
     kube = await connect(lambda *_: None, kubeconfig(tmp_path, url, user_of("tokenFile", tmp_path)))
     monkeypatch.setattr(access, "TOKEN_AGE_S_MAX", 0)
-    (tmp_path / "token").write_text("newer")
+    (tmp_path / "token").write_text("newer\r\n")
     await kube.get(POD, "shop", "orders-0")
     await kube.close()
     assert heard == ["Bearer newer"]
@@ -178,3 +178,26 @@ async def test_in_a_pod_the_api_server_is_found_without_dns(
         "t",
         None,
     )
+
+
+async def test_of_several_kubeconfigs_the_first_context_counts(tmp_path: Path) -> None:
+    paths = []
+    for port, name in enumerate(("none", "first", "second"), start=1):
+        kubeconfig(tmp_path, f"http://127.0.0.1:{port}", {"token": name})
+        text = (tmp_path / "kubeconfig").read_text().replace("test", name)
+        (tmp_path / name).write_text(text.replace("current-context: none", 'current-context: ""'))
+        paths.append(str(tmp_path / name))
+    found = connection_of(await load_access({"KUBECONFIG": os.pathsep.join(paths)}))
+    assert (found["server"], found["token"]) == ("http://127.0.0.1:2", "first")
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [(b"", "empty"), (b"token: [secret", "not YAML"), ("a: b".encode("utf-16"), "UTF-8")],
+)
+async def test_an_unreadable_kubeconfig_is_refused_with_the_cause(
+    tmp_path: Path, content: bytes, cause: str
+) -> None:
+    (tmp_path / "config").write_bytes(content)
+    with pytest.raises(KubeConfigError, match=cause):
+        await load_access({"KUBECONFIG": str(tmp_path / "config")})
