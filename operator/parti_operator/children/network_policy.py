@@ -58,8 +58,12 @@ def _tcp(port: int) -> dict[str, Any]:
 
 
 def _declared_ports(cluster: ClusterSpec) -> list[dict[str, Any]]:
-    ports = application_ports(cluster.template["spec"])
-    return [{"protocol": port["protocol"], "port": port["port"]} for port in ports]
+    """A target that the Service calls by its name is among those of the containers."""
+    ports = (*application_ports(cluster.template["spec"]), *cluster.service_ports)
+    targets = dict.fromkeys(
+        (port.get("protocol", "TCP"), port.get("targetPort") or port["port"]) for port in ports
+    )
+    return [{"protocol": kind, "port": port} for kind, port in targets if isinstance(port, int)]
 
 
 def _all_other_ports() -> list[dict[str, Any]]:

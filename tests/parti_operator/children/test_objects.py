@@ -190,6 +190,20 @@ def test_declared_ports_are_open_where_ranges_are_not_known() -> None:
     assert single == {("TCP", names.HTTP_PORT), ("TCP", 8080), ("UDP", 53)}
 
 
+def test_targets_of_the_service_are_open_where_ranges_are_not_known() -> None:
+    ports = [
+        {"name": "web", "port": 80, "targetPort": 9000},
+        {"name": "same", "port": 9000},
+        {"name": "dns", "port": 53, "protocol": "UDP"},
+        {"name": "named", "port": 81, "targetPort": "web"},
+    ]
+    template = {"spec": {"containers": [{"name": "a", "image": "a"}]}}
+    policy = network_policy(cluster_spec(template=template, service={"ports": ports}))
+    *_, everybody = policy["spec"]["ingress"]
+    single = [(row["protocol"], row["port"]) for row in everybody["ports"] if "endPort" not in row]
+    assert single == [("TCP", names.HTTP_PORT), ("TCP", 9000), ("UDP", 53)]
+
+
 def test_the_operator_may_be_in_any_namespace() -> None:
     _, admin, _ = network_policy(MINIMAL)["spec"]["ingress"]
     members, operator = admin["from"]
