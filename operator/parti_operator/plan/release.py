@@ -31,7 +31,7 @@ from parti_operator.plan.config_maps import config_name
 from parti_operator.plan.encryption import NOTHING, Encryption
 from parti_operator.plan.look import Look, is_set
 from parti_operator.spec import ClusterSpec
-from parti_operator.spec.sidecar_resources import filled
+from parti_operator.spec.sidecar_resources import exceeds_limits, filled
 
 BEGUN: Final = "begun"
 BEGUN_ILL: Final = "begun-ill"  # when it was not ready
@@ -89,11 +89,12 @@ def _templates(look: Look, cluster: ClusterSpec, secret: str) -> list[dict[str, 
 
     Who names an image keeps the pods of parti 0.1. All that was added since comes here, and only
     to the others: the amounts that `sidecar.resources` leaves out, and the `secret` of members,
-    unless people ask for that.
+    unless people ask for that. Pods that a default made impossible need not be kept.
     """
     specs, name = [cluster], config_name(look)
     resources = filled(cluster.sidecar.resources)
-    if not cluster.sidecar.names_image and resources != cluster.sidecar.resources:
+    fills = not cluster.sidecar.names_image or exceeds_limits(cluster.sidecar.resources)
+    if fills and resources != cluster.sidecar.resources:
         newest = replace(cluster.sidecar, resources=resources)
         specs.insert(0, replace(cluster, sidecar=newest))
     secrets = [secret] if cluster.tls.is_asked_for else list(dict.fromkeys([secret, ""]))

@@ -66,3 +66,20 @@ def test_pods_that_ask_for_more_cpu_keep_their_memory() -> None:
     [pods] = rig.kube.all(STATEFUL_SET)
     [sidecar] = pods["spec"]["template"]["spec"]["initContainers"]
     assert sidecar["resources"]["requests"] == {"cpu": "250m", "memory": "128Mi"}
+
+
+@pytest.mark.parametrize("case", ["a lower limit", "a larger request"])
+def test_no_default_contradicts_a_spec_that_names_its_image(case: str) -> None:
+    """Kubernetes refuses a request above its limit."""
+    given, requests, limits = CASES[case]
+    rig = Rig()
+
+    async def script() -> None:
+        await rig.operator()
+        rig.create(sidecar={"image": "example/sidecar:pinned", "resources": given})
+        await rig.until(lambda: rig.is_settled(3), "ready")
+
+    rig.play(script)
+    [pods] = rig.kube.all(STATEFUL_SET)
+    [sidecar] = pods["spec"]["template"]["spec"]["initContainers"]
+    assert sidecar["resources"] == {"requests": requests, "limits": limits}
