@@ -187,6 +187,8 @@ def _with_all_pods(found: Findings) -> Judgement:
         return Judgement(kind, _TRUE, "Splitting", str(found.splitting.status["reason"]))
     if found.declaring.pending:
         return Judgement(kind, _TRUE, "DeclaringItems", found.declaring.pending)
+    if found.encryption.behind_spec:
+        return Judgement(kind, _TRUE, "ChangingEncryption", found.encryption.message)
     return Judgement(kind, _FALSE, "Stable", "nothing is to be done")
 
 
@@ -275,11 +277,18 @@ def _up_to_date(look: Look, found: Findings) -> Judgement:
     kind = ConditionType.UP_TO_DATE
     if found.release.waits:
         text = "the pods wait for their turn to get what came with the operator"
-        held_up = look.observed.turn.waits_for
+        held_up = _turn_waits_for(look, found)
         return Judgement(kind, _FALSE, "WaitsForTurn", f"{text}: {held_up}" if held_up else text)
     if found.release.begun:
         return Judgement(kind, _FALSE, "TurnBegun", "the pods get what came with the operator")
     return Judgement(kind, _TRUE, "AsReleased")
+
+
+def _turn_waits_for(look: Look, found: Findings) -> str:
+    """A cluster that may not be changed asks for no turn, so the others are not the cause."""
+    if look.spec.paused:
+        return "held up by spec.paused"
+    return f"held up by {found.refused[0]}" if found.refused else look.observed.turn.waits_for
 
 
 def _encrypted(found: Findings) -> Judgement:

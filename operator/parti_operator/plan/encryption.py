@@ -46,6 +46,7 @@ class Encryption:
     message: str = ""
     complete: bool = False
     waits: bool = False  # for members to read what was written for them
+    behind_spec: bool = False  # members are on their way to what people have asked for
 
 
 NOTHING: Final = Encryption()
@@ -86,6 +87,7 @@ def plan_encryption(look: Look) -> Encryption:
         message="members speak TLS alone, and know every caller" if complete else message,
         complete=complete,
         waits=reason == _CHANGING or changes_ca,
+        behind_spec=pods_stay or (reason == _CHANGING and _is_short_of_asked(look, goal)),
     )
 
 
@@ -207,6 +209,12 @@ def _all_are_at(look: Look, mode: str, *, ready: bool = False) -> bool:
     pods = look.observed.pods
     said = [look.sidecar(pod) for pod in pods if not ready or pod.ready or _has_tls(look, pod)]
     return _sees_all_pods(look) and all(s and s.tls and s.tls.mode == mode for s in said)
+
+
+def _is_short_of_asked(look: Look, goal: str) -> bool:
+    """Only by what members say: one answer that comes too late is no change."""
+    said = (each.tls for each in look.observed.sidecars.values() if each.tls is not None)
+    return look.spec.tls.is_asked_for and any(each.mode != goal for each in said)
 
 
 def _has_tls(look: Look, pod: PodSeen) -> bool:

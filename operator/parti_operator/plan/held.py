@@ -7,16 +7,16 @@ from collections.abc import Iterator
 from parti_operator.actions import ApplyChild
 from parti_operator.plan.findings import Findings
 from parti_operator.plan.look import Look
-from parti_operator.plan.member_facts import plan_policy
+from parti_operator.plan.member_facts import plan_descriptions, plan_policy
 from parti_operator.plan.objects import plan_children, plan_claims
 
 
 def held_back(look: Look, found: Findings) -> str:
     """Everything that waits for the end of the pause; "" if nothing does."""
-    return "; ".join(_held(look, found))
+    return "; ".join((*_of_pods(look, found), *_of_cluster(look, found)))
 
 
-def _held(look: Look, found: Findings) -> Iterator[str]:
+def _of_pods(look: Look, found: Findings) -> Iterator[str]:
     if found.quorum.actions:
         yield "the order for a new quorum"
     if not look.exists:
@@ -30,9 +30,19 @@ def _held(look: Look, found: Findings) -> Iterator[str]:
     if roll is not None and look.view is not None:
         yield f"{roll['total'] - roll['updated']} of {roll['total']} pods have an older revision"
     yield from (event.message for event in found.replacing.events)
+    if found.release.waits:
+        yield "the upgrade that came with the operator"
+
+
+def _of_cluster(look: Look, found: Findings) -> Iterator[str]:
+    for write in found.encryption.certificates:
+        yield f"new certificates in the Secret {write.secret}"
+    if plan_descriptions(look):
+        yield "new weights or zones of members"
     if plan_policy(look) is not None:
         yield "a new policy"
-    if found.splitting.actions:
+    # A split that has begun is the leader's work, and goes on.
+    if found.splitting.status and look.view and look.view.partitions.total < look.spec.partitions:
         yield f"the split to {look.spec.partitions} partitions"
     if found.declaring.pending:
         yield "a change of items"

@@ -1,0 +1,79 @@
+"""The status names what is still to be done: in a pause, and between the steps of encryption."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from parti_operator.names import ConditionType
+from parti_operator.plan import plan
+from parti_operator.plan.conditions import message_of
+from parti_operator.plan.release import holds
+from tests.parti_operator.plan.looks import NOW_MS, member
+from tests.parti_operator.plan.test_splitting import wanting
+from tests.parti_operator.rig import Rig
+from tests.parti_operator.test_encryption import begun
+from tests.parti_operator.tls_world import TlsRig
+
+
+def test_a_pause_names_a_split_that_also_waits_for_a_worker() -> None:
+    seen = wanting(256, {"paused": True}, members=[member(0), member(1), member(2, ready=False)])
+    assert "the split to 256" in message_of(plan(seen, NOW_MS).status, ConditionType.PAUSED)
+
+
+def test_a_pause_names_new_weights() -> None:
+    placement = {"weights": [{"ordinals": "0", "weight": 200}]}
+    seen = wanting(64, {"paused": True, "placement": placement})
+    assert "weights" in message_of(plan(seen, NOW_MS).status, ConditionType.PAUSED)
+
+
+def test_a_pause_names_certificates_that_are_due() -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        await begun(rig)
+        rig.change(paused=True)
+        await asyncio.sleep(100)
+        assert "nothing is held back" in message_of(rig.status(), ConditionType.PAUSED)
+        rig.days = 61
+        await asyncio.sleep(100)
+        assert "orders-tls" in message_of(rig.status(), ConditionType.PAUSED)
+
+    rig.play(script)
+
+
+def test_a_pause_is_named_as_what_holds_an_upgrade_back() -> None:
+    rig = Rig()
+
+    async def script() -> None:
+        run = await rig.operator()
+        rig.create()
+        await rig.until(lambda: rig.is_settled(3), "ready")
+        await run.end()
+        rig.change(paused=True)
+        await rig.operator(image="example/parti-sidecar:2")
+        await asyncio.sleep(100)
+        assert message_of(rig.status(), ConditionType.UP_TO_DATE).endswith("spec.paused")
+        assert "upgrade" in message_of(rig.status(), ConditionType.PAUSED)
+
+    rig.play(script)
+
+
+@pytest.mark.parametrize(("enabled", "mode"), [(True, "require"), (False, "")])
+def test_progress_ends_when_encryption_is_as_asked(mode: str, *, enabled: bool) -> None:
+    rig = TlsRig()
+
+    def rests() -> bool:
+        return rig.is_settled(3) and not holds(rig.status(), ConditionType.PROGRESSING)
+
+    async def script() -> None:
+        await rig.operator()
+        rig.create(tls={"enabled": not enabled})
+        await rig.until(rests, "made")
+        rig.change(tls={"enabled": enabled})
+        await rig.until(rests, "changed", 1_000)
+        assert rig.world.modes[-1] == mode
+        assert holds(rig.status(), ConditionType.ENCRYPTED) == enabled
+
+    rig.play(script)
