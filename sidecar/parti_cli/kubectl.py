@@ -32,6 +32,8 @@ _FORWARD_TIMEOUT_S = 15.0
 _END_TIMEOUT_S = 5.0
 _APP_PORT = 5100
 _ADMIN_PORT = 5102
+_TLS_VOLUME = "parti-tls"
+_TLS_FILES = ("tls.crt", "tls.key", "ca.crt")
 _FORWARDING = re.compile(r"Forwarding from 127\.0\.0\.1:(\d+)")
 
 
@@ -53,7 +55,8 @@ class Kubectl:
             done = subprocess.run(
                 self._command(arguments),
                 capture_output=True,
-                text=True,
+                encoding="utf-8",
+                errors="backslashreplace",  # logs hold whatever applications print
                 timeout=CALL_TIMEOUT_S,
                 check=False,
             )
@@ -77,49 +80,62 @@ class Kubectl:
         pods = self.get("pods", "-l", selector)["items"]
         return sorted(pods, key=lambda pod: (not _is_ready(pod), pod["metadata"]["name"]))
 
-    def admin_address(self, cluster: str) -> contextlib.AbstractContextManager[str]:
-        """The admin API of one of its pods, reachable here while the context lasts."""
-        return self._address(cluster, _ADMIN_PORT)
-
-    def app_address(self, cluster: str) -> contextlib.AbstractContextManager[str]:
-        """The same for the app API."""
-        return self._address(cluster, _APP_PORT)
+    @contextlib.contextmanager
+    def admin_access(self, cluster: str) -> Iterator[tuple[str, str]]:
+        """The admin API of one of its pods, reachable here while the context lasts, and a folder
+        with the certificate to show there; that is empty if there is none.
+        """
+        with (
+            self._reached(cluster, _ADMIN_PORT) as (address, pod),
+            tempfile.TemporaryDirectory(prefix="parti-") as folder,
+        ):
+            files = self._certificate(cluster, _mounted_secret(pod))
+            for name, content in files.items():
+                (Path(folder) / name).write_bytes(content)
+            yield address, folder if files else ""
 
     @contextlib.contextmanager
-    def _address(self, cluster: str, port: int) -> Iterator[str]:
-        pods = [pod["metadata"]["name"] for pod in self.pods_of(cluster)]
+    def app_address(self, cluster: str) -> Iterator[str]:
+        """The same for the app API, which asks for no certificate."""
+        with self._reached(cluster, _APP_PORT) as (address, _):
+            yield address
+
+    @contextlib.contextmanager
+    def _reached(self, cluster: str, port: int) -> Iterator[tuple[str, Any]]:
+        pods = self.pods_of(cluster)
         failure = CliError(f"particluster/{cluster} has no pods")
         for pod in pods:
             with contextlib.ExitStack() as stack:
                 try:
-                    address = stack.enter_context(self._forwarded(pod, port))
+                    address = stack.enter_context(self._forwarded(pod["metadata"]["name"], port))
                 except CannotConnectError as error:
                     failure = error
                     continue
-                yield address
+                yield address, pod
                 return
         raise failure
 
-    @contextlib.contextmanager
-    def certificate(self, cluster: str) -> Iterator[str]:
-        """A folder with the certificate for people while the context lasts; empty: there is none.
+    def _certificate(self, cluster: str, mounted: str) -> dict[str, bytes]:
+        """The files for people or, where none fit, those that the pod mounts.
 
-        Its Secret is made by the operator. Who may not read it goes on without: perhaps the
-        members want to see none.
+        The operator's Secrets are there before pods encrypt by them, and stay afterwards. Who may
+        not read a Secret goes on without: perhaps the members want to see none.
         """
-        name = f"{cluster}-admin"
-        try:
-            found = self.text("get", "secret", name, "--ignore-not-found", "-o", "json")
-        except CliError as error:
-            output.note(f"goes on without a certificate: {error.message}")
-            found = ""
-        if not found.strip():
-            yield ""
-            return
-        with tempfile.TemporaryDirectory(prefix="parti-") as folder:
-            for file, data in json.loads(found).get("data", {}).items():
-                (Path(folder) / Path(file).name).write_bytes(base64.b64decode(data))
-            yield folder
+        if not mounted:
+            return {}
+        has_own_ca = mounted not in (f"{cluster}-tls", f"{cluster}-parti-tls")
+        for name in (f"{cluster}-admin", mounted):
+            try:
+                found = self.text("get", "secret", name, "--ignore-not-found", "-o", "json")
+            except CliError as error:
+                output.note(f"goes on without a certificate: {error.message}")
+                return {}
+            secret = json.loads(found.strip() or "{}")
+            data = secret.get("data", {})
+            is_former = has_own_ca and name != mounted and _is_of_operator(secret)
+            if not is_former and all(file in data for file in _TLS_FILES):
+                return {file: base64.b64decode(data[file]) for file in _TLS_FILES}
+        return {}
 
     @contextlib.contextmanager
     def _forwarded(self, pod: str, port: int) -> Iterator[str]:
@@ -155,6 +171,18 @@ class Kubectl:
         }
         chosen = [f"{option}={value}" for option, value in options.items() if value]
         return [program, *chosen, *arguments]
+
+
+def _mounted_secret(pod: Any) -> str:
+    """The Secret with the certificate of its sidecar; empty if it speaks without TLS."""
+    volumes = (one for one in pod.get("spec", {}).get("volumes", []) if one["name"] == _TLS_VOLUME)
+    sources = (each for one in volumes for each in one.get("projected", {}).get("sources", []))
+    return next((each["secret"]["name"] for each in sources if "secret" in each), "")
+
+
+def _is_of_operator(secret: Any) -> bool:
+    labels = secret.get("metadata", {}).get("labels", {})
+    return bool(labels.get("app.kubernetes.io/managed-by") == "parti-operator")
 
 
 def _is_ready(pod: Any) -> bool:

@@ -66,7 +66,7 @@ def _kubectl_options(command: _Command) -> _Command:
 
     @wraps(command)
     def run(*, namespace: str, context: str, kubeconfig: str, **others: Any) -> None:
-        command(Kubectl(namespace, context, kubeconfig), **others)
+        command(Kubectl(namespace, context, str(HomePath(readable=False)(kubeconfig))), **others)
 
     options = (
         click.option("-n", "--namespace", default="", help="Default: that of the context."),
@@ -180,7 +180,10 @@ def report(kubectl: Kubectl, name: str, path: Path | None) -> None:
     environment variables of the pods are in it.
     """
     target = path or Path(f"parti-report-{name}.zip")
-    missing = write_report(kubectl, name, target)
+    try:
+        missing = write_report(kubectl, name, target)
+    except OSError as error:
+        raise CliError(f"cannot write the report: {error}") from error
     output.note(f"wrote {target}" + (f"; not in it: {', '.join(missing)}" if missing else ""))
 
 
@@ -196,7 +199,7 @@ def _forwarding(command: str, text: str) -> click.Command:
             with kubectl.app_address(name) as address:
                 _run(command, [verb, "--addr", address, *others])
         else:
-            with kubectl.certificate(name) as folder, kubectl.admin_address(name) as address:
+            with kubectl.admin_access(name) as (address, folder):
                 shown = ["--tls-dir", folder] if folder else []
                 _run(command, [*shown, *rest, "--addr", address])
 

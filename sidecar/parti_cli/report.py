@@ -29,7 +29,10 @@ _Add = Callable[[str, Callable[[], str]], None]
 
 def write_report(kubectl: Kubectl, cluster: str, target: Path) -> list[str]:
     """Write what can be had; gives the names of what could not. Raises CliError if nothing can."""
-    pods = kubectl.pods_of(cluster)
+    # Without a status the operator's log is needed most.
+    status = kubectl.get(PARTI_CLUSTERS, cluster).get("status", {})
+    selector = status.get("selector") or f"parti.dev/cluster={cluster}"
+    pods = kubectl.get("pods", "-l", selector)["items"]
     missing: list[str] = []
     with zipfile.ZipFile(target, "w", zipfile.ZIP_DEFLATED) as archive:
 
@@ -40,8 +43,6 @@ def write_report(kubectl: Kubectl, cluster: str, target: Path) -> list[str]:
                 archive.writestr(f"{name}.failed", str(error))
                 missing.append(name)
 
-        status = kubectl.get(PARTI_CLUSTERS, cluster)["status"]
-        selector = status["selector"]
         add(
             "particluster.yaml",
             lambda: kubectl.text("get", PARTI_CLUSTERS, cluster, "-o", "yaml"),
@@ -91,8 +92,7 @@ def _add_logs(kubectl: Kubectl, pod: Any, folder: str, add: _Add) -> None:
 def _asked(kubectl: Kubectl, cluster: str) -> str:
     """What one member says of itself, of all members and of all partitions."""
     with (
-        kubectl.certificate(cluster) as folder,
-        kubectl.admin_address(cluster) as address,
+        kubectl.admin_access(cluster) as (address, folder),
         AdminConnection(address, CALL_TIMEOUT_S, folder) as admin,
     ):
         answers = {

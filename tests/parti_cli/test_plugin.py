@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 import sys
 import zipfile
@@ -16,8 +17,10 @@ from click.testing import CliRunner, Result
 from parti.testing import FakeSidecar
 from parti_cli.kubectl import PARTI_CLUSTERS
 from parti_cli.plugin import plugin
-from parti_operator.names import APP_PORT, FORCE_SPLIT_ANNOTATION
+from parti_operator.children import pod_template
+from parti_operator.names import APP_PORT, FORCE_SPLIT_ANNOTATION, MANAGED_BY_LABEL, OPERATOR
 from tests.parti_cli.fakes import FakeCluster, served
+from tests.parti_operator.defaults import cluster_spec
 
 SELECTOR = "parti.dev/cluster=orders"
 CLUSTER: dict[str, Any] = {
@@ -53,8 +56,12 @@ if arguments[0] == "port-forward":
     print("Forwarding from 127.0.0.1:" + (here / "port").read_text() + " -> 5102", flush=True)
     time.sleep(60)
 elif arguments[0] == "logs":
-    print("log of", arguments[1])
+    print("log of", arguments[1], flush=True)
+    if (here / "log").exists():
+        sys.stdout.buffer.write((here / "log").read_bytes())
 else:
+    if arguments[1] == "secret":
+        arguments[1] = arguments[2]
     if "app.kubernetes.io/name=parti-operator" in arguments:
         arguments[1] = "operators"
     name = arguments[1] + (".yaml" if "yaml" in arguments else ".json")
@@ -255,3 +262,71 @@ def test_a_split_needs_a_multiple_and_consent(run: Run, kubectl: Kubectl) -> Non
     assert "The next one is 128" in run("split", "orders", "100", "--yes").stderr
     assert CliRunner().invoke(plugin, ["split", "orders", "128"], input="n\n").exit_code == 1
     assert not any("patch" in call for call in kubectl.calls)
+
+
+def test_paths_may_begin_with_the_home_folder(
+    run: Run, kubectl: Kubectl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    assert run("report", "orders", "--file=~/x.zip", "--kubeconfig=~/config").exit_code == 0
+    assert zipfile.is_zipfile(tmp_path / "x.zip")
+    assert all(f"--kubeconfig={tmp_path / 'config'}" in call for call in kubectl.calls)
+
+
+def test_a_report_that_cannot_be_written_says_why(run: Run, tmp_path: Path) -> None:
+    result = run("report", "orders", "--file", str(tmp_path / "nowhere" / "x.zip"))
+    assert (result.exit_code, "cannot write" in result.stderr) == (1, True)
+
+
+def test_a_report_takes_logs_that_are_not_utf_8(run: Run, kubectl: Kubectl, tmp_path: Path) -> None:
+    (kubectl.folder / "log").write_bytes(b"caf\xe9")
+    assert run("report", "orders", "--file", str(tmp_path / "x.zip")).exit_code == 0
+    with zipfile.ZipFile(tmp_path / "x.zip") as archive:
+        assert archive.read("logs/orders-0/app.log").endswith(rb"caf\xe9")
+
+
+def test_a_report_of_a_cluster_without_status_has_the_operators_log(
+    run: Run, kubectl: Kubectl, tmp_path: Path
+) -> None:
+    kubectl.answer(PARTI_CLUSTERS, {"metadata": CLUSTER["metadata"]})
+    kubectl.answer("operators", {"items": [pod("parti-operator-x", ready=False)]})
+    assert run("report", "orders", "--file", str(tmp_path / "x.zip")).exit_code == 0
+    with zipfile.ZipFile(tmp_path / "x.zip") as archive:
+        assert "operator/parti-operator-x/app.log" in archive.namelist()
+
+
+def secret(text: str, manager: str = "somebody") -> dict[str, Any]:
+    data = dict.fromkeys(("tls.crt", "tls.key", "ca.crt"), base64.b64encode(text.encode()).decode())
+    return {"metadata": {"labels": {MANAGED_BY_LABEL: manager}}, "data": data}
+
+
+CERTIFICATES: dict[str, tuple[str, dict[str, Any] | None, str]] = {
+    # what the pod mounts, the Secret orders-admin -> what is shown
+    "as usual": ("orders-tls", secret("admin", OPERATOR), "admin"),
+    "the members' other name": ("orders-parti-tls", secret("admin", OPERATOR), "admin"),
+    "TLS is off, or not on yet": ("", secret("admin", OPERATOR), ""),
+    "an own Secret": ("mine", None, "member"),
+    "an own Secret after the operator's": ("mine", secret("admin", OPERATOR), "member"),
+    "an own one for people, too": ("mine", secret("admin"), "admin"),
+    "the name is taken": ("orders-tls", {"metadata": {}, "data": {"password": ""}}, "member"),
+}
+
+
+@pytest.mark.parametrize("case", CERTIFICATES)
+def test_the_certificate_fits_the_pod_that_is_asked(
+    case: str, run: Run, kubectl: Kubectl, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    mounted, admin, expected = CERTIFICATES[case]
+    spec = pod_template(cluster_spec(), "", mounted)["spec"]
+    kubectl.answer("pods", {"items": [{**pod("orders-0", ready=True), "spec": spec}]})
+    kubectl.answer(mounted, secret("member"))
+    if admin is not None:
+        kubectl.answer("orders-admin", admin)
+    shown = []
+
+    def command(_name: str, arguments: list[str]) -> None:
+        has_one = arguments[0] == "--tls-dir"
+        shown.append((Path(arguments[1]) / "tls.crt").read_text() if has_one else "")
+
+    monkeypatch.setattr("parti_cli.plugin._run", command)
+    assert (run("members", "orders").exit_code, shown) == (0, [expected])
