@@ -1,18 +1,15 @@
 """Loads gRPC without the lines that its core writes to standard error: we say it in words.
 
-The variable is read when the library is loaded; the programs that are started here do not get it.
+From 1.86 on the core reads the variable at the first channel. It stays out of `os.environ`, where
+the programs that people start through us get their variables.
 """
 
 from __future__ import annotations
 
 import os
 
-_NAME = "GRPC_VERBOSITY"
-_given = os.environ.get(_NAME)
-os.environ.setdefault(_NAME, "NONE")
-import grpc  # noqa: E402
-
-if _given is None:
-    del os.environ[_NAME]
+if "GRPC_VERBOSITY" not in os.environ:
+    os.putenv("GRPC_VERBOSITY", "NONE")
+import grpc
 
 __all__ = ["grpc"]
