@@ -116,26 +116,25 @@ class Kubectl:
         raise failure
 
     def _certificate(self, cluster: str, mounted: str) -> dict[str, bytes]:
-        """The files for people or, where none fit, those that the pod mounts.
+        """The files for people, if they fit the pod. The members' key is never fetched.
 
         The operator's Secrets are there before pods encrypt by them, and stay afterwards. Who may
         not read a Secret goes on without: perhaps the members want to see none.
         """
         if not mounted:
             return {}
+        name = f"{cluster}-admin"
+        try:
+            found = self.text("get", "secret", name, "--ignore-not-found", "-o", "json")
+        except CliError as error:
+            output.note(f"goes on without a certificate: {error.message}")
+            return {}
+        secret = json.loads(found.strip() or "{}")
+        data = secret.get("data", {})
         has_own_ca = mounted not in (f"{cluster}-tls", f"{cluster}-parti-tls")
-        for name in (f"{cluster}-admin", mounted):
-            try:
-                found = self.text("get", "secret", name, "--ignore-not-found", "-o", "json")
-            except CliError as error:
-                output.note(f"goes on without a certificate: {error.message}")
-                return {}
-            secret = json.loads(found.strip() or "{}")
-            data = secret.get("data", {})
-            is_former = has_own_ca and name != mounted and _is_of_operator(secret)
-            if not is_former and all(file in data for file in _TLS_FILES):
-                return {file: base64.b64decode(data[file]) for file in _TLS_FILES}
-        return {}
+        if (has_own_ca and _is_of_operator(secret)) or any(file not in data for file in _TLS_FILES):
+            return {}
+        return {file: base64.b64decode(data[file]) for file in _TLS_FILES}
 
     @contextlib.contextmanager
     def _forwarded(self, pod: str, port: int) -> Iterator[str]:

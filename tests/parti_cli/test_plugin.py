@@ -305,10 +305,10 @@ CERTIFICATES: dict[str, tuple[str, dict[str, Any] | None, str]] = {
     "as usual": ("orders-tls", secret("admin", OPERATOR), "admin"),
     "the members' other name": ("orders-parti-tls", secret("admin", OPERATOR), "admin"),
     "TLS is off, or not on yet": ("", secret("admin", OPERATOR), ""),
-    "an own Secret": ("mine", None, "member"),
-    "an own Secret after the operator's": ("mine", secret("admin", OPERATOR), "member"),
+    "an own Secret": ("mine", None, ""),
+    "an own Secret after the operator's": ("mine", secret("admin", OPERATOR), ""),
     "an own one for people, too": ("mine", secret("admin"), "admin"),
-    "the name is taken": ("orders-tls", {"metadata": {}, "data": {"password": ""}}, "member"),
+    "the name is taken": ("orders-tls", {"metadata": {}, "data": {"password": ""}}, ""),
 }
 
 

@@ -14,10 +14,12 @@ from parti_cli.devcertificates import make_certificate
 from parti_cli.errors import DevClusterError
 from parti_common.credentials import load_credentials
 from parti_operator.certificates import KeyPair, issue
+from parti_operator.children import pod_template
 from tests.certificates import CLUSTER, authority, folder
 from tests.parti_cli.fakes import FakeCluster, served
 from tests.parti_cli.test_exit_codes import parti
-from tests.parti_cli.test_plugin import Kubectl, Run, cluster, kubectl, run
+from tests.parti_cli.test_plugin import Kubectl, Run, cluster, kubectl, pod, run
+from tests.parti_operator.defaults import cluster_spec
 
 __all__ = ["cluster", "kubectl", "run"]  # fixtures
 
@@ -66,7 +68,9 @@ def test_kubectl_parti_finds_the_certificate_for_people(
     ca = authority()
     files = persons(ca, tmp_path / "mine")
     data = {each.name: base64.b64encode(each.read_bytes()).decode() for each in files.iterdir()}
-    kubectl.answer("secret", {"data": data})
+    kubectl.answer("orders-admin", {"data": data})
+    spec = pod_template(cluster_spec(), "", "orders-tls")["spec"]
+    kubectl.answer("pods", {"items": [{**pod("orders-0", ready=True), "spec": spec}]})
     with served(FakeCluster(), serving(ca, tmp_path / "server")) as address:
         (kubectl.folder / "port").write_text(address.rpartition(":")[2])
         result = run("members", "orders")
