@@ -8,9 +8,10 @@ import re
 import shutil
 from pathlib import Path
 
+from parti_cli import output
 from parti_cli.errors import CliError
 
-__all__ = ["check_script"]
+__all__ = ["check_script", "explain_script"]
 
 _FIRST_LINE_BYTES = 256  # as many as Linux reads
 _NAME_ENDS_IN_CR = re.compile(rb"#![ \t]*(?:\S*/env[ \t]+)?[^\s-]\S*\r\n")
@@ -31,6 +32,14 @@ def check_script(program: str) -> None:
     else:
         return
     raise CliError(f"cannot run {program}: {why}")
+
+
+def explain_script(program: str) -> None:
+    """Only print the cause, for a command whose callers rely on the exit code of the attempt."""
+    try:
+        check_script(program)
+    except CliError as error:
+        output.note(f"parti: {error.message}")
 
 
 def _first_line(program: str) -> bytes:

@@ -346,4 +346,4 @@ def test_why_a_script_cannot_start_is_told(
     script.chmod(0o755)
     code, _, err = finish(start_lock(served, "l", "--", str(script)))
     assert cause in err
-    assert code == 1
+    assert code == (127 if b"env" in first_line else 126)

@@ -18,7 +18,7 @@ from parti_cli import tether
 from parti_cli.errors import CannotConnectError, CliError, UsageError
 from parti_cli.numbers import Seconds
 from parti_cli.options import Settings, app_options, as_bytes
-from parti_cli.scripts import check_script
+from parti_cli.scripts import explain_script
 from parti_proto import app_pb2
 
 __all__ = ["lock"]
@@ -70,7 +70,7 @@ def lock(
         exists = shutil.which(command[0], os.F_OK)
         why = "it is not executable (chmod +x)" if exists else "there is no such program"
         raise CliError(f"cannot run {command[0]}: {why}")
-    check_script(command[0])
+    explain_script(command[0])
     _wait_for_sidecar(settings)
     try:
         code = asyncio.run(_run(settings, name, command, ttl=ttl, wait=not no_wait, wait_s=wait_s))
