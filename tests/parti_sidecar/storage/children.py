@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -16,7 +17,9 @@ def run_child(body: Callable[[Callable[[bytes], None]], None]) -> tuple[int, byt
     Code 0: the body returned; 1: it raised (the text is reported); anything else is the body's.
     """
     read_end, write_end = os.pipe()
-    pid = os.fork()
+    # Python warns of the threads that other tests left; a child that hangs on one is killed below.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        pid = os.fork()
     if pid == 0:
         _child(body, read_end, write_end)
     os.close(write_end)
