@@ -119,7 +119,10 @@ class KvCalls:
         except MalformedKvError as error:
             raise PartiError(malformed(error)) from error
         self._host.touch()
-        return await outcome
+        try:
+            return await outcome
+        finally:
+            del outcome  # its error holds this frame: the cycle would keep the request in memory
 
     def _member(self) -> StoreMember:
         member = self._host.member

@@ -12,7 +12,8 @@ import asyncio
 import logging
 import re
 from collections.abc import Awaitable, Callable
-from typing import Any
+from functools import partial
+from typing import Any, NoReturn
 
 import grpc
 import grpc.aio
@@ -105,15 +106,15 @@ class RpcGuard:
                 outcome = ""
             except NotAllowedError as error:
                 outcome = "NOT_ALLOWED"
-                await abort(context, error.failure, grpc.StatusCode.PERMISSION_DENIED)
+                await _refuse(context, error.failure, grpc.StatusCode.PERMISSION_DENIED)
             except PartiError as error:
                 outcome = error.failure.reason.name
-                await abort(context, error.failure)
+                await _refuse(context, error.failure)
             except Exception as bug:  # noqa: BLE001  # logged with its traceback
                 outcome = Reason.INTERNAL.name
                 self.meter.bugs += 1
                 event(log, "rpc handler failed", level=logging.ERROR, error=bug, rpc=rpc)
-                await abort(context, Failure(Reason.INTERNAL, Executed.UNKNOWN, INTERNAL_TEXT))
+                await _refuse(context, Failure(Reason.INTERNAL, Executed.UNKNOWN, INTERNAL_TEXT))
             finally:
                 self._running.discard(task)
                 self.meter.finish(rpc, started, outcome)
@@ -121,6 +122,29 @@ class RpcGuard:
             return reply
 
         return guarded
+
+
+async def _refuse(
+    context: grpc.aio.ServicerContext, failure: Failure, code: grpc.StatusCode | None = None
+) -> NoReturn:
+    """End the call, and free its request as soon as its task is over.
+
+    gRPC keeps the exception in the call, whose traceback holds the call and the request. The
+    garbage collector counts objects and not bytes: it would find such cycles gigabytes later.
+    """
+    try:
+        await abort(context, failure, code)
+    except Exception as error:
+        task = asyncio.current_task()
+        if task is not None:  # a coroutine that is being closed has none
+            task.add_done_callback(partial(_drop_tracebacks, error))
+        raise
+
+
+def _drop_tracebacks(error: BaseException | None, _task: object) -> None:
+    while error is not None:
+        error.__traceback__ = None
+        error = error.__context__
 
 
 def snake_case(name: str) -> str:

@@ -1,0 +1,33 @@
+"""Requests that were refused take no memory afterwards."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import grpc
+import grpc.aio
+import pytest
+
+from parti_proto import kv_pb2, kv_pb2_grpc
+from tests.parti_sidecar.test_main_serving import sidecar
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+
+
+async def test_a_caller_that_repeats_a_refused_request_does_not_fill_the_memory(
+    tmp_path: Path,
+) -> None:
+    request = kv_pb2.KvPutRequest(key=b"key", value=bytes(2 << 20))
+    with sidecar(tmp_path / "m", "--bootstrap") as running:
+        async with grpc.aio.insecure_channel(running.addresses()["app"]) as channel:
+            for _ in range(100):
+                call = kv_pb2_grpc.KVStub(channel).Put(request, timeout=30)
+                assert await call.code() is not grpc.StatusCode.OK
+        assert peak_bytes(running.process.pid) < 256 << 20
+
+
+def peak_bytes(pid: int) -> int:
+    found = re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{pid}/status").read_text())
+    assert found is not None
+    return int(found[1]) << 10
