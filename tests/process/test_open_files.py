@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import resource
+import socket
 import sys
 from collections.abc import Iterator
-from contextlib import AsyncExitStack, contextmanager
+from contextlib import AsyncExitStack, ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
 
 import parti
+from parti_common.credentials import load_credentials
+from parti_common.grpc_transport import Purpose, open_channel, split_address
+from parti_proto import admin_pb2, admin_pb2_grpc
+from tests.certificates import authority, folder
 from tests.parti_sidecar.test_main_serving import COMMAND, Sidecar, sidecar
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
@@ -21,7 +26,7 @@ WRITES = 80  # more than two snapshots
 
 
 @contextmanager
-def limited(data_dir: Path, soft: int, hard: int) -> Iterator[Sidecar]:
+def limited(data_dir: Path, soft: int, hard: int, *flags: str) -> Iterator[Sidecar]:
     """A sidecar that was started where so many files may be open."""
     prepare = (
         "import os, resource, sys;"
@@ -29,7 +34,7 @@ def limited(data_dir: Path, soft: int, hard: int) -> Iterator[Sidecar]:
         "os.execv(sys.argv[1], sys.argv[1:])"
     )
     command = (sys.executable, "-c", prepare, *COMMAND)
-    with sidecar(data_dir, *SNAPSHOTS, command=command) as running:
+    with sidecar(data_dir, *SNAPSHOTS, *flags, command=command) as running:
         yield running
 
 
@@ -77,3 +82,20 @@ async def test_clients_beyond_the_limit_are_told_why_and_counted(
         assert running.process.poll() is None, running.log
         page = running.get("/metrics")[1]
         assert 'reason="OVERLOADED"' in page
+
+
+async def test_silent_connections_at_a_tls_port_leave_room_for_disk_and_members(
+    tmp_path: Path,
+) -> None:
+    files = folder(tmp_path / "tls", authority())
+    with limited(tmp_path / "m", 300, 300, "--tls-dir", str(files)) as running, ExitStack() as idle:
+        addresses = running.addresses()
+        async with parti.Client(addresses["app"]) as writer:
+            await write(writer)
+            door = split_address(addresses["peer"])
+            for _ in range(300):
+                idle.enter_context(await asyncio.to_thread(socket.create_connection, door, 30))
+            await write(writer)
+        async with open_channel(addresses["peer"], Purpose.CALLS, load_credentials(files)) as peer:
+            ask = admin_pb2_grpc.AdminStub(peer).GetStatus
+            await ask(admin_pb2.GetStatusRequest(), timeout=30, wait_for_ready=True)

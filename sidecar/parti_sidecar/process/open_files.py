@@ -13,12 +13,14 @@ import resource
 from parti_common.logs import event
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.http_api.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX
+from parti_sidecar.rpc.front_door import STRANGERS_MAX
 
 FILES_WANTED = 65_536
 # Disk, logs, the loop, gRPC's threads, the HTTP port, and links to about 20 other members.
 FILES_RESERVED = 256
 # Of a call through a front door: the caller's connection, and both ends of the inner one.
 FILES_BEHIND_DOOR = 3
+STRANGERS_PART = 48  # of the files, at each of the three front doors
 
 _log = logging.getLogger(__name__)
 
@@ -58,3 +60,8 @@ def http_connections_for(files: int, others: Connections) -> int:
     calls = (others.peer_calls + others.admin_calls) * FILES_BEHIND_DOOR
     taken = others.client_streams + others.client_calls + others.peer_streams + calls
     return max(CONNECTIONS_MAX, min(LOCAL_CONNECTIONS_MAX, files - FILES_RESERVED - taken))
+
+
+def strangers_for(files: int) -> int:
+    """How many connections may wait at one front door for their handshake."""
+    return max(1, min(STRANGERS_MAX, files // STRANGERS_PART))

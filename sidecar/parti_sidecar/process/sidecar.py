@@ -29,7 +29,12 @@ from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.metrics.scrapes import Scrapes
 from parti_sidecar.process.address_file import BoundAddresses
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiServers, ApiSettings
-from parti_sidecar.process.open_files import connections_for, http_connections_for, raise_limit
+from parti_sidecar.process.open_files import (
+    connections_for,
+    http_connections_for,
+    raise_limit,
+    strangers_for,
+)
 from parti_sidecar.process.supervisor import Supervisor
 from parti_sidecar.rpc.doors import Doors
 from parti_sidecar.rpc.tls import Tls
@@ -82,6 +87,7 @@ class Sidecar:
         self._connections = connections_for(
             files, config.client_streams_max, behind_doors=tls is not None
         )
+        self._strangers_max = strangers_for(files)
         callers_max = http_connections_for(files, self._connections)
         self._http = HttpServer(callers_max, config.payload_bytes_max)
         self._data_paths = DataPaths(KvCalls(driver), UnarySends(driver), self._http.local.held_max)
@@ -166,7 +172,9 @@ class Sidecar:
     def _new_doors(self) -> Doors | None:
         if self._tls is None:
             return None
-        return Doors(self._tls, self._config.data_dir / SOCKETS, self._meters.doors)
+        return Doors(
+            self._tls, self._config.data_dir / SOCKETS, self._meters.doors, self._strangers_max
+        )
 
     def _add_routes(self, server: HttpServer) -> None:
         # The server counts its answers, and the page that shows them is one of its routes.

@@ -14,7 +14,7 @@ from parti_common.grpc_transport import BindError, join_address, split_address
 from parti_common.listening_sockets import listening_socket
 from parti_common.logs import event
 from parti_sidecar.rpc.door_stats import DoorStats
-from parti_sidecar.rpc.front_door import Admit, FrontDoor
+from parti_sidecar.rpc.front_door import STRANGERS_MAX, Admit, FrontDoor
 from parti_sidecar.rpc.grpc_door import GrpcDoor, caller_of_call
 from parti_sidecar.rpc.tls import Tls
 
@@ -26,7 +26,10 @@ _log = logging.getLogger(__name__)
 class Doors:
     """`directory` is for sockets between this process and itself; nobody else may read it."""
 
-    def __init__(self, tls: Tls, directory: Path, stats: DoorStats) -> None:
+    def __init__(
+        self, tls: Tls, directory: Path, stats: DoorStats, strangers_max: int = STRANGERS_MAX
+    ) -> None:
+        self._strangers_max = strangers_max
         self.tls = tls
         self._directory = directory
         self._stats = stats
@@ -58,7 +61,11 @@ class Doors:
             listening = listening_socket(host, port)
         except OSError as error:
             raise BindError(address, error.strerror or str(error)) from error
-        self._fronts.append(FrontDoor(listening, self.tls, self._stats, admit, least))
+        self._fronts.append(
+            FrontDoor(
+                listening, self.tls, self._stats, admit, least, strangers_max=self._strangers_max
+            )
+        )
         return join_address(host, listening.getsockname()[1])
 
     async def close(self) -> None:

@@ -45,7 +45,10 @@ class FrontDoor:
         stats: DoorStats,
         admit: Admit,
         least: Role = Role.READER,
+        *,
+        strangers_max: int = STRANGERS_MAX,
     ) -> None:
+        self._strangers_max = strangers_max
         self._least = least  # who has a lower role does not get in at all
         self._listening = listening
         self._tls = tls
@@ -89,10 +92,11 @@ class FrontDoor:
         stranger.setblocking(False)
         late = self._loop.call_later(HANDSHAKE_S, self._send_away, stranger, "silent")
         self._strangers[stranger] = late
-        if len(self._strangers) + len(self._meeting) > STRANGERS_MAX:
-            self._send_away(stranger, "crowded")
-            return
         self._loop.add_reader(stranger, self._look_at, stranger)
+        if len(self._strangers) + len(self._meeting) > self._strangers_max:
+            # The one that has been silent longest goes, so that idle ones shut no member out.
+            spoken = set(self._hellos)
+            self._send_away(next(each for each in self._strangers if each not in spoken), "crowded")
 
     def _look_at(self, stranger: socket.socket) -> None:
         """The first byte is there, or the end."""

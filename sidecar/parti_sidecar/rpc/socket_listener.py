@@ -25,6 +25,8 @@ from parti_wire.framing import FrameKind
 log = logging.getLogger(__name__)
 
 HELLO_BYTES_MAX = 4 << 10
+# A refused stream stays open for a moment, so that the reason arrives. Each one takes a file.
+REFUSED_OPEN_MAX = 16
 
 _LEAVING = Failure(Reason.DRAINING, Executed.UNKNOWN, "this member ends")
 
@@ -121,6 +123,8 @@ class StreamListener:
         """Keep a stream in mind until it is closed. Raises PartiError when there are too many."""
         self._streams.add(stream)
         stream.closed.add_done_callback(lambda _: self._streams.discard(stream))
+        if len(self._streams) > self._streams_max + REFUSED_OPEN_MAX:
+            asyncio.get_running_loop().call_soon(stream.close)
         if len(self._streams) > self._streams_max:
             text = f"{self._streams_max} streams, no more are taken"
             refuse(Reason.OVERLOADED, text)

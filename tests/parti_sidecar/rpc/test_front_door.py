@@ -57,12 +57,17 @@ Open = Callable[..., AbstractAsyncContextManager[House]]
 
 @asynccontextmanager
 async def opened(
-    place: Path, *, least: Role = Role.READER, calls_max: int = 100, **files: Any
+    place: Path,
+    *,
+    least: Role = Role.READER,
+    calls_max: int = 100,
+    strangers_max: int = front_door.STRANGERS_MAX,
+    **files: Any,
 ) -> AsyncIterator[House]:
     ca = authority()
     tls = Tls(folder(place / "server", ca, **files))
     server = make_server(connections_max=calls_max)
-    doors = Doors(tls, place / "sockets", stats := DoorStats())
+    doors = Doors(tls, place / "sockets", stats := DoorStats(), strangers_max)
     door = doors.behind("test")
 
     async def who(request: bytes, context: grpc.aio.ServicerContext) -> bytes:
@@ -247,6 +252,17 @@ async def test_who_says_nothing_is_sent_away(house: Open, monkeypatch: pytest.Mo
         assert await reader.read() == b""
         writer.close()
         assert here.stats.refused == {"silent": 1}
+
+
+async def test_who_says_nothing_makes_room_for_a_member(
+    house: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("parti_sidecar.rpc.front_door.HANDSHAKE_S", 600)
+    async with house(strangers_max=1) as here:
+        host, _, port = here.address.rpartition(":")
+        with socket.create_connection((host, int(port))):
+            assert "MEMBER" in await here.ask(folder(tmp_path / "member", here.ca))
+            assert here.stats.refused["crowded"]
 
 
 @pytest.mark.usefixtures("patient_dials")

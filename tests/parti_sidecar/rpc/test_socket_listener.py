@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
 
 import pytest
 from msgspec.structs import replace
@@ -13,6 +14,7 @@ from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import MemberId
 from parti_sidecar.config.connections import Connections
+from parti_sidecar.peer_api.inbound_streams import Members
 from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
 from parti_sidecar.rpc import socket_listener
 from parti_sidecar.rpc.status import INTERNAL_TEXT, failure_from
@@ -198,6 +200,22 @@ async def test_more_streams_than_the_limit_are_refused() -> None:
     async with RawStream(node.bound.peer_streams) as third:
         await third.introduce(hello(_handshake(), FRAMES))
     await cluster.stop()
+
+
+async def test_only_a_few_refused_streams_keep_their_files(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("parti_wire.frame_stream.LINGER_MS", 600_000)
+    cluster = FakeCluster()
+    await cluster.start()
+    node = cluster.nodes[0]
+    listener = socket_listener.StreamListener(Members(node.host, node.meter), node.meter, 0)
+    address = await listener.start("127.0.0.1:0")
+    async with AsyncExitStack() as opened:
+        opened.push_async_callback(cluster.stop)
+        opened.push_async_callback(listener.stop)
+        for _ in range(50):
+            refused = await opened.enter_async_context(RawStream(address))
+            assert (await refused.ends_with()).reason is Reason.OVERLOADED
+        await until(lambda: len(listener._streams) < 25, "the end of most connections")
 
 
 async def test_frames_reach_the_host_in_order(
