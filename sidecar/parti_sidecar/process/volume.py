@@ -28,6 +28,8 @@ def fitted(config: SidecarConfig) -> SidecarConfig:
 
 def fitted_to(config: SidecarConfig, volume_bytes: int) -> SidecarConfig:
     """The same for a volume of this size."""
+    if not volume_bytes:  # ramfs, tmpfs without a limit and some FUSE file systems report none
+        return config
     room_bytes = max(volume_bytes // STORE_PART, volume_bytes - FREE_SPACE_FLOOR_BYTES)
     store_bytes = min(config.kv_bytes_max, room_bytes)
     if store_bytes < config.kv_bytes_max:

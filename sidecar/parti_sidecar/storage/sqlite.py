@@ -111,7 +111,7 @@ class SqliteStorage:
         self._loaded = False
         self._dead_rows = True  # a crash may have left some
         self._wal_bytes = 0
-        self._wal_bytes_max = min(WAL_BYTES_MAX, self._volume()[0] // WAL_PART)
+        self._wal_bytes_max = min(WAL_BYTES_MAX, self._volume()[0] // WAL_PART) or WAL_BYTES_MAX
         self._witness_lag_commits = 0
         self._witness_written_ms = self._now_ms()
 

@@ -17,6 +17,10 @@ def test_a_large_volume_holds_everything() -> None:
     assert fitted_to(ASKED, 1024 * MIB) == ASKED
 
 
+def test_a_volume_that_reports_no_size_is_not_a_small_one() -> None:
+    assert fitted_to(ASKED, 0) == ASKED
+
+
 @pytest.mark.parametrize("volume_mib", [16, 32, 64, 100, 128, 256])
 def test_log_and_store_fit_beside_what_is_kept_free(volume_mib: int) -> None:
     found = fitted_to(ASKED, volume_mib * MIB)
