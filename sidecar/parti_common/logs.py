@@ -60,10 +60,15 @@ def event(
 
 
 def set_up_logs(
-    form: LogFormat, level: LogLevel, *, context: dict[str, object], stream: TextIO | None = None
+    form: LogFormat,
+    level: LogLevel,
+    *,
+    context: dict[str, object],
+    stream: TextIO | None = None,
+    handler: logging.Handler | None = None,
 ) -> None:
-    """Send all logs of the process to `stream`; `context` stands in every line."""
-    handler = logging.StreamHandler(sys.stderr if stream is None else stream)
+    """Send all logs of the process to `handler` or `stream`; `context` stands in every line."""
+    handler = handler or logging.StreamHandler(sys.stderr if stream is None else stream)
     maker = JsonFormatter if form is LogFormat.JSON else HumanFormatter
     handler.setFormatter(maker(context))
     root = logging.getLogger()

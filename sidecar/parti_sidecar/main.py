@@ -31,6 +31,7 @@ from parti_common.logs import event, set_up_logs
 from parti_common.version import VERSION
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.config.sources import ConfigError, dump_config, load_config, parse_arguments
+from parti_sidecar.process.log_output import log_output
 from parti_sidecar.process.prerequisites import unmet, warn_of_slow_checksums
 from parti_sidecar.storage.base import CorruptState, Storage, StorageError, StoredState
 
@@ -82,7 +83,9 @@ def start(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     problem = unmet()
     if problem:
         return _complain([problem])
-    set_up_logs(config.log_format, config.log_level, context={"member": config.name})
+    set_up_logs(
+        config.log_format, config.log_level, context={"member": config.name}, handler=log_output()
+    )
     for doubt in doubts:
         event(
             _log, "goes on as before with an unclear setting", level=logging.WARNING, reason=doubt

@@ -1,0 +1,90 @@
+"""Writes the log without waiting for its reader.
+
+A pipe whose reader hangs, or a paused terminal, would stop the event loop at the next line, and the
+member would lose its lease. A line is written at once if there is room. Otherwise it waits here for
+a thread; beyond a limit lines are dropped, and the log says later how many.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import select
+import sys
+import threading
+import time
+
+from parti_common.logs import event
+
+UNWRITTEN_BYTES_MAX = 4 << 20
+LAST_LINES_S = 1.0  # at the end of the process the reader has so long
+
+_log = logging.getLogger(__name__)
+
+
+def log_output() -> LogOutput | None:
+    """The handler for standard error; None if that is closed, or a file, which has no reader."""
+    if sys.stderr is None or sys.stderr.seekable():
+        return None
+    return LogOutput(sys.stderr.fileno(), sys.stderr.encoding)
+
+
+class LogOutput(logging.Handler):
+    """The descriptor stays blocking, because other processes may share its flags."""
+
+    def __init__(self, descriptor: int, encoding: str) -> None:
+        super().__init__()
+        self._descriptor = descriptor
+        self._encoding = encoding
+        self._unwritten = bytearray()
+        self._dropped = 0
+        self._catching_up = False
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if len(self._unwritten) >= UNWRITTEN_BYTES_MAX:
+            self._dropped += 1
+            return
+        try:
+            self._unwritten += f"{self.format(record)}\n".encode(self._encoding, "backslashreplace")
+            self._write_what_fits()
+            if self._unwritten and not self._catching_up:
+                threading.Thread(target=self._catch_up, name="log output", daemon=True).start()
+                self._catching_up = True
+        except Exception:  # noqa: BLE001 - a handler never raises at whoever logs
+            self.handleError(record)
+
+    def flush(self) -> None:
+        """`logging` calls this when the process ends."""
+        deadline = time.monotonic() + LAST_LINES_S
+        assert self.lock is not None
+        with self.lock:
+            while self._unwritten and self._has_room(max(0, deadline - time.monotonic())):
+                self._write_what_fits()
+
+    def _catch_up(self) -> None:
+        assert self.lock is not None
+        while True:
+            self._has_room(None)
+            with self.lock:
+                self._write_what_fits()
+                if not self._unwritten:
+                    self._catching_up = False
+                    dropped, self._dropped = self._dropped, 0
+                    break
+        if dropped:
+            event(_log, "log lines dropped: nobody read them", level=logging.ERROR, lines=dropped)
+
+    def _write_what_fits(self) -> None:
+        try:
+            while self._unwritten and self._has_room(0):
+                written = os.write(self._descriptor, self._unwritten[: select.PIPE_BUF])
+                del self._unwritten[:written]
+        except BlockingIOError:  # another writer took the room
+            return
+        except OSError:  # the reader is gone
+            self._unwritten.clear()
+
+    def _has_room(self, within_s: float | None) -> bool:
+        asking = select.poll()
+        asking.register(self._descriptor, select.POLLOUT)
+        return bool(asking.poll(None if within_s is None else within_s * 1000))
