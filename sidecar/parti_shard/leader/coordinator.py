@@ -371,7 +371,7 @@ class Coordinator:
         """Grant what was released, and what nobody owns."""
         answers = {
             partition: self._answer_release(partition, now_ms)
-            for partition in sorted(self._released)
+            for partition in self._proposals.releases(self._table, self._released)
         }
         commands: list[Command] = [a for a in answers.values() if isinstance(a, Grant)]
         homeless = {p: cause for p, cause in answers.items() if isinstance(cause, Cause)}

@@ -40,7 +40,7 @@ class Proposals:
     def moving(self) -> int:
         return self._moving
 
-    def portion(self, table: TableState, free: set[PartitionId]) -> list[PartitionId]:
+    def portion(self, table: TableState, free: Iterable[PartitionId]) -> list[PartitionId]:
         """Return the orphans to grant now. The last may exceed the limit: a parent goes whole."""
         room = GRANTS_AT_ONCE - cost(table, self._partitions)
         found: list[PartitionId] = []
@@ -53,6 +53,10 @@ class Proposals:
                 if room <= 0:
                     break
         return found
+
+    def releases(self, table: TableState, released: Iterable[PartitionId]) -> list[PartitionId]:
+        """Return the releases to answer now. In a split each grant may make many children."""
+        return self.portion(table, released) if table.splits.pending else sorted(released)
 
     def add(self, commands: Iterable[Command], now_ms: int) -> None:
         until_ms = now_ms + PROPOSAL_DEADLINE_MS

@@ -98,3 +98,16 @@ def test_divided_partitions_fail_over_together_while_other_parents_wait() -> Non
     scene.renew(1)
     assert scene.table.splits.pending
     assert sum(isinstance(each, Grant) for each in scene.turn()) == GRANTS_AT_ONCE // 2
+
+
+def test_parents_that_are_released_together_are_divided_in_portions() -> None:
+    """A worker that is restarted releases all its partitions at once."""
+    parents, factor = 32, 512
+    scene = settled(parents)
+    scene.apply([Raise(2), Split(parents * factor)])
+    own = [p for p in range(parents) if scene.table.owner[p] == 2]
+    scene.renew(2, tuple((p, scene.table.epoch[p]) for p in own))
+    while scene.table.splits.pending.intersection(own):
+        portion = scene.turn()
+        assert 0 < sum(isinstance(each, Grant) for each in portion) * factor <= GRANTS_AT_ONCE
+        scene.apply(portion)
