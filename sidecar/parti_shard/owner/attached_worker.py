@@ -65,6 +65,14 @@ class Worker:
         self.held[holding.partition] = holding
         holding.move_to(Stage.ASSIGNED)
 
+    def loading(self) -> list[PartitionId]:
+        """The partitions that it was told to take and has not started."""
+        return [
+            partition
+            for partition, holding in self.held.items()
+            if holding.stage is Stage.ASSIGNED and partition not in self.assign
+        ]
+
     def take_back(self, holding: Holding) -> bool:
         """Take back an assignment that it has not been told; says whether that was so."""
         if self.assign.pop(holding.partition, None) is None:

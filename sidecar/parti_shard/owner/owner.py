@@ -155,6 +155,7 @@ class Owner:
             old.let_go(Reason.CONFLICT, f"replaced by {name}")
             self._core.dirty[old.destination] = None
         self._release_all(now_ms, Stage.LOST)
+        self.troubles.worker_attached(now_ms, restarted=self.grace_until_ms is not None)
         self.grace_until_ms = None
         self.current = self.workers[worker_id] = Worker(
             worker_id, name, credits_, partition_credits
@@ -162,7 +163,6 @@ class Owner:
         self._intake.partition_credits = partition_credits
         self._core.stats.workers_attached += 1
         self._resting.clear()
-        self.troubles.clear()
         for holding in self._intake.holdings.values():
             holding.rests_until_ms = 0  # another process may be able to take it
             self._offer_again(holding, self.current)
@@ -177,6 +177,7 @@ class Owner:
         worker = self.workers.pop(worker_id, None)
         if worker is None or worker is not self.current:
             return
+        self.troubles.worker_lost(worker.loading())
         self._lose(worker, now_ms)
         if worker.closing or self._gate.stopped:
             self._release_all(now_ms, Stage.LOST)

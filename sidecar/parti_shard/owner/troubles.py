@@ -3,9 +3,14 @@
 One that fails again and again is told to the leader, with every renewal, so that another member
 gets it. It stays told until the application takes it, another process attaches, or much time has
 passed: nobody else remembers it.
+
+An application may also die of loading a partition. If it is restarted within its grace each time,
+the member never lacks a worker. So these failures are counted across processes.
 """
 
 from __future__ import annotations
+
+from collections.abc import Iterable
 
 import msgspec
 
@@ -14,6 +19,7 @@ from parti_shard.limits import RouterLimits
 
 TOLD_MAX = 4_096  # of one member, in each of its renewals
 ERROR_CHARACTERS_MAX = 1_000
+LOST_WHILE_LOADING = "the worker ended or froze while it loaded the partition"
 
 
 class Trouble(msgspec.Struct, frozen=True):
@@ -30,6 +36,7 @@ class Troubles:
     def __init__(self, limits: RouterLimits) -> None:
         self._limits = limits
         self._known: dict[PartitionId, Trouble] = {}  # the one that failed last comes last
+        self._deaths: dict[PartitionId, int] = {}  # workers in a row that were lost loading it
 
     def not_taken(self, partition: PartitionId, error: str, now_ms: int) -> None:
         """The application gave it back without starting it."""
@@ -41,10 +48,22 @@ class Troubles:
     def taken(self, partition: PartitionId) -> None:
         """It serves this partition."""
         self._known.pop(partition, None)
+        self._deaths.pop(partition, None)
 
-    def clear(self) -> None:
-        """Another process has attached, which may be able to take all."""
-        self._known.clear()
+    def worker_lost(self, loading: Iterable[PartitionId]) -> None:
+        """The application is gone, and had not started these. All other counts end."""
+        self._deaths = {partition: self._deaths.get(partition, 0) + 1 for partition in loading}
+
+    def worker_attached(self, now_ms: int, *, restarted: bool) -> None:
+        """Another process may be able to take all, unless it is one more of a crash loop."""
+        if not restarted:
+            self._deaths.clear()
+        until_ms = now_ms + self._limits.trouble_forgotten_ms
+        self._known = {
+            partition: Trouble(deaths, LOST_WHILE_LOADING, until_ms)
+            for partition, deaths in self._deaths.items()
+            if deaths >= self._limits.failures_before_moving
+        }
 
     def forget(self, now_ms: int) -> None:
         """Let go of what is long ago: it may be tried here again."""

@@ -7,7 +7,8 @@ import pytest
 from parti_shard.ids import WorkerId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import WorkerInput
-from tests.parti_shard.router_fakes import ME, Bench, serving
+from parti_shard.owner.troubles import LOST_WHILE_LOADING
+from tests.parti_shard.router_fakes import ME, WORKER, Bench, serving
 
 LIMITS = RouterLimits()
 
@@ -59,4 +60,50 @@ def test_a_worker_that_closes_could_take_what_it_gives_back() -> None:
     assigned = bench.orders().assign
     bench.says(WorkerInput(closing=True))
     bench.says(WorkerInput(released=assigned))
+    assert bench.router.troubles() == {}
+
+
+def restart(bench: Bench, after_ms: int = 100) -> None:
+    bench.router.detach_worker(WORKER, bench.now_ms)
+    bench.tick(after_ms)
+    bench.attach()
+
+
+def dies_loading(bench: Bench, times: int, back_after_ms: int = 100) -> None:
+    for _ in range(times):
+        bench.grant(0, ME)
+        assert bench.orders().assign
+        restart(bench, back_after_ms)
+
+
+def test_a_partition_that_kills_three_workers_in_a_row_is_told() -> None:
+    bench = serving()
+    dies_loading(bench, 2)
+    assert bench.router.troubles() == {}
+    dies_loading(bench, 1)
+    ((partition, trouble),) = bench.router.troubles().items()
+    assert (partition, trouble.failures, trouble.error) == (0, 3, LOST_WHILE_LOADING)
+
+
+@pytest.mark.parametrize("end", [taken, restart, another_process])
+def test_a_crash_loop_ends(end: object) -> None:
+    bench = serving()
+    dies_loading(bench, 3)
+    assert callable(end)
+    end(bench)
+    assert bench.router.troubles() == {}
+
+
+def test_a_start_between_crashes_begins_the_count_anew() -> None:
+    bench = serving()
+    dies_loading(bench, 2)
+    taken(bench)
+    dies_loading(bench, 2)
+    assert bench.router.troubles() == {}
+
+
+def test_a_worker_that_comes_back_after_its_grace_is_not_held_back() -> None:
+    """Its partitions have left anyway."""
+    bench = serving()
+    dies_loading(bench, 3, LIMITS.worker_grace_ms)
     assert bench.router.troubles() == {}
