@@ -19,7 +19,6 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from enum import StrEnum
 from pathlib import Path
 from types import TracebackType
 from typing import Self
@@ -27,9 +26,10 @@ from typing import Self
 from parti_cli import launching
 from parti_cli.connection import AdminConnection
 from parti_cli.devcertificates import make_certificate
+from parti_cli.devparts import Part, answers, end_orphans, processes_of, runs, signal_parts
 from parti_cli.devstate import Addresses, ClusterFiles, ClusterState, MemberState
 from parti_cli.errors import CliError, DevClusterError
-from parti_cli.processes import Process, is_paused, is_running, send_signal, wait_ended
+from parti_cli.processes import send_signal, wait_ended
 from parti_proto import admin_pb2, app_pb2
 
 __all__ = ["DevCluster", "Part"]
@@ -41,14 +41,6 @@ _WORKER_TIMEOUT_S = 3.0  # for a worker to attach, or to end because it cannot
 _WORKER_END_S = 10.0  # for a worker to end before it is replaced by another run of the command
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 40.0  # a sidecar drains for 20 s at most by default
-
-
-class Part(StrEnum):
-    """Which processes of a member are meant."""
-
-    ALL = "all"
-    SIDECAR = "sidecar"
-    WORKER = "worker"
 
 
 class DevCluster:
@@ -150,7 +142,7 @@ class DevCluster:
                 if state.reloader is not None:
                     send_signal(state.reloader, signal.SIGKILL)
                 for member in state.members.values():
-                    self._signal_parts(member, Part.ALL, signal.SIGKILL)
+                    signal_parts(self.files, member, Part.ALL, signal.SIGKILL)
                 for member in state.members.values():
                     self._await_end(member, Part.ALL, _KILL_TIMEOUT_S)
                 self.files.forget()
@@ -163,7 +155,7 @@ class DevCluster:
     def kill(self, name: str, part: Part = Part.ALL) -> None:
         """Kill -9, and wait until it is gone."""
         member = self.member(name)
-        self._signal_parts(member, part, signal.SIGKILL)
+        signal_parts(self.files, member, part, signal.SIGKILL)
         self._await_end(member, part, _KILL_TIMEOUT_S)
 
     def pause(self, name: str, part: Part = Part.ALL) -> None:
@@ -180,8 +172,8 @@ class DevCluster:
         member = self.member(name)
         parts = (Part.WORKER, Part.SIDECAR)
         for part in reversed(parts) if member.worker_port else parts:  # a server cannot hand over
-            self._signal_parts(member, part, signal.SIGTERM)
-            self._signal_parts(member, part, signal.SIGCONT)  # a frozen one hears nothing
+            signal_parts(self.files, member, part, signal.SIGTERM)
+            signal_parts(self.files, member, part, signal.SIGCONT)  # a frozen one hears nothing
             self._await_end(member, part, deadline - time.monotonic())
 
     def restart(
@@ -200,7 +192,7 @@ class DevCluster:
         with self._changing() as state:
             for name in names:
                 member = self._find(state, name)
-                assert not _runs(member.sidecar), f"{name} still runs"
+                assert not runs(member.sidecar), f"{name} still runs"
                 if lose_disk and self.files.data_directory(name).exists():
                     shutil.rmtree(self.files.data_directory(name))
                 member.sidecar = launching.start_sidecar(
@@ -214,8 +206,11 @@ class DevCluster:
     def start_ended(self, *, timeout_s: float = START_TIMEOUT_S) -> None:
         """Start all members that have ended, as after a reboot, and wait until they are ready."""
         deadline = time.monotonic() + timeout_s
-        ended = [member.name for member in self.members() if not _runs(member.sidecar)]
+        ended = [member.name for member in self.members() if not runs(member.sidecar)]
         self.start(ended)
+        for member in self.members():
+            if not runs(member.worker):  # its children may
+                signal_parts(self.files, member, Part.WORKER, signal.SIGTERM)
         names = [member.name for member in self.members()]
         self._await_addresses(names, deadline)
         if ended:
@@ -230,10 +225,10 @@ class DevCluster:
             raise DevClusterError(text, hint="`parti dev up --worker CMD` does that.")
         chosen = [self._find(state, name) for name in names or self.running()]
         for member in chosen:
-            if not _runs(member.sidecar):
+            if not runs(member.sidecar):
                 raise DevClusterError(f"the sidecar of {member.name} does not run")
-            self._signal_parts(member, Part.WORKER, signal.SIGTERM)
-            self._signal_parts(member, Part.WORKER, signal.SIGCONT)
+            signal_parts(self.files, member, Part.WORKER, signal.SIGTERM)
+            signal_parts(self.files, member, Part.WORKER, signal.SIGCONT)
         deadline = time.monotonic() + _WORKER_END_S
         for member in chosen:
             if member.worker and not wait_ended(member.worker, deadline - time.monotonic()):
@@ -287,11 +282,11 @@ class DevCluster:
 
     def running(self) -> list[str]:
         """Names of the members whose sidecar lives."""
-        return [member.name for member in self.members() if _runs(member.sidecar)]
+        return [member.name for member in self.members() if runs(member.sidecar)]
 
     def answering(self) -> list[str]:
         """Names of the members whose sidecar lives and is not frozen."""
-        return [member.name for member in self.members() if _answers(member.sidecar)]
+        return [member.name for member in self.members() if answers(member.sidecar)]
 
     def addresses(self, name: str) -> Addresses:
         """Where the sidecar of a member listens."""
@@ -339,7 +334,7 @@ class DevCluster:
         names = [member.name for member in members if member.worker is not None]
         while time.monotonic() < deadline and any(map(self._worker_starts, names)):
             time.sleep(_POLL_S)
-        return [name for name in names if not _runs(self.member(name).worker)]
+        return [name for name in names if not runs(self.member(name).worker)]
 
     # --- inside ---
 
@@ -383,15 +378,19 @@ class DevCluster:
                 state.members[name].addresses = addresses
 
     def _start_workers(self, names: Sequence[str]) -> None:
+        deadline = time.monotonic() + _WORKER_END_S
+        for member in map(self.member, names):
+            if not runs(member.worker):  # once it is replaced, nobody finds its children
+                end_orphans(self.files, member, deadline)
         with self._changing() as state:
             for name in names:
                 member = state.members[name]
-                if state.worker_command and not _runs(member.worker):
+                if state.worker_command and not runs(member.worker):
                     member.worker = launching.start_worker(self.files, state, member)
 
     def _is_ready(self, name: str) -> bool:
         member = self.member(name)
-        if not _runs(member.sidecar):
+        if not runs(member.sidecar):
             log = self.files.log(name, "sidecar")
             raise DevClusterError(
                 f"the sidecar of {name} does not run", hint=launching.log_tail(log)
@@ -406,7 +405,7 @@ class DevCluster:
             attached = self.status(name).worker_attached
         except CliError:
             return False
-        return not attached and _runs(self.member(name).worker)
+        return not attached and runs(self.member(name).worker)
 
     def _unsettled(self, name: str) -> int:
         try:
@@ -437,17 +436,13 @@ class DevCluster:
 
     def _signal_running(self, name: str, part: Part, number: signal.Signals) -> None:
         member = self.member(name)
-        if not any(_runs(process) for _, process in _processes(member, part)):
+        if not any(runs(process) for _, process in processes_of(member, part)):
             what = name if part is Part.ALL else f"the {part} of {name}"
             raise DevClusterError(f"{what} does not run")
-        self._signal_parts(member, part, number)
-
-    def _signal_parts(self, member: MemberState, part: Part, number: signal.Signals) -> None:
-        for _, process in _processes(member, part):
-            send_signal(process, number)
+        signal_parts(self.files, member, part, number)
 
     def _await_end(self, member: MemberState, part: Part, timeout_s: float) -> None:
-        for kind, process in _processes(member, part):
+        for kind, process in processes_of(member, part):
             if not wait_ended(process, timeout_s):
                 raise DevClusterError(
                     f"the {kind} of {member.name} (pid {process.pid}) did not end in time",
@@ -462,21 +457,3 @@ class DevCluster:
                     hint=f"The logs are in {self.files.directory / 'members'}.",
                 )
             time.sleep(_POLL_S)
-
-
-def _runs(process: Process | None) -> bool:
-    return process is not None and is_running(process)
-
-
-def _answers(process: Process | None) -> bool:
-    return process is not None and is_running(process) and not is_paused(process)
-
-
-def _processes(member: MemberState, part: Part) -> list[tuple[Part, Process]]:
-    """The worker first: it may want to tell its sidecar something when it ends."""
-    both = ((Part.WORKER, member.worker), (Part.SIDECAR, member.sidecar))
-    return [
-        (kind, process)
-        for kind, process in both
-        if process is not None and part in {kind, Part.ALL}
-    ]

@@ -6,6 +6,7 @@
     DIR/reload.log               what the process of `up --reload` has to complain about
     DIR/members/NAME/data        the data directory of the sidecar
     DIR/members/NAME/*.log       what the sidecar and the worker wrote
+    DIR/members/NAME/worker.mark the variable by which the worker's children are recognised
 
 The file is replaced as a whole, so a reader never sees half of it and needs no lock.
 """
@@ -138,6 +139,10 @@ class ClusterFiles:
     def log(self, name: str, part: str) -> Path:
         """What the `sidecar` or the `worker` of a member wrote."""
         return self.member_directory(name) / f"{part}.log"
+
+    def worker_mark(self, name: str) -> Path:
+        """Holds NAME=VALUE of a variable that only the latest worker and its children have."""
+        return self.member_directory(name) / "worker.mark"
 
     def logged(self) -> list[str]:
         """Names of the members that have logs here, also after the end of the cluster."""

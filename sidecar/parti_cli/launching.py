@@ -9,6 +9,7 @@ import random
 import socket
 import sys
 import time
+import uuid
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -38,6 +39,7 @@ _PORTS_PER_MEMBER = 10
 # Below the ports that the kernel gives away, which it might do while a worker is not running.
 _WORKER_PORTS = range(30_000, 32_768)
 _UNBUFFERED = {"PYTHONUNBUFFERED": "1"}  # else prints reach the log late, and after a kill never
+_MARK = "_PARTI_DEV_WORKER"
 _POLL_S = 0.02
 _TAIL_LINES = 8
 _TAIL_BYTES = 8192
@@ -95,12 +97,14 @@ def start_sidecar(
 
 def start_worker(files: ClusterFiles, state: ClusterState, member: MemberState) -> Process:
     """Start the application beside its sidecar."""
-    port = {"PORT": str(member.worker_port)} if member.worker_port else {}
+    own = {"PORT": str(member.worker_port)} if member.worker_port else {}
+    own[_MARK] = uuid.uuid4().hex
     try:
+        files.worker_mark(member.name).write_text(f"{_MARK}={own[_MARK]}", encoding="ascii")
         return spawn(
             state.worker_command,
             log=files.log(member.name, "worker"),
-            environment=_UNBUFFERED | application_environment(member, state.tls_dir(member)) | port,
+            environment=_UNBUFFERED | application_environment(member, state.tls_dir(member)) | own,
             directory=state.worker_directory or None,
         )
     except OSError as error:

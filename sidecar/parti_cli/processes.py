@@ -3,11 +3,13 @@
 A pid alone is no identity: the kernel gives it to somebody else later. A process is therefore
 remembered as pid and start time, and no signal is ever sent unless both still match. Each process
 is started as the leader of its own group, so that a signal reaches what it has started as well
-and Ctrl-C at the terminal does not.
+and Ctrl-C at the terminal does not. Children that outlive it are recognised by its session together
+with a mark in their environment.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import subprocess
@@ -22,7 +24,9 @@ __all__ = [
     "identify",
     "is_paused",
     "is_running",
+    "marked_groups",
     "send_signal",
+    "signal_group",
     "spawn",
     "wait_ended",
 ]
@@ -99,6 +103,28 @@ def send_signal(process: Process, number: signal.Signals) -> bool:
     except ProcessLookupError:
         return False
     return True
+
+
+def marked_groups(leader: Process, mark: bytes) -> set[int]:
+    """The groups in its session in which a process has `mark`, NAME=VALUE, in its environment.
+
+    The session alone proves nothing once its leader has ended: the number may have been used again.
+    The mark alone would include daemons, which others may use. Without /proc none is found.
+    """
+    groups = set()
+    with contextlib.suppress(FileNotFoundError):
+        for entry in Path("/proc").iterdir():
+            with contextlib.suppress(OSError):  # it has ended, or is another user's
+                inside = entry.name.isdecimal() and os.getsid(int(entry.name)) == leader.pid
+                if inside and mark in (entry / "environ").read_bytes().split(b"\0"):
+                    groups.add(os.getpgid(int(entry.name)))
+    return groups
+
+
+def signal_group(group: int, number: signal.Signals) -> None:
+    """Signal a group that `marked_groups` has just found."""
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(group, number)
 
 
 def wait_ended(process: Process, timeout_s: float) -> bool:

@@ -11,6 +11,7 @@ import signal
 import sys
 from pathlib import Path
 
+from parti_cli.devparts import Part, signal_parts
 from parti_cli.devstate import ClusterFiles
 from parti_cli.processes import send_signal
 
@@ -27,9 +28,7 @@ def main() -> None:
         if state.reloader is not None:
             send_signal(state.reloader, signal.SIGKILL)
         for member in state.members.values():
-            for process in (member.worker, member.sidecar):
-                if process is not None:
-                    send_signal(process, signal.SIGKILL)
+            signal_parts(files, member, Part.ALL, signal.SIGKILL)
         files.forget()
 
 
