@@ -56,6 +56,11 @@ class Addresses:
     admin: str
     http: str
 
+    @property
+    def chosen(self) -> bool:
+        """Whether the ports are known; port 0 leaves the choice to the sidecar."""
+        return not self.peer.endswith(":0")
+
 
 @dataclass(slots=True)
 class MemberState:
@@ -136,6 +141,17 @@ class ClusterFiles:
         """The sidecar's disk."""
         return self.member_directory(name) / "data"
 
+    def address_file(self, name: str) -> Path:
+        """Where a sidecar that listens names its ports."""
+        return self.data_directory(name) / "addresses.json"
+
+    def chosen_addresses(self, name: str) -> Addresses | None:
+        """What that file says; None while it is absent or being written."""
+        try:
+            return Addresses(**json.loads(self.address_file(name).read_text(encoding="utf-8")))
+        except (OSError, ValueError):
+            return None
+
     def log(self, name: str, part: str) -> Path:
         """What the `sidecar` or the `worker` of a member wrote."""
         return self.member_directory(name) / f"{part}.log"
@@ -161,6 +177,13 @@ class ClusterFiles:
 
     def load(self) -> ClusterState:
         """What is remembered; an error that says what to do if nothing is."""
+        state = self._read()
+        for member in state.members.values():
+            if not member.addresses.chosen:  # whoever waited for them may have been interrupted
+                member.addresses = self.chosen_addresses(member.name) or member.addresses
+        return state
+
+    def _read(self) -> ClusterState:
         try:
             document = json.loads(read_text(self._path))
         except FileNotFoundError:

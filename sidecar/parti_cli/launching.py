@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import random
 import socket
@@ -76,7 +75,7 @@ def start_sidecar(
     """Start the sidecar; the first of a new cluster is `founding`, all others join."""
     data = files.data_directory(member.name)
     data.mkdir(parents=True, exist_ok=True)
-    _address_file(files, member.name).unlink(missing_ok=True)
+    files.address_file(member.name).unlink(missing_ok=True)
     addresses = member.addresses
     flags = ["--name", member.name, "--data-dir", str(data), "--log-format", "human"]
     flags += ["--app-address", addresses.app, "--peer-address", addresses.peer]
@@ -86,8 +85,8 @@ def start_sidecar(
     if founding:
         flags += ["--bootstrap", "--partitions", str(state.partitions)]
     else:
-        peers = [other.addresses.peer for other in state.members.values() if other is not member]
-        flags += ["--join", ",".join(peer for peer in peers if not _unchosen(peer))]
+        others = [other.addresses for other in state.members.values() if other is not member]
+        flags += ["--join", ",".join(other.peer for other in others if other.chosen)]
     return spawn(
         [*command, *flags, *state.arguments, *member.arguments],
         log=files.log(member.name, "sidecar"),
@@ -146,11 +145,10 @@ def import_path_environment() -> dict[str, str]:
 
 def wait_for_addresses(files: ClusterFiles, member: MemberState, deadline: float) -> Addresses:
     """The ports that the sidecar chose, once it listens."""
-    if not _unchosen(member.addresses.peer):
+    if member.addresses.chosen:
         return member.addresses
-    path = _address_file(files, member.name)
     while True:
-        chosen = _read_addresses(path)
+        chosen = files.chosen_addresses(member.name)
         if chosen is not None:
             return chosen
         assert member.sidecar is not None, "it was just started"
@@ -176,20 +174,3 @@ def log_tail(log: Path) -> str:
         text = ""
     last = "\n".join(f"  | {line}" for line in text.splitlines()[-_TAIL_LINES:])
     return f"Its log is {log}" + (f" and ends with:\n{last}" if last else "; it is empty.")
-
-
-def _address_file(files: ClusterFiles, name: str) -> Path:
-    return files.data_directory(name) / "addresses.json"
-
-
-def _unchosen(address: str) -> bool:
-    return address.endswith(":0")
-
-
-def _read_addresses(path: Path) -> Addresses | None:
-    try:
-        return Addresses(**json.loads(path.read_text(encoding="utf-8")))
-    except FileNotFoundError:
-        return None
-    except ValueError:  # being written at this moment
-        return None

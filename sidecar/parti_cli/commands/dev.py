@@ -430,6 +430,7 @@ def _print_status(cluster: DevCluster) -> None:
     for member in cluster.members():
         state, owned = _reported(cluster, member)
         addresses = member.addresses
+        shown = (addresses.app, addresses.admin, f"http://{addresses.http}")
         rows.append(
             (
                 member.name,
@@ -437,9 +438,7 @@ def _print_status(cluster: DevCluster) -> None:
                 _process_text(member, Part.WORKER),
                 state or "-",
                 "-" if owned is None else owned,
-                addresses.app,
-                addresses.admin,
-                f"http://{addresses.http}",
+                *(shown if addresses.chosen else ("-", "-", "-")),
             )
         )
     columns = ("name", "sidecar", "worker", "state", "owns", "app", "admin", "page")
