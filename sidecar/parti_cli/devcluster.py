@@ -343,6 +343,7 @@ class DevCluster:
         """Change what is remembered; also kept when the change fails half way."""
         with self.files.locked():
             state = self.files.load()
+            self.files.check_no_copy(state)
             try:
                 yield state
             finally:
@@ -387,6 +388,8 @@ class DevCluster:
                 member = state.members[name]
                 if state.worker_command and not runs(member.worker):
                     member.worker = launching.start_worker(self.files, state, member)
+            if state.reloader is not None and not runs(state.reloader):  # after a reboot or a move
+                state.reloader = launching.start_reloader(self.files)
 
     def _is_ready(self, name: str) -> bool:
         member = self.member(name)

@@ -1,6 +1,7 @@
 """What is remembered of a local cluster in its directory: one JSON file, guarded by a lock.
 
     DIR/cluster.json             the members with their processes and addresses
+    DIR/cluster.origin           where DIR was when that was written: it may be moved or copied
     DIR/lock                     held by whoever changes the cluster, for the time of the change
     DIR/tls                      the certificate of `up --tls`
     DIR/reload.log               what the process of `up --reload` has to complain about
@@ -26,7 +27,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from parti_cli.errors import DevClusterError
-from parti_cli.processes import Process
+from parti_cli.processes import Process, is_running
 from parti_common.text_files import read_text
 
 __all__ = [
@@ -117,6 +118,7 @@ class ClusterFiles:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self._path = directory / _STATE
+        self._origin = self._path.with_suffix(".origin")
 
     def exists(self) -> bool:
         """Whether a cluster is remembered here."""
@@ -178,10 +180,57 @@ class ClusterFiles:
     def load(self) -> ClusterState:
         """What is remembered; an error that says what to do if nothing is."""
         state = self._read()
+        if (former := self._former()) is not None:
+            self._relocate(state, former)
+            _disown(state, self._original())
         for member in state.members.values():
             if not member.addresses.chosen:  # whoever waited for them may have been interrupted
                 member.addresses = self.chosen_addresses(member.name) or member.addresses
         return state
+
+    def check_no_copy(self, state: ClusterState) -> None:
+        """Refuse if what is started here would join the cluster that this one was copied from."""
+        original = self._original()
+        ours = {member.addresses for member in state.members.values()}
+        for member in original.members.values() if original else ():
+            if member.addresses in ours and member.sidecar and is_running(member.sidecar):
+                raise DevClusterError(
+                    f"this is a copy of {self._former()}, whose cluster runs on the same ports",
+                    hint=f"`{self.command('down')}` forgets the copy and leaves that one alone; "
+                    f"then `{self.command('up')}` starts a new one.",
+                )
+
+    def _former(self) -> Path | None:
+        """Where this directory was before it was moved or copied."""
+        try:
+            text = os.fsdecode(self._origin.read_bytes())
+        except OSError:  # older versions do not write it
+            return None
+        with contextlib.suppress(OSError):
+            if not text or self.directory.samefile(text):
+                return None
+        return Path(text)
+
+    def _original(self) -> ClusterState | None:
+        former = self._former()
+        try:
+            return ClusterFiles(former)._read() if former else None  # noqa: SLF001 - same class
+        except DevClusterError:  # it was moved, or has ended
+            return None
+
+    def _relocate(self, state: ClusterState, former: Path) -> None:
+        moved = {str(former / _CERTIFICATES): str(self.certificates)}
+        state.arguments = [moved.get(word, word) for word in state.arguments]
+        project = Path(state.worker_directory)
+        if not former.is_relative_to(project):
+            return
+        below = former.relative_to(project)
+        here = Path(*self.directory.parts[: -len(below.parts) or None])
+        # A directory that was named with --dir may have moved without the project.
+        if here / below == self.directory and (
+            below == DEFAULT_DIRECTORY or not os.access(project, os.F_OK)
+        ):
+            state.worker_directory = str(here)
 
     def _read(self) -> ClusterState:
         try:
@@ -205,10 +254,13 @@ class ClusterFiles:
         temporary = self._path.with_suffix(".new")
         temporary.write_text(json.dumps(document, indent=2) + "\n", encoding="utf-8")
         temporary.replace(self._path)
+        if not self._origin.exists() or self._former():
+            self._origin.write_bytes(os.fsencode(self.directory.resolve()))
 
     def forget(self) -> None:
         """Nothing runs any more; logs and data stay until the next cluster starts here."""
         self._path.unlink()
+        self._origin.unlink(missing_ok=True)
 
     def wipe(self) -> None:
         """Delete what an earlier cluster left here. With `--dir .` the rest is somebody's own."""
@@ -276,6 +328,18 @@ class ClusterFiles:
             f"{self._path} cannot be used: {reason}",
             hint=f"End its processes by hand if any are left, then delete {self.directory}.",
         )
+
+
+def _disown(copy: ClusterState, original: ClusterState | None) -> None:
+    """Forget the processes that belong to the original."""
+    if original is None:
+        return
+    if copy.reloader is not None and copy.reloader == original.reloader:
+        copy.reloader = Process(copy.reloader.pid, "never")  # the copy wants one of its own
+    for name in copy.members.keys() & original.members.keys():
+        ours, theirs = copy.members[name], original.members[name]
+        ours.sidecar = None if ours.sidecar == theirs.sidecar else ours.sidecar
+        ours.worker = None if ours.worker == theirs.worker else ours.worker
 
 
 def _member(item: dict[str, object]) -> MemberState:

@@ -110,6 +110,8 @@ def start_worker(files: ClusterFiles, state: ClusterState, member: MemberState) 
         program = state.worker_command[0]
         for_shell = program in ("cd", "source", "export") or set(program) & set("=~$")
         hint = "No shell reads the command: write --worker \"sh -c '...'\"." if for_shell else ""
+        if error.filename == state.worker_directory:
+            program += f" in {error.filename}"
         raise DevClusterError(f"cannot run {program}: {error.strerror}", hint=hint) from error
 
 
