@@ -242,6 +242,9 @@ class DevCluster:
         """Take it out of the cluster for good: drained, removed, ended, its data deleted."""
         deadline = time.monotonic() + timeout_s
         helper = next((other for other in self.answering() if other != name), None)
+        if helper is None and any(member.name != name for member in self.members()):
+            hint = f"`{self.files.command('status')}` shows which have ended or are frozen."
+            raise DevClusterError(f"no other member answers that could remove {name}", hint=hint)
         if helper is None:
             raise DevClusterError(
                 f"{name} is the last running member",

@@ -233,6 +233,7 @@ def status(cluster: DevCluster, form: str) -> None:
 def add(cluster: DevCluster) -> None:
     """Start one more member and wait until it is ready."""
     with _tells_how_far(cluster):
+        _note_missing_quorum(cluster)
         name = cluster.add()
     click.echo(name)
     _fail_if_ended(cluster, cluster.workers_ended([name]))
@@ -244,6 +245,7 @@ def add(cluster: DevCluster) -> None:
 def remove(cluster: DevCluster, member: str) -> None:
     """Drain MEMBER, take it out of the cluster, end it and delete its data."""
     with _tells_how_far(cluster):
+        _note_missing_quorum(cluster, member)
         cluster.remove(member)
     click.echo(f"{member} is gone")
 
@@ -286,6 +288,7 @@ def resume(cluster: DevCluster, member: str, part: str | None) -> None:
 def stop(cluster: DevCluster, member: str) -> None:
     """End MEMBER gracefully: it hands its partitions over first."""
     with _tells_how_far(cluster):
+        _note_missing_quorum(cluster, member)
         cluster.stop_gracefully(member, STOP_TIMEOUT_S)
     back = cluster.files.command("restart", member)
     click.echo(f"{member} has ended; `{back}` brings it back")
@@ -301,6 +304,7 @@ def restart(cluster: DevCluster, member: str | None, *, lose_disk: bool) -> None
         raise click.UsageError("--lose-disk needs a MEMBER")
     with _tells_how_far(cluster):
         if member is not None:
+            _note_missing_quorum(cluster, member)
             cluster.restart(member, lose_disk=lose_disk)
         else:
             cluster.start_ended(timeout_s=START_TIMEOUT_S)
@@ -321,6 +325,9 @@ def reload(cluster: DevCluster, members: tuple[str, ...]) -> None:
         cluster.reload_workers(members)
         ended = cluster.workers_ended(members or cluster.running())
     _print_status(cluster)
+    if not cluster.running():
+        output.note(f"no member runs: `{cluster.files.command('restart')}` starts them again")
+        click.get_current_context().exit(ExitCode.FAILED if ended else ExitCode.OK)
     _fail_if_ended(cluster, ended)
 
 
@@ -402,6 +409,20 @@ def _as_flag(setting: str) -> list[str]:
 def _tells_how_far(cluster: DevCluster) -> AbstractContextManager[None]:
     """For changes that are not undone when they are interrupted."""
     return _interrupted_says(f"`{cluster.files.command('status')}` shows how far it came")
+
+
+def _note_missing_quorum(cluster: DevCluster, name: str = "") -> None:
+    """Only a note: it is unknown here who votes, and the others may be back in time."""
+    members, running, present = cluster.members(), cluster.running(), {name, *cluster.answering()}
+    absent = [member.name for member in members if member.name not in present]
+    if not absent or (len(absent) == 1 and len(members) > 2 * len(absent)):
+        return
+    output.note("the cluster may lack its quorum; if so, this waits for more members:")
+    for each in absent:
+        if each in running:
+            output.note(f"  {each} is frozen: `{cluster.files.command('resume', each)}`")
+        else:
+            output.note(f"  {each} has ended: `{cluster.files.command('restart')}`")
 
 
 def _fail_if_ended(cluster: DevCluster, names: Sequence[str]) -> None:
