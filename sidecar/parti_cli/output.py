@@ -9,6 +9,7 @@ from __future__ import annotations
 import codecs
 import io
 import json
+import os
 import sys
 from collections.abc import Sequence
 
@@ -44,7 +45,12 @@ def line(value: object) -> None:
 
 def note(text: str) -> None:
     """Words for people beside the result: progress, confirmation."""
-    click.echo(text, err=True)
+    try:
+        click.echo(text, err=True)
+    except BrokenPipeError:  # as with `2>&1 | head`, which is no reason to give up the work
+        nowhere = os.open(os.devnull, os.O_WRONLY)
+        os.dup2(nowhere, sys.stderr.fileno())
+        os.close(nowhere)
 
 
 def fields(pairs: Sequence[tuple[str, object]]) -> None:
