@@ -294,6 +294,8 @@ def test_a_script_saved_on_windows_is_named_as_such(project: Path) -> None:
     assert "CRLF" in dev("up", "-n", "1", "--worker", "./app").stderr
     assert dev("up", "-n", "1").exit_code == 0
     assert "CRLF" in dev_run("./app")
+    (project / "app").write_bytes(b"#!/usr/bin/env sh\r\n")
+    assert "env:" in dev_run("./app"), "it is tried, so the exit code is that of env"
 
 
 @pytest.mark.usefixtures("project")

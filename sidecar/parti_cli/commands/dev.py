@@ -24,7 +24,7 @@ from parti_cli.launching import application_environment, log_tail
 from parti_cli.numbers import Whole
 from parti_cli.paths import HomePath
 from parti_cli.processes import is_paused, is_running
-from parti_cli.scripts import check_script
+from parti_cli.scripts import explain_script
 from parti_cli.tether import become
 from parti_common.extras import extra_missing, missing_packages
 
@@ -175,7 +175,7 @@ def up(  # noqa: PLR0913 - one for each option
     if (reload or http_path) and not command:
         raise click.UsageError(f"{'--reload' if reload else '--http'} needs a --worker")
     if command:
-        check_script(command[0])
+        explain_script(command[0])
     with _interrupted_says("the new cluster has been ended"):
         cluster.up(
             members,
@@ -392,7 +392,7 @@ def run(cluster: DevCluster, member: str | None, command: tuple[str, ...]) -> No
         raise DevClusterError("no member runs", hint=hint)
     chosen = cluster.member(member or (cluster.answering() or running)[0])
     environment = application_environment(chosen, cluster.files.load().tls_dir(chosen))
-    check_script(command[0])
+    explain_script(command[0])
     try:
         become(command, environment)
     except OSError as error:
