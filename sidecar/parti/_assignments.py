@@ -25,7 +25,7 @@ from parti import _limits as limits
 from parti._companions import Companion
 from parti._errors import Executed, Reason, UnknownOutcome
 from parti._handler import AsyncCallback
-from parti._lanes import Lane, OnOutcome, Runners
+from parti._lanes import Lane, OnOutcome, Runners, text_of
 from parti._lineage import AsyncOnAssigned, Lineage, lineage_of
 from parti._outbox import Outbox
 from parti._values import EpochEnd, Message, WorkerCounts, boottime_ms
@@ -419,7 +419,7 @@ class Assignments:
                 raise  # it is ours, not the callback's own doing
             self._ownership.counts.callback_failures += 1
             if not assignment.taken:
-                assignment.error = f"{type(error).__name__}: {error}"
+                assignment.error = text_of(error)
             logger.exception(
                 "%s failed for partition %d, epoch %d",
                 name,
