@@ -119,6 +119,12 @@ def async_callback(callback: Callback | None, threads: Executor) -> AsyncCallbac
 
 
 async def run_in_thread(threads: Executor, function: Callable[[], T], *, cancellable: bool) -> T:
+    """Run a plain function, and the coroutine that it gives if it only wraps an async one."""
+    result = await _in_thread(threads, function, cancellable=cancellable)
+    return cast("T", await result) if inspect.iscoroutine(result) else result
+
+
+async def _in_thread(threads: Executor, function: Callable[[], T], *, cancellable: bool) -> T:
     """Run a function in a thread; a cancelled caller still waits until it has ended.
 
     A thread cannot be stopped, and a partition is only released when nothing of it runs.
@@ -135,6 +141,9 @@ async def run_in_thread(threads: Executor, function: Callable[[], T], *, cancell
         if job.cancel():
             raise
         await asyncio.wait({running})
+        if not running.exception() and inspect.iscoroutine(unbegun := running.result()):
+            unbegun.close()
+            raise
         if cancellable:
             raise
         return running.result()

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import threading
 from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from parti import Client, Message, Worker
+from parti._handler import run_in_thread
 from parti.testing import FakeSidecar
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
@@ -37,3 +41,39 @@ async def test_an_error_of_on_assigned_whose_text_cannot_be_sent_ends_no_worker(
     ):
         await eventually(lambda: worker.counts.callback_failures == 1)
         await client.send(partition=1)
+
+
+async def test_a_lambda_around_an_async_function_is_awaited(sidecar: FakeSidecar) -> None:
+    ran: list[str] = []
+
+    async def note(what: str) -> None:
+        ran.append(what)
+
+    worker = Worker(
+        lambda message: echo(message),  # noqa: PLW0108
+        sidecar.address,
+        on_assigned=lambda _partition, _epoch: note("load"),
+        on_revoked=lambda _partition, _epoch: note("save"),
+    )
+    async with worker, Client(sidecar.address) as client:
+        await sidecar.wait_started()
+        assert ran == ["load"] * sidecar.partitions
+        assert (await client.send(key="k", payload="x")).payload == b"x"
+    assert ran.count("save") == sidecar.partitions
+
+
+async def test_a_wrapped_callback_does_not_begin_after_it_was_cut_off() -> None:
+    begun, go = threading.Event(), threading.Event()
+
+    def wrapper() -> Awaitable[None]:
+        begun.set()
+        go.wait(10)
+        return asyncio.sleep(0)
+
+    with ThreadPoolExecutor(1) as threads:
+        call = asyncio.create_task(run_in_thread(threads, wrapper, cancellable=False))
+        await asyncio.to_thread(begun.wait, 10)
+        call.cancel()
+        go.set()
+        await asyncio.wait({call})
+    assert call.cancelled()

@@ -56,14 +56,13 @@ def needs_a_loop(_message: Message) -> None:
     asyncio.get_running_loop()
 
 
-@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited:RuntimeWarning")
 @pytest.mark.parametrize(
     ("handler", "outcome"),
     [
         (AsyncCall(), b"p"),
         (partial(suffixed, "!"), b"p!"),
-        (lambda message: suffixed("!", message), "TypeError: .* not coroutine"),
-        (partial(AsyncCall()), "TypeError: .* not coroutine"),
+        (lambda message: suffixed("!", message), b"p!"),
+        (partial(AsyncCall()), b"p"),
         (needs_a_loop, "RuntimeError: no running event loop"),
     ],
     ids=["async call", "partial", "lambda", "partial of async call", "plain"],
