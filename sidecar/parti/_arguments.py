@@ -65,18 +65,22 @@ def checked_value(value: object) -> bytes:
     return checked(value, "value", limits.KV_VALUE_BYTES_MAX)
 
 
-def header_bytes(headers: Mapping[Any, Any], bytes_max: int = limits.HEADERS_BYTES_MAX) -> bytes:
-    """Serialize headers once, here: they are relayed as they are."""
+def header_texts(headers: Mapping[Any, Any]) -> dict[str, str]:
+    """Return headers whose names and values are text."""
     try:
         pairs = dict(headers)
     except (TypeError, ValueError):
         text = f"the headers must be a mapping of names to text, not {kind_of(headers)}"
         raise TypeError(text) from None
-    texts = {
+    return {
         as_text(name, "name of a header"): as_text(value, f"header {name!r}")
         for name, value in pairs.items()
     }
-    data = app_pb2.Headers(values=texts).SerializeToString()
+
+
+def header_bytes(headers: Mapping[Any, Any], bytes_max: int = limits.HEADERS_BYTES_MAX) -> bytes:
+    """Serialize headers once, here: they are relayed as they are."""
+    data = app_pb2.Headers(values=header_texts(headers)).SerializeToString()
     if len(data) > bytes_max:
         text = f"the headers have {len(data)} bytes, the limit is {bytes_max}"
         raise NotExecuted(text, Reason.PAYLOAD_TOO_LARGE)

@@ -355,7 +355,7 @@ def item_of(link: Link, message: Outgoing, deadline: float) -> Item:
 
 def each_of(messages: Iterable[Outgoing]) -> Iterable[Outgoing]:
     """Return what can be gone through; a single message cannot."""
-    if not isinstance(messages, Iterable):
+    if not (isinstance(messages, Iterable) or hasattr(messages, "__getitem__")):
         raise TypeError(f"a list of Outgoing is wanted, not {kind_of(messages)}")
     return messages
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 PROTOCOL_VERSION: Final = 1
+WAIT_MS_MAX: Final = (1 << 32) - 1  # stands for infinity, which overflows in gRPC and threading
 
 # Client: what waits inside between `send` and its outcome.
 UNSETTLED_ITEMS_MAX: Final = 65_536
@@ -61,6 +62,7 @@ ITEM_LEASE_READ_MS: Final = 2  # for reading a lease that came while the loop wa
 ITEM_END_MS: Final = 5_000  # a coroutine that has not ended by then is cancelled again
 
 # Worker.
+CREDITS_MAX: Final = (1 << 32) - 1  # what a Hello can say; the sidecar has a limit of its own
 WORKER_SLICE_MS: Final = 5  # handlers that never suspend run so long before the loop turns
 CALLBACKS_MAX: Final = 64  # on_assigned / on_revoked that run at once
 PARTITION_CREDITS: Final = 256  # messages of one partition taken at once, unless told

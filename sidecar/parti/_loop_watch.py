@@ -17,6 +17,8 @@ import time
 import traceback
 from typing import Final
 
+from parti._limits import WAIT_MS_MAX
+
 logger = logging.getLogger("parti.worker")
 
 FRAMES_SHOWN: Final = 8  # the innermost of a stack
@@ -30,7 +32,7 @@ class LoopWatch:
         if limit_s is not None and limit_s <= 0:
             raise ValueError("blocked_after must be above 0 s, or None for never")
         self._limit_s = limit_s
-        self._every_s = (limit_s or 0.0) / 2
+        self._every_s = min(limit_s or 0.0, WAIT_MS_MAX / 1000) / 2
         self._noted_at = 0.0
         self._last_s = 0.0  # how long the last standstill was, and when it ended
         self._last_at = -FRESH_S

@@ -10,7 +10,7 @@ from datetime import timedelta
 from types import TracebackType
 from typing import Any, Self
 
-from parti._client import Client
+from parti._client import Client, each_of
 from parti._errors import PartiError
 from parti._items.sets import ItemSet
 from parti._items.sync_sets import SyncItemSet
@@ -98,7 +98,9 @@ class SyncClient:
     ) -> list[Reply | PartiError]:
         """Send many messages and return their outcomes in the same order."""
         return self._running().call(
-            self._client.send_many(list(messages), timeout=timeout)  # a generator runs here
+            self._client.send_many(
+                list(each_of(messages)), timeout=timeout
+            )  # a generator runs here
         )
 
     def locate(

@@ -110,6 +110,8 @@ async def call(
     channel: Any, method: str, request: Message, reply: type[Message], timeout_s: float | None
 ) -> Any:
     """Call a unary method."""
+    if timeout_s is not None:
+        timeout_s = min(timeout_s, limits.WAIT_MS_MAX / 1000)
     with told_of_closing():
         return await channel.unary_unary(
             f"/parti.v1.{method}",

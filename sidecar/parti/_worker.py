@@ -106,7 +106,7 @@ class Worker:
                 check_function(callback, what)
         if concurrency not in ("partition", "key", "free"):
             raise ValueError(f"concurrency must be partition, key or free, not {concurrency!r}")
-        credits = whole(credits, "number of credits")  # noqa: A001 - as above
+        credits = checked_credits(credits)  # noqa: A001 - as above
         if partition_credits is None:
             partition_credits = min(limits.PARTITION_CREDITS, credits)
         if not 1 <= whole(partition_credits, "number of partition_credits") <= credits:
@@ -349,6 +349,14 @@ class Worker:
         if self._stopping.is_set() and self._running is not None:
             cut_off(self._running)
         self._stopping.set()
+
+
+def checked_credits(given: object) -> int:
+    """Refuse a number that cannot even be told to the sidecar."""
+    number = whole(given, "number of credits")
+    if number > limits.CREDITS_MAX:
+        raise ValueError(f"a worker can have at most 65,536 credits, not {number}")
+    return number
 
 
 def check_place() -> None:

@@ -15,7 +15,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
-from parti._arguments import as_bytes, as_text, checked_key
+from parti._arguments import as_bytes, as_text, checked_key, header_texts
 from parti.feeds import Gap, Progress, Record, Source, SourceError
 from parti.feeds import _limits as limits
 from parti.feeds._hashes import KeyHash, hash_named
@@ -109,9 +109,10 @@ class KafkaTopic(Source):
         self, key: bytes | str, payload: bytes | str = b"", headers: Mapping[str, str] | None = None
     ) -> None:
         """Store a record. After an error it is unknown whether it was stored."""
+        headers = header_texts(headers or {})
         if self._asker is None:
             raise RuntimeError("the topic is not open: use `async with KafkaTopic(...)`")
-        record = Record("", checked_key(key), as_bytes(payload, "payload"), headers or {})
+        record = Record("", checked_key(key), as_bytes(payload, "payload"), headers)
         await self._store(self.name, self.partition_of(record.key), record)
 
     async def read(

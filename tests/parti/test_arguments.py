@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import linecache
 import math
+import sys
 from collections.abc import AsyncIterator, Callable
 from datetime import timedelta
 from decimal import Decimal
@@ -15,6 +16,9 @@ import pytest
 
 import parti
 from parti import Client, Message, NotExecuted, Outgoing, PartiError, Reason, Worker, kv
+from parti.feeds import Feed
+from parti.kafka import KafkaTopic
+from parti.nats import NatsStream
 from parti.testing import FakeSidecar, run_handler
 
 HALF = "\ud83d"  # of a character, as JSON may hold
@@ -107,13 +111,21 @@ CALLS: list[tuple[str, Call, list[Any]]] = [
     ),
     ("worker handler", lambda _, v: Worker(v), [None, "handle", b""]),
     ("worker callback", lambda _, v: Worker(echo, on_assigned=v), ["f", 7]),
-    ("worker credits", lambda _, v: Worker(echo, credits=v), [None, "9", 1.5, 0]),
+    ("worker credits", lambda _, v: Worker(echo, credits=v), [None, "9", 1.5, 0, 1 << 63]),
     ("worker partition_credits", lambda _, v: Worker(echo, partition_credits=v), ["9", 1.5, 0]),
     ("worker concurrency", lambda _, v: Worker(echo, concurrency=v), [None, "keys", ["key"]]),
     ("worker name", lambda _, v: Worker(echo, name=v), [7, b"\xff", HALF]),
     ("worker drain_timeout", lambda _, v: Worker(echo, drain_timeout=v), NO_SECONDS),
     ("fake partitions", lambda _, v: FakeSidecar(partitions=v), [None, 0, *NO_NUMBER]),
     ("fake move", lambda _, v: FakeSidecar().move(v), [None, 16, *NO_NUMBER]),
+    ("fake move timeout", lambda _, v: FakeSidecar().move(0, v), NO_SECONDS),
+    ("fake wait timeout", lambda _, v: FakeSidecar().wait_until(lambda: True, v), NO_SECONDS),
+    ("fake refuse", lambda _, v: FakeSidecar().refuse(Reason.NO_WORKER, times=v), [None, math.inf]),
+    ("feed name", lambda _, v: Feed(NatsStream("s"), name=v), NO_TEXT[1:]),
+    ("nats servers", lambda _, v: NatsStream("s", v), [b"nats://h", 4222, Path("h"), ("h", 4222)]),
+    ("kafka servers", lambda _, v: KafkaTopic("s", v), [b"h", 9092, [b"h"], [None]]),
+    ("nats headers", lambda _, v: NatsStream("s").publish("k", headers=v), [{"n": 1}, 7]),
+    ("kafka headers", lambda _, v: KafkaTopic("s").publish("k", headers=v), [{"n": 1}, 7]),
     ("fake epoch_of", lambda _, v: FakeSidecar().epoch_of(v), [None, 16, *NO_NUMBER]),
     ("fake partition_of", lambda _, v: FakeSidecar().partition_of(v), NO_TEXT),
     ("fake store", lambda _, v: FakeSidecar().store.value(v), NO_TEXT),
@@ -167,3 +179,18 @@ async def test_one_bad_message_of_many_costs_no_other(client: Client) -> None:
     assert no_message.message == "each message must be an Outgoing, not dict"
     assert no_key.message == "the key must be bytes or str, not int"
     assert no_key.reason is Reason.INVALID_ARGUMENT
+
+
+@pytest.mark.parametrize("long", [math.inf, sys.maxsize, timedelta.max])
+async def test_a_time_without_end_is_not_over_at_once(sidecar: FakeSidecar, long: Any) -> None:
+    async with Worker(echo, sidecar.address, blocked_after=long), Client(sidecar.address) as client:
+        await sidecar.wait_started()
+        assert (await client.locate(partition=1, timeout=long)).partition == 1
+        assert await client.items("s", timeout=long).add("a")
+        assert await sidecar.move(0, long) == 2
+        assert await run_handler(echo, "x", timeout=long) == b"x"
+
+
+async def test_a_blocking_client_wants_a_list_of_messages_too(sidecar: FakeSidecar) -> None:
+    with parti.SyncClient(sidecar.address) as client, pytest.raises(TypeError, match="a list of"):
+        client.send_many(Outgoing(key="k"))  # type: ignore[arg-type]

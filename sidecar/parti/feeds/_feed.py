@@ -7,7 +7,7 @@ from dataclasses import KW_ONLY, dataclass
 from datetime import datetime
 from typing import Final, Literal
 
-from parti._arguments import kind_of, whole
+from parti._arguments import as_text, kind_of, whole
 from parti._handler import is_async
 from parti._values import Message
 from parti.feeds._settings import quoted_name
@@ -60,7 +60,7 @@ class Feed:
     def __post_init__(self) -> None:
         if not isinstance(self.source, Source):
             raise TypeError(f"a source must be a parti.feeds.Source, not {kind_of(self.source)}")
-        name = self.name = self.name or getattr(self.source, "name", "")
+        name = self.name = as_text(self.name or getattr(self.source, "name", ""), "name of a feed")
         if not (0 < len(name) <= NAME_CHARS_MAX and name.isprintable()) or "/" in name:
             raise ValueError(
                 f"a feed's name has 1 to {NAME_CHARS_MAX} printable characters and no slash, "

@@ -5,17 +5,22 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable
 from urllib.parse import urlsplit
 
+from parti._arguments import kind_of, listed
 from parti_common.typed_text import bare
 
 
-def servers_of(given: str | Sequence[str] | None, variable: str, default: str) -> list[str]:
+def servers_of(given: object, variable: str, default: str) -> list[str]:
     """From a list or from text; without any, from the environment."""
     given = given or os.environ.get(variable, "")
-    separators = "," if "@" in given else r"[,;\s]"  # a password may hold the others
-    parts = re.split(separators, bare(given)) if isinstance(given, str) else given
+    if isinstance(given, bytes) or not isinstance(given, Iterable):
+        raise TypeError(f"the servers must be str or a list of str, not {kind_of(given)}")
+    if isinstance(given, str):
+        separators = "," if "@" in given else r"[,;\s]"  # a password may hold the others
+        given = re.split(separators, bare(given))
+    parts = listed(given, str, "servers as str")
     return [server for part in parts if (server := bare(part))] or [default]
 
 

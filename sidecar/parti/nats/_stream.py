@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from nats import errors
 
-from parti._arguments import as_bytes, as_text, checked_key
+from parti._arguments import as_bytes, as_text, checked_key, header_texts
 from parti.feeds import Gap, Progress, Record, Source, SourceError
 from parti.feeds._hashes import KeyHash
 from parti.nats._consumer import Consumers, Pulls, SpentError
@@ -88,9 +88,9 @@ class NatsStream(Source):
         self, key: bytes | str, payload: bytes | str = b"", headers: Mapping[str, str] | None = None
     ) -> None:
         """Store a record with any key. After an error it is unknown whether it was stored."""
-        key = checked_key(key)
+        key, headers = checked_key(key), header_texts(headers or {})
         subject = self._layout.template.subject(self.partition_of(key), key)
-        await self._store(subject, as_bytes(payload, "payload"), headers or {})
+        await self._store(subject, as_bytes(payload, "payload"), headers)
 
     async def read(
         self, partition: int, after: str

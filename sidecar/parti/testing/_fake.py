@@ -16,10 +16,10 @@ from operator import attrgetter
 from types import TracebackType
 from typing import Final, Self
 
-from parti._arguments import bounded, whole
+from parti._arguments import bounded, seconds, seconds_or_none, whole
 from parti._errors import Executed, Reason
 from parti._keys import PARTITIONS_MAX, partition_of
-from parti._limits import PROTOCOL_VERSION, TIMEOUT_MS_MAX
+from parti._limits import PROTOCOL_VERSION, TIMEOUT_MS_MAX, WAIT_MS_MAX
 from parti._values import boottime_ms
 from parti.testing._service import Server
 from parti.testing._store import FakeStore
@@ -148,7 +148,7 @@ class FakeSidecar:
     ) -> None:
         """Answer the next `times` messages with this error instead of delivering them."""
         detail = error_detail(Reason(reason), executed, "the test said so", retry_after_ms)
-        self._refusals.extend([detail] * times)
+        self._refusals.extend([detail] * whole(times, "number of times"))
 
     def hold(self) -> None:
         """Park every message from now on."""
@@ -169,6 +169,7 @@ class FakeSidecar:
     async def revoke(self, partition: int, timeout: float = 10.0) -> None:  # noqa: ASYNC109
         """Take a partition from the worker, gracefully; its messages are parked."""
         self._check(partition)
+        within_ms = int(min(max(seconds(timeout), 0) * 1000, WAIT_MS_MAX))
         self._free.add(partition)
         self.table_index += 1
         worker = self._worker
@@ -176,7 +177,7 @@ class FakeSidecar:
             return
         worker.revoking.add(partition)
         epoch = worker.held[partition]
-        revoke = app_pb2.Revoke(partition=partition, epoch=epoch, within_ms=int(timeout * 1000))
+        revoke = app_pb2.Revoke(partition=partition, epoch=epoch, within_ms=within_ms)
         worker.say(app_pb2.SidecarFrame(revoke=[revoke]))
         await self.wait_until(lambda: worker.held.get(partition) != epoch, timeout)
 
@@ -237,7 +238,7 @@ class FakeSidecar:
 
     async def wait_until(self, condition: Callable[[], bool], timeout: float) -> None:  # noqa: ASYNC109
         """Wait until a condition over this sidecar holds; TimeoutError otherwise."""
-        async with asyncio.timeout(timeout):
+        async with asyncio.timeout(seconds_or_none(timeout)):
             while not condition():
                 self._changed.clear()
                 await self._changed.wait()

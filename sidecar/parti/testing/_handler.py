@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
@@ -27,13 +28,14 @@ async def run_handler(
     """
     check_function(handler, "handler")
     header_bytes(headers or {})  # what cannot be sent is refused here as well
+    timeout_s = math.inf if timeout is None else seconds(timeout)
     message = Message(
         partition=partition,
         epoch=epoch,
         key=as_bytes(key, "key"),
         payload=as_bytes(payload, "payload"),
         headers=dict(headers or {}),
-        deadline_ms=0 if timeout is None else boottime_ms() + int(seconds(timeout) * 1000),
+        deadline_ms=0 if timeout_s == math.inf else boottime_ms() + int(timeout_s * 1000),
     )
     with ThreadPoolExecutor(1) as threads:
         return payload_of(await async_handler(handler, threads, lambda _: True)(message))
