@@ -20,6 +20,7 @@ from parti.feeds import Gap, Progress, Record, Source, SourceError
 from parti.feeds import _limits as limits
 from parti.feeds._hashes import KeyHash, hash_named
 from parti.feeds._settings import servers_of
+from parti.feeds._source import NotOpenError
 from parti.feeds._tasks import SharedCall, is_cancelled
 from parti_common.extras import why_not_imported
 
@@ -111,7 +112,7 @@ class KafkaTopic(Source):
         """Store a record. After an error it is unknown whether it was stored."""
         headers = header_texts(headers or {})
         if self._asker is None:
-            raise RuntimeError("the topic is not open: use `async with KafkaTopic(...)`")
+            raise NotOpenError.of(self)
         record = Record("", checked_key(key), as_bytes(payload, "payload"), headers)
         await self._store(self.name, self.partition_of(record.key), record)
 

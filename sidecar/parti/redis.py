@@ -18,6 +18,7 @@ from parti.feeds import Gap, Progress, Record, Source, SourceError
 from parti.feeds import _limits as limits
 from parti.feeds._hashes import KeyHash, hash_named
 from parti.feeds._settings import checked_url
+from parti.feeds._source import NotOpenError
 from parti_common.extras import why_not_imported
 from parti_common.typed_text import bare
 
@@ -175,7 +176,7 @@ class RedisStreams(Source):
     @property
     def _redis(self) -> Any:
         if self._opened is None:
-            raise RuntimeError("the streams are not open: use `async with RedisStreams(...)`")
+            raise NotOpenError.of(self)
         return self._opened
 
     def _stream(self, partition: int) -> str:

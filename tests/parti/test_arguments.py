@@ -19,6 +19,7 @@ from parti import Client, Message, NotExecuted, Outgoing, PartiError, Reason, Wo
 from parti.feeds import Feed
 from parti.kafka import KafkaTopic
 from parti.nats import NatsStream
+from parti.redis import RedisStreams
 from parti.testing import FakeSidecar, run_handler
 
 HALF = "\ud83d"  # of a character, as JSON may hold
@@ -194,3 +195,11 @@ async def test_a_time_without_end_is_not_over_at_once(sidecar: FakeSidecar, long
 async def test_a_blocking_client_wants_a_list_of_messages_too(sidecar: FakeSidecar) -> None:
     with parti.SyncClient(sidecar.address) as client, pytest.raises(TypeError, match="a list of"):
         client.send_many(Outgoing(key="k"))  # type: ignore[arg-type]
+
+
+async def test_a_source_that_is_not_open_names_both_causes(client: Client) -> None:
+    for source in (NatsStream("s"), KafkaTopic("s"), RedisStreams("s", partitions=1)):
+        with pytest.raises(ConnectionError, match=r"not connected to the broker yet.*async with"):
+            await source.publish("k")
+    with pytest.raises(RuntimeError, match="not open"):
+        await KafkaTopic("s").send(client, "k")

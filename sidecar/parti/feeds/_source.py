@@ -26,6 +26,17 @@ class SourceError(Exception):
     """
 
 
+class NotOpenError(ConnectionError, RuntimeError):
+    """A source cannot tell whether its broker is away or nobody has opened it."""
+
+    @classmethod
+    def of(cls, source: Source) -> Self:
+        return cls(
+            f"{source.name} is not open: its worker has not connected to the broker yet, or has "
+            f"ended; without a worker, use `async with {type(source).__name__}(...)`"
+        )
+
+
 class Record(msgspec.Struct, frozen=True):
     """One record. Its position is short text that no other record of its partition has."""
 
@@ -76,6 +87,8 @@ class Source(abc.ABC):
 
     def partition_of(self, key: bytes | str, count: int | None = None) -> int:
         """Where the records of a key run in a cluster of `count` partitions (default: as here)."""
+        if not (count or hasattr(self, "partitions")):
+            raise NotOpenError.of(self)
         return self.hash_of(as_bytes(key, "key")) % (count or self.partitions)
 
     async def send(
@@ -96,7 +109,7 @@ class Source(abc.ABC):
             return await send(key=key, headers=headers, timeout=left_s)
         headers = meeting.with_key(headers, key)
         while True:
-            count = self._cluster_partitions or self.partitions
+            count = self._cluster_partitions or getattr(self, "partitions", 0)
             partition = self.partition_of(key, count)
             try:
                 return await send(partition=partition, headers=headers, timeout=left_s)

@@ -17,6 +17,7 @@ from nats import errors
 from parti._arguments import as_bytes, as_text, checked_key, header_texts
 from parti.feeds import Gap, Progress, Record, Source, SourceError
 from parti.feeds._hashes import KeyHash
+from parti.feeds._source import NotOpenError
 from parti.nats._consumer import Consumers, Pulls, SpentError
 from parti.nats._layout import Layout, hash_in_subjects, noted_layout
 from parti.nats._server import ANSWER_S, Server
@@ -141,7 +142,7 @@ class NatsStream(Source):
     @property
     def _layout(self) -> Layout:
         if self._opened is None:
-            raise RuntimeError("the stream is not open: use `async with NatsStream(...)`")
+            raise NotOpenError.of(self)
         return self._opened
 
     def _layout_of(self, config: Mapping[str, Any]) -> Layout:
