@@ -42,6 +42,7 @@ from parti._kv_values import (
     item_of,
     txn_result,
 )
+from parti._loop import check_loop
 from parti._sidecar import Sidecar
 from parti_proto import kv_pb2
 
@@ -70,7 +71,6 @@ class Kv:
     """
 
     def __init__(self, sidecar: Sidecar) -> None:
-        self.channel = sidecar.channel
         self._sidecar = sidecar
         self._link: KvLink | None = None
         self._closed = False
@@ -240,11 +240,17 @@ class Kv:
 
     # --- the link and the session ----------------------------------------------------------------
 
+    @property
+    def channel(self) -> Any:
+        """For a call that is made now."""
+        return self._sidecar.channel
+
     def open_link(self) -> KvLink:
         """The stream, opened with the first operation."""
         if self._closed:  # whoever has kept this object may still ask
             raise NotExecuted("the client is closed", Reason.DRAINING)
         if self._link is None:
+            check_loop(self._sidecar.loop)
             self._link = KvLink(self._sidecar)
             self._link.pending.all_writes.append(self._writes)
         return self._link

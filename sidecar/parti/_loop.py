@@ -36,3 +36,12 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
         return asyncio.get_running_loop()
     except RuntimeError:
         return None
+
+
+def check_loop(own: asyncio.AbstractEventLoop) -> None:
+    """Refuse a call from another loop before it has an effect: its answer could not come back."""
+    if asyncio.get_running_loop() is not own:
+        raise RuntimeError(
+            "this client was opened in another event loop: open a Client in each loop, "
+            "or share a SyncClient"
+        )

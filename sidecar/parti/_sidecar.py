@@ -7,6 +7,7 @@ is asked before every attempt, because a sidecar that was restarted listens some
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -17,6 +18,7 @@ from google.protobuf.message import DecodeError, Message
 from parti import _limits as limits
 from parti import _transport as transport
 from parti._errors import NotExecuted, PartiError, Reason, UnknownOutcome, error_from_detail
+from parti._loop import check_loop
 from parti_proto import errors_pb2, stream_pb2
 from parti_wire.addresses import UNIX, host_of
 from parti_wire.dialled_stream import DialledStream, StreamOwner
@@ -45,11 +47,18 @@ class Sidecar:
 
     def __init__(self, address: str) -> None:
         self.address = address
-        self.channel: Any = transport.open_channel(address)
+        self.loop = asyncio.get_running_loop()
+        self._channel: Any = transport.open_channel(address)
+
+    @property
+    def channel(self) -> Any:
+        """For a call that is made now."""
+        check_loop(self.loop)
+        return self._channel
 
     async def close(self) -> None:
         """Close the channel; its streams are closed by those who run them."""
-        await transport.close_channel(self.channel)
+        await transport.close_channel(self._channel)
 
     async def run_stream(
         self, owner: StreamOwner, kind: stream_pb2.AppStreamKind, first: bytes = b""

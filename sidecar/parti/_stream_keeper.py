@@ -12,7 +12,7 @@ from abc import ABC, abstractmethod
 from typing import ClassVar
 
 from parti._errors import NotExecuted, PartiError, Reason, UnknownOutcome
-from parti._loop import as_coroutine
+from parti._loop import as_coroutine, check_loop
 from parti._sidecar import Sidecar
 from parti._transport import Backoff, lasting
 from parti_proto import stream_pb2
@@ -65,6 +65,7 @@ class StreamKeeper(ABC):
 
     def check_usable(self) -> None:
         """Raise if using the stream is pointless."""
+        check_loop(self.loop)
         if self.refusal is not None:
             raise NotExecuted(self.refusal.message, self.refusal.reason)
 

@@ -9,13 +9,13 @@ import signal
 import socket
 import sys
 import urllib.request
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from parti import Message, Worker
+from parti import Client, Message, Worker
 from parti.testing import FakeSidecar
 from parti_cli.launching import import_path_environment
 
@@ -289,3 +289,22 @@ async def test_a_web_server_sends_for_its_requests(address: str, kind: str, tmp_
         finally:
             os.kill(server.pid, signal.SIGTERM)
             await asyncio.wait_for(server.wait(), WAIT_S)
+
+
+async def test_a_client_of_another_loop_refuses_before_anything_is_sent(address: str) -> None:
+    async def elsewhere() -> None:
+        calls: list[Callable[[], Awaitable[object]]] = [
+            lambda: client.send(key="k"),
+            lambda: client.locate(key="k"),
+            lambda: client.kv.put("a", "b"),
+            client.kv.page,
+            client.lock("l").acquire,
+        ]
+        for call in calls:
+            with pytest.raises(RuntimeError, match="opened in another event loop"):
+                await asyncio.wait_for(call(), WAIT_S)
+
+    async with Client(address) as client:
+        for _ in ("before the store is used", "and after"):
+            await asyncio.to_thread(asyncio.run, elsewhere())
+            assert await client.kv.get("a") is None
