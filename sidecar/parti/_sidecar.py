@@ -53,12 +53,16 @@ class Sidecar:
     @property
     def channel(self) -> Any:
         """For a call that is made now."""
+        if self._channel is None:
+            raise NotExecuted("the client is closed", Reason.DRAINING)
         check_loop(self.loop)
         return self._channel
 
     async def close(self) -> None:
         """Close the channel; its streams are closed by those who run them."""
-        await transport.close_channel(self._channel)
+        channel, self._channel = self._channel, None  # held by a lock, it would forbid forks
+        if channel is not None:
+            await transport.close_channel(channel)
 
     async def run_stream(
         self, owner: StreamOwner, kind: stream_pb2.AppStreamKind, first: bytes = b""

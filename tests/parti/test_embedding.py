@@ -187,6 +187,9 @@ def in_child(function):
     assert os.waitpid(child, 0)[1] == 0
 
 use()
+with parti.SyncClient() as former, former.lock("l") as lock:  # these names outlive the block
+    store = former.kv
+    store.put("a", "b")
 in_child(use)  # the parent has closed its own
 with parti.SyncClient() as client:
     client.send(key="k")
