@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import signal
 import socket
 import threading
 from collections.abc import Callable, Sequence
@@ -28,6 +27,7 @@ from parti._lineage import Lineage, LineageCallback, async_on_assigned, takes_li
 from parti._loop import run_with_best_loop, running_loop
 from parti._loop_watch import LoopWatch
 from parti._sidecar import Sidecar
+from parti._signals import on_stop_signals
 from parti._threads import gevent_monkey
 from parti._values import Message, WorkerCounts
 from parti.feeds import Feed, Source
@@ -339,9 +339,7 @@ class Worker:
         return hello
 
     async def _run_until_signal(self) -> None:
-        loop = asyncio.get_running_loop()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, self._signalled)
+        on_stop_signals(self._signalled)
         await self.run()
 
     def _signalled(self) -> None:

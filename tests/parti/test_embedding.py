@@ -311,3 +311,29 @@ async def test_a_client_of_another_loop_refuses_before_anything_is_sent(address:
         for _ in ("before the store is used", "and after"):
             await asyncio.to_thread(asyncio.run, elsewhere())
             assert await client.kv.get("a") is None
+
+
+CHILDREN = """
+import asyncio, multiprocessing, os, signal, sys, time, parti
+if "asyncio" in sys.argv:
+    sys.modules["uvloop"] = None
+
+async def load(partition, epoch):
+    for number in (signal.SIGINT, signal.SIGTERM):
+        child = multiprocessing.get_context("fork").Process(target=time.sleep, args=(10,))
+        child.start()
+        os.kill(child.pid, number)
+        child.terminate()
+        await asyncio.to_thread(child.join)
+    print(child.exitcode < 0, worker._stopping.is_set())
+    os.kill(os.getpid(), signal.SIGTERM)
+
+worker = parti.Worker(print, on_assigned=load, blocked_after=None)
+worker.run_forever()
+"""
+
+
+@pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
+async def test_a_signal_to_a_forked_process_ends_that_and_not_the_worker(loop: str) -> None:
+    async with FakeSidecar(partitions=1) as sidecar:
+        assert await run(CHILDREN, sidecar.address, loop) == "True False\n"
