@@ -18,6 +18,7 @@ from parti._kv import Kv
 from parti._locks import Election, Lock
 from parti._sync_kv import SyncElection, SyncKv, SyncLock
 from parti._sync_loop import LoopThread
+from parti._threads import start_thread
 from parti._values import Location, Outgoing, Reply, TableChange
 
 
@@ -63,9 +64,17 @@ class SyncClient:
     def close(self) -> None:
         """Close the connection and end the thread; whoever still waits gets an error."""
         loop, self._loop = self._loop, None
-        if loop is not None and loop.is_here:
+        if loop is None or not loop.is_here:
+            return
+
+        def end() -> None:
             loop.call(self._client.close())
             loop.stop()
+
+        if loop.is_caller:  # the garbage collector runs the destructor of its owner in any thread
+            start_thread(end, "parti-client-close")
+        else:
+            end()
 
     def ready(self, timeout: float | timedelta = 30.0) -> None:
         """Wait until the sidecar takes messages."""

@@ -72,11 +72,19 @@ class LoopThread:
         """
         return self._thread.is_alive() and not sys.is_finalizing()
 
+    @property
+    def is_caller(self) -> bool:
+        """Whether this is its own thread, as it can be in a destructor or a handler of logs."""
+        return running_loop() is self._loop
+
     def call(self, work: Coroutine[Any, Any, T]) -> T:
         """Run it there and wait for what comes of it. RuntimeError: stopped, or not here."""
         if not (self.is_here or self._stopped):
             work.close()
             raise RuntimeError("the interpreter is ending" if sys.is_finalizing() else FORKED)
+        if self.is_caller:
+            work.close()
+            raise RuntimeError("a SyncClient cannot be called from its own background thread")
         with self._entering:
             if self._stopped:
                 work.close()
@@ -98,7 +106,7 @@ class LoopThread:
         except StopAsyncIteration:
             return
         finally:
-            if running_loop() is self._loop:  # its thread cannot wait for itself
+            if self.is_caller:  # its thread cannot wait for itself
                 asyncio.run_coroutine_threadsafe(_close(stream), self._loop)
             else:
                 with contextlib.suppress(RuntimeError):  # stopped: the stream has ended with it

@@ -337,3 +337,28 @@ worker.run_forever()
 async def test_a_signal_to_a_forked_process_ends_that_and_not_the_worker(loop: str) -> None:
     async with FakeSidecar(partitions=1) as sidecar:
         assert await run(CHILDREN, sidecar.address, loop) == "True False\n"
+
+
+COLLECTED = """
+import gc, parti
+gc.disable()
+
+class Owner:
+    def __del__(self):
+        try:
+            client.send(key="k")
+        except RuntimeError as error:
+            print(error)
+        client.close()
+
+client = parti.SyncClient().__enter__()
+owner, background = Owner(), client._loop
+owner.itself = owner
+del owner
+background._loop.call_soon_threadsafe(gc.collect)
+background._thread.join()
+"""
+
+
+async def test_a_destructor_may_close_a_client_in_the_clients_own_thread(address: str) -> None:
+    assert "its own background thread" in await run(COLLECTED, address)
