@@ -6,7 +6,8 @@ import asyncio
 import contextlib
 import sys
 import threading
-from collections.abc import AsyncGenerator, Coroutine, Iterator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Generic, TypeVar
 
 from parti._forks import FORKED
@@ -130,11 +131,25 @@ class LoopThread:
             self._loop.close()
 
 
+class _Lookups(ThreadPoolExecutor):
+    """Where asyncio resolves names. Pools end with the main thread, while clients go on."""
+
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+        try:
+            return super().submit(fn, *args, **kwargs)
+        except RuntimeError:
+            done: Future[T] = Future()
+            done.set_result(fn(*args, **kwargs))
+            return done
+
+
 def _new_loop() -> asyncio.AbstractEventLoop:
     loop = loop_factory()()
     if gevent_monkey() is not None and type(loop).__module__.partition(".")[0] == "asyncio":
         loop.close()
         raise RuntimeError("gevent has replaced what asyncio stands on: install uvloop as well")
+    if isinstance(loop, asyncio.BaseEventLoop):  # uvloop has threads of its own
+        loop.set_default_executor(_Lookups(thread_name_prefix="parti-lookup"))
     return loop
 
 

@@ -362,3 +362,23 @@ background._thread.join()
 
 async def test_a_destructor_may_close_a_client_in_the_clients_own_thread(address: str) -> None:
     assert "its own background thread" in await run(COLLECTED, address)
+
+
+AFTER_MAIN = """
+import sys, threading, parti
+sys.modules["uvloop"] = None
+
+def work():
+    threading.main_thread().join()
+    client.kv.put("a", "b")  # opens a stream
+    print(client.kv.get("a").value)
+    client.close()
+
+client = parti.SyncClient().__enter__()
+client.ready()
+threading.Thread(target=work).start()
+"""
+
+
+async def test_a_thread_that_outlives_the_main_one_can_dial_a_name(address: str) -> None:
+    assert await run(AFTER_MAIN, address.replace("127.0.0.1", "localhost")) == "b'b'\n"
