@@ -1,8 +1,8 @@
 """The chain of a call: what a handler sends says who waits for the reply.
 
 `CALLER` is set while the application's functions run, and goes with their tasks. A reply that the
-handler does not await keeps nothing waiting: what is sent in the background has no chain. Of a
-message that is sent in another thread nobody can tell, unless the handler itself runs there.
+handler does not await keeps nothing waiting: what is sent in the background has no chain. The same
+holds for the threads of `asyncio.to_thread`. Other threads do not inherit `CALLER`.
 """
 
 from __future__ import annotations
@@ -10,10 +10,13 @@ from __future__ import annotations
 import asyncio
 import functools
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final, Protocol
 
+from parti._loop import running_loop
+from parti._threads import running_job
 from parti._tracing import with_trace
 from parti_proto import app_pb2
 from parti_wire import chains
@@ -47,6 +50,7 @@ class Callers:
 
     def __init__(self) -> None:
         self.running: dict[asyncio.Task[Any], Waiting] = {}
+        self._loop = asyncio.get_running_loop()
 
     @contextmanager
     def calling(self, waiting: Waiting) -> Iterator[None]:
@@ -61,24 +65,39 @@ class Callers:
             del self.running[task]
 
     def chain(self) -> str:
-        """See `CALLER`: whoever waits for the running task, however many tasks are between."""
-        open_: list[Any] = [asyncio.current_task()]
-        seen: set[int] = set()
-        while open_ and len(seen) < LOOKED_AT_MAX:
-            one = open_.pop()
-            if one in self.running:
-                return self.running[one].chain()
-            if one is not None and id(one) not in seen:
-                seen.add(id(one))
-                open_.extend(_woken_by(one))
-        return ""
+        """See `CALLER`."""
+        waiting = self.waiting()
+        return "" if waiting is None else waiting.chain()
+
+    def waiting(self) -> Waiting | None:
+        """Whoever waits for the running task or thread, however many tasks are between."""
+        loop = self._loop
+        first: Any = asyncio.current_task(loop) if running_loop() is loop else running_job(loop)
+        for one in behind(first):
+            if (waiting := self.running.get(one)) is not None:
+                return waiting
+        return None
+
+
+def behind(first: Any) -> Iterator[Any]:
+    """A task or future, and all that hear of its end, directly or not."""
+    open_: list[Any] = [first]
+    seen: set[int] = set()
+    while open_ and len(seen) < LOOKED_AT_MAX:
+        one = open_.pop()
+        if one is not None and id(one) not in seen:
+            seen.add(id(one))
+            yield one
+            open_.extend(_woken_by(one))
 
 
 def _woken_by(future: Any) -> Iterator[Any]:
     """The tasks and futures that hear of its end: asyncio has no public way to ask."""
-    for callback, _context in getattr(future, "_callbacks", None) or ():
+    callbacks = [pair[0] for pair in getattr(future, "_callbacks", None) or ()]
+    callbacks.extend(getattr(future, "_done_callbacks", ()))  # of a thread's future
+    for callback in callbacks:
         for found in _bound_to(callback):
-            if asyncio.isfuture(found):
+            if asyncio.isfuture(found) or isinstance(found, Future):
                 yield found
             else:  # a TaskGroup
                 yield getattr(found, "_parent_task", None)

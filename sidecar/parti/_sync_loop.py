@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Generic, TypeVar
 
+from parti._chain import CALLER
 from parti._forks import FORKED
 from parti._loop import loop_factory, running_loop
 from parti._threads import gevent_monkey, make_alarm, start_thread
@@ -22,12 +23,14 @@ STOP_S = 5.0  # what other threads still wait for has so long to end
 class Job(Generic[T]):
     """One coroutine in the loop of another thread, and the caller who waits for it."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T], chain: str = ""
+    ) -> None:
         self._loop = loop
         self._work = work
         self._alarm = make_alarm()
         self._task: asyncio.Task[T] | None = None
-        loop.call_soon_threadsafe(self._begin)
+        loop.call_soon_threadsafe(self._begin, chain)
 
     def wait(self) -> T:
         """Give what comes of it. Left early, by the handler of a signal say, it is cancelled."""
@@ -40,7 +43,8 @@ class Job(Generic[T]):
         assert self._task is not None
         return self._task.result()
 
-    def _begin(self) -> None:
+    def _begin(self, chain: str) -> None:
+        CALLER.set(lambda: chain)
         self._task = self._loop.create_task(self._work)
         self._task.add_done_callback(self._ended)
 
@@ -86,11 +90,13 @@ class LoopThread:
         if self.is_caller:
             work.close()
             raise RuntimeError("a SyncClient cannot be called from its own background thread")
+        caller = CALLER.get()  # only this thread can tell who waits for it
+        chain = "" if caller is None else caller()
         with self._entering:
             if self._stopped:
                 work.close()
                 raise RuntimeError("the client is closed")
-            job = Job(self._loop, work)
+            job = Job(self._loop, work, chain)
         try:
             return job.wait()
         except asyncio.CancelledError:

@@ -8,16 +8,23 @@ that gevent has changed are never shared with such a thread: a greenlet may miss
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import importlib
+import inspect
 import os
 import sys
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from typing import Any
+from weakref import WeakSet
 
 from grpc._cython import cygrpc
 
+TURN_S_MAX = 0.1  # the loop may be blocked, even by waiting for the thread that asks
+
+_known_jobs: WeakSet[Future[Any]] = WeakSet()
 _locks: dict[str, Any] = {}  # made when they are needed: gevent may come later than this module
 
 
@@ -78,6 +85,23 @@ def start_thread(target: Callable[[], object], name: str) -> threading.Thread | 
     thread = kind(target=target, name=name, daemon=True)
     thread.start()
     return thread
+
+
+def running_job(loop: asyncio.AbstractEventLoop) -> Future[Any] | None:
+    """Return the future of what this thread of a pool runs, once the loop has come to await it."""
+    frame = inspect.currentframe()
+    while frame is not None and frame.f_code.co_qualname != "_WorkItem.run":
+        frame = frame.f_back
+    job = None if frame is None else getattr(frame.f_locals.get("self"), "future", None)
+    if not isinstance(job, Future):
+        return None
+    if job not in _known_jobs:  # a job may begin before the step that made it has ended
+        _known_jobs.add(job)
+        turned = threading.Event()
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(turned.set)
+            turned.wait(TURN_S_MAX)
+    return job
 
 
 class Alarm:

@@ -205,3 +205,45 @@ async def test_the_application_sees_only_its_own_headers(sidecar: FakeSidecar) -
     async with serving(sidecar, handle) as client:
         await client.send(partition=0, payload="go")
     assert seen == [{}, {"a": "b"}]
+
+
+async def test_a_thread_that_the_handler_awaits_is_told(
+    sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("parti._threads.TURN_S_MAX", 30, raising=False)
+    with SyncClient(sidecar.address) as inner:
+
+        async def handle(_client: Client, message: Message) -> None:
+            await asyncio.to_thread(inner.send, partition=message.partition, timeout=10)
+
+        async with serving(sidecar, handle) as client:
+            with pytest.raises(HandlerFailed, match="would wait for itself"):
+                await client.send(partition=0, payload="go")
+
+
+async def test_a_thread_that_nobody_awaits_may_send(
+    sidecar: FakeSidecar, eventually: Eventually
+) -> None:
+    tasks: list[asyncio.Task[object]] = []
+    with SyncClient(sidecar.address) as inner:
+
+        async def handle(_client: Client, _message: Message) -> None:
+            tasks.append(asyncio.create_task(asyncio.to_thread(inner.send, partition=0)))
+            await eventually(lambda: sidecar.received_count == 2)
+
+        async with serving(sidecar, handle) as client:
+            await client.send(partition=0, payload="go")
+            await tasks[0]
+
+
+async def test_an_async_handler_with_a_blocking_client_is_told(sidecar: FakeSidecar) -> None:
+    async def program(inner: SyncClient) -> None:
+        async def handle(message: Message) -> None:
+            if message.payload:
+                inner.send(partition=0, timeout=10)
+
+        async with Worker(handle, sidecar.address), Client(sidecar.address) as client:
+            await client.send(partition=0, payload="go")
+
+    with SyncClient(sidecar.address) as inner, pytest.raises(HandlerFailed, match="for itself"):
+        await asyncio.to_thread(asyncio.run, program(inner))
