@@ -14,6 +14,7 @@ from typing import Any, TypeVar, cast
 
 from parti._arguments import seconds
 from parti._chain import CALLER
+from parti._plain_calls import PlainCall
 from parti._values import Message
 
 HandlerResult = bytes | str | None
@@ -151,8 +152,11 @@ async def _in_thread(threads: Executor, function: Callable[[], T], *, cancellabl
 
 def _call(function: Callable[[], T], chain: str) -> T:
     """Call a plain function; a future takes no StopIteration, so it fails as in a coroutine."""
-    CALLER.set(lambda: chain)
+    call = PlainCall(chain)
+    CALLER.set(call)
     try:
         return function()
     except StopIteration as error:
         raise RuntimeError("the function raised StopIteration") from error
+    finally:
+        call.chain = ""  # tasks that it has started live on

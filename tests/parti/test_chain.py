@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from concurrent.futures import Future
+from contextlib import asynccontextmanager, nullcontext
 
 import pytest
 
@@ -16,6 +17,7 @@ from parti import (
     NotExecuted,
     PartiError,
     Reason,
+    Reply,
     SyncClient,
     Worker,
 )
@@ -247,3 +249,44 @@ async def test_an_async_handler_with_a_blocking_client_is_told(sidecar: FakeSide
 
     with SyncClient(sidecar.address) as inner, pytest.raises(HandlerFailed, match="for itself"):
         await asyncio.to_thread(asyncio.run, program(inner))
+
+
+@pytest.mark.parametrize("waits", [False, True])
+async def test_a_plain_handler_that_hands_a_send_to_the_loop_is_told_only_if_it_waits(
+    sidecar: FakeSidecar, *, waits: bool
+) -> None:
+    loop = asyncio.get_running_loop()
+    sends: list[Future[Reply]] = []
+
+    def handle(message: Message) -> None:
+        if message.payload:
+            sends.append(asyncio.run_coroutine_threadsafe(client.send(partition=0), loop))
+            asyncio.run_coroutine_threadsafe(client.send(partition=1), loop).result()
+            if waits:
+                sends[0].exception(timeout=20)
+
+    async with Client(sidecar.address) as client, Worker(handle, sidecar.address):
+        await client.send(partition=0, payload="go")
+        with pytest.raises(NotExecuted, match="for itself") if waits else nullcontext():
+            await asyncio.wrap_future(sends[0])
+
+
+async def test_a_task_that_a_plain_callback_has_started_may_send_later(
+    sidecar: FakeSidecar,
+) -> None:
+    loop = asyncio.get_running_loop()
+    started = asyncio.Event()
+    ticks: list[Future[Reply]] = []
+
+    async def tick(partition: int) -> Reply:
+        await started.wait()
+        return await client.send(partition=partition)
+
+    def load(partition: int, _epoch: int) -> None:
+        ticks.append(asyncio.run_coroutine_threadsafe(tick(partition), loop))
+
+    worker = Worker(lambda _: None, sidecar.address, on_assigned=load)
+    async with Client(sidecar.address, retry=False) as client, worker:
+        await sidecar.wait_started()
+        started.set()
+        await asyncio.gather(*map(asyncio.wrap_future, ticks))
