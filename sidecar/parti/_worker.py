@@ -242,7 +242,8 @@ class Worker:
         and at once if this call is cancelled.
 
         Raises what ended the worker, if it was not this call. A worker that has not started yet
-        will end at once: `run` may be a task that is new.
+        will end at once: `run` may be a task that is new. In a handler or callback this only
+        begins the stop, which has to wait for them.
         """
         self._stopping.set()
         running = self._running
@@ -251,6 +252,8 @@ class Worker:
             return
         if self._attachment is not None:
             self._attachment.close()
+            if self._attachment.runners.callers.waiting() is not None:
+                return
         try:
             await asyncio.wait({running}, timeout=self._drain_timeout)
             if not running.done():

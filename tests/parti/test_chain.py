@@ -290,3 +290,16 @@ async def test_a_task_that_a_plain_callback_has_started_may_send_later(
         await sidecar.wait_started()
         started.set()
         await asyncio.gather(*map(asyncio.wrap_future, ticks))
+
+
+async def test_a_handler_that_stops_its_worker_does_not_wait_for_itself(
+    sidecar: FakeSidecar,
+) -> None:
+    async def handle(_message: Message) -> str:
+        await worker.stop()
+        return "bye"
+
+    worker = Worker(handle, sidecar.address, drain_timeout=10)
+    async with Client(sidecar.address) as client, asyncio.TaskGroup() as group:
+        group.create_task(worker.run())
+        assert (await client.send(partition=0)).payload == b"bye"
