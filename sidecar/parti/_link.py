@@ -16,7 +16,6 @@ from parti import _transport as transport
 from parti._arguments import checked, checked_key, header_bytes, send_timeout, whole
 from parti._chain import with_chain
 from parti._errors import NotExecuted, PartiError, Reason, UnknownOutcome
-from parti._loop import check_loop
 from parti._pending import BY_KEY, NEVER, Item, MessageLimits, Pending
 from parti._sidecar import Sidecar, decoded
 from parti._stream_keeper import StreamKeeper
@@ -80,7 +79,7 @@ class Link(StreamKeeper):
         deadline: float,
     ) -> Item:
         """Check what the application gave. Nobody waits for the item yet."""
-        check_loop(self.loop)
+        self.check_caller()
         payload_max, key_max, headers_max = self.pending.limits
         return Item(
             target_of(key, partition),

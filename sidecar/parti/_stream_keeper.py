@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from abc import ABC, abstractmethod
+from threading import get_ident
 from typing import ClassVar
 
 from parti._errors import NotExecuted, PartiError, Reason, UnknownOutcome
@@ -29,6 +30,7 @@ class StreamKeeper(ABC):
         self.loop = asyncio.get_running_loop()
         self.stream: FrameStream | None = None  # accepted, and not over
         self.refusal: PartiError | None = None  # why using the stream is pointless now
+        self._thread_id = get_ident()
         self._sidecar = sidecar
         self._backoff = Backoff()
         self._task = self.loop.create_task(as_coroutine(self._run), name="parti-stream")
@@ -63,9 +65,15 @@ class StreamKeeper(ABC):
         if self.stream is not None:
             self.stream.wake_soon()
 
+    def check_caller(self) -> None:
+        """Raise in another loop. Asking for the running one is a system call in Python 3.11."""
+        if get_ident() != self._thread_id or not self.loop.is_running():
+            check_loop(self.loop)
+            self._thread_id = get_ident()  # a loop may go on in another thread
+
     def check_usable(self) -> None:
         """Raise if using the stream is pointless."""
-        check_loop(self.loop)
+        self.check_caller()
         if self.refusal is not None:
             raise NotExecuted(self.refusal.message, self.refusal.reason)
 
