@@ -314,7 +314,9 @@ async def test_a_client_of_another_loop_refuses_before_anything_is_sent(address:
 
 
 CHILDREN = """
-import asyncio, multiprocessing, os, signal, sys, time, parti
+import asyncio, multiprocessing, os, signal, sys, time
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # its hooks can abort a child
+import parti
 if "asyncio" in sys.argv:
     sys.modules["uvloop"] = None
 
@@ -325,7 +327,7 @@ async def load(partition, epoch):
         os.kill(child.pid, number)
         child.terminate()
         await asyncio.to_thread(child.join)
-    print(child.exitcode < 0, worker._stopping.is_set())
+    print(child.exitcode == -signal.SIGTERM, worker._stopping.is_set())
     os.kill(os.getpid(), signal.SIGTERM)
 
 worker = parti.Worker(print, on_assigned=load, blocked_after=None)
