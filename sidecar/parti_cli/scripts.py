@@ -9,17 +9,16 @@ import shutil
 from pathlib import Path
 
 from parti_cli import output
-from parti_cli.errors import CliError
 
-__all__ = ["check_script", "explain_script"]
+__all__ = ["explain_script"]
 
 _FIRST_LINE_BYTES = 256  # as many as Linux reads
 _NAME_ENDS_IN_CR = re.compile(rb"#![ \t]*(?:\S*/env[ \t]+)?[^\s-]\S*\r\n")
 _INTERPRETER = re.compile(rb"#![ \t]*(/\S+)\s")
 
 
-def check_script(program: str) -> None:
-    """Raise CliError if the first line of the program is certain to keep it from starting."""
+def explain_script(program: str) -> None:
+    """Say why its first line keeps the program from starting; the attempt gives the exit code."""
     line = _first_line(program)
     interpreter = _INTERPRETER.match(line)
     if line.startswith(codecs.BOM_UTF8 + b"#!"):
@@ -31,15 +30,7 @@ def check_script(program: str) -> None:
         why = f"its first line names {os.fsdecode(interpreter[1])}, which does not exist"
     else:
         return
-    raise CliError(f"cannot run {program}: {why}")
-
-
-def explain_script(program: str) -> None:
-    """Only print the cause, for a command whose callers rely on the exit code of the attempt."""
-    try:
-        check_script(program)
-    except CliError as error:
-        output.note(f"parti: {error.message}")
+    output.note(f"parti: cannot run {program}: {why}")
 
 
 def _first_line(program: str) -> bytes:
