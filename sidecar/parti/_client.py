@@ -27,7 +27,6 @@ from parti._kv import Kv
 from parti._link import Link, target_of
 from parti._locks import Election, Lock
 from parti._pending import Item
-from parti._plain_calls import was_left_behind
 from parti._sidecar import Sidecar
 from parti._values import ClientCounts, Location, Outgoing, Phase, Reply, TableChange
 from parti_proto import app_pb2
@@ -189,16 +188,8 @@ class Client:
             HandlerFailed: it ran and the handler raised.
         """
         link = self._link or self._open_link()
-        began = link.loop.time()
         future = link.send(key, partition, payload, headers, timeout, idempotent)
-        try:
-            return await future
-        except NotExecuted as error:
-            deadline = began + seconds(timeout)
-            again = self._retry and await was_left_behind(error, deadline)
-            if not again or (left_s := deadline - link.loop.time()) <= 0:
-                raise
-        return await link.send(key, partition, payload, headers, left_s, idempotent)
+        return await future
 
     async def send_many(
         self,

@@ -1,56 +1,55 @@
 """The chain of a plain function, which may hand a send to an event loop and wait for it or not.
 
-That is not known yet when the message leaves, so it carries the chain. If it is refused for that,
-it could not have run before the function's end anyway, and there is time to find out.
+It is decided before the message leaves: sending a refused message again would break the order.
 """
 
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
+import time
 from concurrent.futures import Future
 from typing import Any, Final
 
-from parti._chain import CALLER, behind
-from parti._errors import NotExecuted
+from parti._chain import behind
+from parti._loop import running_loop
 
-LOOK_EVERY_S: Final = 0.02
-UNSEEN_S_MAX: Final = 0.5  # for a function that has no future by which it would be seen waiting
+HANDING_S_MAX: Final = 0.5  # the thread needs microseconds, once it has a processor
+_LOOK_EVERY_S: Final = 0.0001
+_HANDING: Final = "run_coroutine_threadsafe"
+_AWAITING: Final = ("Future.result", "Future.exception")
 
 
 class PlainCall:
     """The `CALLER` of a plain function; make it in its thread."""
 
-    __slots__ = ("chain", "thread")
+    __slots__ = ("_thread", "chain")
 
     def __init__(self, chain: str) -> None:
         self.chain = chain  # empty once the function has ended
-        self.thread = threading.get_ident()
+        self._thread = threading.get_ident()
 
     def __call__(self) -> str:
-        return self.chain
+        if not self.chain or self._thread == threading.get_ident() or running_loop() is None:
+            return self.chain
+        futures = (one for one in behind(asyncio.current_task()) if isinstance(one, Future))
+        return self.chain if any(map(self._waits_for, futures)) else ""
 
+    def _waits_for(self, future: Future[Any]) -> bool:
+        """The loop often begins a task before the thread is back from handing it over."""
+        until = time.monotonic() + HANDING_S_MAX
+        while (place := self._place_with(future)) == _HANDING and time.monotonic() < until:
+            time.sleep(_LOOK_EVERY_S)
+        return place in _AWAITING
 
-async def was_left_behind(error: NotExecuted, deadline: float) -> bool:
-    """Whether a send was refused for a function that then ended without waiting for it."""
-    call = CALLER.get()
-    if not isinstance(call, PlainCall) or call.thread == threading.get_ident():
-        return False
-    if "would wait for itself" not in error.message:
-        return False
-    loop = asyncio.get_running_loop()
-    unseen_until = min(deadline, loop.time() + UNSEEN_S_MAX)
-    while call.chain:
-        futures = [one for one in behind(asyncio.current_task()) if isinstance(one, Future)]
-        if any(map(_is_waited_for, futures)):
-            return False
-        if loop.time() >= (deadline if futures else unseen_until):
-            return False
-        await asyncio.sleep(LOOK_EVERY_S)
-    return True
-
-
-def _is_waited_for(future: Future[Any]) -> bool:
-    """By `concurrent.futures.wait` or by `result`; there is no public way to ask."""
-    holders = future, getattr(future, "_condition", None)
-    return any(getattr(holder, "_waiters", True) for holder in holders)
+    def _place_with(self, future: Future[Any]) -> str:
+        """The function in which the thread deals with the future; there is no public way to ask."""
+        frame = sys._current_frames().get(self._thread)  # noqa: SLF001 - documented
+        while frame is not None:
+            name = frame.f_code.co_qualname
+            variable = "self" if name in _AWAITING else "future" if name == _HANDING else ""
+            if variable and frame.f_locals.get(variable) is future:
+                return name
+            frame = frame.f_back
+        return ""

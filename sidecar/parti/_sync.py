@@ -106,11 +106,8 @@ class SyncClient:
         self, messages: Iterable[Outgoing], *, timeout: float | timedelta = 30.0
     ) -> list[Reply | PartiError]:
         """Send many messages and return their outcomes in the same order."""
-        return self._running().call(
-            self._client.send_many(
-                list(each_of(messages)), timeout=timeout
-            )  # a generator runs here
-        )
+        loop, given = self._running(), list(each_of(messages))  # a generator runs in this thread
+        return loop.call(self._client.send_many(given, timeout=timeout))
 
     def locate(
         self,

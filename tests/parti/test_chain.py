@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import Future
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
 
 import pytest
 
@@ -251,24 +253,50 @@ async def test_an_async_handler_with_a_blocking_client_is_told(sidecar: FakeSide
         await asyncio.to_thread(asyncio.run, program(inner))
 
 
-@pytest.mark.parametrize("waits", [False, True])
-async def test_a_plain_handler_that_hands_a_send_to_the_loop_is_told_only_if_it_waits(
-    sidecar: FakeSidecar, *, waits: bool
+async def test_a_plain_handler_that_waits_for_the_loop_s_send_is_told(
+    sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    loop = asyncio.get_running_loop()
-    sends: list[Future[Reply]] = []
+    """The loop begins the send while the thread is still handing it over."""
+    loop, looked = asyncio.get_running_loop(), threading.Event()
+    clock = SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: looked.set())
+    monkeypatch.setattr("parti._plain_calls.time", clock)
+    wake = loop.call_soon_threadsafe
+
+    def wake_slowly(*arguments: object, **options: object) -> None:
+        wake(*arguments, **options)
+        looked.wait(AT_ONCE_S)
 
     def handle(message: Message) -> None:
         if message.payload:
-            sends.append(asyncio.run_coroutine_threadsafe(client.send(partition=0), loop))
-            asyncio.run_coroutine_threadsafe(client.send(partition=1), loop).result()
-            if waits:
-                sends[0].exception(timeout=20)
+            monkeypatch.setattr(loop, "call_soon_threadsafe", wake_slowly)
+            asyncio.run_coroutine_threadsafe(client.send(partition=0), loop).result(20)
+
+    async with Client(sidecar.address) as client, Worker(handle, sidecar.address):
+        with pytest.raises(HandlerFailed, match="for itself"):
+            await client.send(partition=0, payload="go")
+
+
+async def test_background_sends_of_a_plain_handler_run_in_order(sidecar: FakeSidecar) -> None:
+    loop = asyncio.get_running_loop()
+    sends: list[Future[Reply]] = []
+    ran: list[int] = []
+
+    def send(partition: int, payload: object = "") -> Future[Reply]:
+        sending = client.send(partition=partition, payload=str(payload))
+        return asyncio.run_coroutine_threadsafe(sending, loop)
+
+    def handle(message: Message) -> None:
+        if message.payload == b"go":
+            for number in range(20):
+                send(1).result()  # so those before have left while the handler runs
+                sends.append(send(0, number))
+        elif message.payload:
+            ran.append(int(message.payload))
 
     async with Client(sidecar.address) as client, Worker(handle, sidecar.address):
         await client.send(partition=0, payload="go")
-        with pytest.raises(NotExecuted, match="for itself") if waits else nullcontext():
-            await asyncio.wrap_future(sends[0])
+        await asyncio.gather(*map(asyncio.wrap_future, sends))
+    assert ran == list(range(20))
 
 
 async def test_a_task_that_a_plain_callback_has_started_may_send_later(
