@@ -107,3 +107,11 @@ def test_a_worker_that_comes_back_after_its_grace_is_not_held_back() -> None:
     bench = serving()
     dies_loading(bench, 3, LIMITS.worker_grace_ms)
     assert bench.router.troubles() == {}
+
+
+def test_a_partition_that_the_worker_was_not_yet_told_of_did_not_kill_it() -> None:
+    bench = serving()
+    for _ in range(3):
+        bench.grant(0, ME)
+        restart(bench)
+    assert bench.router.troubles() == {}

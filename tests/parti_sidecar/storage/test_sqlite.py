@@ -226,7 +226,11 @@ def test_compaction_deletes_a_bounded_number_of_rows_per_transaction(tmp_path: P
         assert not storage._dead_rows
 
 
-def test_the_log_is_copied_early_when_idle_and_at_last_when_busy(tmp_path: Path) -> None:
+@pytest.mark.parametrize("volume_bytes", [1 << 40, 0], ids=["large volume", "no size reported"])
+def test_the_log_is_copied_early_when_idle_and_at_last_when_busy(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, volume_bytes: int
+) -> None:
+    monkeypatch.setattr(SqliteStorage, "_volume", lambda _: (volume_bytes, volume_bytes))
     faults = Faults()
     storage = open_with(tmp_path, faults)
     size_bytes, written, index = 64 << 10, 0, 0
