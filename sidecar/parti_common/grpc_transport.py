@@ -132,6 +132,7 @@ def make_server(
     receives_bytes_max: int = MESSAGE_BYTES_MAX,
     connections_max: int = CONNECTIONS_MAX,
     sheds: bool = False,
+    fixed_windows: bool = False,
 ) -> grpc.aio.Server:
     """Give a server without addresses. Keep the reference: a forgotten server shuts down.
 
@@ -140,10 +141,15 @@ def make_server(
     gRPC takes up calls one by one, also those whose callers have given up. Once that queue is
     longer than the deadline of callers who try again, none is answered any more. A server that
     `sheds` drops the calls that have waited in it for a second.
+
+    gRPC's bandwidth probing lets each call send megabytes that no handler has asked for. With
+    `fixed_windows` that is 64 KiB, and the window opens for a message when it is being read.
     """
     options = dict([*_SERVER, *_ping_timeout(patient=patient)])
     options["grpc.max_receive_message_length"] = receives_bytes_max
     options["grpc.max_allowed_incoming_connections"] = connections_max
+    if fixed_windows:
+        options["grpc.http2.bdp_probe"] = 0
     if sheds:
         options["grpc.server_max_unrequested_time_in_server"] = 1
     return grpc.aio.server(options=list(options.items()))

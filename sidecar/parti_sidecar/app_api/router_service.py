@@ -72,6 +72,7 @@ class RouterService:
             headers=headers_of(request.headers, context, self._limits.headers_bytes_max),
             idempotent=request.idempotent,
         )
+        del request  # a second copy of the payload, which the router does not count
         self._require_staying()
         self._sending += 1
         try:
@@ -79,8 +80,8 @@ class RouterService:
         finally:
             self._sending -= 1
             self._check_left()
-        if request.key:  # a split may have moved it meanwhile
-            partition = table.partition_of(request.key, outcome.epoch)
+        if message.key:  # a split may have moved it meanwhile
+            partition = table.partition_of(message.key, outcome.epoch)
         return app_pb2.SendReply(payload=outcome.payload, partition=partition, epoch=outcome.epoch)
 
     async def send_stream(self, context: grpc.aio.ServicerContext) -> None:

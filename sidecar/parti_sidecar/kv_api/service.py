@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 import grpc.aio
@@ -12,7 +13,7 @@ import grpc.aio
 from parti_kv.commands import ANY_REVISION, IF_FREE, Op
 from parti_kv.errors import HistoryCompactedError, MalformedKvError
 from parti_kv.store import KvStore
-from parti_kv.values import Change, LockView, Revision, SessionId, Status
+from parti_kv.values import Change, LockView, Page, Record, Revision, SessionId, Status
 from parti_proto import kv_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.kv.access import TIMEOUT_MS
@@ -32,6 +33,7 @@ from parti_sidecar.kv_api.messages import (
 )
 from parti_sidecar.kv_api.stream import KvStream
 from parti_sidecar.rpc.deadlines import timeout_ms_of
+from parti_sidecar.rpc.large_replies import LargeReplies
 from parti_sidecar.rpc.meter import RpcMeter
 
 if TYPE_CHECKING:
@@ -40,6 +42,9 @@ if TYPE_CHECKING:
 WATCHERS_MAX = 256  # watches and waits for locks
 WATCH_CHANGES_MAX = 1_024  # looked at for one reply
 WATCH_PROGRESS_S = 10.0  # so often a watcher hears how far it has come
+# Of replies that clients have not read. gRPC keeps three copies of each.
+UNREAD_READS_BYTES_MAX = 8 << 20
+UNREAD_WATCHES_BYTES_MAX = 16 << 20
 
 Context: TypeAlias = grpc.aio.ServicerContext
 
@@ -52,6 +57,8 @@ class KvService:
         self._meter = meter
         self._calls = KvCalls(host)
         self._watchers = 0
+        self._reads = LargeReplies(UNREAD_READS_BYTES_MAX, "unread replies")
+        self._watches = LargeReplies(UNREAD_WATCHES_BYTES_MAX, "unread replies of watches")
 
     async def stream(self, context: Context) -> None:
         """Serve one client's batches."""
@@ -71,13 +78,26 @@ class KvService:
         """Read one key."""
         key = checked_key(request.key)
         store = await self._calls.read(_timeout_ms(context), stale=request.stale)
-        return get_reply(store.get(key), store.revision)
+
+        def look() -> tuple[Record | None, int]:
+            record = store.get(key)
+            return record, len(record.value) if record else 0
+
+        return get_reply(await self._reads.for_reply(context, look), store.revision)
 
     async def range(self, request: kv_pb2.KvRangeRequest, context: Context) -> kv_pb2.KvRangeReply:
         """Read a page of keys."""
         store = await self._calls.read(_timeout_ms(context), stale=request.stale)
         after = request.after if request.HasField("after") else None
-        page = store.page(request.prefix, after, request.limit or (1 << 31))
+
+        def look() -> tuple[Page, int]:
+            page = store.page(request.prefix, after, request.limit or (1 << 31))
+            size_bytes = sum(len(each.key) for each in page.items)
+            if not request.keys_only:
+                size_bytes += sum(len(each.record.value) for each in page.items)
+            return page, size_bytes
+
+        page = await self._reads.for_reply(context, look)
         items = (item(each, keys_only=request.keys_only) for each in page.items)
         return kv_pb2.KvRangeReply(items=items, more=page.more, store_revision=store.revision)
 
@@ -161,13 +181,15 @@ class KvService:
             while True:
                 changed.clear()
                 before = reached
-                changes, reached = _changes_after(store, reached, request.prefix)
+                look = partial(_changes_after, store, before, request.prefix)
+                (changes, reached), share = await self._watches.when_it_fits(context, look)
                 if reached == before:
                     reached = max(reached, store.revision)  # a lock has one and is no change
                     await _within(changed.wait(), WATCH_PROGRESS_S)
                 if changes or (reached > told and now_s() - told_at_s >= WATCH_PROGRESS_S):
-                    await context.write(watch_reply(changes, reached))
+                    await self._watches.write(context, watch_reply(changes, reached), share)
                     told, told_at_s = reached, now_s()
+                del changes  # the history may drop them while this watch waits
 
     # --- locks -----------------------------------------------------------------------------------
 
@@ -209,13 +231,18 @@ class KvService:
         store = await self._calls.read(TIMEOUT_MS)
         watch = self._host.store_news.watch_lock
         told: LockView | None = None
+
+        def look() -> tuple[LockView, int]:
+            view = store.lock(name)
+            return view, len(view.value)
+
         with self._watching(lambda wake: watch(name, wake)) as changed:
             while True:
                 changed.clear()
-                view = store.lock(name)
-                if view != told:
+                if store.lock(name) != told:
+                    view, share = await self._watches.when_it_fits(context, look)
+                    await self._watches.write(context, lock_state(view), share)
                     told = view
-                    await context.write(lock_state(view))
                 else:
                     await changed.wait()
 
@@ -239,11 +266,13 @@ class KvService:
 
 def _changes_after(
     store: KvStore, revision: Revision, prefix: bytes
-) -> tuple[list[Change], Revision]:
+) -> tuple[tuple[list[Change], Revision], int]:
+    """The next changes with the revision that they reach, and their size."""
     try:
-        return store.history.after(revision, prefix, WATCH_CHANGES_MAX)
+        changes, reached = store.history.after(revision, prefix, WATCH_CHANGES_MAX)
     except HistoryCompactedError as error:
         raise PartiError(Failure(Reason.COMPACTED, Executed.NO, str(error))) from error
+    return (changes, reached), sum(len(each.key) + len(each.value or b"") for each in changes)
 
 
 def _write_reply(written: Written) -> kv_pb2.KvWriteReply:

@@ -48,6 +48,7 @@ from parti_sidecar.peer_api.service import PeerService
 from parti_sidecar.rpc.access import WhoCalls
 from parti_sidecar.rpc.doors import Doors
 from parti_sidecar.rpc.guard import RpcGuard
+from parti_sidecar.rpc.large_requests import LargeRequests
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.socket_listener import Reception, StreamListener
 from parti_sidecar.traffic.survey import Survey
@@ -90,7 +91,7 @@ class ApiServers:
     """The running servers. Make it with `start`."""
 
     def __init__(self, meter: RpcMeter) -> None:
-        self._guard = RpcGuard(meter)
+        self._guard = RpcGuard(meter, LargeRequests().readers)
         self._servers: list[grpc.aio.Server] = []
         self._health: list[health.aio.HealthServicer] = []
         self._socket: UnixSocket | None = None
@@ -207,7 +208,9 @@ class ApiServers:
         streams = self._listener(applications, meter, limits.client_streams)
         server = await self._serve(
             make_server(
-                receives_bytes_max=FROM_APPLICATIONS_BYTES_MAX, connections_max=limits.client_calls
+                receives_bytes_max=FROM_APPLICATIONS_BYTES_MAX,
+                connections_max=limits.client_calls,
+                fixed_windows=True,
             ),
             {ROUTER: router, WORKER: worker, KV: kv},
         )

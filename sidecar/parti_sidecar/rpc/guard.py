@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, NoReturn
 
@@ -24,6 +24,7 @@ from parti_common.logs import event
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.rpc.access import NotAllowedError, WhoCalls, audit, check_access
 from parti_sidecar.rpc.grpc_streams import decoded_or_stand_in, require_decoded
+from parti_sidecar.rpc.large_requests import Reader
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.status import INTERNAL_TEXT, abort
 
@@ -34,10 +35,11 @@ Handler = Callable[..., Awaitable[Any]]
 
 
 class RpcGuard:
-    """Wraps the handlers of all services of a process."""
+    """Wraps the handlers of all services of a process. `readers`: see `LargeRequests`."""
 
-    def __init__(self, meter: RpcMeter) -> None:
+    def __init__(self, meter: RpcMeter, readers: Mapping[str, Reader] | None = None) -> None:
         self.meter = meter
+        self._readers = readers or {}
         self._running: set[asyncio.Task[Any]] = set()
 
     def service(
@@ -69,8 +71,11 @@ class RpcGuard:
         self, service: str, method: MethodDescriptor, target: object, who: WhoCalls | None
     ) -> grpc.RpcMethodHandler:
         inner: Handler = getattr(target, snake_case(method.name))
-        guarded = self._guarded(f"{service}.{method.name}", inner, who)
+        rpc = f"{service}.{method.name}"
         reads, writes = method.client_streaming, method.server_streaming
+        if rpc in self._readers:
+            inner, reads = partial(_read_and_handle, self._readers[rpc], inner), True
+        guarded = self._guarded(rpc, inner, who)
 
         async def unary(request: object, context: grpc.aio.ServicerContext) -> object:
             return await guarded(context, request, context)
@@ -122,6 +127,12 @@ class RpcGuard:
             return reply
 
         return guarded
+
+
+async def _read_and_handle(
+    read: Reader, inner: Handler, context: grpc.aio.ServicerContext
+) -> object:
+    return await inner(await read(context), context)  # unnamed, so that the handler can free it
 
 
 async def _refuse(

@@ -1,0 +1,69 @@
+"""Leaves unary requests that may be large with their clients until there is room for them.
+
+gRPC reads the request of a unary handler at once. So these methods are served as client streams of
+one message, which is the same on the wire, by a server with fixed flow-control windows.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import grpc.aio
+from google.protobuf.message import Message
+
+from parti_shard.errors import Reason, refuse
+from parti_sidecar.rpc.budget import SMALL_BYTES_MAX, Budget, Share
+from parti_sidecar.rpc.grpc_streams import read_frame
+
+ARRIVING_SENDS_BYTES_MAX = 32 << 20
+# A message counts until it is answered, so that a burst waits for the workers. After this time
+# only the router's limits apply: slow handlers must not hold up other partitions.
+SEND_COUNTS_MS = 1_000
+PENDING_WRITES_BYTES_MAX = 8 << 20
+REQUEST_BYTES_ASSUMED = 1 << 20  # gRPC tells the size only after it has read everything
+
+Reader = Callable[[grpc.aio.ServicerContext], Awaitable[object]]
+
+
+class LargeRequests:
+    """`readers` has, by the name of an RPC, what reads its request."""
+
+    def __init__(self) -> None:
+        self._sends = Budget(ARRIVING_SENDS_BYTES_MAX, "arriving messages")
+        self._writes = Budget(PENDING_WRITES_BYTES_MAX, "pending writes")
+        self.readers: dict[str, Reader] = {
+            "Router.Send": self._read_send,
+            "KV.Put": self._read_write,
+            "KV.CompareAndSet": self._read_write,
+            "KV.Txn": self._read_write,
+        }
+
+    async def _read_send(self, context: grpc.aio.ServicerContext) -> object:
+        request, share = await _read(self._sends, context)
+        if share is not None:
+            asyncio.get_running_loop().call_later(SEND_COUNTS_MS / 1000, self._sends.release, share)
+        return request
+
+    async def _read_write(self, context: grpc.aio.ServicerContext) -> object:
+        request, _ = await _read(self._writes, context)
+        return request
+
+
+async def _read(budget: Budget, context: grpc.aio.ServicerContext) -> tuple[Message, Share | None]:
+    """The request and, if it is large, the share that it keeps until the call ends."""
+    share = await budget.take(context, REQUEST_BYTES_ASSUMED)
+    size_bytes = 0
+    try:
+        request = await read_frame(context)
+        if request is None:  # as a rule it was cancelled
+            refuse(Reason.CONNECTION_LOST, "the call ended before its request")
+        size_bytes = request.ByteSize()
+    finally:
+        if size_bytes <= SMALL_BYTES_MAX:
+            budget.release(share)
+    if size_bytes <= SMALL_BYTES_MAX:
+        return request, None
+    budget.resize(share, size_bytes)
+    budget.release_after_call(share)
+    return request, share
