@@ -21,8 +21,9 @@ async def test_a_caller_that_repeats_a_refused_request_does_not_fill_the_memory(
     request = kv_pb2.KvPutRequest(key=b"key", value=bytes(2 << 20))
     with sidecar(tmp_path / "m", "--bootstrap") as running:
         async with grpc.aio.insecure_channel(running.addresses()["app"]) as channel:
+            kv = kv_pb2_grpc.KVStub(channel)  # type: ignore[no-untyped-call]
             for _ in range(100):
-                call = kv_pb2_grpc.KVStub(channel).Put(request, timeout=30)
+                call = kv.Put(request, timeout=30)
                 assert await call.code() is not grpc.StatusCode.OK
         assert peak_bytes(running.process.pid) < 256 << 20
 
