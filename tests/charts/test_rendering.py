@@ -352,3 +352,17 @@ def test_the_chart_can_be_packaged(tmp_path: Path) -> None:
     with helm_python.Chart.load(archive) as loaded:
         assert (loaded.name, loaded.version) == ("parti", CHART_VERSION)
         assert len(loaded.templates) > 10
+
+
+def test_a_section_that_is_null_is_left_out_or_refused_with_its_name() -> None:
+    refusals = {}
+    for section, value in yaml.safe_load((CHART / "values.yaml").read_text()).items():
+        if not (value and isinstance(value, dict)):
+            continue
+        try:
+            chart.rendered({section: None})
+        except helm_python.HelmError as error:
+            refusals[section] = str(error)
+    unclear = [name for name, text in refusals.items() if "nil pointer" in text or name not in text]
+    assert not unclear, " ".join(unclear)
+    assert not refusals.keys() & {"rolls", "injection", "resources", "podSecurityContext"}

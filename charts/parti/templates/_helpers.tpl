@@ -61,3 +61,12 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- define "parti.namespaces" -}}
 {{- default (list .Release.Namespace) .Values.watch.namespaces | uniq | toJson }}
 {{- end }}
+
+{{/* Null removes a section with its defaults. The templates cannot do without these. */}}
+{{- define "parti.checkSections" -}}
+{{- range list "image" "sidecarImage" "watch" "crds" "serviceAccount" "rbac" "log" "podDisruptionBudget" "networkPolicy" "monitoring" }}
+{{- if not (hasKey $.Values .) }}
+{{- fail (printf "the section %s of the values must not be null: leave it out to get its defaults, or set its fields" .) }}
+{{- end }}
+{{- end }}
+{{- end }}

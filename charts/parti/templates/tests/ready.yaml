@@ -1,3 +1,5 @@
+{{- /* Helm renders the deepest file first, so the values are checked here. */ -}}
+{{- include "parti.checkSections" . -}}
 # `helm test`: the operator answers that it is ready.
 apiVersion: v1
 kind: Pod
