@@ -11,18 +11,19 @@ import ipaddress
 import os
 import time
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 import yaml
 from kubernetes.aio.client import Configuration
-from kubernetes.aio.config import ConfigException, load_kube_config
+from kubernetes.aio.config import ConfigException
 from kubernetes.aio.config.incluster_config import (
     SERVICE_CERT_FILENAME,
     SERVICE_TOKEN_FILENAME,
     InClusterConfigLoader,
 )
-from kubernetes.aio.config.kube_config import KubeConfigMerger
+from kubernetes.aio.config.kube_config import KubeConfigLoader, KubeConfigMerger
 
 KUBECONFIG_VARIABLE: Final = "KUBECONFIG"
 TOKEN_AGE_S_MAX: Final = 60.0
@@ -56,12 +57,8 @@ async def load_access(environ: Mapping[str, str] = os.environ) -> Configuration:
 
 
 async def _load_kubeconfig(path: str, configuration: Configuration) -> None:
-    loader = await load_kube_config(
-        config_file=path,
-        context=_current_context(path),
-        client_configuration=configuration,
-        persist_config=False,
-    )
+    loader = _loader(path)
+    await loader.load_and_set(configuration)
     configuration.api_key.update(_tokens(configuration))
     loaded_s = time.monotonic()
 
@@ -76,15 +73,30 @@ async def _load_kubeconfig(path: str, configuration: Configuration) -> None:
     configuration.refresh_api_key_hook = refresh
 
 
-def _current_context(paths: str) -> str | None:
-    """Of several files `kubectl` follows the first that names one, the library the last."""
+def _loader(paths: str) -> KubeConfigLoader:
+    """Of several files `kubectl` follows the first that names a context, the library the last."""
     try:
-        files = KubeConfigMerger(paths).config_files.values()
+        merged = KubeConfigMerger(paths)
+        for path, file in merged.config_files.items():
+            _anchor_commands(file, Path(path).absolute().parent)
     except (yaml.YAMLError, UnicodeError) as error:
         raise ConfigException("a file is not YAML in UTF-8") from error
     except (TypeError, AttributeError, KeyError) as error:
         raise ConfigException("a file is empty, or not a kubeconfig") from error
-    return next(filter(None, (file.get("current-context") for file in files)), None)
+    contexts = (file.get("current-context") for file in merged.config_files.values())
+    context = next(filter(None, contexts), None)
+    return KubeConfigLoader(merged.config, active_context=context, config_base_path=None)
+
+
+def _anchor_commands(file: Mapping[str, Any], folder: Path) -> None:
+    """A relative path starts at the kubeconfig's folder, as for `kubectl`. If nothing is there, it
+    starts at the working directory; a bare name is looked up in PATH.
+    """
+    for entry in file.get("users") or ():
+        program = (entry.get("user") or {}).get("exec") or {}
+        command = program.get("command") or ""
+        if os.sep in command and os.access(folder / command, os.F_OK):
+            program["command"] = str(folder / command)
 
 
 def _tokens(configuration: Configuration) -> dict[str, str]:

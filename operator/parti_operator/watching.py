@@ -13,8 +13,11 @@ from __future__ import annotations
 
 import asyncio
 import os
+import ssl
 from collections.abc import Callable, Coroutine, Iterable, Mapping
+from dataclasses import dataclass
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import kopf
 
@@ -41,6 +44,30 @@ _DELETED: Final = "DELETED"
 
 class WatchError(Exception):
     """The watches cannot go on; the process has to begin anew."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Connection(kopf.ConnectionInfo):
+    """Adds the kubeconfig's `tls-server-name`, which kopf does not know.
+
+    A session of our own could name it too, but kopf would never see that two logins are the same,
+    and would repeat a refused one without a pause.
+    """
+
+    server_name: str | None = None
+
+    def as_ssl_context(self) -> ssl.SSLContext:
+        context = super().as_ssl_context()
+        wrap, host = context.wrap_bio, urlsplit(self.server).hostname or ""
+
+        def wrap_named(*args: Any, **options: Any) -> ssl.SSLObject:
+            if options.get("server_hostname") == host.rstrip("."):  # a proxy keeps its own name
+                options["server_hostname"] = self.server_name
+            return wrap(*args, **options)
+
+        if self.server_name:
+            context.wrap_bio = wrap_named  # type: ignore[method-assign]
+        return context
 
 
 class Watches:
@@ -132,7 +159,8 @@ class Watches:
 
     async def _login(self, **_: Any) -> kopf.ConnectionInfo:
         """Asked again whenever the API server refuses the token."""
-        return kopf.ConnectionInfo(**connection_of(await load_access(self._environ)))
+        access = await load_access(self._environ)
+        return _Connection(**connection_of(access), server_name=access.tls_server_name)
 
     def _settings(self) -> kopf.OperatorSettings:
         settings = kopf.OperatorSettings()

@@ -4,20 +4,26 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import socket
+import ssl
 import sys
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+import aiohttp
 import kopf
 import pytest
 import yaml
 from aiohttp import web
+from kopf._cogs.clients.auth import APIContext
 
 from parti_operator import access
 from parti_operator.access import KubeConfigError, connection_of, load_access, proxy_for
 from parti_operator.cache import Cache
+from parti_operator.certificates import issue, make_authority, now_utc
 from parti_operator.kube import connect
 from parti_operator.kube_api import POD
 from parti_operator.watching import Watches
@@ -76,14 +82,14 @@ async def server() -> AsyncIterator[tuple[str, list[str]]]:
     await runner.cleanup()
 
 
-def kubeconfig(folder: Path, server: str, user: dict[str, Any]) -> dict[str, str]:
+def kubeconfig(folder: Path, server: str, user: dict[str, Any], **cluster: str) -> dict[str, str]:
     path = folder / "kubeconfig"
     config = {
         "apiVersion": "v1",
         "kind": "Config",
         "current-context": "test",
         "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
-        "clusters": [{"name": "test", "cluster": {"server": server}}],
+        "clusters": [{"name": "test", "cluster": {"server": server, **cluster}}],
         "users": [{"name": "test", "user": user}],
     }
     path.write_text(yaml.safe_dump(config))
@@ -201,3 +207,53 @@ async def test_an_unreadable_kubeconfig_is_refused_with_the_cause(
     (tmp_path / "config").write_bytes(content)
     with pytest.raises(KubeConfigError, match=cause):
         await load_access({"KUBECONFIG": str(tmp_path / "config")})
+
+
+@pytest.mark.parametrize("place", ["config", "work"])
+async def test_a_relative_command_is_found_beside_its_kubeconfig_or_else_here(
+    place: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("config", "work"):
+        (tmp_path / name).mkdir()
+    monkeypatch.chdir(tmp_path / "work")
+    user = user_of("exec", tmp_path)
+    user["exec"]["command"] = "./login"
+    (tmp_path / place / "login").write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} "$@"\n')
+    (tmp_path / place / "login").chmod(0o755)
+    environ = kubeconfig(tmp_path / "config", "http://127.0.0.1:1", user)
+    assert connection_of(await load_access(environ))["token"] == "secret"
+
+
+@pytest.fixture
+async def named_server(tmp_path: Path) -> AsyncIterator[str]:
+    """A server on loopback whose certificate is for `api.example` alone, signed by `ca.crt`."""
+    now = now_utc(time.time())
+    authority = make_authority("test", now)
+    pair = issue(authority, now, dns=["api.example"])
+    (tmp_path / "ca.crt").write_bytes(authority.certificate)
+    (tmp_path / "server.pem").write_bytes(pair.certificate + pair.key)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "server.pem")
+    runner = web.AppRunner(web.Application(), shutdown_timeout=0.1)
+    await runner.setup()
+    await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=context).start()
+    yield f"https://127.0.0.1:{runner.addresses[0][1]}"
+    await runner.cleanup()
+
+
+async def test_watches_check_the_certificate_for_the_tls_server_name(
+    tmp_path: Path, named_server: str
+) -> None:
+    async def ask(name: str) -> int:
+        cluster = {"certificate-authority": "ca.crt", "tls-server-name": name}
+        environ = kubeconfig(tmp_path, named_server, {"token": "secret"}, **cluster)
+        watches = Watches(
+            Cache(lambda _: None), kinds=(), namespaces=(), heard=lambda _: None, environ=environ
+        )
+        session = APIContext(await watches._login()).session
+        async with session, session.get(named_server) as answer:
+            return answer.status
+
+    with pytest.raises(aiohttp.ClientConnectorCertificateError, match=r"other\.example"):
+        await ask("other.example")
+    assert await ask("api.example") == 404
