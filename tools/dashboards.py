@@ -274,13 +274,23 @@ _OPERATOR: Final = (
         "Requests to the Kubernetes API",
         "By verb and resource, watches aside.",
         "reqps",
-        ((_rate("parti_operator_api_requests_total", _REQUEST, of=""), "{{verb}} {{resource}}"),),
+        (
+            (
+                _rate("parti_operator_api_requests_total", _REQUEST, of="") + " > 0",
+                "{{verb}} {{resource}}",
+            ),
+        ),
     ),
     Panel(
         "Failed calls of sidecars",
         "By method and status.",
         "reqps",
-        ((_rate("parti_operator_sidecar_calls_failed_total", _CALL, of=""), _CALL_LEGEND),),
+        (
+            (
+                _rate("parti_operator_sidecar_calls_failed_total", _CALL, of="") + " > 0",
+                _CALL_LEGEND,
+            ),
+        ),
     ),
 )
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import product
 from typing import get_args
 
 from prometheus_client import (
@@ -24,11 +25,40 @@ from prometheus_client import (
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from parti_operator import kube_api as api
 from parti_operator.actions import Action
 from parti_operator.cache import ClusterKey
-from parti_operator.kube_api import KINDS
+from parti_operator.sidecars import FAILURES, METHODS
 
 _PASS_SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0)
+_CHILDREN = (
+    api.STATEFUL_SET,
+    api.SERVICE,
+    api.CONFIG_MAP,
+    api.DISRUPTION_BUDGET,
+    api.NETWORK_POLICY,
+    api.POD_MONITOR,
+)
+_REQUESTS = {
+    "get": (
+        *_CHILDREN,
+        api.PARTI_CLUSTER,
+        api.SECRET,
+        api.LEASE,
+        api.NODE,
+        api.VOLUME,
+        api.WEBHOOKS,
+    ),
+    "list": (*_CHILDREN, api.PARTI_CLUSTER, api.POD, api.CLAIM, api.NODE, api.EVENT),
+    "apply": _CHILDREN,
+    "merge": (*_CHILDREN, api.PARTI_CLUSTER, api.SECRET, api.CLAIM, api.WEBHOOKS),
+    "create": (api.SECRET, api.LEASE, api.EVENT),
+    "replace": (api.LEASE,),
+    "delete": (*_CHILDREN, api.POD, api.CLAIM),
+    "evict": (api.POD,),
+}
+# HTTP statuses are an open set. These mean trouble; 404 and 409 are part of ordinary work.
+_TROUBLES = ("0", "401", "403", "422", "429", "500", "503")
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +98,7 @@ class Metrics:
         self.catalog: list[Described] = []  # for the page on metrics
         self._define_work()
         self._define_kubernetes()
+        self._count_calls_from_zero()
         ProcessCollector(registry=self.registry)
         self.registry.register(_Clusters(self.clusters))
         self.catalog += _PER_CLUSTER
@@ -153,8 +184,15 @@ class Metrics:
             "Changes that a comparison found and no watch had told",
             ["resource"],
         )
-        for kind in KINDS.values():
+        for kind in api.KINDS.values():
             self.missed.labels(kind.plural)
+
+    def _count_calls_from_zero(self) -> None:
+        for verb, kinds in _REQUESTS.items():
+            for kind, status in product(kinds, _TROUBLES):
+                self.requests.labels(verb, kind.plural, status)
+        for method, status in product(METHODS, FAILURES):
+            self.sidecar_calls_failed.labels(method, status)
 
     def _counter(self, name: str, text: str, labels: Sequence[str] = ()) -> Counter:
         self.catalog.append(Described(name, "counter", tuple(labels), text))

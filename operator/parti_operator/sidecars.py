@@ -375,3 +375,5 @@ _CALLS: Final[dict[type[Any], tuple[str, Callable[[Any], Message], type[Message]
     RaiseLevel: ("RaiseLevel", lambda _: admin_pb2.RaiseLevelRequest(), admin_pb2.RaiseLevelReply),
     Split: ("Split", _split, admin_pb2.SplitReply),
 }
+METHODS: Final = ("GetStatus", "ListMembers", "Plan", *(call[0] for call in _CALLS.values()))
+FAILURES: Final = tuple(code.name for code in grpc.StatusCode if code is not grpc.StatusCode.OK)

@@ -10,6 +10,8 @@ import pytest
 from parti_operator.health import PASS_MS_MAX, HealthServer, Vitals, illnesses, obstacles
 from parti_operator.metrics import Metrics
 from parti_operator.reconciler import PASS_TIMEOUT_MS
+from tests.parti_operator.test_encryption import begun
+from tests.parti_operator.tls_world import TlsRig
 
 _WELL = Vitals(
     longest_pass_ms=0, since_resync_ms=0, resync_ms=600_000, dead_watches=0, cache_filled=True
@@ -106,3 +108,24 @@ def test_failures_of_the_operator_are_counted_from_zero() -> None:
     assert 'parti_operator_actions_total{action="EvictPod",outcome="failed"} 0.0' in text
     assert 'parti_operator_reconciles_total{outcome="failed"} 0.0' in text
     assert 'parti_operator_missed_changes_total{resource="pods"} 0.0' in text
+
+
+@pytest.mark.parametrize("method", ["GetStatus", "SetIntent", "Split"])
+def test_failed_calls_of_sidecars_are_counted_from_zero(method: str) -> None:
+    value = Metrics().registry.get_sample_value
+    labels = {"method": method, "status": "UNAVAILABLE"}
+    assert value("parti_operator_sidecar_calls_failed_total", labels) == 0
+
+
+def test_refusals_of_the_requests_that_an_operator_makes_are_counted_from_zero() -> None:
+    rig, value = TlsRig(), Metrics().registry.get_sample_value
+
+    async def script() -> None:
+        await begun(rig)
+        rig.change(sidecar={"logLevel": "debug"})
+        await rig.until(lambda: ("evict", "pods") in rig.kube.calls, "rolling")
+
+    rig.play(script)
+    for verb, plural in rig.kube.calls:
+        labels = {"verb": verb, "resource": plural, "status": "403"}
+        assert value("parti_operator_api_requests_total", labels) == 0, labels
