@@ -33,7 +33,8 @@ from parti_operator.places import Places
 from parti_operator.refused_pods import RefusedPods
 from parti_operator.rivals import unsigned
 from parti_operator.sidecars import Sidecars, SidecarsSeen
-from parti_operator.spec import parse, read_names
+from parti_operator.spec import ClusterSpec, parse, read_names, read_ref
+from parti_operator.spec.placeholder import placeholder
 
 # A voter may have died since. Nobody may be taken away on the word that all are well.
 ANSWERS_AGE_MS_MAX = 2_000
@@ -98,8 +99,11 @@ class Observer:
         """The PartiCluster as the watches told it last."""
         return self._cache.cluster(key)
 
-    async def look(self, key: ClusterKey) -> Look | None:
-        """From the cache; None if there is no such PartiCluster. Raises InvalidSpecError."""
+    async def look(self, key: ClusterKey, *, valid: bool = True) -> Look | None:
+        """From the cache; None if there is no such PartiCluster. Raises InvalidSpecError.
+
+        A spec that is known not to be `valid` is replaced by a placeholder.
+        """
         resource = self._cache.cluster(key)
         if resource is None:
             return None
@@ -107,11 +111,11 @@ class Observer:
         pods = _own_pods(objects)
         addresses = _addresses(pods)
         tls = await self._look_at_tls(key, objects)
-        look = self._look(objects, await self._sidecars.look(addresses), tls)
+        look = self._look(objects, await self._sidecars.look(addresses), tls, valid=valid)
         refused = await self._refused_pods.look(look.observed)
         return replace(look, observed=replace(look.observed, refused_pods=refused))
 
-    async def look_live(self, key: ClusterKey, seen: Look) -> Look | None:
+    async def look_live(self, key: ClusterKey, seen: Look, *, valid: bool = True) -> Look | None:
         """Live, with what the sidecars said a moment ago; if the API server took longer than that,
         they are asked again. Raises KubeError, InvalidSpecError.
         """
@@ -121,7 +125,7 @@ class Observer:
             return None
         before = seen.observed
         tls = await self._look_at_tls(key, objects)
-        look = self._look(objects, SidecarsSeen(before.sidecars, before.view), tls)
+        look = self._look(objects, SidecarsSeen(before.sidecars, before.view), tls, valid=valid)
         observed = replace(look.observed, refused_pods=before.refused_pods)
         look = replace(look, observed=await self._places.look(observed))
         if asyncio.get_running_loop().time() - began_s > ANSWERS_AGE_MS_MAX / 1000:
@@ -241,11 +245,16 @@ class Observer:
         identities.tell(key, _addresses(own).values(), shown)
         return replace(seen, mounted=mounted, has_orphans=bool(orphans))
 
-    def _look(self, objects: _Objects, said: SidecarsSeen, tls: TlsSeen | None) -> Look:
-        resource = objects.resource
+    def _spec(self, resource: Object) -> ClusterSpec:
         cluster = parse(resource, self._sidecar_image)
         labels = {**self._pod_monitor_labels, **cluster.pod_monitor_labels}
-        cluster = replace(cluster, pod_monitor_labels=labels)
+        return replace(cluster, pod_monitor_labels=labels)
+
+    def _look(
+        self, objects: _Objects, said: SidecarsSeen, tls: TlsSeen | None, *, valid: bool
+    ) -> Look:
+        resource = objects.resource
+        cluster = self._spec(resource) if valid else placeholder(read_ref(resource))
         pods = _own_pods(objects)
         own, foreign = facts.sort_children(cluster.ref.uid, objects.children)
         stateful_set = own.get(_stateful_set_key(cluster.ref.name))

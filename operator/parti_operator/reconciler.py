@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -33,6 +34,7 @@ from parti_operator.observed import Observed
 from parti_operator.plan.items import with_items_as_before
 from parti_operator.plan.refused_action import with_refused_action
 from parti_operator.plan.turns import OUTSIDE
+from parti_operator.plan.upkeep import after_refusal, with_upkeep
 from parti_operator.plan.values import Occurrence, Plan
 from parti_operator.queue import RequeueMs
 from parti_operator.rivals import CLAIMED_BY, Standing
@@ -174,8 +176,27 @@ class Reconciler:
                     return None
                 plan = self._plan(key, look)
         except InvalidSpecError as error:
-            return await self._tell_invalid(key, error)
+            return await self._keep_up(key, error)
         return await self._carry_out(key, look, plan)
+
+    async def _keep_up(self, key: ClusterKey, error: InvalidSpecError) -> RequeueMs:
+        """The spec is invalid. People are told so even if the cluster cannot be looked at."""
+        try:
+            look = await self._observer.look(key, valid=False)
+            if look is not None and self._upkeep(look, error).actions:
+                look = await self._observer.look_live(key, look, valid=False)
+        except (InvalidSpecError, KubeError):
+            look = None
+        if look is None:
+            return await self._tell_invalid(key, error)
+        plan = self._upkeep(look, error)
+        self._fleet.tell(key, plan.place)
+        await self._carry_out(key, look, plan)
+        return plan.requeue_after_ms
+
+    def _upkeep(self, look: Look, error: InvalidSpecError) -> Plan:
+        now_ms = self._wall_ms()
+        return with_upkeep(self._refuse(look.resource, error, now_ms), look.observed, now_ms)
 
     def _begin_reading(self, key: ClusterKey, resource: Object) -> None:
         """By the status that is there: alerts must know also a cluster whose every pass fails."""
@@ -205,6 +226,10 @@ class Reconciler:
         try:
             await self._actor.carry_out(look, plan.actions)
         except ActionFailedError as failure:
+            if failure.needs_people:
+                withdrawn = after_refusal(failure.action, look.observed, self._wall_ms())
+                with suppress(ActionFailedError):  # it is counted, and the next pass tries again
+                    await self._actor.carry_out(look, withdrawn)
             return await self._tell_failure(key, look.resource, plan, failure)
         await self._tell(key, look.resource, plan)
         return self._next_look_ms(key, plan)

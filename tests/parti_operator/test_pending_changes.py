@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from parti_operator.kube_api import SECRET
 from parti_operator.names import ConditionType
 from parti_operator.plan import plan
 from parti_operator.plan.conditions import message_of
@@ -28,7 +29,7 @@ def test_a_pause_names_new_weights() -> None:
     assert "weights" in message_of(plan(seen, NOW_MS).status, ConditionType.PAUSED)
 
 
-def test_a_pause_names_certificates_that_are_due() -> None:
+def test_a_pause_names_certificates_that_are_missing() -> None:
     rig = TlsRig()
 
     async def script() -> None:
@@ -36,7 +37,8 @@ def test_a_pause_names_certificates_that_are_due() -> None:
         rig.change(paused=True)
         await asyncio.sleep(100)
         assert "nothing is held back" in message_of(rig.status(), ConditionType.PAUSED)
-        rig.days = 61
+        rig.kube.remove(SECRET, "shop", "orders-tls")
+        rig.days = 1
         await asyncio.sleep(100)
         assert "orders-tls" in message_of(rig.status(), ConditionType.PAUSED)
 

@@ -113,6 +113,19 @@ def plan_certificates(look: Look, tls: TlsSeen) -> tuple[WriteCertificate, ...]:
     return (_write(admin, CertificateRole.ADMIN, signs, trusted),)
 
 
+def plan_renewals(look: Look) -> tuple[WriteCertificate, ...]:
+    """Only what keeps certificates from running out: the same CA signs, the same are trusted."""
+    tls = look.observed.tls
+    if tls is None or tls.mounted != tls.member.name:
+        return ()
+    secrets = {CertificateRole.MEMBER: tls.member, CertificateRole.ADMIN: tls.admin}
+    return tuple(
+        _write(seen, role, seen.issuer, seen.authorities)
+        for role, seen in secrets.items()
+        if seen.due and not seen.taken and seen.issuer in tls.authorities
+    )
+
+
 def _of_members(look: Look, tls: TlsSeen) -> WriteCertificate | None:
     seen, newest = tls.member, tls.authorities[0]
     role = CertificateRole.MEMBER

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from parti_operator.actions import ApplyChild
+from parti_operator.plan.encryption import plan_renewals
 from parti_operator.plan.findings import Findings
 from parti_operator.plan.look import Look
 from parti_operator.plan.member_facts import plan_descriptions, plan_policy
@@ -36,7 +37,8 @@ def _of_pods(look: Look, found: Findings) -> Iterator[str]:
 
 def _of_cluster(look: Look, found: Findings) -> Iterator[str]:
     for write in found.encryption.certificates:
-        yield f"new certificates in the Secret {write.secret}"
+        if write not in plan_renewals(look):
+            yield f"new certificates in the Secret {write.secret}"
     if plan_descriptions(look):
         yield "new weights or zones of members"
     if plan_policy(look) is not None:

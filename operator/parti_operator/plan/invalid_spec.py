@@ -1,7 +1,7 @@
 """What is said of a PartiCluster whose spec cannot be carried out. Pure.
 
-Nothing is done about it: the cluster, if there is one, goes on as it is, and so does everything
-that was known of it.
+The cluster, if there is one, goes on as it is, and so does everything that was known of it. See
+`upkeep` for the little that is still done.
 """
 
 from __future__ import annotations

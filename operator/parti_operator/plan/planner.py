@@ -22,7 +22,7 @@ from parti_operator.observed import ChildKey, Intent, Observed
 from parti_operator.plan.bootstrap import plan_bootstrap
 from parti_operator.plan.conditions import is_silence_short, pause_text, was_paused
 from parti_operator.plan.config_maps import plan_unread
-from parti_operator.plan.encryption import plan_encryption
+from parti_operator.plan.encryption import plan_encryption, plan_renewals
 from parti_operator.plan.event_texts import events_of, lasting_of
 from parti_operator.plan.findings import Findings
 from parti_operator.plan.held import held_back
@@ -133,9 +133,9 @@ def _hands_off(look: Look, found: Findings) -> Plan:
         events.append(Occurrence(EventReason.NAME_CONFLICT, found.conflicts, warning=True))
     if look.spec.paused and not was_paused(look.status):
         events.append(Occurrence(EventReason.PAUSED, pause_text(held)))
-    # A name that is taken may stay so for longer than a certificate lives.
-    held_up = not (look.observed.deleting or look.spec.paused)
-    certificates = found.encryption.certificates if held_up else ()
+    # A pause or a conflict of names may last longer than a certificate lives.
+    needed = plan_renewals(look) if look.spec.paused else found.encryption.certificates
+    certificates = () if look.observed.deleting else needed
     settled = IDLE_MS if look.view is not None else UNSETTLED_MS
     return Plan(
         (*certificates, *intents.actions),

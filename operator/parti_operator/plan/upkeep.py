@@ -1,0 +1,49 @@
+"""What the operator still does for a cluster whose changes cannot go on. Pure.
+
+It withdraws its own drains and cordons, and renews certificates. Neither reads the spec, which may
+be a placeholder, and neither replaces a pod.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from parti_operator.actions import Action, ApplyChild, SetIntent, WriteCertificate
+from parti_operator.observed import Observed
+from parti_operator.plan.encryption import plan_renewals
+from parti_operator.plan.intents import plan_intents
+from parti_operator.plan.look import Look
+from parti_operator.plan.planner import STEP_MS, UNSETTLED_MS
+from parti_operator.plan.progress import hold
+from parti_operator.plan.values import Plan
+
+
+def with_upkeep(refusal: Plan, observed: Observed, now_ms: int) -> Plan:
+    """Adds it to the plan that refuses an invalid spec."""
+    if observed.deleting:
+        return refusal
+    look = Look(observed, now_ms)
+    intents = plan_intents(look, {}, may_remove=False)
+    status = {
+        **refusal.status,
+        "intents": [record.as_status() for record in intents.records] or None,
+        "roll": hold(look.status.get("roll")),
+        "scaling": hold(look.status.get("scaling")),
+    }
+    rest_ms = UNSETTLED_MS if intents.records else refusal.requeue_after_ms
+    return replace(
+        refusal,
+        actions=(*plan_renewals(look), *intents.actions),
+        status={name: value for name, value in status.items() if value is not None},
+        requeue_after_ms=STEP_MS if intents.actions else rest_ms,
+    )
+
+
+def after_refusal(action: Action, observed: Observed, now_ms: int) -> tuple[SetIntent, ...]:
+    """The intents to withdraw when Kubernetes refuses a write that every step comes behind.
+
+    An action that follows from a drain is left out: the member would be drained again and again.
+    """
+    if action.destructive or not isinstance(action, ApplyChild | WriteCertificate):
+        return ()
+    return plan_intents(Look(observed, now_ms), {}, may_remove=False).actions
