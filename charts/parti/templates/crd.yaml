@@ -1105,7 +1105,7 @@ spec:
                   description: >-
                     The operator changes nothing; the status is still written, and says what waits for
                     the end of the pause. Members that the operator had drained serve again. Traffic,
-                    failover and moves of partitions go on.
+                    failover, moves of partitions and the renewal of certificates go on.
             status:
               type: object
               description: What is, as the operator saw it last.
@@ -1258,6 +1258,18 @@ spec:
                 version:
                   type: string
                   description: Version of the sidecars; of several the oldest.
+                template:
+                  type: object
+                  description: >-
+                    The pod template that the StatefulSet had last. If the StatefulSet is deleted, it
+                    comes back with the same sidecar, and an upgrade still waits for its turn.
+                  properties:
+                    sidecarImage:
+                      type: string
+                      description: Image of the sidecar.
+                    hash:
+                      type: string
+                      description: Hash of the whole template.
                 level:
                   type: integer
                   format: int32

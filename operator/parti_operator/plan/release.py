@@ -66,15 +66,17 @@ def plan_release(look: Look, encryption: Encryption = NOTHING) -> Release:
         return Release(live["spec"]["template"], turn=turn_begun(look), marks=marks)
     secret = encryption.secret
     newest, *as_good = _templates(look, look.rendered, secret)
-    if live is None or not look.exists:
+    if not look.exists:
         return Release(newest)
+    if live is None:
+        return _as_recorded(look, secret) or Release(newest)
     turn = turn_begun(look)
     for template in (newest, *as_good):
         if _is_made_as(live, template):
             return Release(template, turn="" if _is_over(look, turn) else turn)
     if turn:
         return Release(newest, turn=turn)
-    former = _with_former_image(look.rendered, live)
+    former = _with_former_image(look.rendered, _image_of(live))
     kept = _templates(look, former or look.rendered, secret)
     if _was_asked_otherwise(look, live):
         return Release(kept[0], waits=former is not None)
@@ -82,6 +84,28 @@ def plan_release(look: Look, encryption: Encryption = NOTHING) -> Release:
         return Release(newest, turn=_new_turn(look))
     same = (template for template in kept if _is_made_as(live, template))
     return Release(next(same, live["spec"]["template"]), waits=True)
+
+
+def template_record(look: Look, release: Release) -> Mapping[str, str] | None:
+    """What the status keeps of the StatefulSet, in case somebody deletes it. Pods cannot tell: they
+    may go with it, and an admission webhook may have changed their images.
+    """
+    live = _stateful_set(look)
+    if live is None:
+        return look.status.get("template")
+    made_as = _annotations(live).get(names.TEMPLATE_HASH_ANNOTATION)
+    return {"sidecarImage": _image_of(live), "hash": made_as or template_hash(release.template)}
+
+
+def _as_recorded(look: Look, secret: str) -> Release | None:
+    """The pods of a deleted StatefulSet whose turn had not come; None if no other image waits."""
+    record = look.status.get("template") or {}
+    former = _with_former_image(look.rendered, record.get("sidecarImage", ""))
+    if former is None:
+        return None
+    kept = _templates(look, former, secret)
+    same = (template for template in kept if template_hash(template) == record.get("hash"))
+    return Release(next(same, kept[0]), waits=True)
 
 
 def _templates(look: Look, cluster: ClusterSpec, secret: str) -> list[dict[str, Any]]:
@@ -145,10 +169,13 @@ def _was_asked_otherwise(look: Look, live: KubeObject) -> bool:
     return bool(look.status.get("observedGeneration") != look.spec.generation)
 
 
-def _with_former_image(cluster: ClusterSpec, live: KubeObject) -> ClusterSpec | None:
-    """The cluster with the sidecar that it has; None if that is not for the release to change."""
+def _image_of(live: KubeObject) -> str:
     marked = _annotations(live).get(names.SIDECAR_IMAGE_ANNOTATION)
-    image = marked or sidecar_image(live["spec"]["template"])
+    return marked or sidecar_image(live["spec"]["template"])
+
+
+def _with_former_image(cluster: ClusterSpec, image: str) -> ClusterSpec | None:
+    """The cluster with the sidecar that it has; None if that is not for the release to change."""
     if cluster.sidecar.names_image or image in ("", cluster.sidecar.image):
         return None
     return replace(cluster, sidecar=replace(cluster.sidecar, image=image))

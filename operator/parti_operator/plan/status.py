@@ -19,6 +19,7 @@ from parti_operator.plan.conditions import (
 )
 from parti_operator.plan.findings import Findings
 from parti_operator.plan.look import Look
+from parti_operator.plan.release import template_record
 from parti_operator.plan.replacing import lost_since
 from parti_operator.plan.timestamps import as_text
 from parti_operator.spec import warnings
@@ -42,6 +43,7 @@ def status_of(look: Look, found: Findings) -> dict[str, Any]:
         "bootstrap": found.bootstrapping.record,
         "scaling": found.scaling.status,
         "roll": found.rolling.status,
+        "template": template_record(look, found.release),
         "split": found.splitting.status,
         "partitionsConfirmed": found.splitting.confirmed or None,
         "items": found.declaring.record,

@@ -1,0 +1,68 @@
+"""A StatefulSet that was deleted comes back as it was: an upgrade still waits for its turn."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from unittest.mock import patch
+
+import pytest
+
+from parti_operator.children import sidecar_image
+from parti_operator.kube_api import POD
+from tests.parti_operator.test_encryption import begun, uids
+from tests.parti_operator.test_encryption_under_harm import delete, orphan
+from tests.parti_operator.test_release_turns import NEW_IMAGE, PINNED_IMAGE
+from tests.parti_operator.tls_world import RELEASED_IMAGE, TlsRig
+
+
+def images(rig: TlsRig) -> set[str]:
+    return {sidecar_image(pod) for pod in rig.kube.all(POD)}
+
+
+async def begun_as_released(rig: TlsRig) -> None:
+    with patch.object(rig, "encryption", return_value=(None, rig.asked)):
+        run = await rig.operator(image=RELEASED_IMAGE)
+    rig.create()
+    await rig.until(lambda: rig.is_settled(3), "ready")
+    await run.end()
+
+
+@pytest.mark.parametrize("harm", [delete, orphan])
+@pytest.mark.parametrize("encrypted", [True, False])
+def test_the_sidecar_stays_until_its_turn(
+    harm: Callable[[TlsRig], None], *, encrypted: bool
+) -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        await ((await begun(rig)).end() if encrypted else begun_as_released(rig))
+        pods, former, rig.rolls_max = uids(rig), images(rig), 0
+        harm(rig)
+        run = await rig.operator(image=NEW_IMAGE)
+        await asyncio.sleep(100)
+        assert (images(rig), rig.is_settled(3)) == (former, True)
+        assert harm is delete or uids(rig) == pods
+        await run.end()
+        rig.rolls_max = 1
+        await rig.operator(image=NEW_IMAGE)
+        await rig.until(lambda: images(rig) == {NEW_IMAGE} and rig.is_settled(3), "upgraded")
+        harm(rig)
+        await asyncio.sleep(5)
+        assert (images(rig), rig.world.apart) == ({NEW_IMAGE}, [])
+
+    rig.play(script)
+
+
+def test_an_image_that_the_spec_names_does_not_wait() -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        await begun_as_released(rig)
+        rig.rolls_max = 0
+        delete(rig)
+        rig.change(sidecar={"image": PINNED_IMAGE})
+        await rig.operator(image=NEW_IMAGE)
+        await rig.until(lambda: images(rig) == {PINNED_IMAGE}, "as named", 30)
+
+    rig.play(script)
