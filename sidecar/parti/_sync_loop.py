@@ -6,14 +6,14 @@ import asyncio
 import contextlib
 import sys
 import threading
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import AsyncGenerator, Coroutine, Iterator
 from typing import Any, Generic, TypeVar
 
 from parti._chain import CALLER
 from parti._forks import FORKED
-from parti._loop import loop_factory, running_loop
-from parti._threads import gevent_monkey, make_alarm, start_thread
+from parti._loop import running_loop
+from parti._own_loop import new_loop
+from parti._threads import make_alarm, start_thread
 
 T = TypeVar("T")
 
@@ -62,7 +62,7 @@ class LoopThread:
     """Runs coroutines for any threads, until `stop`: whoever still waits then is told so."""
 
     def __init__(self) -> None:
-        self._loop = _new_loop()
+        self._loop = new_loop()
         self._stopped = False
         # Nothing is begun behind what `stop` ends. The garbage collector may enter again.
         self._entering = threading.RLock()
@@ -135,28 +135,6 @@ class LoopThread:
             self._loop.run_until_complete(self._loop.shutdown_asyncgens())
         finally:
             self._loop.close()
-
-
-class _Lookups(ThreadPoolExecutor):
-    """Where asyncio resolves names. Pools end with the main thread, while clients go on."""
-
-    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
-        try:
-            return super().submit(fn, *args, **kwargs)
-        except RuntimeError:
-            done: Future[T] = Future()
-            done.set_result(fn(*args, **kwargs))
-            return done
-
-
-def _new_loop() -> asyncio.AbstractEventLoop:
-    loop = loop_factory()()
-    if gevent_monkey() is not None and type(loop).__module__.partition(".")[0] == "asyncio":
-        loop.close()
-        raise RuntimeError("gevent has replaced what asyncio stands on: install uvloop as well")
-    if isinstance(loop, asyncio.BaseEventLoop):  # uvloop has threads of its own
-        loop.set_default_executor(_Lookups(thread_name_prefix="parti-lookup"))
-    return loop
 
 
 async def _step(stream: AsyncGenerator[T, None]) -> T:

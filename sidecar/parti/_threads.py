@@ -28,6 +28,12 @@ _known_jobs: WeakSet[Future[Any]] = WeakSet()
 _locks: dict[str, Any] = {}  # made when they are needed: gevent may come later than this module
 
 
+def gevent_at_all() -> Any | None:
+    """Return gevent's module `monkey` if it has changed anything; programs may spare threads."""
+    monkey: Any = sys.modules.get("gevent.monkey")
+    return monkey if monkey is not None and monkey.is_anything_patched() else None
+
+
 def gevent_monkey() -> Any | None:
     """Return gevent's module of that name if it has changed the threads of this process.
 
@@ -39,7 +45,7 @@ def gevent_monkey() -> Any | None:
             "eventlet has replaced the threads that parti needs: patch with thread=False, "
             "or use gevent or ordinary threads"
         )
-    monkey: Any = sys.modules.get("gevent.monkey")
+    monkey = gevent_at_all()
     return monkey if monkey is not None and monkey.is_module_patched("threading") else None
 
 
@@ -144,7 +150,13 @@ class GreenAlarm:
 
 def make_alarm() -> Alarm | GreenAlarm:
     """Make the alarm that fits the caller."""
-    return Alarm() if gevent_monkey() is None else GreenAlarm()
+    if gevent_monkey() is not None:
+        return GreenAlarm()
+    if gevent_at_all() is None:
+        return Alarm()
+    gevent = importlib.import_module("gevent")
+    # The hub, in which a destructor may run, has nobody to switch to.
+    return Alarm() if gevent.getcurrent() is gevent.get_hub() else GreenAlarm()
 
 
 class _ThreadingForGrpc:

@@ -94,8 +94,11 @@ async def test_a_thread_is_told_how_a_worker_runs_there() -> None:
 
 
 GEVENT = """
-from gevent import monkey; monkey.patch_all()
-import gevent, parti
+import sys
+from gevent import monkey; monkey.patch_all(thread=sys.argv[1] == "all")
+if sys.argv[2] == "asyncio":
+    sys.modules["uvloop"] = None
+import gc, os, gevent, parti
 
 beats = 0
 def beat():
@@ -119,8 +122,14 @@ def use(number):
     with parti.SyncClient() as client:
         client.send(key=str(number))
 
+def open_files():
+    gc.collect()
+    return len(os.listdir("/proc/self/fd"))
+
+before = open_files()
 for _ in range(5):
     gevent.joinall([gevent.spawn(use, number) for number in range(8)], raise_error=True)
+assert open_files() - before < 20, "each of 40 clients has left files open"
 with parti.SyncClient() as client:
     before = beats
     client.send(partition=0, payload="slow")
@@ -129,6 +138,35 @@ with parti.SyncClient() as client:
         client.send(partition=1, payload="never")
         raise SystemExit("it was not interrupted")
     assert client.send(partition=2, payload="x").payload == b"x"
+print("done")
+"""
+
+
+@pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
+@pytest.mark.parametrize("patched", ["all", "all but threads"])
+async def test_greenlets_share_a_client_and_run_on_while_one_waits(
+    address: str, patched: str, loop: str
+) -> None:
+    by_name = address.replace("127.0.0.1", "localhost")
+    assert await run(GEVENT, by_name, patched, loop) == "done\n"
+
+
+GEVENT_HUB = """
+from gevent import monkey; monkey.patch_all(thread=False)
+import gevent, parti
+with parti.SyncClient() as client:
+    gevent.get_hub().loop.run_callback(lambda: print(client.send(key="k", payload="x").payload))
+    gevent.idle()
+"""
+
+
+async def test_a_callback_of_gevent_may_send_where_threads_are_real(address: str) -> None:
+    assert await run(GEVENT_HUB, address) == "b'x'\n"
+
+
+GEVENT_WORKER = """
+from gevent import monkey; monkey.patch_all()
+import parti
 try:
     parti.Worker(print).run_forever()
 except RuntimeError as error:
@@ -136,23 +174,8 @@ except RuntimeError as error:
 """
 
 
-async def test_greenlets_share_a_client_and_run_on_while_one_waits(address: str) -> None:
-    assert "run the worker in a process of its own" in await run(GEVENT, address)
-
-
-WITHOUT_UVLOOP = """
-from gevent import monkey; monkey.patch_all()
-import sys, parti
-sys.modules["uvloop"] = None
-try:
-    parti.SyncClient().__enter__()
-except RuntimeError as error:
-    print(error)
-"""
-
-
-async def test_greenlets_without_uvloop_are_told_to_install_it(address: str) -> None:
-    assert "install uvloop" in await run(WITHOUT_UVLOOP, address)
+async def test_a_worker_under_gevent_is_refused_in_words(address: str) -> None:
+    assert "run the worker in a process of its own" in await run(GEVENT_WORKER, address)
 
 
 EVENTLET = """
