@@ -8,6 +8,7 @@ that gevent has changed are never shared with such a thread: a greenlet may miss
 
 from __future__ import annotations
 
+import _queue
 import asyncio
 import contextlib
 import importlib
@@ -16,7 +17,7 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 from weakref import WeakSet
 
@@ -91,6 +92,15 @@ def start_thread(target: Callable[[], object], name: str) -> threading.Thread | 
     thread = kind(target=target, name=name, daemon=True)
     thread.start()
     return thread
+
+
+def thread_pool(threads_max: int, name: str) -> ThreadPoolExecutor:
+    """Make a pool whose threads can wait for work also where gevent has spared only threads."""
+    pool = ThreadPoolExecutor(threads_max, name)
+    if gevent_at_all() is not None and gevent_monkey() is None:
+        # On gevent's queue each of them would die after its first job.
+        pool._work_queue = _queue.SimpleQueue()  # noqa: SLF001 - no argument sets it
+    return pool
 
 
 def running_job(loop: asyncio.AbstractEventLoop) -> Future[Any] | None:

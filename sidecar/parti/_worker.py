@@ -8,7 +8,6 @@ import os
 import socket
 import threading
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from types import TracebackType
 from typing import Any, Self, TypeVar
@@ -28,7 +27,7 @@ from parti._loop import run_with_best_loop, running_loop
 from parti._loop_watch import LoopWatch
 from parti._sidecar import Sidecar
 from parti._signals import on_stop_signals
-from parti._threads import gevent_monkey
+from parti._threads import gevent_monkey, thread_pool
 from parti._values import Message, WorkerCounts
 from parti.feeds import Feed, Source
 from parti.feeds._companion import Feeds
@@ -119,9 +118,9 @@ class Worker:
         self._drain_timeout = seconds_or_none(drain_timeout, "drain_timeout")
         self._watch = LoopWatch(seconds_or_none(blocked_after, "blocked_after"))
         self._handler = handler
-        self._threads = ThreadPoolExecutor(limits.HANDLER_THREADS, "parti-handler")
+        self._threads = thread_pool(limits.HANDLER_THREADS, "parti-handler")
         # Threads of their own: no partition's move waits for the messages of others.
-        self._callback_threads = ThreadPoolExecutor(limits.CALLBACKS_MAX, "parti-callback")
+        self._callback_threads = thread_pool(limits.CALLBACKS_MAX, "parti-callback")
         self._ownership = Ownership(
             on_assigned=async_on_assigned(on_assigned, self._callback_threads),
             on_revoked=async_callback(on_revoked, self._callback_threads),

@@ -178,6 +178,24 @@ async def test_a_worker_under_gevent_is_refused_in_words(address: str) -> None:
     assert "run the worker in a process of its own" in await run(GEVENT_WORKER, address)
 
 
+GEVENT_PLAIN_HANDLER = """
+from gevent import monkey; monkey.patch_all(thread=False)
+import asyncio, parti
+
+async def main():
+    async with parti.Worker(lambda message: "plain"), parti.Client() as client:
+        for _ in range(3):
+            print((await client.send(partition=0, timeout=10)).payload.decode())
+
+asyncio.run(main())
+"""
+
+
+async def test_plain_handlers_run_where_gevent_has_spared_the_threads() -> None:
+    async with FakeSidecar(partitions=1) as sidecar:
+        assert await run(GEVENT_PLAIN_HANDLER, sidecar.address) == "plain\n" * 3
+
+
 EVENTLET = """
 import sys, types, parti
 sys.modules["eventlet.patcher"] = types.SimpleNamespace(is_monkey_patched=lambda name: True)

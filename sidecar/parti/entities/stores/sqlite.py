@@ -13,11 +13,11 @@ import sqlite3
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from parti._threads import thread_pool
 from parti.entities.stores._interface import (
     Due,
     EntityId,
@@ -156,7 +156,7 @@ class SqliteStore(_Tables):
         self._path = Path(path).expanduser().absolute()
         if not self._path.parent.is_dir():
             raise ValueError(f"the folder of the database does not exist: {self._path.parent}")
-        self._thread = ThreadPoolExecutor(1, "parti-entities")
+        self._thread = thread_pool(1, "parti-entities")
         self._database: sqlite3.Connection | None = None
 
     async def close(self) -> None:
