@@ -113,8 +113,8 @@ class Kv:
     ) -> Page:
         """Read keys below a prefix, in order, behind `after`; as many as fit, or `limit`."""
         request = kv_pb2.KvRangeRequest(
-            prefix=as_bytes(prefix, "prefix"),
-            after=None if after is None else as_bytes(after, "after"),
+            prefix=_cut(prefix, "prefix"),
+            after=None if after is None else _cut(after, "after"),
             limit=bounded(limit or 0, "limit", 0, LIMIT_MAX),
             keys_only=bool(keys_only),
             stale=bool(stale),
@@ -153,7 +153,7 @@ class Kv:
         after = revision_or_none(after, "revision to watch from")
         backoff = transport.Backoff()
         while True:
-            request = kv_pb2.KvWatchRequest(prefix=as_bytes(prefix, "prefix"), after=after)
+            request = kv_pb2.KvWatchRequest(prefix=_cut(prefix, "prefix"), after=after)
             call = transport.Watch(self.channel, "KV/Watch", request, kv_pb2.KvWatchReply)
             try:
                 while (reply := await call.read()) is not grpc.aio.EOF:
@@ -334,6 +334,11 @@ class Kv:
         link.pending.all_writes.append(self._writes)
         if old.sent:
             self._old.append(old)
+
+
+def _cut(bound: object, what: str) -> bytes:
+    """Return as much of a prefix or a position as selects keys; all of it may fit no request."""
+    return as_bytes(bound, what)[: limits.KEY_BYTES_MAX + 1]
 
 
 def checked_txn(request: kv_pb2.KvTxnRequest) -> bytes:

@@ -96,6 +96,14 @@ async def test_keys_have_bounds(client: parti.Client, key: str) -> None:
             await call
 
 
+async def test_a_prefix_or_a_position_may_be_longer_than_any_request(client: parti.Client) -> None:
+    huge = "k" * (limits.GRPC_MESSAGE_BYTES_MAX + 1)
+    await client.kv.put(huge[: limits.KEY_BYTES_MAX], "")
+    await client.kv.put("l", "")
+    assert not (await client.kv.page(huge, timeout=5)).items
+    assert [item.key for item in (await client.kv.page(after=huge, timeout=5)).items] == [b"l"]
+
+
 async def test_values_have_bounds(client: parti.Client) -> None:
     largest = bytes(limits.KV_VALUE_BYTES_MAX)
     await client.kv.put("k", largest)
