@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 import grpc
 import grpc.aio
@@ -49,6 +49,10 @@ class Sidecar:
         self.address = address
         self.loop = asyncio.get_running_loop()
         self._channel: Any = transport.open_channel(address)
+
+    def __reduce__(self) -> NoReturn:
+        """Process pools pickle what they are given; their error would name a part of the loop."""
+        raise TypeError("an open client cannot be pickled: pass its address and open one there")
 
     @property
     def channel(self) -> Any:

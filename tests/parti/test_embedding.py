@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import pickle
 import signal
 import socket
 import sys
@@ -15,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from parti import Client, Message, Worker
+from parti import Client, Message, SyncClient, Worker
 from parti.testing import FakeSidecar
 from parti_cli.launching import import_path_environment
 
@@ -209,6 +210,11 @@ except RuntimeError as error:
 async def test_eventlet_is_refused_in_words(address: str) -> None:
     """A stand-in for its module says what the real one says after `monkey_patch()`."""
     assert "use gevent or ordinary threads" in await run(EVENTLET, address)
+
+
+async def test_a_process_pool_is_told_that_it_cannot_take_an_open_client(address: str) -> None:
+    with SyncClient(address) as client, pytest.raises(TypeError, match="pass its address"):
+        pickle.dumps(client.send)
 
 
 FORK = """
