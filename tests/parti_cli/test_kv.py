@@ -199,6 +199,23 @@ def test_lock_runs_a_command_and_ends_with_its_code(served: Served) -> None:
     wait_for(lambda: not served.world.store.locks.queues)
 
 
+@pytest.mark.parametrize("words", ["-sh x", "-h db", "-o out -o table", "-s --all x"])
+def test_the_command_keeps_its_short_options_without_two_hyphens(
+    served: Served, words: str
+) -> None:
+    process = start_lock(served, "-otable", "l", "--ttl=5", "echo", *words.split())
+    assert finish(process) == (0, f"{words}\n", "")
+
+
+def test_an_option_of_lock_behind_the_command_is_taken_and_named(served: Served) -> None:
+    code, out, err = finish(start_lock(served, "l", "echo", "--timeout", "30", "x", "--", "--ttl"))
+    assert (code, out) == (0, "x --ttl\n")
+    assert err == "parti: takes --timeout itself; write `-- echo` to pass it on\n"
+    code, _, err = finish(start_lock(served, "l", "echo", "--ttl"))
+    assert code == 2
+    assert "requires an argument" in err
+
+
 def test_the_name_of_a_lock_may_be_any_bytes(served: Served) -> None:
     assert finish(start_lock(served, "\udcff", "--", "true")) == (0, "", "")
 

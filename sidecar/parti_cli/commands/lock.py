@@ -14,7 +14,7 @@ from collections.abc import Sequence
 import click
 
 import parti
-from parti_cli import tether
+from parti_cli import output, tether
 from parti_cli.errors import CannotConnectError, CliError, UsageError
 from parti_cli.numbers import Seconds
 from parti_cli.options import Settings, app_options, as_bytes
@@ -28,7 +28,35 @@ WHY_S = 1.0  # whoever did not get the lock waits so much longer to be told why
 TERMINATE_S = 5.0  # what the command has left when the lock is lost
 
 
-@click.command(context_settings={"ignore_unknown_options": True})
+class _WithCommand(click.Command):
+    """Where `--` is left out, click would take the h of `du -sh` for a wish for help."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Behind the program only long options are ours, as scripts may have them there."""
+        options = [each for each in self.get_params(ctx) if isinstance(each, click.Option)]
+        has_value = {name: not each.is_flag for each in options for name in each.opts}
+        ours: list[str] = []
+        words: list[str] = []  # NAME and COMMAND
+        rest = iter(args)
+        for word in rest:
+            is_long, is_behind = word.startswith("--"), len(words) > 1
+            name = word.partition("=")[0] if is_long else word[:2]
+            if word == "--":
+                words += rest
+            elif name not in has_value or (is_behind and not is_long):
+                words.append(word)
+            else:
+                ours.append(word)
+                if has_value[name] and word == name:
+                    if (value := next(rest, None)) is None:
+                        return super().parse_args(ctx, ours)  # which says that it is missing
+                    ours.append(value)
+                if is_behind and not ctx.resilient_parsing:
+                    output.note(f"parti: takes {name} itself; write `-- {words[1]}` to pass it on")
+        return super().parse_args(ctx, [*ours, "--", *words])
+
+
+@click.command(cls=_WithCommand)
 @click.argument("name")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 @click.option(
