@@ -8,6 +8,7 @@ the names of their pods.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
@@ -45,10 +46,17 @@ _OF_THE_APP_API = {
     "feeds": "How far the streams of brokers are read; set their positions.",
 }
 _Command = Callable[..., None]
+_JOINED = re.compile(r"-([no])=?(.+)")
+_LONG = {"n": "--namespace", "o": "--output"}
 
 
 class _Plugin(click.Group):
     """A group whose failures become words and an exit code."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Read -n=shop and -ojson as kubectl does; click sees "=shop", and an -n in -ojson."""
+        end = args.index("--") if "--" in args else len(args)
+        return super().parse_args(ctx, [*map(_as_long_option, args[:end]), *args[end:]])
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run a command."""
@@ -59,6 +67,11 @@ class _Plugin(click.Group):
             if error.hint:
                 click.echo(error.hint, err=True)
             ctx.exit(error.exit_code)
+
+
+def _as_long_option(word: str) -> str:
+    found = _JOINED.fullmatch(word)
+    return f"{_LONG[found[1]]}={found[2]}" if found else word
 
 
 def _kubectl_options(command: _Command) -> _Command:

@@ -142,6 +142,16 @@ def test_a_command_of_parti_runs_through_a_forwarded_port(run: Run, kubectl: Kub
     assert all("--namespace=shop" in call for call in kubectl.calls)
 
 
+@pytest.mark.parametrize("options", ["-ojson -n shop", "-n=shop -o json", "-nshop -o=json"])
+def test_short_options_are_read_as_kubectl_reads_them(
+    run: Run, kubectl: Kubectl, options: str
+) -> None:
+    result = run("members", "orders", *options.split())
+    assert result.exit_code == 0, result.output
+    assert json.loads(result.stdout)
+    assert all("--namespace=shop" in call for call in kubectl.calls)
+
+
 def test_arguments_after_the_name_go_to_the_command(run: Run) -> None:
     result = run("explain", "orders", "7")
     assert result.exit_code == 0, result.output
