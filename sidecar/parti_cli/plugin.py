@@ -207,6 +207,9 @@ def _forwarding(command: str, text: str) -> click.Command:
     def run(kubectl: Kubectl, name: str, rest: tuple[str, ...]) -> None:
         if not {"-h", "--help"}.isdisjoint((name, *rest)):
             _run(command, [*rest, "--help"] if command in _OF_THE_APP_API else ["--help"])
+        elif name.startswith("-"):  # kubectl would take it for an option of its own
+            usage = f"kubectl parti {command} NAME {name} ..."
+            raise UsageError(f"the name of the PartiCluster comes before {name}: `{usage}`")
         elif command in _OF_THE_APP_API:
             verb, *others = rest or ["list"]
             with kubectl.app_address(name) as address:

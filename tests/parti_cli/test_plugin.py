@@ -152,6 +152,13 @@ def test_short_options_are_read_as_kubectl_reads_them(
     assert all("--namespace=shop" in call for call in kubectl.calls)
 
 
+def test_an_option_is_not_taken_for_the_name(run: Run, kubectl: Kubectl) -> None:
+    result = run("members", "-o", "json", "orders")
+    assert result.exit_code == 2
+    assert "`kubectl parti members NAME -o ...`" in result.stderr
+    assert not (kubectl.folder / "calls").exists()
+
+
 def test_arguments_after_the_name_go_to_the_command(run: Run) -> None:
     result = run("explain", "orders", "7")
     assert result.exit_code == 0, result.output
