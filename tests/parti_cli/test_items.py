@@ -164,3 +164,15 @@ async def test_failures_name_their_cause(fake: FakeSidecar, tmp_path: Path) -> N
 async def test_what_may_be_a_mistake_is_said(fake: FakeSidecar, text: str, said: str) -> None:
     result = await run(fake, "items add t -f -", text)
     assert (result.stdout, result.stderr) == ("2 added, 0 replaced\n", said)
+
+
+async def test_every_file_is_read_before_anything_is_written(
+    fake: FakeSidecar, tmp_path: Path
+) -> None:
+    path = tmp_path / "first.csv"
+    line = f"t -f {path} -f -"
+    assert (await run(fake, f"items add t -f - -f {path}", "b\nc")).exit_code == 2
+    path.write_text("name,weight\na,2\nb,2")
+    assert (await run(fake, f"items add {line}", "b\nc")).stdout == "3 added, 0 replaced\n"
+    assert json.loads((await run(fake, "items explain t b -o json")).stdout)["weight"] == 1
+    assert (await run(fake, f"items remove {line}", "c")).stdout == "3 removed, 0 absent\n"

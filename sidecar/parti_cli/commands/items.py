@@ -32,9 +32,11 @@ _set_argument = click.argument("set_name", metavar="SET")
 _file_option = click.option(
     "--file",
     "-f",
+    "files",
+    multiple=True,
     type=HomePath(readable=False),
     metavar="FILE",
-    help="With more; - is standard input.",
+    help="With more; - is standard input. May be repeated.",
 )
 
 
@@ -59,7 +61,7 @@ def add(
     *,
     set_name: str,
     names: tuple[str, ...],
-    file: str | None,
+    files: tuple[str, ...],
     weight: int,
     data: str,
 ) -> None:
@@ -71,7 +73,7 @@ def add(
         prefix = stored.prefix_of(set_name)
         values = {
             stored.key_of(prefix, item.name): stored.value_of(item)
-            for item in _given(names, file, weight, read_json(data, "--data"))
+            for item in _given(names, files, weight, read_json(data, "--data"))
         }
     found = _write(settings, prefix, values)
     _print_counts(settings, {"added": len(values) - found, "replaced": found})
@@ -82,14 +84,16 @@ def add(
 @click.argument("names", nargs=-1)
 @_file_option
 @app_options
-def remove(settings: Settings, set_name: str, names: tuple[str, ...], file: str | None) -> None:
+def remove(
+    settings: Settings, set_name: str, names: tuple[str, ...], files: tuple[str, ...]
+) -> None:
     """Remove items; fails if none of them is there.
 
     JSON: {removed, absent}.
     """
     with _usage():
         prefix = stored.prefix_of(set_name)
-        keys = {stored.key_of(prefix, item.name): None for item in _given(names, file)}
+        keys = {stored.key_of(prefix, item.name): None for item in _given(names, files)}
     found = _write(settings, prefix, keys)
     if keys and not found:
         raise _no_such_item(set_name)
@@ -166,18 +170,20 @@ def _usage() -> Iterator[None]:
 
 
 def _given(
-    names: tuple[str, ...], file: str | None, weight: int = 1, data: Any = None
+    names: tuple[str, ...], files: tuple[str, ...], weight: int = 1, data: Any = None
 ) -> list[ItemSpec]:
+    if not names and not files:
+        raise UsageError("name at least one item, or a --file")
     given = [ItemSpec(trimmed(name), weight, data) for name in names]
-    if file is None:
-        if not given:
-            raise UsageError("name at least one item, or a --file")
-        return given
+    return given + [item for file in files for item in _read(file, weight, data)]
+
+
+def _read(file: str, weight: int, data: Any) -> list[ItemSpec]:
     try:
         content = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
         if content.startswith(b"PK\x03\x04"):
             raise UsageError(f"{file} is a workbook or an archive: save the list as CSV")
-        return given + read_items(decode_text(content), weight, data, output.note)
+        return read_items(decode_text(content), weight, data, output.note)
     except OSError as error:
         raise UsageError(f"cannot read {file}: {error.strerror}") from None
     except ValueError as error:
