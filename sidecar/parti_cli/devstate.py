@@ -28,7 +28,7 @@ from pathlib import Path
 
 from parti_cli.errors import DevClusterError
 from parti_cli.processes import Process, is_running
-from parti_common.text_files import read_text
+from parti_common.text_files import read_text, typed_path
 
 __all__ = [
     "DEFAULT_DIRECTORY",
@@ -85,7 +85,7 @@ class ClusterState:
     base_port: int  # 0: free ports are chosen
     members_ever: int = 0  # numbers names and ports; never goes back
     members: dict[str, MemberState] = field(default_factory=dict)
-    worker_directory: str = ""  # where the workers start; empty: where the command is given
+    worker_directory: str = ""  # where all processes start; empty: where the command is given
     reloader: Process | None = None  # starts the workers again when their source changes
     http_path: str = ""  # not empty: the workers are HTTP servers, and take messages here
 
@@ -93,7 +93,9 @@ class ClusterState:
         """Where the certificate for this member's admin API lies; empty: it wants none."""
         flags = [*self.arguments, *member.arguments]
         found = [value for flag, value in pairwise(flags) if flag == "--tls-dir"]
-        return found[-1] if found else ""
+        if not found or not found[-1]:
+            return ""
+        return str(Path(self.worker_directory, typed_path(found[-1])))
 
 
 def nearest_directory(*, remains_count: bool = False) -> Path:

@@ -87,10 +87,13 @@ def start_sidecar(
     else:
         others = [other.addresses for other in state.members.values() if other is not member]
         flags += ["--join", ",".join(other.peer for other in others if other.chosen)]
+    # Paths among the settings mean what they meant to `up`; a sidecar without any runs anywhere.
+    folder = state.worker_directory if os.access(state.worker_directory, os.X_OK) else None
     return spawn(
         [*command, *flags, *state.arguments, *member.arguments],
         log=files.log(member.name, "sidecar"),
         environment=import_path_environment(),
+        directory=folder,
     )
 
 

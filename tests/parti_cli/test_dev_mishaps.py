@@ -213,3 +213,23 @@ dev.dev(["up", "-n", "1"])
     with os.fdopen(writer, "wb") as unread:
         subprocess.run([sys.executable, "-c", program], stderr=unread, timeout=90, check=True)
     assert cluster.running() == ["m1"]
+
+
+def test_paths_in_settings_mean_the_same_from_a_subfolder(
+    cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    project = Path.cwd()
+    cluster.up(1)
+    (project / "sub").mkdir()
+    monkeypatch.chdir("sub")
+    sidecar = cluster.member(cluster.add()).sidecar
+    assert sidecar is not None
+    assert Path(f"/proc/{sidecar.pid}/cwd").resolve() == project
+    state = replace(cluster.files.load(), arguments=["--tls-dir", "certs"])
+    assert state.tls_dir(cluster.member("m1")) == str(project / "certs")
+
+
+def test_sidecars_start_without_the_folder_of_up(cluster: DevCluster) -> None:
+    cluster.up(1)
+    cluster.files.save(replace(cluster.files.load(), worker_directory=str(Path("gone").resolve())))
+    assert dev("add").exit_code == 0
