@@ -27,7 +27,7 @@ from parti_cli import launching
 from parti_cli.connection import AdminConnection
 from parti_cli.devcertificates import make_certificate
 from parti_cli.devparts import Part, answers, end_orphans, processes_of, runs, signal_parts
-from parti_cli.devstate import Addresses, ClusterFiles, ClusterState, MemberState
+from parti_cli.devstate import Addresses, ClusterFiles, ClusterState, MemberState, current_folder
 from parti_cli.errors import CliError, DevClusterError
 from parti_cli.processes import send_signal, wait_ended
 from parti_proto import admin_pb2, app_pb2
@@ -53,7 +53,8 @@ class DevCluster:
         sidecar_command: Sequence[str] = launching.SIDECAR_COMMAND,
         on_progress: Callable[[str], None] = lambda _line: None,
     ) -> None:
-        self.files = ClusterFiles(directory.resolve())
+        whole = directory if directory.is_absolute() else current_folder() / directory
+        self.files = ClusterFiles(whole.resolve())
         self._sidecar_command = tuple(sidecar_command)
         self._say = on_progress
         self._reaper: subprocess.Popen[bytes] | None = None
@@ -111,7 +112,7 @@ class DevCluster:
                 arguments += ["--tls-dir", str(self.files.certificates)]
             state = ClusterState(partitions, arguments, list(worker), base_port)
             state.http_path = http_path
-            state.worker_directory = str(Path.cwd())
+            state.worker_directory = str(current_folder())
             self.files.save(state)
         try:
             self._start_members(members, deadline)

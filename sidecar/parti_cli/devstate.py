@@ -36,6 +36,7 @@ __all__ = [
     "ClusterFiles",
     "ClusterState",
     "MemberState",
+    "current_folder",
     "nearest_directory",
 ]
 
@@ -98,13 +99,22 @@ class ClusterState:
         return str(Path(self.worker_directory, typed_path(found[-1])))
 
 
+def current_folder() -> Path:
+    """Where the command is given; a switch of branches may delete that under a shell."""
+    try:
+        return Path.cwd()
+    except FileNotFoundError:
+        hint = "Change to a folder that exists."
+        raise DevClusterError("the current folder has been deleted", hint=hint) from None
+
+
 def nearest_directory(*, remains_count: bool = False) -> Path:
     """The default directory here, or that of the nearest folder above that has a cluster.
 
     With `remains_count`, logs and data of an ended cluster are enough. What belongs to another
     user is passed by, as git does: its commands would run in the name of this one.
     """
-    here = Path.cwd()
+    here = current_folder()
     for folder in (here, *here.parents):
         files = ClusterFiles(folder / DEFAULT_DIRECTORY)
         with contextlib.suppress(OSError):
@@ -133,7 +143,11 @@ class ClusterFiles:
     def command(self, name: str, arguments: str = "") -> str:
         """A command of `parti dev` for this cluster, as people can type it."""
         words = ["parti dev", name]
-        if self.directory != nearest_directory().resolve():
+        try:
+            is_found = self.directory == nearest_directory().resolve()
+        except DevClusterError:  # nothing is found from a deleted folder
+            is_found = False
+        if not is_found:
             words.append(f"--dir {shlex.quote(str(self.directory))}")
         return " ".join([*words, arguments] if arguments else words)
 

@@ -233,3 +233,16 @@ def test_sidecars_start_without_the_folder_of_up(cluster: DevCluster) -> None:
     cluster.up(1)
     cluster.files.save(replace(cluster.files.load(), worker_directory=str(Path("gone").resolve())))
     assert dev("add").exit_code == 0
+
+
+def test_a_deleted_current_folder_is_named(
+    cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.up(1)
+    gone = Path("gone").resolve()
+    gone.mkdir()
+    monkeypatch.chdir(gone)
+    gone.rmdir()
+    for words in (["down"], ["up"], ["up", "--dir", str(gone.with_name("other"))]):
+        assert "the current folder has been deleted" in dev(*words).stderr
+    assert "restart --dir" in dev("kill", "m1", "--dir", str(cluster.files.directory)).stdout
