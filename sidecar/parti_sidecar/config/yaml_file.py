@@ -86,7 +86,7 @@ def _settings(loader: yaml.SafeLoader, node: yaml.MappingNode) -> dict[str, Writ
 
 def _written(loader: yaml.SafeLoader, node: yaml.Node) -> Written:
     if isinstance(node, yaml.SequenceNode):
-        return Written([item.value for item in node.value])
+        return Written([_as_typed(item) for item in node.value])
     if not isinstance(node, yaml.ScalarNode):
         return Written({})
     if node.style is not None:
@@ -98,3 +98,12 @@ def _written(loader: yaml.SafeLoader, node: yaml.Node) -> Written:
             number = str(loader.construct_yaml_int(node))
             return Written(node.value, formerly=number if number != node.value else "")
     return Written(node.value)
+
+
+def _as_typed(item: yaml.Node) -> str:
+    """Also where YAML sees more than text, as in `- host: 5101`: a complaint quotes it."""
+    if isinstance(item, yaml.ScalarNode):
+        return str(item.value)
+    text = item.start_mark.buffer
+    assert text is not None, "the loader was given text"
+    return text[item.start_mark.pointer : item.end_mark.pointer].strip("\0 \n")

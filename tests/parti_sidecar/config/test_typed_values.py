@@ -211,3 +211,8 @@ def test_a_switch_may_be_given_a_value() -> None:
     assert not load("bootstrap: true", "--bootstrap", "off").bootstrap
     assert not load("bootstrap: true", "--no-bootstrap").bootstrap
     assert "must be true or false" in refused("", "--bootstrap=maybe")
+
+
+@pytest.mark.parametrize("end", ["", "\n  - b:2\n", "\nzone: z\n"])
+def test_an_address_that_yaml_takes_apart_is_quoted_as_typed(end: str) -> None:
+    assert refused(f"join:\n  - a: 5101{end}").endswith("not 'a: 5101' (from parti.yaml)")
