@@ -23,6 +23,7 @@ from parti_common.text_files import NotTextError, read_text, typed_path
 from parti_common.typed_text import bare, trimmed, typed_flags
 from parti_sidecar.config.kinds import (
     BadValueError,
+    DialAddresses,
     Directory,
     Flag,
     Kind,
@@ -54,6 +55,7 @@ class Arguments(msgspec.Struct, frozen=True):
     config_path: str
     print_config: bool
     force_new_quorum: str = ""  # the cluster of which to be the only voter; for one start
+    doubts: tuple[str, ...] = ()
 
 
 class _Given(msgspec.Struct, frozen=True):
@@ -99,12 +101,24 @@ def parse_arguments(argv: Sequence[str], version: str) -> Arguments:
     )
     for row in SETTINGS:
         _add_flag(parser, row)
-    given = vars(parser.parse_args(typed_flags(argv, _FLAGS)))
+    typed = typed_flags(argv, _FLAGS)
+    given = vars(parser.parse_args(typed))
     return Arguments(
         config_path=given.pop("config"),
         print_config=given.pop("print_config"),
         force_new_quorum=given.pop("force_new_quorum"),
         flags=given,
+        doubts=_repeated_lists(typed),
+    )
+
+
+def _repeated_lists(argv: Sequence[str]) -> tuple[str, ...]:
+    """Other programs add such flags up. Here the last one counts, and scripts may rely on that."""
+    flags = [word.partition("=")[0] for word in argv]
+    return tuple(
+        f"{row.flag} is repeated and only the last one counts: separate addresses with commas"
+        for row in SETTINGS
+        if isinstance(row.kind, DialAddresses) and flags.count(row.flag) > 1
     )
 
 
@@ -113,10 +127,11 @@ def load_config(
 ) -> SidecarConfig:
     """The effective settings; raises `ConfigError` with everything that is wrong.
 
-    To print them, no data directory is needed. `doubts` takes what would be wrong for a new member.
+    To print them, no data directory is needed. `doubts` takes what deserves a warning.
     """
     problems: list[str] = []
     doubts = [] if doubts is None else doubts
+    doubts += arguments.doubts
     path = arguments.config_path or environ.get(CONFIG_PATH_VARIABLE, "")
     given = _from_file(path, problems) if path else {}
     given |= _from_environment(environ)

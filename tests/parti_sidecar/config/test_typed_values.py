@@ -216,3 +216,11 @@ def test_a_switch_may_be_given_a_value() -> None:
 @pytest.mark.parametrize("end", ["", "\n  - b:2\n", "\nzone: z\n"])
 def test_an_address_that_yaml_takes_apart_is_quoted_as_typed(end: str) -> None:
     assert refused(f"join:\n  - a: 5101{end}").endswith("not 'a: 5101' (from parti.yaml)")
+
+
+@pytest.mark.parametrize(("first", "warnings"), [("--join=a:1", 1), ("--zone=z", 0)])
+def test_a_repeated_join_is_warned_of(first: str, warnings: int) -> None:
+    doubts: list[str] = []
+    arguments = parse_arguments(["--data-dir", "d", first, "--join", "b:2"], "0")
+    assert load_config(arguments, {}, doubts).join == ("b:2",)
+    assert ["only the last one counts" in doubt for doubt in doubts] == [True] * warnings
