@@ -95,6 +95,7 @@ class DevCluster:
     ) -> None:
         """Start a new cluster and wait until every member is ready; if that fails, end it."""
         assert members >= 1, "a cluster has at least one member"
+        launching.check_common_flags(sidecar_arguments, members)
         deadline = time.monotonic() + timeout_s
         with self.files.locked():
             if self.files.exists():

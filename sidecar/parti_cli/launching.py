@@ -64,6 +64,15 @@ def planned_worker_port(state: ClusterState) -> int:
     raise DevClusterError("no free port was found for the worker", hint="Use --base-port.")
 
 
+def check_common_flags(flags: Sequence[str], members: int) -> None:
+    """Refuse what members cannot have in common; the wait for them would only run out."""
+    if "--data-dir" in flags:
+        hint = "--dir says where the whole cluster is kept."
+        raise DevClusterError("data_dir cannot be set: each member has its own", hint=hint)
+    if "--name" in flags and members > 1:
+        raise DevClusterError("name cannot be set: each member has its own")
+
+
 def start_sidecar(
     files: ClusterFiles,
     state: ClusterState,

@@ -327,3 +327,11 @@ def test_what_a_worker_prints_reaches_its_log(monkeypatch: pytest.MonkeyPatch) -
     dev("up", "-n", "1", "--worker", worker)
     until(lambda: "ended" in dev("status").stdout)
     assert dev("logs", "m1", "--part", "worker").stdout == "42\n"
+
+
+@pytest.mark.parametrize("setting", ["data_dir", "name"])
+def test_up_refuses_one_value_for_what_each_member_needs_alone(project: Path, setting: str) -> None:
+    result = dev("up", "--set", f"{setting}=x")
+    assert result.exit_code == 1
+    assert f"{setting} cannot be set" in result.output
+    assert not (project / ".parti").exists()
