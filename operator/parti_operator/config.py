@@ -210,6 +210,6 @@ def _address(text: str) -> tuple[str, int]:
         address = ipaddress.ip_address(host.removeprefix("[").removesuffix("]"))
     except ValueError:
         address = None
-    if address is None or not port.isdigit() or int(port) > _PORT_MAX:
+    if address is None or not port.isdecimal() or int(port) > _PORT_MAX:
         raise ConfigError(f"http_address: must be ip:port or [ip]:port, not {text!r}")
     return str(address), int(port)

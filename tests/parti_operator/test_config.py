@@ -45,6 +45,7 @@ def test_flags_win_over_variables_and_empty_variables_count_as_not_given() -> No
         (["--resync-seconds", "many"], "resync_seconds: must be a number"),
         (["--http-address", "8080"], "http_address: must be ip:port"),
         (["--http-address", "localhost:8080"], "http_address: must be ip:port"),
+        (["--http-address", "[::]:8080²"], "http_address: must be ip:port"),
         (["--http-address", "[::]:99999"], "http_address: must be ip:port"),
         (["--log-level", "loud"], "log_level: must be one of debug, info, warning, error"),
         (["--lease-name", "Not a name"], "lease_name"),
