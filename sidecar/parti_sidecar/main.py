@@ -32,7 +32,7 @@ from parti_common.version import VERSION
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.config.sources import ConfigError, dump_config, load_config, parse_arguments
 from parti_sidecar.process.log_output import log_output
-from parti_sidecar.process.prerequisites import unmet, warn_of_slow_checksums
+from parti_sidecar.process.prerequisites import unmet
 from parti_sidecar.storage.base import CorruptState, Storage, StorageError, StoredState
 
 if TYPE_CHECKING:
@@ -91,7 +91,6 @@ def start(argv: Sequence[str], environ: Mapping[str, str]) -> int:
             _log, "goes on as before with an unclear setting", level=logging.WARNING, reason=doubt
         )
     try:
-        warn_of_slow_checksums()
         return _run_on_disk(config, arguments.force_new_quorum)
     except ImportError as error:
         return _complain([why_not_imported("sidecar", error)])

@@ -84,10 +84,8 @@ def test_an_old_sqlite_is_refused_in_one_sentence(tmp_path: Path) -> None:
     assert not (tmp_path / "d").exists()
 
 
-def test_slow_checksums_are_told_in_one_line(tmp_path: Path) -> None:
-    (tmp_path / "file").touch()
+def test_slow_checksums_are_refused_in_one_sentence(tmp_path: Path) -> None:
     slow = "import sys; sys.modules['google_crc32c.cext'] = None"
-    arguments = ("--data-dir", "file/below", "--log-format", "human")
-    ended, lines = run(slow, "parti_sidecar.main", *arguments, directory=tmp_path)
-    assert (ended, len(lines)) == (2, 2), lines
-    assert "google-crc32c was installed without its C part" in lines[0]
+    ended, (line,) = run(slow, "parti_sidecar.main", "--data-dir", "d", directory=tmp_path)
+    assert ended == 2
+    assert line.startswith("parti-sidecar: google-crc32c was installed without its C part")

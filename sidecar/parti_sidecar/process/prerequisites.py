@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import logging
 import sqlite3
 import warnings
 from importlib.util import find_spec
 
-from parti_common.extras import extra_missing, missing_packages
-from parti_common.logs import event
+from parti_common.extras import extra_missing, missing_packages, why_not_imported
 
 SQLITE_MIN = (3, 37, 0)  # the first with STRICT tables
-
-_log = logging.getLogger(__name__)
 
 
 def unmet() -> str:
@@ -20,7 +16,7 @@ def unmet() -> str:
     if find_spec("prometheus_client") is None:  # only the first scrape would notice
         return extra_missing("sidecar", missing_packages("sidecar") or ["prometheus-client"])
     if sqlite3.sqlite_version_info >= SQLITE_MIN:
-        return ""
+        return _slow_checksums()
     needed = ".".join(map(str, SQLITE_MIN[:2]))
     return (
         f"this Python comes with SQLite {sqlite3.sqlite_version}, and {needed} or later is needed: "
@@ -28,15 +24,17 @@ def unmet() -> str:
     )
 
 
-def warn_of_slow_checksums() -> None:
-    """Say it where google-crc32c has no wheel, as on Alpine, and was built without its C part."""
+def _slow_checksums() -> str:
+    """Where google-crc32c has no wheel, as on Alpine, it may be built without its C part."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", RuntimeWarning)  # it warns in other words
-        import google_crc32c  # noqa: PLC0415
-
-    if google_crc32c.implementation != "c":
-        sentence = (
-            "google-crc32c was installed without its C part, and a MB takes a second: use a system "
-            "that it has wheels for, as every Linux with glibc, or build it with its C library"
-        )
-        event(_log, sentence, level=logging.WARNING)
+        try:
+            import google_crc32c  # noqa: PLC0415
+        except ImportError as error:
+            return why_not_imported("sidecar", error)
+    if google_crc32c.implementation == "c":
+        return ""
+    return (
+        "google-crc32c was installed without its C part, which is too slow: use a system "
+        "that it has wheels for, as every Linux with glibc, or build it with its C library"
+    )
