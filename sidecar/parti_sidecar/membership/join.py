@@ -47,6 +47,7 @@ ROUND_AGAIN_LAST_MS = 1_500
 _HOPELESS = frozenset({Reason.WRONG_CLUSTER, Reason.PROTOCOL_VERSION, Reason.INVALID_ARGUMENT})
 # Who answers with one of these is in no cluster that this member could be of.
 _NO_CLUSTER_THERE = frozenset({Reason.NOT_READY, Reason.WRONG_CLUSTER})
+_NO_ADDRESS = Failure(Reason.CONNECTION_LOST, Executed.NO, "this name cannot be resolved")
 
 _log = logging.getLogger(__name__)
 
@@ -156,7 +157,10 @@ class Joiner:
         mine = self._request.address
         found = await self._resolver.resolve([mine, *self._names])
         own = {mine, *found[mine]}
-        everybody = (address for name in self._names for address in found[name])
+        everybody = [address for name in self._names for address in found[name]]
+        if not everybody:  # beside others, a name without an address is a member yet to come
+            for name in self._names:
+                self._report(name, _NO_ADDRESS)
         return [address for address in dict.fromkeys(everybody) if address not in own]
 
     def _report(self, address: str, failure: Failure) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import socket
 from collections.abc import AsyncIterator, Callable, Iterable
 
@@ -184,6 +185,16 @@ async def test_the_own_address_is_known_by_its_name_too(
             await asyncio.sleep(0)
     asking.cancel()
     assert not script.asked
+
+
+async def test_a_name_without_an_address_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    asking = joiner("misspelt", misspelt=())
+    with caplog.at_level(logging.INFO):
+        for _round in range(2):
+            assert await asking.tell_address() == {}
+    (told,) = caplog.records
+    assert told.message == "cannot join yet, trying again"
+    assert "misspelt" in str(vars(told))
 
 
 # --- told to found the cluster instead
