@@ -72,3 +72,17 @@ async def test_another_cluster_of_the_same_names_is_not_joined(tmp_path: Path) -
         status = await new.wait_state("ready")
         assert status.cluster_id == "new"
         assert set(new.members()) == {"new-0"}
+
+
+async def test_a_member_that_joined_and_cannot_be_dialled_names_its_address(tmp_path: Path) -> None:
+    async with pods(tmp_path, "pod-0", "pod-1", "pod-2", "absent") as everybody:
+        first, reached, hidden, absent = everybody
+        await running_pods([first, reached])
+        hidden.start(*join_flags([first]), "--advertise-address", absent.peer)
+
+        def warned() -> bool:
+            lines = hidden.log.read_text(encoding="utf-8").splitlines()
+            return any("WARNING no other member" in line and absent.peer in line for line in lines)
+
+        await hidden.wait(warned, lambda: "does not say why it is not ready")
+        assert "no other member" not in reached.log.read_text(encoding="utf-8")

@@ -7,10 +7,12 @@ they are first needed and end with `forget`.
 from __future__ import annotations
 
 import asyncio
+import logging
 import random
 from collections.abc import Iterable
 from typing import Protocol
 
+from parti_common.logs import event
 from parti_shard.ids import MemberId
 from parti_shard.member.router import Router
 from parti_sidecar.host.host import Host
@@ -22,6 +24,9 @@ from parti_sidecar.peer_api.raft_link import FramesLink
 from parti_sidecar.peer_api.snapshot_transfer import SnapshotSender
 
 RENEW_EVERY_S = 0.05
+UNREACHED_S = 5.0  # a member that has something to answer dials within a fraction of this
+
+_log = logging.getLogger(__name__)
 
 
 class MemberLinks(Links, Protocol):
@@ -64,6 +69,7 @@ class PeerLinks:
         self._forwards: dict[MemberId, ForwardLink] = {}
         self._snapshots: dict[MemberId, asyncio.Task[None]] = {}
         self._ending: set[asyncio.Task[None]] = set()
+        self._expect_call()
 
     def send(self, member: MemberId, raft: list[bytes], session: list[bytes]) -> None:
         """Send Raft and session messages, or lose them: a full queue drops."""
@@ -93,6 +99,7 @@ class PeerLinks:
 
     def heard(self, member: MemberId) -> None:
         """A peer opened a stream: it is back, so try again at once."""
+        self._unreached.cancel()
         for links in (self._frames, self._forwards):
             link = links.get(member)
             if link is not None:
@@ -123,11 +130,26 @@ class PeerLinks:
 
     async def close(self) -> None:
         """End everything, and wait until it has."""
+        self._unreached.cancel()
         members = [*self._frames, *self._forwards, *self._snapshots]
         for member in members:
             self.forget(member)
         if self._ending:
             await asyncio.wait(self._ending)
+
+    def _expect_call(self) -> None:
+        """Others answer on streams that they dial, and cannot tell this member if that fails.
+
+        One owes an answer once it was reached, or has taken this member in without a table.
+        """
+        member = self._host.member
+        owed = self.stats.opened or (member is not None and not member.table.partitions)
+        then = self._warn_unreached if owed else self._expect_call
+        self._unreached = asyncio.get_running_loop().call_later(UNREACHED_S, then)
+
+    def _warn_unreached(self) -> None:
+        text = "no other member has reached this one: is its address wrong or unreachable?"
+        event(_log, text, level=logging.WARNING, address=self._local.address)
 
     def _end(self, task: asyncio.Task[None]) -> None:
         self._ending.add(task)

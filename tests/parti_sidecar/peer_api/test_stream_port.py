@@ -16,7 +16,7 @@ from parti_common.grpc_transport import split_address
 from parti_common.listening_sockets import stop_listening
 from parti_shard.ids import MemberId
 from parti_sidecar.config.settings import SidecarConfig
-from parti_sidecar.peer_api import link
+from parti_sidecar.peer_api import link, outbound_links
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiSettings
 from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.fake_host import ANY_PORTS, FakeCluster
@@ -91,6 +91,23 @@ async def test_streams_that_cannot_be_reached_are_named_at_both_ends(
         await until(told, "both warnings")
     assert all(f"127.0.0.1:{port}" in str(vars(record)) for record in warnings())
     assert {record.message.split()[0] for record in warnings()} == {"cannot", "a"}
+
+
+async def test_a_member_that_reaches_others_and_is_not_reached_says_so(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(outbound_links, "UNREACHED_S", 0.01)
+    cluster = FakeCluster(count=2)
+    await cluster.start()
+    try:
+        links = cluster.nodes[0].host.links
+        assert links is not None
+        links.send(TWO, [b"x"], [])
+        await until(lambda: "no other member has reached" in caplog.text, "the warning")
+    finally:
+        await cluster.stop()
+    (told,) = (record for record in caplog.records if "has reached" in record.message)
+    assert cluster.nodes[0].bound.peer in str(vars(told))
 
 
 @pytest.mark.usefixtures("connections_end")
