@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from parti_sidecar.main import EXIT_CANNOT_START
 from tests.process.pods import Pod, join_flags, pods, running_pods
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
@@ -58,3 +59,42 @@ async def test_a_copy_of_a_member_is_refused_and_takes_nothing_from_it(tmp_path:
         assert log_of(original).count("session opened") == opened, "it lost its session"
         known = (await asyncio.to_thread(members[0].members))["pod-2"]
         assert (known.member_id, known.address) == (before.member_id, original.peer)
+
+
+async def found_alone(pod: Pod) -> None:
+    """Leave a disk whose member is the only voter of its own cluster."""
+    pod.start("--bootstrap")
+    await pod.wait_state("ready")
+    pod.kill()
+
+
+@pytest.mark.parametrize("copy_is_first", [False, True])
+async def test_a_copy_of_the_only_voter_ends_when_it_finds_the_original(
+    tmp_path: Path, *, copy_is_first: bool
+) -> None:
+    """It needs nobody's vote, so no refusal of others would stop it."""
+    async with pods(tmp_path, "original", "copy") as (original, copy):
+        await found_alone(original)
+        shutil.copytree(original.data, copy.data)
+        if copy_is_first:
+            copy.start(*join_flags([original]))
+            await copy.wait_state("ready")
+            original.start()
+        else:
+            original.start(*join_flags([original, copy]))
+            await original.wait_state("ready")
+            copy.start(*join_flags([original, copy]))
+        assert await copy.ended() == EXIT_CANNOT_START
+        assert "one of the two is a copy" in log_of(copy).splitlines()[-1]
+        assert "a second process has the identity of a member" in log_of(original)
+        await original.wait_probe("/readyz")
+
+
+async def test_the_only_voter_says_that_join_names_another_cluster(tmp_path: Path) -> None:
+    async with pods(tmp_path, "pod-0", "image") as (first, image):
+        await found_alone(image)
+        await running_pods([first])
+        image.start(*join_flags([first]))
+        warning = "WARNING join names another cluster"
+        await image.wait(lambda: warning in log_of(image), lambda: "does not warn")
+        await image.wait_state("ready")

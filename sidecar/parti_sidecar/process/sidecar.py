@@ -23,6 +23,7 @@ from parti_sidecar.http_api.live.routes import LivePage
 from parti_sidecar.http_api.pages import SidecarView, sidecar_routes
 from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.kv_api.calls import KvCalls
+from parti_sidecar.membership.only_voter import end_if_copied
 from parti_sidecar.membership.own_membership import OwnMembership
 from parti_sidecar.metrics.exposition import MemberReading, Sources
 from parti_sidecar.metrics.meters import Meters
@@ -124,7 +125,7 @@ class Sidecar:
             ),
             self._meters.rpc,
         )
-        await self._driver.membership.start(config.advertised(bound.peer))
+        await self._start_member(config.advertised(bound.peer))
         if config.worker_url:
             self._start_bridge()
         return BoundAddresses(app=bound.app, peer=bound.peer, admin=bound.admin, http=http)
@@ -149,6 +150,12 @@ class Sidecar:
         await self._driver.stop()
         if self._flush_spans is not None:
             await asyncio.to_thread(self._flush_spans)
+
+    async def _start_member(self, advertised: str) -> None:
+        await self._driver.membership.start(advertised)
+        if self._config.join:
+            asking = end_if_copied(self._driver, self._config.join, advertised)
+            self._supervisor.spawn(asking, "looking for a copy")
 
     def _start_tracing(self) -> None:
         config, counts = self._config, self._meters.spans
