@@ -5,7 +5,8 @@ gets it. It stays told until the application takes it, another process attaches,
 passed: nobody else remembers it.
 
 An application may also die of loading a partition. If it is restarted within its grace each time,
-the member never lacks a worker. So these failures are counted across processes.
+the member never lacks a worker. So these failures are counted across processes. That includes a
+process that ends before it has failed often enough: an HTTP server's death fails its request first.
 """
 
 from __future__ import annotations
@@ -37,9 +38,11 @@ class Troubles:
         self._limits = limits
         self._known: dict[PartitionId, Trouble] = {}  # the one that failed last comes last
         self._deaths: dict[PartitionId, int] = {}  # workers in a row that were lost loading it
+        self._failures: dict[PartitionId, int] = {}  # in a row, of the newest worker alone
 
     def not_taken(self, partition: PartitionId, error: str, now_ms: int) -> None:
         """The application gave it back without starting it."""
+        self._failures[partition] = self._failures.get(partition, 0) + 1
         before = self._known.pop(partition, None)
         failures = 1 if before is None else before.failures + 1
         until_ms = now_ms + self._limits.trouble_forgotten_ms
@@ -49,15 +52,19 @@ class Troubles:
         """It serves this partition."""
         self._known.pop(partition, None)
         self._deaths.pop(partition, None)
+        self._failures.pop(partition, None)
 
     def worker_lost(self, loading: Iterable[PartitionId]) -> None:
         """The application is gone, and had not started these. All other counts end."""
-        self._deaths = {partition: self._deaths.get(partition, 0) + 1 for partition in loading}
+        enough = self._limits.failures_before_moving
+        lost = [*loading, *(each for each, count in self._failures.items() if count < enough)]
+        self._deaths = {partition: self._deaths.get(partition, 0) + 1 for partition in lost}
 
     def worker_attached(self, now_ms: int, *, restarted: bool) -> None:
         """Another process may be able to take all, unless it is one more of a crash loop."""
         if not restarted:
             self._deaths.clear()
+        self._failures.clear()
         until_ms = now_ms + self._limits.trouble_forgotten_ms
         self._known = {
             partition: Trouble(deaths, LOST_WHILE_LOADING, until_ms)

@@ -115,3 +115,22 @@ def test_a_partition_that_the_worker_was_not_yet_told_of_did_not_kill_it() -> No
         bench.grant(0, ME)
         restart(bench)
     assert bench.router.troubles() == {}
+
+
+def test_workers_that_end_right_after_failing_are_a_crash_loop_too() -> None:
+    """So it looks when an HTTP server dies in a PUT: the request fails, and then it is gone."""
+    bench = serving()
+    for crashes in range(1, 6):
+        fails(bench, 1)
+        restart(bench)
+        assert list(bench.router.troubles()) == ([0] if crashes >= 3 else [])
+    restart(bench)
+    assert bench.router.troubles() == {}
+
+
+def test_restarting_a_worker_that_was_held_back_always_frees_it() -> None:
+    bench = serving()
+    for _ in range(4):
+        fails(bench, 3)
+        restart(bench)
+        assert bench.router.troubles() == {}
