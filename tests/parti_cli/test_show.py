@@ -70,6 +70,14 @@ def test_members_says_why_one_is_not_ready(run: Run, cluster: FakeCluster) -> No
     assert "no session" in lines[3]
 
 
+def test_members_claims_nothing_of_a_worker_that_no_leader_has_heard_of(
+    run: Run, cluster: FakeCluster
+) -> None:
+    cluster.members[1].ready = False
+    cluster.members[1].last_heard_ms = -1
+    assert run("members").stdout.splitlines()[2].split()[3] == "unknown"
+
+
 def test_members_says_whose_application_cannot_load(run: Run, cluster: FakeCluster) -> None:
     cluster.members[1].not_taken = 5
     cluster.members[1].trouble = "OSError: no volume"

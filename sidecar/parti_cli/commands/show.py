@@ -179,12 +179,20 @@ def _member_json(item: admin_pb2.Member) -> dict[str, object]:
     }
 
 
+def _readiness(item: admin_pb2.Member) -> str:
+    if item.ready:
+        return "yes"
+    if not item.session:
+        return "no session"
+    return "no worker" if item.last_heard_ms >= 0 else "unknown"  # only a leader hears of workers
+
+
 def _member_row(item: admin_pb2.Member) -> tuple[object, ...]:
     return (
         item.name,
         format_id(item.member_id),
         "leader" if item.leader else item.role,
-        "yes" if item.ready else ("no worker" if item.session else "no session"),
+        _readiness(item),
         item.partitions_owned,
         _INTENTS[item.intent] or ("draining" if item.draining else "-"),
         item.zone or "-",
