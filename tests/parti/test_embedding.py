@@ -316,7 +316,8 @@ def application(environ, start):
 async def test_a_web_server_sends_for_its_requests(address: str, kind: str, tmp_path: Path) -> None:
     (tmp_path / "site_of_test.py").write_text(SITE)
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        options = f"-k {kind} -w 2 --threads 4 --graceful-timeout 5 --no-control-socket"
+        each = 4 if kind == "gthread" else 1  # given more threads, `sync` becomes `gthread`
+        options = f"-k {kind} -w 2 --threads {each} --graceful-timeout 5 --no-control-socket"
         server = await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "gunicorn", *options.split()),
             *("-b", f"fd://{listener.fileno()}", "--chdir", str(tmp_path), "site_of_test"),
