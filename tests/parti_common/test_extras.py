@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from parti_cli.devcluster import DevCluster
+
 WITHOUT_EXTRAS = """
 import sys
 from importlib import metadata
@@ -49,7 +51,10 @@ def run(code: str, program: str, *arguments: str, directory: Path) -> tuple[int,
 def test_a_missing_extra_is_named(
     tmp_path: Path, program: str, arguments: tuple[str, ...], code: int, says: str
 ) -> None:
-    ended, lines = run(WITHOUT_EXTRAS, program, *arguments, directory=tmp_path)
+    try:
+        ended, lines = run(WITHOUT_EXTRAS, program, *arguments, directory=tmp_path)
+    finally:
+        DevCluster(tmp_path / ".parti/dev").close()  # without the check, `up` starts real sidecars
     assert (ended, [says in line for line in lines]) == (code, [True]), lines
 
 
