@@ -181,20 +181,27 @@ async def test_a_worker_under_gevent_is_refused_in_words(address: str) -> None:
 
 GEVENT_PLAIN_HANDLER = """
 from gevent import monkey; monkey.patch_all(thread=False)
-import asyncio, parti
+import asyncio, sys, parti
+from parti.entities.stores.sqlite import SqliteStore
 
 async def main():
-    async with parti.Worker(lambda message: "plain"), parti.Client() as client:
+    worker = parti.Worker(lambda message: "plain", on_assigned=print, on_revoked=print)
+    store = SqliteStore(sys.argv[1])
+    async with worker, parti.Client() as client:
         for _ in range(3):
             print((await client.send(partition=0, timeout=10)).payload.decode())
+            assert await asyncio.wait_for(store.keys("Cart"), 10) == []
+    await store.close()
 
 asyncio.run(main())
 """
 
 
-async def test_plain_handlers_run_where_gevent_has_spared_the_threads() -> None:
+async def test_plain_handlers_run_where_gevent_has_spared_the_threads(tmp_path: Path) -> None:
+    """So do plain callbacks and the store of entities: each has a pool of its own."""
     async with FakeSidecar(partitions=1) as sidecar:
-        assert await run(GEVENT_PLAIN_HANDLER, sidecar.address) == "plain\n" * 3
+        printed = await run(GEVENT_PLAIN_HANDLER, sidecar.address, str(tmp_path / "entities.db"))
+    assert printed.splitlines() == ["0 1", "plain", "plain", "plain", "0 1"]
 
 
 EVENTLET = """

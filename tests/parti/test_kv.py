@@ -246,12 +246,14 @@ async def test_a_watch_goes_on_after_a_lost_connection(
     ]
 
 
-async def test_a_watch_says_when_changes_are_gone(world: Sidecar, client: parti.Client) -> None:
+@pytest.mark.parametrize("prefix_bytes", [1, limits.GRPC_MESSAGE_BYTES_MAX + 1])
+async def test_a_watch_says_when_changes_are_gone(
+    world: Sidecar, client: parti.Client, prefix_bytes: int
+) -> None:
     await client.kv.put("a", "0")
     world.store.history.begin_after(world.store.revision)
     with pytest.raises(parti.PartiError) as raised:
-        async for _ in client.kv.watch("a", after=0):
-            pass
+        await asyncio.wait_for(anext(client.kv.watch("a" * prefix_bytes, after=0)), 10)
     assert raised.value.reason is parti.Reason.COMPACTED
 
 
