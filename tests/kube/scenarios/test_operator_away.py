@@ -70,17 +70,17 @@ def test_a_roll_goes_on_after_all_operators_died(world: World, installation: Ins
 
 
 def test_children_that_are_deleted_come_back_at_once(world: World) -> None:
-    before = {child["metadata"]["uid"] for child in children(world)}
+    def uids() -> set[str]:
+        return {child["metadata"]["uid"] for child in children(world)}
+
+    before = uids()
     names = [name for name in CHILDREN if not name.startswith("statefulset")]
     with world.scenario("children deleted", graceful=True):
         world.kubectl("delete", *names, "--wait=false")
-        world.kubectl("delete", "statefulset", NAME, "--cascade=orphan")
-
-        def anew() -> bool:
-            uids = {child["metadata"]["uid"] for child in children(world)}
-            return len(uids) == len(CHILDREN) and not uids & before
-
-        world.wait("all children again", anew, REPAIRED_S)
+        # kubectl 1.34 watches by name: if the operator is faster, it waits for the successor's end.
+        world.kubectl("delete", "statefulset", NAME, "--cascade=orphan", "--wait=false")
+        world.wait("the children to go", lambda: not uids() & before)
+        world.wait("all children again", lambda: len(uids()) == len(CHILDREN), REPAIRED_S)
         assert mode(world) == "require"
 
 
