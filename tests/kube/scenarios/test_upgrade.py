@@ -104,9 +104,21 @@ def uids(world: World) -> set[str]:
     return {pod["metadata"]["uid"] for pod in world.pods()}
 
 
+def bring_to(fleet: Fleet, sidecar: str) -> None:
+    """The release with this sidecar, whichever tests have run before."""
+    if images_of(fleet.free) == {sidecar}:
+        return
+    if sidecar == fleet.former:
+        fleet.helm("rollback", "parti")
+    else:
+        fleet.helm("upgrade", "parti", CHART, "--reuse-values")
+    fleet.free.wait("its sidecars", lambda: images_of(fleet.free) == {sidecar}, ROLLED_DEADLINE_S)
+    fleet.free.wait_whole()
+
+
 def test_an_upgrade_rolls_who_names_no_image_and_nobody_else(fleet: Fleet, images: Images) -> None:
+    bring_to(fleet, fleet.former)
     before = uids(fleet.pinned)
-    assert images_of(fleet.free) == {fleet.former}
     with (
         fleet.pinned.scenario("helm upgrade: its image is named", graceful=True),
         fleet.free.scenario("helm upgrade from 0.1", graceful=True),
@@ -122,13 +134,14 @@ def test_an_upgrade_rolls_who_names_no_image_and_nobody_else(fleet: Fleet, image
 
 
 def test_a_sidecar_that_restarts_at_any_moment_of_a_roll_reads_its_own_settings(
-    fleet: Fleet,
+    fleet: Fleet, images: Images
 ) -> None:
     """Once the new settings were read by all, and a majority could fail by them.
 
     While a pod is replaced and another one's sidecar restarts, two of three are away and nobody
     leads: messages may fail then, but none may meet two owners, and all come back.
     """
+    bring_to(fleet, images.sidecar)
     world = fleet.pinned
     before = uids(world)
     with world.scenario("settings changed, a sidecar restarted at each step", graceful=False):
@@ -140,7 +153,10 @@ def test_a_sidecar_that_restarts_at_any_moment_of_a_roll_reads_its_own_settings(
 
 
 @pytest.mark.slow_on_kube
-def test_a_released_cluster_goes_to_tls_and_back_before_the_rollback(fleet: Fleet) -> None:
+def test_a_released_cluster_goes_to_tls_and_back_before_the_rollback(
+    fleet: Fleet, images: Images
+) -> None:
+    bring_to(fleet, images.sidecar)
     world = fleet.free
 
     def reach(step: str) -> None:
@@ -160,7 +176,8 @@ def test_a_released_cluster_goes_to_tls_and_back_before_the_rollback(fleet: Flee
         world.wait("the end", lambda: encrypted(world)[1] == "Disabled", STEPS_DEADLINE_S)
 
 
-def test_a_rollback_brings_the_former_sidecars_back(fleet: Fleet) -> None:
+def test_a_rollback_brings_the_former_sidecars_back(fleet: Fleet, images: Images) -> None:
+    bring_to(fleet, images.sidecar)
     with (
         fleet.pinned.scenario("helm rollback: its image is named", graceful=True),
         fleet.free.scenario("helm rollback to 0.1", graceful=True),
@@ -175,6 +192,7 @@ def test_a_rollback_brings_the_former_sidecars_back(fleet: Fleet) -> None:
 def test_no_message_fails_in_an_upgrade_with_a_sidecar_restarted_at_each_step(
     fleet: Fleet, images: Images
 ) -> None:
+    bring_to(fleet, fleet.former)
     world, pinned = fleet.free, uids(fleet.pinned)
     with world.scenario("helm upgrade, a sidecar restarted at each step", graceful=True):
         fleet.helm("upgrade", "parti", CHART, "--reuse-values")
