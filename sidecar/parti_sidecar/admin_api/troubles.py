@@ -9,13 +9,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
-import grpc.aio
-
-from parti_common.grpc_transport import Purpose, open_channel
 from parti_proto import admin_pb2
+from parti_shard.errors import PartiError
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.member.member import Member
 from parti_sidecar.host.host import Host
+from parti_sidecar.peer_api.member_calls import call_member
 
 STATUS_METHOD = "/parti.v1.Admin/GetStatus"
 ASK_TIMEOUT_S = 1.0
@@ -48,19 +47,10 @@ async def _errors_at(host: Host, member: MemberId) -> Errors:
 
 async def status_at(host: Host, member: MemberId) -> admin_pb2.Status | None:
     """Ask another member for its status; None if it does not answer."""
-    address = host.address_of(member)
-    if not address:
-        return None
-    async with open_channel(address, Purpose.CALLS, host.credentials) as channel:
-        ask = channel.unary_unary(
-            STATUS_METHOD,
-            request_serializer=admin_pb2.GetStatusRequest.SerializeToString,
-            response_deserializer=admin_pb2.Status.FromString,
+    request = admin_pb2.GetStatusRequest()
+    try:
+        return await call_member(
+            host, member, STATUS_METHOD, request, admin_pb2.Status, ASK_TIMEOUT_S
         )
-        try:
-            status: admin_pb2.Status = await ask(
-                admin_pb2.GetStatusRequest(), timeout=ASK_TIMEOUT_S
-            )
-        except grpc.aio.AioRpcError:
-            return None
-    return status
+    except PartiError:
+        return None
