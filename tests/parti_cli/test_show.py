@@ -44,6 +44,15 @@ def test_stats_for_people_names_the_leader(run: Run) -> None:
     assert "m1  (term 3)" in result.stdout
 
 
+def test_stats_calls_a_member_ready_only_while_its_lease_lasts(
+    run: Run, cluster: FakeCluster
+) -> None:
+    cluster.status.lease_remaining_ms = 900
+    assert "ready, leader" in run("stats").stdout
+    cluster.status.lease_remaining_ms = 0
+    assert "no lease, leader" in run("stats").stdout
+
+
 def test_members_json_has_every_documented_field(run_json: RunJson) -> None:
     first, _, last = run_json("members")
     assert set(first) == {

@@ -60,7 +60,7 @@ def stats(settings: Settings) -> None:
             ("members", f"{len(everyone)}, {sum(item.ready for item in everyone)} ready"),
             ("leader", f"{named(status.leader, names)}  (term {status.term})"),
             ("asked", f"{status.name} {format_id(status.member_id)}, version {status.version}"),
-            ("  state", f"{status.state}, {status.raft_role}"),
+            ("  state", f"{_state(status)}, {status.raft_role}"),
             ("  log", f"{status.commit_index} committed, {status.applied_index} applied"),
             ("  lease", f"{status.lease_remaining_ms} ms left"),
             ("  worker", "attached" if status.worker_attached else "none"),
@@ -73,6 +73,12 @@ def stats(settings: Settings) -> None:
     )
     if not status.cluster_id:
         output.note("This member has no cluster yet: see `parti bootstrap --help`.")
+
+
+def _state(status: admin_pb2.Status) -> str:
+    """A member that is cut off keeps its state, but serves nothing."""
+    lapsed = status.state == "ready" and status.lease_remaining_ms <= 0
+    return "no lease" if lapsed else status.state
 
 
 def _tls(status: admin_pb2.Status) -> str:
