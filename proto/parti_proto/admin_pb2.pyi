@@ -194,8 +194,10 @@ class Member(_message.Message):
     def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., role: _Optional[str] = ..., leader: _Optional[bool] = ..., session: _Optional[int] = ..., intent: _Optional[_Union[Intent, str]] = ..., draining: _Optional[bool] = ..., ready: _Optional[bool] = ..., capacity: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., match_index: _Optional[int] = ..., last_heard_ms: _Optional[int] = ..., version: _Optional[str] = ..., caught_up: _Optional[bool] = ..., set_zone: _Optional[str] = ..., set_capacity: _Optional[int] = ..., not_taken: _Optional[int] = ..., trouble: _Optional[str] = ..., sender: _Optional[bool] = ...) -> None: ...
 
 class ListMembersRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("ask_members",)
+    ASK_MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    ask_members: bool
+    def __init__(self, ask_members: _Optional[bool] = ...) -> None: ...
 
 class ListMembersReply(_message.Message):
     __slots__ = ("members", "table_index", "config_index")

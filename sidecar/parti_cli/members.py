@@ -23,9 +23,10 @@ def named(member_id: int, names: Mapping[int, str]) -> str:
     return names.get(member_id) or format_id(member_id)
 
 
-def list_members(admin: AdminConnection) -> list[admin_pb2.Member]:
-    """All members of the cluster."""
-    reply = admin.call(admin.stub.ListMembers, admin_pb2.ListMembersRequest())
+def list_members(admin: AdminConnection, *, ask_members: bool = False) -> list[admin_pb2.Member]:
+    """All members of the cluster; `ask_members` makes `ready` exact, at a call to each."""
+    request = admin_pb2.ListMembersRequest(ask_members=ask_members)
+    reply = admin.call(admin.stub.ListMembers, request)
     return list(reply.members)
 
 

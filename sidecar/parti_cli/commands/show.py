@@ -43,7 +43,7 @@ def stats(settings: Settings) -> None:
     """
     with settings.admin() as admin:
         status = admin.call(admin.stub.GetStatus, admin_pb2.GetStatusRequest())
-        everyone = list_members(admin) if status.partitions else []
+        everyone = list_members(admin, ask_members=True) if status.partitions else []
     names = {item.member_id: item.name for item in everyone}
     owned = sum(item.partitions_owned for item in everyone)
     if settings.as_json:
@@ -149,7 +149,7 @@ def members(settings: Settings) -> None:
     it said of one of them.
     """
     with settings.admin() as admin:
-        everyone = list_members(admin)
+        everyone = list_members(admin, ask_members=True)
     if settings.as_json:
         output.document([_member_json(item) for item in everyone])
         return

@@ -245,6 +245,11 @@ class Router:
     def worker_ready(self) -> bool:
         return self._owner.worker_ready
 
+    @property
+    def worker_attached(self) -> bool:
+        """Unlike `worker_ready`, false while partitions wait for a lost worker to return."""
+        return self._owner.worker_ready and self._owner.current is not None
+
     def troubles(self) -> dict[PartitionId, Trouble]:
         """Partitions that the application here failed to take several times in a row."""
         return self._owner.troubles.lasting()

@@ -98,7 +98,7 @@ def _fill_partitions(status: admin_pb2.Status, member: Member) -> None:
 def _fill_traffic(status: admin_pb2.Status, member: Member, now_ms: int) -> None:
     stats = member.router.stats
     status.lease_remaining_ms = member.lease_remaining_ms(now_ms)
-    status.worker_attached = member.router.worker_ready
+    status.worker_attached = member.router.worker_attached
     status.parked_messages = stats.parked_messages
     status.in_flight_messages = stats.intake_messages
 

@@ -35,6 +35,7 @@ from parti_sidecar.admin_api.levels import (
     raise_ordered,
     refuse_if_held,
 )
+from parti_sidecar.admin_api.readiness import confirm_ready
 from parti_sidecar.admin_api.replies import (
     members_view,
     partition_view,
@@ -102,10 +103,18 @@ class AdminService:
     async def list_members(
         self, request: admin_pb2.ListMembersRequest, context: grpc.aio.ServicerContext
     ) -> admin_pb2.ListMembersReply:
+        view = await self._members_as_heard(context)
+        if request.ask_members:  # from here: it spares the leader, which may be of 0.1 besides
+            await confirm_ready(self._host, view, context.time_remaining())
+        return view
+
+    async def _members_as_heard(
+        self, context: grpc.aio.ServicerContext
+    ) -> admin_pb2.ListMembersReply:
         member = self._member()
         if not self._calls.leads_here(context):
             try:
-                reply = admin_pb2.ListMembersReply
+                request, reply = admin_pb2.ListMembersRequest(), admin_pb2.ListMembersReply
                 return await self._calls.carry(PREFIX + "ListMembers", request, reply, context)
             except PartiError as error:
                 _unless_leader_away(error)

@@ -56,7 +56,7 @@ async def check_workers(host: Host, member: Member) -> None:
 
 
 async def _doubt(host: Host, member: Member, other: MemberId, name: str) -> str:
-    ignores, attached = not member.router.worker_follows_splits, member.router.worker_ready
+    ignores, attached = not member.router.worker_follows_splits, member.router.worker_attached
     if other != member.me:
         status = await status_at(host, other)
         if status is None:

@@ -103,6 +103,6 @@ class Survey:
             member_id=self._host.me,
             name=member_name(table, self._host.me),
             http_port=self.http_port,
-            worker_attached=router.worker_ready,
+            worker_attached=router.worker_attached,
             traffic=self._meter.read(router),
         )

@@ -40,6 +40,7 @@ def test_a_drained_member_hands_everything_over_without_a_gap_and_closes() -> No
     world.up(C).close_session(world.clock(C))
     world.turn(world.nodes[C])
     assert not world.up(C).router.worker_ready  # no gate opens again, whoever attaches
+    assert not world.up(C).router.worker_attached
     world.wait(lambda: world.up(C).session.is_closed, 10)
     assert session not in world.up(A).table.sessions
     assert C not in world.served_by()

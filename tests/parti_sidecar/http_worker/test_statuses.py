@@ -89,6 +89,7 @@ async def test_refused_connections_execute_nothing_and_messages_wait() -> None:
         rig.passes(1_000)  # no other connection is used any more
         await until(lambda: rig.router.stats.workers_lost)
         assert rig.router.worker_ready, "for the grace"
+        assert not rig.router.worker_attached
         await rig.app.listen()
         await rig.grant_again()
         for sent, body in zip(waiting, (b"2", b"3"), strict=True):

@@ -1,0 +1,42 @@
+"""Whether members have their application at this moment.
+
+A member tells the leader of a lost worker only when the grace is over, since that moves partitions.
+People who read the list of members must not wait so long, so the members are asked.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+from parti_proto import admin_pb2
+from parti_shard.ids import MemberId
+from parti_sidecar.admin_api.troubles import ASK_TIMEOUT_S, status_at
+from parti_sidecar.host.host import Host
+
+CALLS_AT_ONCE = 32
+
+
+async def confirm_ready(
+    host: Host, reply: admin_pb2.ListMembersReply, remaining_s: float | None
+) -> None:
+    """Take `ready` from those who deny it. Of one that is silent, the leader's word stands."""
+    calls = asyncio.Semaphore(CALLS_AT_ONCE)
+
+    async def confirm(row: admin_pb2.Member) -> None:
+        async with calls:
+            row.ready = not await _denies_worker(host, MemberId(row.member_id))
+
+    # The caller gets the list in time, even if a member is frozen.
+    allowed_s = ASK_TIMEOUT_S if remaining_s is None else min(ASK_TIMEOUT_S, remaining_s / 2)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(allowed_s):
+            await asyncio.gather(*(confirm(row) for row in reply.members if row.ready))
+
+
+async def _denies_worker(host: Host, member: MemberId) -> bool:
+    if member == host.me and host.router is not None:
+        return not host.router.worker_attached
+    status = await status_at(host, member)
+    # Somebody else may have taken over its address.
+    return status is not None and status.member_id == member and not status.worker_attached

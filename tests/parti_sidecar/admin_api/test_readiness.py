@@ -1,0 +1,67 @@
+"""Members are asked about their workers: whose word counts, and how long it is waited for."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from parti_proto.admin_pb2 import ListMembersReply, Member, Status
+from parti_sidecar.admin_api import readiness
+
+Answer = Callable[[int], Awaitable[Status | None]]
+HOST: Any = SimpleNamespace(me=0, router=None)
+
+
+async def confirmed(
+    monkeypatch: pytest.MonkeyPatch,
+    heard: list[bool],
+    answer: Answer,
+    remaining_s: float | None = None,
+) -> list[bool]:
+    monkeypatch.setattr(readiness, "status_at", lambda _host, member: answer(member))
+    rows = (Member(member_id=number, ready=ready) for number, ready in enumerate(heard, 1))
+    reply = ListMembersReply(members=rows)
+    async with asyncio.timeout(10):
+        await readiness.confirm_ready(HOST, reply, remaining_s)
+    return [row.ready for row in reply.members]
+
+
+@pytest.mark.parametrize(
+    ("heard", "said", "ready"),
+    [
+        pytest.param(True, Status(member_id=1, worker_attached=True), True, id="has a worker"),
+        pytest.param(True, Status(member_id=1), False, id="has lost it"),
+        pytest.param(True, None, True, id="cannot be reached"),
+        pytest.param(True, Status(member_id=9), True, id="another has its address"),
+        pytest.param(False, Status(member_id=1, worker_attached=True), False, id="no session"),
+    ],
+)
+async def test_only_the_member_itself_can_take_its_readiness_away(
+    monkeypatch: pytest.MonkeyPatch, *, heard: bool, said: Status | None, ready: bool
+) -> None:
+    async def answer(_member: int) -> Status | None:
+        return said
+
+    assert await confirmed(monkeypatch, [heard], answer) == [ready]
+
+
+@pytest.mark.parametrize(("own_limit_s", "remaining_s"), [(0.05, None), (0.05, 600), (600, 0.1)])
+async def test_frozen_members_hold_back_neither_the_list_nor_what_others_said(
+    monkeypatch: pytest.MonkeyPatch, own_limit_s: float, remaining_s: float | None
+) -> None:
+    waiting = set[int]()
+
+    async def answer(member: int) -> Status:
+        if member > 1:
+            waiting.add(member)
+            await asyncio.Event().wait()
+        return Status(member_id=member)
+
+    monkeypatch.setattr(readiness, "ASK_TIMEOUT_S", own_limit_s)
+    ready = await confirmed(monkeypatch, [True] * 200, answer, remaining_s)
+    assert ready == [False] + [True] * 199
+    assert len(waiting) <= readiness.CALLS_AT_ONCE
