@@ -24,7 +24,7 @@ def named(member_id: int, names: Mapping[int, str]) -> str:
 
 
 def list_members(admin: AdminConnection, *, ask_members: bool = False) -> list[admin_pb2.Member]:
-    """All members of the cluster; `ask_members` makes `ready` exact, at a call to each."""
+    """All members of the cluster; with `ask_members`, a lost worker shows at once."""
     request = admin_pb2.ListMembersRequest(ask_members=ask_members)
     reply = admin.call(admin.stub.ListMembers, request)
     return list(reply.members)

@@ -1209,7 +1209,7 @@ spec:
                         description: Whether it leads the Raft group.
                       ready:
                         type: boolean
-                        description: Whether it may own partitions, because its worker is attached.
+                        description: Whether it may own partitions, because its worker is attached or was lost less than timeouts.workerGrace ago.
                       partitions:
                         type: integer
                         format: int32
