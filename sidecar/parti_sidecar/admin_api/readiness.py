@@ -11,10 +11,8 @@ from contextlib import suppress
 
 from parti_proto import admin_pb2
 from parti_shard.ids import MemberId
-from parti_sidecar.admin_api.troubles import ASK_TIMEOUT_S, status_at
 from parti_sidecar.host.host import Host
-
-CALLS_AT_ONCE = 32
+from parti_sidecar.peer_api.member_calls import ASK_TIMEOUT_S, CALLS_AT_ONCE, status_at
 
 
 async def confirm_ready(
@@ -38,5 +36,4 @@ async def _denies_worker(host: Host, member: MemberId) -> bool:
     if member == host.me and host.router is not None:
         return not host.router.worker_attached
     status = await status_at(host, member)
-    # Somebody else may have taken over its address.
-    return status is not None and status.member_id == member and not status.worker_attached
+    return status is not None and not status.worker_attached

@@ -9,8 +9,8 @@ from parti_shard.ids import MemberId
 from parti_shard.member.member import Member
 from parti_shard.state_machine.splits import split_problem
 from parti_shard.state_machine.table import Table
-from parti_sidecar.admin_api.troubles import status_at
 from parti_sidecar.host.host import Host
+from parti_sidecar.peer_api.member_calls import status_at
 
 NAMED_MAX = 5  # members in one refusal
 

@@ -10,14 +10,11 @@ import asyncio
 from collections.abc import Iterable
 
 from parti_proto import admin_pb2
-from parti_shard.errors import PartiError
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.member.member import Member
 from parti_sidecar.host.host import Host
-from parti_sidecar.peer_api.member_calls import call_member
+from parti_sidecar.peer_api.member_calls import status_at
 
-STATUS_METHOD = "/parti.v1.Admin/GetStatus"
-ASK_TIMEOUT_S = 1.0
 TOLD_MAX = 100  # in a status; the newest
 
 Errors = dict[PartitionId, str]
@@ -43,14 +40,3 @@ async def _errors_at(host: Host, member: MemberId) -> Errors:
     if status is None:
         return {}
     return {PartitionId(each.partition): each.error for each in status.troubles}
-
-
-async def status_at(host: Host, member: MemberId) -> admin_pb2.Status | None:
-    """Ask another member for its status; None if it does not answer."""
-    request = admin_pb2.GetStatusRequest()
-    try:
-        return await call_member(
-            host, member, STATUS_METHOD, request, admin_pb2.Status, ASK_TIMEOUT_S
-        )
-    except PartiError:
-        return None

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
+from typing import Final, TypeVar
 
 import grpc.aio
 from google.protobuf.message import Message
 
 from parti_common.grpc_transport import Purpose, open_channel
+from parti_proto import admin_pb2
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import MemberId
 from parti_sidecar.host.host import Host
 from parti_sidecar.rpc.status import failure_of
+
+# For those who ask every member something on behalf of a person.
+ASK_TIMEOUT_S: Final = 1.0
+CALLS_AT_ONCE: Final = 32
+_STATUS_METHOD: Final = "/parti.v1.Admin/GetStatus"
 
 Reply = TypeVar("Reply", bound=Message)
 
@@ -40,3 +46,16 @@ async def call_member(
         except grpc.aio.AioRpcError as error:
             raise PartiError(failure_of(error)) from error
     return answer
+
+
+async def status_at(host: Host, member: MemberId) -> admin_pb2.Status | None:
+    """Ask another member for its status; None if it does not answer."""
+    request = admin_pb2.GetStatusRequest()
+    try:
+        status = await call_member(
+            host, member, _STATUS_METHOD, request, admin_pb2.Status, ASK_TIMEOUT_S
+        )
+    except PartiError:
+        return None
+    # Somebody else may have taken over its address.
+    return status if status.member_id == member else None

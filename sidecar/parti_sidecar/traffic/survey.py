@@ -15,14 +15,12 @@ from parti_shard.errors import PartiError
 from parti_shard.ids import MemberId
 from parti_sidecar.app_api.table_messages import member_name, table_of
 from parti_sidecar.host.host import Host
-from parti_sidecar.peer_api.member_calls import call_member
+from parti_sidecar.peer_api.member_calls import ASK_TIMEOUT_S, CALLS_AT_ONCE, call_member
 from parti_sidecar.traffic.figures import of_members
 from parti_sidecar.traffic.meter import TrafficMeter
 
 CALLS_PER_S: Final = 16
-CALLS_AT_ONCE: Final = 32
 MEMBERS_MAX: Final = 256  # a round must come back before their meters go to rest
-ASK_TIMEOUT_S: Final = 1.0
 FRESH_S: Final = 0.5
 _METHOD: Final = "/parti.v1.Admin/GetTraffic"
 

@@ -9,8 +9,12 @@ from typing import Any
 
 import pytest
 
-from parti_proto.admin_pb2 import ListMembersReply, Member, Status
-from parti_sidecar.admin_api import readiness
+from parti_proto.admin_pb2 import ListMembersReply, ListMembersRequest, Member, Status
+from parti_shard.ids import MemberId
+from parti_sidecar.admin_api import readiness, service
+from parti_sidecar.peer_api.member_calls import status_at
+from tests.parti_sidecar.api_clients import Client
+from tests.parti_sidecar.fake_host import FakeCluster, FakeHost
 
 Answer = Callable[[int], Awaitable[Status | None]]
 HOST: Any = SimpleNamespace(me=0, router=None)
@@ -36,7 +40,6 @@ async def confirmed(
         pytest.param(True, Status(member_id=1, worker_attached=True), True, id="has a worker"),
         pytest.param(True, Status(member_id=1), False, id="has lost it"),
         pytest.param(True, None, True, id="cannot be reached"),
-        pytest.param(True, Status(member_id=9), True, id="another has its address"),
         pytest.param(False, Status(member_id=1, worker_attached=True), False, id="no session"),
     ],
 )
@@ -65,3 +68,29 @@ async def test_frozen_members_hold_back_neither_the_list_nor_what_others_said(
     ready = await confirmed(monkeypatch, [True] * 200, answer, remaining_s)
     assert ready == [False] + [True] * 199
     assert len(waiting) <= readiness.CALLS_AT_ONCE
+
+
+async def test_members_are_asked_on_request_only_and_within_the_callers_time(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    allowed_s: list[float] = []
+
+    async def note(_host: object, _reply: object, remaining_s: float) -> None:
+        allowed_s.append(remaining_s)
+
+    monkeypatch.setattr(service, "confirm_ready", note)
+    await client.open("Admin.ListMembers", ListMembersRequest())
+    assert not allowed_s
+    request = ListMembersRequest(ask_members=True)
+    await client.open("Admin.ListMembers", request, timeout=100)
+    [once] = allowed_s  # not by the leader, too
+    assert 50 < once < 102
+
+
+async def test_the_status_of_another_at_a_members_address_is_no_answer(
+    cluster: FakeCluster, leader: FakeHost
+) -> None:
+    address = cluster.nodes[1].bound.peer
+    leader.addresses = {MemberId(2): address, MemberId(3): address}
+    assert (await status_at(leader, MemberId(2))).name == "m2"
+    assert await status_at(leader, MemberId(3)) is None

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
 from hashlib import sha256
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,81 +12,21 @@ import pytest
 from msgspec.structs import replace
 
 from parti_proto import admin_pb2, app_pb2
-from parti_raft.replica_values import RestoredState
-from parti_raft.types import ConfState, HardState, Snapshot, Term
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import NO_MEMBER, LogIndex, MemberId, PartitionId
-from parti_shard.leases.own_session import Profile
-from parti_shard.member.member import Member
-from parti_shard.member.settings import MemberSettings
 from parti_shard.state_machine.commands import DescribeMember, Intent, Pin, SetIntent, SetPolicy
 from parti_shard.state_machine.policy import Policy, Strategy
 from parti_sidecar.admin_api.requests import policy_from, policy_message
 from parti_sidecar.admin_api.service import AdminService
-from parti_sidecar.process.grpc_servers import ApiSettings
 from parti_sidecar.rpc.door_stats import DoorStats
 from parti_sidecar.rpc.doors import Doors
 from parti_sidecar.rpc.tls import Tls
 from tests.certificates import authority, folder
+from tests.parti_sidecar.admin_api.real_member import PARTITIONS, real_member
 from tests.parti_sidecar.api_clients import Client
 from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost, Node
 
-PARTITIONS = 8
 TWO = MemberId(2)
-
-
-def _real_member(host: FakeHost) -> Member:
-    """A member that has restored the host's table; the first one leads."""
-    assert host.table is not None
-    table = host.table
-    members = tuple(table.members)
-    index = table.applied_index
-    snapshot = Snapshot(index, Term(1), ConfState(voters=members[:1]), table.snapshot())
-    member = Member(
-        host.me,
-        MemberSettings(Profile(f"m{host.me}", "")),
-        RestoredState(HardState(Term(1), NO_MEMBER, index), snapshot, index, Term(1)),
-        random_timeout=lambda low, _high: low,
-        nonce=1,
-        wall_unix_ms=lambda: 0,
-    )
-    if host.leader_is == host.me:
-        _lead(member)
-    return member
-
-
-def _lead(member: Member) -> None:
-    """Let the only voter win its election and commit its first entry, and do no more."""
-    member.replica.raw.campaign()
-    now_ms = 0
-    while not member.is_leader:
-        assert now_ms < 10, "no leader"
-        for job in member.turn(now_ms).jobs:
-            member.persisted(job)
-        now_ms += 1
-
-
-@pytest.fixture
-async def cluster() -> AsyncIterator[FakeCluster]:
-    """Two members; the first leads and owns partition 3."""
-    made = FakeCluster(count=2, partitions=PARTITIONS)
-    await made.start(ApiSettings(version="9.9"))
-    made.grant(3, made.nodes[0].host)
-    for node in made.nodes:
-        node.host.member = _real_member(node.host)
-    yield made
-    await made.stop()
-
-
-@pytest.fixture
-def leader(cluster: FakeCluster) -> FakeHost:
-    return cluster.nodes[0].host
-
-
-@pytest.fixture(params=[0, 1], ids=["at the leader", "at another member"])
-async def client(cluster: FakeCluster, request: pytest.FixtureRequest) -> AsyncIterator[Client]:
-    async with Client(cluster.nodes[request.param].bound.admin) as made:
-        yield made
 
 
 async def test_status_is_of_the_member_asked(cluster: FakeCluster) -> None:
@@ -421,7 +360,7 @@ async def test_without_a_leader_views_are_given_and_changes_are_refused(
 ) -> None:
     for node in cluster.nodes:
         node.host.leader_is = NO_MEMBER
-        node.host.member = _real_member(node.host)
+        node.host.member = real_member(node.host)
     async with Client(cluster.nodes[1].bound.admin) as client:
         listed = await client.open("Admin.ListMembers", admin_pb2.ListMembersRequest())
         assert len(listed.members) == 2

@@ -31,11 +31,18 @@ async def test_a_member_that_does_not_answer_stops_a_split(monkeypatch: pytest.M
             await splits.check_workers(run.driver, run.member)
 
 
-async def test_a_member_that_has_met_no_worker_stops_a_split(
+async def test_a_member_that_has_met_no_worker_or_lost_an_old_one_stops_a_split(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with drivers(monkeypatch) as world:
         run = await world.found()
         await until(lambda: len(run.member.table.sessions) == 1)
+        with pytest.raises(PartiError, match="m1 has no worker"):
+            await splits.check_workers(run.driver, run.member)
+        router, worker = run.member.router, run.driver.new_worker_id()
+        router.attach_worker(worker, "old", 1, 1, run.driver.now_ms(), follows_splits=False)
+        with pytest.raises(PartiError, match="the worker of m1 does not follow splits"):
+            await splits.check_workers(run.driver, run.member)
+        router.detach_worker(worker, run.driver.now_ms())
         with pytest.raises(PartiError, match="m1 has no worker"):
             await splits.check_workers(run.driver, run.member)

@@ -1,0 +1,35 @@
+"""Two members that serve the Admin API, and a client of each."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from parti_sidecar.process.grpc_servers import ApiSettings
+from tests.parti_sidecar.admin_api.real_member import PARTITIONS, real_member
+from tests.parti_sidecar.api_clients import Client
+from tests.parti_sidecar.fake_host import FakeCluster, FakeHost
+
+
+@pytest.fixture
+async def cluster() -> AsyncIterator[FakeCluster]:
+    """Two members; the first leads and owns partition 3."""
+    made = FakeCluster(count=2, partitions=PARTITIONS)
+    await made.start(ApiSettings(version="9.9"))
+    made.grant(3, made.nodes[0].host)
+    for node in made.nodes:
+        node.host.member = real_member(node.host)
+    yield made
+    await made.stop()
+
+
+@pytest.fixture
+def leader(cluster: FakeCluster) -> FakeHost:
+    return cluster.nodes[0].host
+
+
+@pytest.fixture(params=[0, 1], ids=["at the leader", "at another member"])
+async def client(cluster: FakeCluster, request: pytest.FixtureRequest) -> AsyncIterator[Client]:
+    async with Client(cluster.nodes[request.param].bound.admin) as made:
+        yield made

@@ -1,0 +1,44 @@
+"""A real member behind a fake host, for the views that read its table and its Raft state."""
+
+from __future__ import annotations
+
+from parti_raft.replica_values import RestoredState
+from parti_raft.types import ConfState, HardState, Snapshot, Term
+from parti_shard.ids import NO_MEMBER
+from parti_shard.leases.own_session import Profile
+from parti_shard.member.member import Member
+from parti_shard.member.settings import MemberSettings
+from tests.parti_sidecar.fake_host import FakeHost
+
+PARTITIONS = 8
+
+
+def real_member(host: FakeHost) -> Member:
+    """A member that has restored the host's table; the first one leads."""
+    assert host.table is not None
+    table = host.table
+    members = tuple(table.members)
+    index = table.applied_index
+    snapshot = Snapshot(index, Term(1), ConfState(voters=members[:1]), table.snapshot())
+    member = Member(
+        host.me,
+        MemberSettings(Profile(f"m{host.me}", "")),
+        RestoredState(HardState(Term(1), NO_MEMBER, index), snapshot, index, Term(1)),
+        random_timeout=lambda low, _high: low,
+        nonce=1,
+        wall_unix_ms=lambda: 0,
+    )
+    if host.leader_is == host.me:
+        _lead(member)
+    return member
+
+
+def _lead(member: Member) -> None:
+    """Let the only voter win its election and commit its first entry, and do no more."""
+    member.replica.raw.campaign()
+    now_ms = 0
+    while not member.is_leader:
+        assert now_ms < 10, "no leader"
+        for job in member.turn(now_ms).jobs:
+            member.persisted(job)
+        now_ms += 1
