@@ -22,6 +22,9 @@ COPY pyproject.toml README.md LICENSE ./
 COPY tools/package_readme.py tools/compiled_wheel.py tools/compile_modules.py tools/
 COPY operator operator
 COPY sidecar sidecar
+COPY sdk/python sdk/python
+COPY cli cli
+COPY common common
 COPY proto proto
 RUN PARTI_COMPILE="$COMPILE" python -m pip wheel --no-cache-dir --no-deps --no-build-isolation \
     --wheel-dir /wheels .

@@ -24,7 +24,7 @@ plugins:
   - mkdocstrings:
       handlers:
         python:
-          paths: [sidecar]
+          paths: [sdk/python]
           options:
             preload_modules: [parti_common]
             heading_level: 3

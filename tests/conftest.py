@@ -49,4 +49,4 @@ def late_answers_count(monkeypatch: pytest.MonkeyPatch) -> None:
 
     A client waits only moments for that answer, then calls the outcome unknown.
     """
-    monkeypatch.setattr("parti._pending.GRACE_S", LATE_S)
+    monkeypatch.setattr("parti._sending.pending.GRACE_S", LATE_S)

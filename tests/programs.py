@@ -21,11 +21,11 @@ from typing import Final
 
 import pytest
 
-from tests import go_client, http_programs
 from tests.kube.testbed.commands import TestbedError, run, say
 from tests.kube.testbed.host import apt_get
 from tests.kube.testbed.layout import cache_folder
-from tests.optional import cannot
+from tests.support import go_client, http_programs
+from tests.support.optional import cannot
 
 REQUIRED: Final = "PARTI_PROGRAMS_REQUIRED"
 BUILD_S: Final = 1_200.0

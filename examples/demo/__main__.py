@@ -12,7 +12,7 @@ from pathlib import Path
 
 from examples.demo.narrator import Narrator
 from examples.demo.story import Story
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 from parti_cli.errors import CliError
 
 _FOLDER = Path(".parti/demo")

@@ -14,8 +14,8 @@ from examples.demo.moves import TableWatcher, wait_until
 from examples.demo.narrator import Narrator
 from examples.demo.recorder import faults, read_stays
 from examples.demo.traffic import Traffic
-from parti_cli.devcluster import DevCluster
-from parti_cli.members import list_members
+from parti_cli.dev.cluster import DevCluster
+from parti_cli.params.members import list_members
 from parti_proto import admin_pb2
 
 MEMBERS = 3

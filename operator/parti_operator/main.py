@@ -19,10 +19,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from parti_common.extras import why_not_imported
-from parti_common.grpc_environment import grpc_environment
 from parti_common.logs import event, set_up_logs
-from parti_operator.config import ConfigError, OperatorConfig, load_config
-from parti_operator.failpoints import VARIABLE, FailpointError, Failpoints
+from parti_common.net.grpc_environment import grpc_environment
+from parti_operator.process.config import ConfigError, OperatorConfig, load_config
+from parti_operator.reconcile.failpoints import VARIABLE, FailpointError, Failpoints
 
 EXIT_FAILED = 1
 EXIT_CANNOT_START = 2
@@ -67,13 +67,13 @@ def _ensure_home() -> None:
 
 async def _live(config: OperatorConfig, failpoints: Failpoints, environ: Mapping[str, str]) -> int:
     # Imported when the settings are known to be good: help and complaints come at once.
-    from parti_operator.access import KubeConfigError  # noqa: PLC0415
-    from parti_operator.identities import Identities  # noqa: PLC0415
-    from parti_operator.kube import connect  # noqa: PLC0415
-    from parti_operator.lifecycle import AddressTakenError, Operator, Outside  # noqa: PLC0415
+    from parti_operator.admin_client import GrpcSidecars  # noqa: PLC0415
+    from parti_operator.kube.client import connect  # noqa: PLC0415
+    from parti_operator.kube.credentials import KubeConfigError  # noqa: PLC0415
     from parti_operator.metrics import Metrics  # noqa: PLC0415
+    from parti_operator.pki.identities import Identities  # noqa: PLC0415
     from parti_operator.plan import plan, refuse  # noqa: PLC0415
-    from parti_operator.sidecars import GrpcSidecars  # noqa: PLC0415
+    from parti_operator.process.lifecycle import AddressTakenError, Operator, Outside  # noqa: PLC0415
 
     metrics = Metrics()
     try:

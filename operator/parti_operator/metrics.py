@@ -25,10 +25,10 @@ from prometheus_client import (
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from parti_operator import kube_api as api
 from parti_operator.actions import Action
-from parti_operator.cache import ClusterKey
-from parti_operator.sidecars import FAILURES, METHODS
+from parti_operator.admin_client import FAILURES, METHODS
+from parti_operator.kube import api
+from parti_operator.kube.cache import ClusterKey
 
 _PASS_SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0)
 _CHILDREN = (

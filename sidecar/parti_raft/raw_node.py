@@ -37,7 +37,6 @@ from collections.abc import Sequence
 from parti_raft.confchange import ConfChange, as_v2, encode_conf_change
 from parti_raft.config import LOCAL_TARGETS, Config
 from parti_raft.core import Core
-from parti_raft.elections import start_election
 from parti_raft.errors import (
     DropReason,
     LocalMessageError,
@@ -45,10 +44,11 @@ from parti_raft.errors import (
     UnknownPeerError,
 )
 from parti_raft.invariants import check_invariants
-from parti_raft.leader import report_snapshot, report_unreachable
-from parti_raft.membership import apply_conf_change
+from parti_raft.roles.elections import start_election
+from parti_raft.roles.leader import report_snapshot, report_unreachable
+from parti_raft.roles.membership import apply_conf_change
+from parti_raft.roles.stepping import step, tick
 from parti_raft.status import BasicStatus, Status, basic_status, status
-from parti_raft.stepping import step, tick
 from parti_raft.storage import LogStorage
 from parti_raft.storage_messages import (
     storage_append,

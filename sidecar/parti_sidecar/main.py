@@ -26,8 +26,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from parti_common.extras import why_not_imported
-from parti_common.grpc_environment import grpc_environment
 from parti_common.logs import event, set_up_logs
+from parti_common.net.grpc_environment import grpc_environment
 from parti_common.version import VERSION
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.config.sources import ConfigError, dump_config, load_config, parse_arguments
@@ -37,7 +37,7 @@ from parti_sidecar.storage.base import CorruptState, Storage, StorageError, Stor
 
 if TYPE_CHECKING:
     from parti_sidecar.process.supervisor import Supervisor
-    from parti_sidecar.rpc.tls import Tls
+    from parti_sidecar.tls.reloading import Tls
 
 CLOSE_S = 1.0
 EXIT_FAILED = 1
@@ -103,8 +103,8 @@ def _run_on_disk(config: SidecarConfig, force_new_quorum: str) -> int:
 
     for name, value in grpc_environment().items():
         os.environ.setdefault(name, value)
-    from parti_common.credentials import CredentialsError  # noqa: PLC0415
-    from parti_sidecar.rpc.tls import Tls  # noqa: PLC0415
+    from parti_common.net.credentials import CredentialsError  # noqa: PLC0415
+    from parti_sidecar.tls.reloading import Tls  # noqa: PLC0415
 
     try:
         tls = Tls(Path(config.tls_dir)) if config.tls_dir else None
@@ -133,7 +133,7 @@ def _close(storage: Storage) -> None:
 def _run_process(
     config: SidecarConfig, storage: Storage, stored: StoredState, tls: Tls | None
 ) -> int:
-    from parti_common.grpc_transport import BindError  # noqa: PLC0415
+    from parti_common.net.grpc_transport import BindError  # noqa: PLC0415
     from parti_shard.errors import ClusterTooNewError  # noqa: PLC0415
     from parti_sidecar.driver.driver import Driver  # noqa: PLC0415
     from parti_sidecar.http_api.server import HttpBindError  # noqa: PLC0415

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 from tests.programs import program
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import uvloop
 
-from parti_cli.devcluster import Part
+from parti_cli.dev.cluster import Part
 from tests.bench import feed_rate
 from tests.feeds import large
 from tests.feeds.run import MAY_REPEAT, Run, under_load

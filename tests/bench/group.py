@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from parti_common.grpc_environment import grpc_environment
+from parti_common.net.grpc_environment import grpc_environment
 from tests.bench.stats import Load
 
 Process = subprocess.Popen[str]

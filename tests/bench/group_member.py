@@ -20,12 +20,12 @@ from typing import Any
 import uvloop
 
 from parti_common.clocks import lease_clock_ms
-from parti_common.grpc_transport import bind, make_server, split_address
+from parti_common.net.grpc_transport import bind, make_server, split_address
 from parti_proto import peer_pb2
 from parti_raft.codec import decode_message, encode_message
 from parti_raft.confchange import ConfChange
-from parti_raft.replica import Replica
-from parti_raft.replica_values import PersistJob, ReplicaLimits, RestoredState
+from parti_raft.replica.replica import Replica
+from parti_raft.replica.values import PersistJob, ReplicaLimits, RestoredState
 from parti_raft.types import ConfState, HardState, LogIndex, MemberId, Message, Snapshot, Term
 from parti_shard.errors import Failure
 from parti_shard.member.effects import Effects

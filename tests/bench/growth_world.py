@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from parti_raft.replica_values import PersistJob, RestoredState
+from parti_raft.replica.values import PersistJob, RestoredState
 from parti_raft.types import ConfState, HardState, LogIndex, Snapshot, Term
 from parti_shard.ids import MemberId, WorkerId
 from parti_shard.leases.own_session import Profile

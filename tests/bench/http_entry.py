@@ -17,8 +17,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from parti_cli.devcluster import DevCluster, Part
-from parti_cli.devstate import Addresses
+from parti_cli.dev.cluster import DevCluster, Part
+from parti_cli.dev.state import Addresses
 from tests.process.http_workers.servers import PATIENT, ask
 from tests.programs import program
 from tests.released.programs import TODAY, Programs, released

@@ -9,8 +9,8 @@ from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
 
-from parti_cli.devcluster import DevCluster
-from parti_cli.launching import SIDECAR_COMMAND
+from parti_cli.dev.cluster import DevCluster
+from parti_cli.dev.launching import SIDECAR_COMMAND
 from parti_shard.ids import NO_MEMBER, MemberId, PartitionId
 from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.policy import Strategy

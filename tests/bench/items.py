@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 import parti
-from parti_cli.devcluster import Part
+from parti_cli.dev.cluster import Part
 from parti_proto import admin_pb2, app_pb2
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.placement.strategies import Problem, place

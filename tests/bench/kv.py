@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import parti
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 from tests.bench.stats import Load
 
 KEYS = 10_000

@@ -15,7 +15,7 @@ from pathlib import Path
 import grpc
 
 import parti
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 from parti_proto import app_pb2, app_pb2_grpc
 from tests.bench.stats import Load
 

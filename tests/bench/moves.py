@@ -21,7 +21,7 @@ from pathlib import Path
 import uvloop
 
 import parti
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 from parti_proto import admin_pb2
 from tests.bench.stats import Pauses
 

@@ -18,7 +18,7 @@ import aiohttp
 from opentelemetry import context, trace
 
 from parti import Client, Message, Outgoing, Worker
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 from parti_sidecar.tracing.exporter import EVERY_S
 from tests.process.watching.collector import running_collector
 from tests.process.world import eventually

@@ -5,10 +5,10 @@ from __future__ import annotations
 import helm_python
 import pytest
 
-from parti_operator.config import load_config
 from parti_operator.injection.server import PATH
-from parti_operator.kube_api import WEBHOOKS
+from parti_operator.kube.api import WEBHOOKS
 from parti_operator.names import SEND_TO_ANNOTATION
+from parti_operator.process.config import load_config
 from tests.charts import chart, crd
 
 ON = chart.MATRIX["injection"]

@@ -13,7 +13,7 @@ from typing import Any
 
 import jsonschema
 
-from parti_operator.kube_api import (
+from parti_operator.kube.api import (
     NETWORK_POLICY,
     NODE,
     PARTI_CLUSTER,

@@ -18,7 +18,7 @@ from parti_shard.errors import Reason
 from parti_sidecar.metrics.catalog import CATALOG
 from tests.charts import chart, crd
 from tests.parti_operator.plan.looks import NOW_MS, observed
-from tests.tidy_rules import anchors
+from tests.repo.tidy_rules import anchors
 from tools import dashboards
 from tools.render_manifests import Object
 

@@ -12,8 +12,8 @@ import pytest
 import yaml
 
 from parti_common.version import VERSION
-from parti_operator.config import load_config
 from parti_operator.names import NAME_LABEL, OPERATOR
+from parti_operator.process.config import load_config
 from tests.charts import chart
 from tests.parti_operator.kubernetes_schemas import KUBERNETES, validate
 from tools import chart_values

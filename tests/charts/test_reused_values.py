@@ -10,9 +10,9 @@ import helm_python
 import pytest
 import yaml
 
-from parti_operator.config import load_config
-from tests.optional import cannot
+from parti_operator.process.config import load_config
 from tests.released.programs import BASELINE, REQUIRED, missing_history, released_tree
+from tests.support.optional import cannot
 from tools.render_manifests import CHART, NAMESPACE, RELEASE
 
 

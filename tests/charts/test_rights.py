@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from parti_operator.children import children
-from parti_operator.kube_api import KINDS, LEASE, NODE, PARTI_CLUSTER
+from parti_operator.kube.api import KINDS, LEASE, NODE, PARTI_CLUSTER
 from tests.charts import chart
 from tests.charts.rights import ROLE_KINDS, Right, operator_rights, rights_of
 from tests.parti_operator.samples import minimal

@@ -25,7 +25,7 @@ from parti_operator.spec import parse
 from tests.charts import crd
 from tests.parti_operator import kubernetes_schemas
 from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
-from tests.postgres import running_postgres
+from tests.support.postgres import running_postgres
 
 ROOT = Path(__file__).parents[2]
 

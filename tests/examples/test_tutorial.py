@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 from tests.manual.pages import DOCS, ROOT, blocks
 from tests.manual.terminal import follow
 

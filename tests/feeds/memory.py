@@ -11,7 +11,7 @@ from typing import Any
 import parti
 from parti.feeds import Feed, FeedMessage, Gap, Record, Source
 from parti.testing import FakeSidecar
-from parti_common.checkpoints import PREFIX, Checkpoint, checkpoint_of, current, slot_of
+from parti_common.formats.checkpoints import PREFIX, Checkpoint, checkpoint_of, current, slot_of
 from tests.feeds.database import Database
 from tests.process.world import eventually
 

@@ -14,8 +14,8 @@ from typing import Any
 from unittest.mock import patch
 
 from parti.nats import NatsStream
-from parti_cli import launching
-from parti_cli.devcluster import Part
+from parti_cli.dev import launching
+from parti_cli.dev.cluster import Part
 from parti_proto import app_pb2
 from tests.feeds.commands import parti_command
 from tests.feeds.ledger import Ledger, Tally

@@ -20,7 +20,7 @@ from redis.asyncio import Redis
 
 from parti.nats import prepare, stream_config
 from parti.nats._server import Server
-from parti_cli import tether
+from parti_cli.lock import exec_child as tether
 from tests.feeds.sources import source_of
 from tests.process.ports import HOST, claimed_base_port
 from tests.process.world import eventually

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from parti_cli.devcluster import Part
+from parti_cli.dev.cluster import Part
 from tests.bench import feed_rate
 from tests.feeds import large
 from tests.feeds.ledger import Tally

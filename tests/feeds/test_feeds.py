@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 import parti
-from parti._kv import Kv
+from parti._kv.client import Kv
 from parti.feeds import Feed, FeedMessage, Record, SourceError
 from parti.feeds._commits import interval_s
 from parti.testing import FakeSidecar
-from parti_common.checkpoints import Checkpoint
+from parti_common.formats.checkpoints import Checkpoint
 from parti_proto import app_pb2
 from tests.feeds.memory import Memory, Seen, checkpoints, stored
 from tests.process.world import eventually

@@ -17,13 +17,13 @@ from typing import NoReturn
 
 import pytest
 
-from tests import optional
 from tests.kube import parti_images
 from tests.kube.parti_images import Images
 from tests.kube.testbed import host, layout, programs
 from tests.kube.testbed.kubectl import Kubectl
 from tests.kube.testbed.layout import Folders
 from tests.kube.testbed.testbed import Testbed
+from tests.support import optional
 
 GIVEN = "PARTI_KUBECONFIG"
 GIVEN_IMAGES = "PARTI_KUBE_IMAGES"

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from parti_operator import names
-from parti_operator.kube_api import Object
+from parti_operator.kube.api import Object
 from tests.kube.testbed.commands import TestbedError, wait_for
 from tests.kube.testbed.kubectl import Kubectl
 

@@ -14,10 +14,7 @@ from typing import Any
 import pytest
 
 from parti_operator import names
-from parti_operator.cache import Cache, ClusterKey
-from parti_operator.election import Election, ElectionTimes
-from parti_operator.kube import Kube, connect
-from parti_operator.kube_api import (
+from parti_operator.kube.api import (
     CONFIG_MAP,
     DISRUPTION_BUDGET,
     LEASE,
@@ -27,8 +24,11 @@ from parti_operator.kube_api import (
     KubeError,
     Object,
 )
-from parti_operator.resync import Resync
-from parti_operator.watching import Watches
+from parti_operator.kube.cache import Cache, ClusterKey
+from parti_operator.kube.client import Kube, connect
+from parti_operator.kube.leader_election import Election, ElectionTimes
+from parti_operator.kube.resync import Resync
+from parti_operator.kube.watches import Watches
 from tests.kube.clusters import Cluster
 from tests.kube.operator_objects import (
     chart_operator_stopped,

@@ -10,6 +10,8 @@ from functools import cache
 from itertools import groupby
 from pathlib import Path
 
+from tests.support.layout import SOURCE_FOLDERS
+
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 PAGES = [
@@ -78,7 +80,7 @@ def commands_in_prose(text: str) -> list[list[str]]:
 def product_strings() -> str:
     """The product's string literals but its docstrings, a line each; … is a formatted value."""
     found = []
-    for path in (*ROOT.glob("sidecar/**/*.py"), *ROOT.glob("operator/**/*.py")):
+    for path in (path for folder in SOURCE_FOLDERS for path in ROOT.glob(f"{folder}/**/*.py")):
         docstrings = set()
         for node in ast.walk(ast.parse(path.read_bytes())):
             if isinstance(node, ast.Expr):

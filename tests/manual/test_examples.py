@@ -15,7 +15,7 @@ import pytest
 
 import parti
 from parti.testing import FakeSidecar
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 from tests.kube.scenarios.console import commands, difference
 from tests.manual.pages import DOCS, ROOT, blocks, written
 from tests.manual.terminal import follow, type_in

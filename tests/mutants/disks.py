@@ -13,7 +13,7 @@ _STEPS: Final = "tests/parti_sidecar/storage/test_steps.py::test_"
 _WRITER: Final = "tests/parti_sidecar/storage/test_writer.py::test_"
 _ADDRESS_BOOK: Final = "tests/parti_sidecar/peer_api/test_address_book.py::test_"
 _BEGINNINGS: Final = "tests/parti_sidecar/membership/test_initial_state.py::test_"
-_DOUBLES: Final = "tests/parti_sidecar/peer_api/test_doubles.py::test_"
+_DOUBLES: Final = "tests/parti_sidecar/peer_api/test_duplicate_identity.py::test_"
 _OPENING: Final = "tests/parti_sidecar/process/test_open_data_dir.py::test_"
 _POWER_CUT: Final = "tests/parti_sidecar/storage/test_power_cut.py::test_"
 _DRIVER: Final = "tests/parti_sidecar/driver/test_driver.py::test_"
@@ -144,7 +144,7 @@ DISKS: Final = (
     Mutant(
         "copy-of-a-member-believed",
         "two processes vote as one member",
-        "parti_sidecar/peer_api/doubles.py",
+        "parti_sidecar/peer_api/duplicate_identity.py",
         "Doubles.refuse",
         "if await self._run_at(known, member) not in (0, run):",
         "if await self._run_at(known, member) == run:",

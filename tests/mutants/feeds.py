@@ -14,7 +14,7 @@ FEEDS: Final = (
     Mutant(
         "record-after-its-epoch",
         "a record starts because there is a lease, although its epoch is over",
-        "parti/_lanes.py",
+        "parti/_serving/lanes.py",
         "Runners._run_offered",
         "if assignment.ending:",
         "if assignment.released:",
@@ -50,7 +50,7 @@ FEEDS: Final = (
     Mutant(
         "records-in-lanes-of-their-own",
         "a record runs beside a direct message of its key",
-        "parti/_assignments.py",
+        "parti/_serving/assignments.py",
         "Tenure.lane_name",
         "return None",
         "return 0",
@@ -59,7 +59,7 @@ FEEDS: Final = (
     Mutant(
         "key-in-two-partitions",
         "a direct message runs in another partition than the records of its key",
-        "parti/feeds/_meeting.py",
+        "parti/feeds/_key_routing.py",
         "refusal",
         "if partition == message.partition:",
         "if partition >= 0:",

@@ -6,7 +6,7 @@ from typing import Final
 
 from tests.mutants.mutant import Mutant
 
-_SIDECAR_CLOCK: Final = "tests/parti/test_sidecar_clock.py::test_"
+_SIDECAR_CLOCK: Final = "tests/parti/_serving/test_sidecar_clock.py::test_"
 _GATE: Final = "tests/parti_shard/owner/test_gate.py::test_"
 _GUARDS: Final = "tests/parti_shard/test_guards.py::test_"
 _LEADERSHIP: Final = "tests/parti_shard/leader/test_leadership.py::test_"
@@ -20,7 +20,7 @@ LEASES: Final = (
     Mutant(
         "lease-by-another-clock",
         "a worker takes the end of a lease for a moment of its own boot clock",
-        "parti/_sidecar_clock.py",
+        "parti/_serving/sidecar_clock.py",
         "SidecarClock.here",
         "if self._is_ours or not theirs_ms:",
         "if theirs_ms:",
@@ -339,11 +339,13 @@ LEASES: Final = (
     Mutant(
         "follows-in-vain",
         "a learner goes on believing in a leader that is silent",
-        "parti_raft/leader_watch.py",
+        "parti_raft/replica/leader_watch.py",
         "LeaderWatch.tick",
         "if lost or raw.follows_in_vain:",
         "if lost:",
-        ("tests/parti_raft/test_leader_watch.py::test_a_learner_forgets_a_leader_that_is_silent",),
+        (
+            "tests/parti_raft/replica/test_leader_watch.py::test_a_learner_forgets_a_leader_that_is_silent",
+        ),
     ),
     Mutant(
         "asks-only-a-leader",

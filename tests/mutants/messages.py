@@ -10,7 +10,7 @@ from tests.mutants.mutant import Mutant
 
 _ORIGIN: Final = "tests/parti_shard/origin/test_origin.py::test_"
 _ORIGIN_FAILURES: Final = "tests/parti_shard/origin/test_origin_failures.py::test_"
-_CHAIN: Final = "tests/parti/test_chain.py::test_"
+_CHAIN: Final = "tests/parti/_context/test_call_chain.py::test_"
 _STREAM_ENDS: Final = "tests/parti_sidecar/app_api/test_stream_ends.py::test_"
 _OWNER: Final = "tests/parti_shard/owner/test_owner.py::test_"
 _OWNER_WORKER: Final = "tests/parti_shard/owner/test_owner_worker.py::test_"
@@ -223,7 +223,7 @@ MESSAGES: Final = (
     Mutant(
         "circle-run-by-the-worker",
         "beside an old sidecar a message waits for the handler that awaits it",
-        "parti/_assignments.py",
+        "parti/_serving/assignments.py",
         "Assignments.deliver",
         "if chain and self._waits_for(message):",
         "if not chain and self._waits_for(message):",
@@ -232,7 +232,7 @@ MESSAGES: Final = (
     Mutant(
         "bad-frame-denies-the-good-ones",
         "a stream ends with 'not executed' though messages before ran",
-        "parti_wire/frame_stream.py",
+        "parti_common/streams/frame_stream.py",
         "FrameStream._fail",
         "if self.served and _claims_too_much(detail):",
         "if not self.served and _claims_too_much(detail):",

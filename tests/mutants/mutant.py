@@ -10,6 +10,8 @@ import ast
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.layout import source_path
+
 
 class StaleMutantError(Exception):
     """The line to change is not there exactly once: the table has to follow the code."""
@@ -36,8 +38,7 @@ class Mutant:
     @property
     def path(self) -> Path:
         """The file to change, relative to the root of the tree."""
-        room = "operator" if self.file.startswith("parti_operator/") else "sidecar"
-        return Path(room) / self.file
+        return source_path(self.file)
 
     def applied(self, source: str) -> str:
         """The source with the line changed. Raises StaleMutantError."""

@@ -25,7 +25,7 @@ OPERATING: Final = (
     Mutant(
         "half-a-quorum",
         "a voter may go although only half of all would be left",
-        "parti_operator/plan/look.py",
+        "parti_operator/plan/cluster_state.py",
         "Look.keeps_quorum_without",
         "return alive * 2 > len(voters)",
         "return alive * 2 >= len(voters)",
@@ -34,7 +34,7 @@ OPERATING: Final = (
     Mutant(
         "ended-voter-counts",
         "a voter whose sidecar has ended counts as alive",
-        "parti_operator/plan/look.py",
+        "parti_operator/plan/cluster_state.py",
         "Look.keeps_quorum_without",
         "alive = sum(1 for m in voters if m.member_id in answering and self.is_alive(m))",
         "alive = sum(1 for m in voters if m.member_id not in ids and self.is_alive(m))",
@@ -43,7 +43,7 @@ OPERATING: Final = (
     Mutant(
         "half-a-rest",
         "a member is removed although the rest has no live majority",
-        "parti_operator/plan/look.py",
+        "parti_operator/plan/cluster_state.py",
         "Look.rest_is_live_majority",
         "return sum(1 for m in rest if self.is_alive(m)) * 2 > len(rest)",
         "return sum(1 for m in rest if self.is_alive(m)) * 2 >= len(rest)",
@@ -52,7 +52,7 @@ OPERATING: Final = (
     Mutant(
         "heir-that-lags",
         "leadership goes to a member that has yet to catch up",
-        "parti_operator/plan/look.py",
+        "parti_operator/plan/cluster_state.py",
         "Look.heir",
         "and m.caught_up",
         "and m.member_id",
@@ -379,7 +379,7 @@ OPERATING: Final = (
     Mutant(
         "another-pod-begins",
         "a pod of the same name is told to begin in place of the recorded one",
-        "parti_operator/act.py",
+        "parti_operator/reconcile/act.py",
         "Actor._tell_pod",
         "if known.get(action.pod) != action.pod_uid:",
         "if action.pod not in known:",
@@ -388,7 +388,7 @@ OPERATING: Final = (
     Mutant(
         "acts-without-the-lease",
         "an operator acts although another one may lead by now",
-        "parti_operator/act.py",
+        "parti_operator/reconcile/act.py",
         "Actor._carry_out",
         "if allowed_ms <= 0:",
         "if allowed_ms < 0:",
@@ -397,7 +397,7 @@ OPERATING: Final = (
     Mutant(
         "taken-over-by-force",
         "a child that somebody else has just made is taken over",
-        "parti_operator/act.py",
+        "parti_operator/reconcile/act.py",
         "Actor._apply_child",
         "live = await self._kube.apply(child, force=key in look.observed.children)",
         "live = await self._kube.apply(child, force=True)",
@@ -406,7 +406,7 @@ OPERATING: Final = (
     Mutant(
         "lease-counted-from-the-answer",
         "a holder of the lease acts longer than others wait",
-        "parti_operator/election.py",
+        "parti_operator/kube/leader_election.py",
         "Election._try",
         "self._renewed_at_ms = began_ms",
         "self._renewed_at_ms = self._clock_ms()",
@@ -415,7 +415,7 @@ OPERATING: Final = (
     Mutant(
         "lease-taken-early",
         "the lease is taken although its holder may still act",
-        "parti_operator/election.py",
+        "parti_operator/kube/leader_election.py",
         "Election._is_free",
         "return self._clock_ms() - self._seen_at_ms >= self._times.lease_ms",
         "return self._clock_ms() - self._seen_at_ms >= self._times.retry_ms",
@@ -424,7 +424,7 @@ OPERATING: Final = (
     Mutant(
         "status-of-another-spec",
         "a status is written over what was planned for an older spec",
-        "parti_operator/statuses.py",
+        "parti_operator/reconcile/statuses.py",
         "Statuses.patch",
         'precondition = {key: metadata[key] for key in ("uid", "resourceVersion")}',
         'precondition = {key: metadata[key] for key in ("uid",)}',

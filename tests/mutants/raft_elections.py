@@ -8,12 +8,12 @@ from typing import Final
 
 from tests.mutants.mutant import Mutant
 
-_ELECTIONS: Final = "tests/parti_raft/test_elections.py::test_"
+_ELECTIONS: Final = "tests/parti_raft/roles/test_elections.py::test_"
 _GUARDS: Final = "tests/parti_raft/test_guards.py::test_"
 _LOGS: Final = "tests/parti_raft/test_logs.py::test_"
-_LEADER_WATCH: Final = "tests/parti_raft/test_leader_watch.py::test_"
-_MEMBERSHIP: Final = "tests/parti_raft/test_membership.py::test_"
-_REPLICA: Final = "tests/parti_raft/test_replica.py::test_"
+_LEADER_WATCH: Final = "tests/parti_raft/replica/test_leader_watch.py::test_"
+_MEMBERSHIP: Final = "tests/parti_raft/roles/test_membership.py::test_"
+_REPLICA: Final = "tests/parti_raft/replica/test_replica.py::test_"
 _TRANSFER_AND_READS: Final = "tests/parti_raft/test_transfer_and_reads.py::test_"
 
 RAFT_ELECTIONS: Final = (
@@ -56,7 +56,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "second-vote",
         "a member votes for a second candidate of the same term",
-        "parti_raft/elections.py",
+        "parti_raft/roles/elections.py",
         "on_vote_request",
         "or (core.vote == NO_MEMBER and core.leader == NO_MEMBER)",
         "or core.leader == NO_MEMBER",
@@ -66,7 +66,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "votes-of-earlier-terms",
         "answers of an earlier term count",
-        "parti_raft/stepping.py",
+        "parti_raft/roles/stepping.py",
         "step",
         "if term < core.term:",
         "if term < 0:",
@@ -106,7 +106,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "vote-for-any-log",
         "a voter does not look at the candidate's log",
-        "parti_raft/elections.py",
+        "parti_raft/roles/elections.py",
         "on_vote_request",
         "if not may_vote or not core.log.is_up_to_date(message.index, message.log_term):",
         "if not may_vote:",
@@ -126,7 +126,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "campaign-with-old-members",
         "a member campaigns with a committed change not applied",
-        "parti_raft/elections.py",
+        "parti_raft/roles/elections.py",
         "start_campaign",
         "if core.role is Role.LEADER or not core.promotable or _has_unapplied_conf_change(core):",
         "if core.role is Role.LEADER or not core.promotable:",
@@ -136,7 +136,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "no-pre-vote",
         "a member that hears nothing raises the term",
-        "parti_raft/elections.py",
+        "parti_raft/roles/elections.py",
         "start_election",
         "start_campaign(core, Campaign.PRE_ELECTION if core.config.pre_vote else Campaign.ELECTION)",
         "start_campaign(core, Campaign.ELECTION)",
@@ -149,7 +149,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "live-leader-disturbed",
         "votes are granted although the leader lives",
-        "parti_raft/elections.py",
+        "parti_raft/roles/elections.py",
         "in_leader_lease",
         "and core.election_elapsed < core.config.election_tick",
         "and core.election_elapsed < 0",
@@ -162,7 +162,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "no-check-quorum",
         "a leader without a quorum leads on",
-        "parti_raft/leader.py",
+        "parti_raft/roles/leader.py",
         "check_quorum",
         "if not core.tracker.quorum_active():",
         "if not core.tracker.progress:",
@@ -175,7 +175,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "pre-vote-raises-term",
         "a pre-vote raises the term of who is asked",
-        "parti_raft/stepping.py",
+        "parti_raft/roles/stepping.py",
         "_admit_later_term",
         "if kind is MessageType.PRE_VOTE:",
         "if kind is MessageType.PROP:",
@@ -185,7 +185,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "stuck-leader-untold",
         "a leader of an earlier term is not told of the later one",
-        "parti_raft/stepping.py",
+        "parti_raft/roles/stepping.py",
         "_on_earlier_term",
         "if pre_voting and kind in (MessageType.HEARTBEAT, MessageType.APP):",
         "if pre_voting and kind is MessageType.SNAP:",
@@ -195,7 +195,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "pre-vote-resets-timer",
         "a granted pre-vote resets the timer and takes the vote",
-        "parti_raft/elections.py",
+        "parti_raft/roles/elections.py",
         "on_vote_request",
         "if not is_pre_vote:",
         "if may_vote:",
@@ -208,7 +208,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "pre-vote-of-own-term",
         "a granted pre-vote names the voter's term",
-        "parti_raft/elections.py",
+        "parti_raft/roles/elections.py",
         "on_vote_request",
         "answer(core, message, message.term, reject=False)",
         "answer(core, message, core.term or message.term, reject=False)",
@@ -231,7 +231,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "transfer-to-an-old-log",
         "leadership is handed to a member that is behind",
-        "parti_raft/leader.py",
+        "parti_raft/roles/leader.py",
         "on_transfer_leader",
         "if progress.match_index == core.log.last_index():",
         "if progress.match_index >= 0:",
@@ -241,7 +241,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "transfer-never-ends",
         "a transfer that failed blocks the leader for ever",
-        "parti_raft/stepping.py",
+        "parti_raft/roles/stepping.py",
         "_tick_leader",
         "core.transferee = NO_MEMBER",
         "core.transferee = core.transferee",
@@ -254,7 +254,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "transfer-takes-proposals",
         "proposals are taken during a transfer",
-        "parti_raft/leader.py",
+        "parti_raft/roles/leader.py",
         "on_propose",
         "if core.transferee != NO_MEMBER:",
         "if core.transferee == core.id:",
@@ -267,7 +267,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "transfer-to-the-removed",
         "a transfer waits for a member that was removed",
-        "parti_raft/membership.py",
+        "parti_raft/roles/membership.py",
         "_adjust_leader",
         "if core.transferee not in core.tracker.configuration.all_voters:",
         "if core.transferee == core.id:",
@@ -277,7 +277,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "split-vote-waits",
         "after a split vote both candidates wait for a whole election timeout",
-        "parti_raft/elections.py",
+        "parti_raft/roles/elections.py",
         "_end_split_vote",
         "soon = core.election_elapsed + SPLIT_VOTE_TICKS",
         "soon = core.election_timeout",
@@ -286,7 +286,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "split-vote-again",
         "after a split vote both candidates try again at the same time",
-        "parti_raft/elections.py",
+        "parti_raft/roles/elections.py",
         "_end_split_vote",
         "if core.id > rival:",
         "if core.id:",
@@ -295,7 +295,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "silence-is-enough",
         "a follower gives its leader up as soon as a heartbeat is late",
-        "parti_raft/leader_watch.py",
+        "parti_raft/replica/leader_watch.py",
         "LeaderWatch.tick",
         "lost = raw.silent_ticks >= self._silent_ticks and self._unreached_at >= heard_at",
         "lost = raw.silent_ticks >= self._silent_ticks",
@@ -307,7 +307,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "a-loss-is-enough",
         "a follower gives its leader up as soon as a message to it is lost",
-        "parti_raft/leader_watch.py",
+        "parti_raft/replica/leader_watch.py",
         "LeaderWatch.tick",
         "lost = raw.silent_ticks >= self._silent_ticks and self._unreached_at >= heard_at",
         "lost = self._unreached_at >= heard_at",
@@ -316,7 +316,7 @@ RAFT_ELECTIONS: Final = (
     Mutant(
         "dead-leader-awaited",
         "the followers of a leader that died wait for their election timeout",
-        "parti_raft/leader_watch.py",
+        "parti_raft/replica/leader_watch.py",
         "LeaderWatch.tick",
         "if lost:",
         "if False:",

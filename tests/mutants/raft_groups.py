@@ -7,16 +7,16 @@ from typing import Final
 from tests.mutants.mutant import Mutant
 
 _GUARDS: Final = "tests/parti_raft/test_guards.py::test_"
-_MEMBERSHIP: Final = "tests/parti_raft/test_membership.py::test_"
+_MEMBERSHIP: Final = "tests/parti_raft/roles/test_membership.py::test_"
 _QUORUM_AND_PROGRESS: Final = "tests/parti_raft/test_quorum_and_progress.py::test_"
-_REPLICA: Final = "tests/parti_raft/test_replica.py::test_"
+_REPLICA: Final = "tests/parti_raft/replica/test_replica.py::test_"
 _TRANSFER_AND_READS: Final = "tests/parti_raft/test_transfer_and_reads.py::test_"
 
 RAFT_GROUPS: Final = (
     Mutant(
         "vote-before-write",
         "the replica tells a vote before it is on disk",
-        "parti_raft/replica.py",
+        "parti_raft/replica/replica.py",
         "Replica._is_new_vote",
         "if state is None or (state.term, state.vote) == self._voted:",
         "if state is None or self._voted:",
@@ -47,7 +47,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "two-changes",
         "a second membership change is admitted beside the first",
-        "parti_raft/leader.py",
+        "parti_raft/roles/leader.py",
         "_admit_conf_changes",
         "fits = pending <= core.log.applied and joint == leaves_joint",
         "fits = joint == leaves_joint",
@@ -97,7 +97,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "snapshot-keeps-members",
         "a snapshot does not bring its configuration to the core",
-        "parti_raft/follower.py",
+        "parti_raft/roles/follower.py",
         "_restore",
         "restore(core.tracker, log.last_index(), state)",
         "restore(core.tracker, log.last_index(), core.storage.initial_state()[1])",
@@ -107,7 +107,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "snapshot-keeps-conf-state",
         "the replica reports the old configuration after a snapshot",
-        "parti_raft/replica.py",
+        "parti_raft/replica/replica.py",
         "Replica._install",
         "self.conf_state = snapshot.conf_state",
         "self.conf_state = self.conf_state",
@@ -117,7 +117,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "entries-without-their-commit",
         "entries reach the disk without the commit index known before them",
-        "parti_raft/replica.py",
+        "parti_raft/replica/replica.py",
         "Replica._persist",
         "state = self._unwritten",
         "state = None",
@@ -127,7 +127,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "read-before-own-commit",
         "a new leader answers reads before its own first commit",
-        "parti_raft/reads.py",
+        "parti_raft/roles/reads.py",
         "on_read_index",
         "if not core.committed_in_term:",
         "if core.term == 0:",
@@ -157,7 +157,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "read-without-quorum",
         "reads are answered without asking anybody",
-        "parti_raft/reads.py",
+        "parti_raft/roles/reads.py",
         "_confirm",
         "if core.tracker.is_singleton or core.config.read_only_option is "
         "ReadOnlyOption.LEASE_BASED:",
@@ -189,7 +189,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "lease-forgotten",
         "a follower under a lease forgets its leader",
-        "parti_raft/follower.py",
+        "parti_raft/roles/follower.py",
         "on_forget_leader",
         "if core.config.read_only_option is not ReadOnlyOption.LEASE_BASED:",
         "if core.config.read_only_option is not None:",
@@ -209,7 +209,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "applied-twice",
         "a restart applies what the snapshot holds",
-        "parti_raft/replica.py",
+        "parti_raft/replica/replica.py",
         "Replica._config",
         "applied=self.applied_index,",
         "applied=LogIndex(0),",
@@ -219,7 +219,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "entry-batch-drops-last",
         "an entry at its limit loses a command",
-        "parti_raft/replica.py",
+        "parti_raft/replica/replica.py",
         "Replica._take_waiting",
         "if room < 0 and tags:",
         "if room < 0 and tags and waiting.popleft():",
@@ -229,7 +229,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "removed-leader-stays",
         "a leader that was removed leads on",
-        "parti_raft/membership.py",
+        "parti_raft/roles/membership.py",
         "_adjust_leader",
         "if core.config.step_down_on_removal:",
         "if core.config.step_down_on_removal and core.role is Role.FOLLOWER:",
@@ -239,7 +239,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "removal-commits-nothing",
         "what a removed member held back is not committed",
-        "parti_raft/membership.py",
+        "parti_raft/roles/membership.py",
         "_adjust_leader",
         "if maybe_commit(core):",
         "if core.role is Role.FOLLOWER:",
@@ -249,7 +249,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "refusal-tells-nothing",
         "a voter that refuses keeps to itself what it knows to be committed",
-        "parti_raft/elections.py",
+        "parti_raft/roles/elections.py",
         "answer",
         "if core.config.votes_tell_commit:",
         "if core.config.votes_tell_commit and not reject:",
@@ -259,7 +259,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "grant-tells-nothing",
         "a voter that grants keeps to itself what it knows to be committed",
-        "parti_raft/elections.py",
+        "parti_raft/roles/elections.py",
         "answer",
         "if core.config.votes_tell_commit:",
         "if core.config.votes_tell_commit and reject:",
@@ -269,7 +269,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "election-across-a-change",
         "an election goes on by the voters of before a change that is known to be committed",
-        "parti_raft/candidate.py",
+        "parti_raft/roles/candidate.py",
         "on_vote_response",
         "if learn_commit(core, message):",
         "if learn_commit(core, message) and core.role is Role.LEADER:",
@@ -279,7 +279,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "change-left-to-the-next-entry",
         "a restart of an idle member forgets the last change of its group",
-        "parti_raft/replica.py",
+        "parti_raft/replica/replica.py",
         "Replica._apply_conf_change",
         "self.write_commit_index()",
         "_ = self.write_commit_index",
@@ -299,7 +299,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "overwritten-is-applied",
         "a command that another leader replaced is reported as applied",
-        "parti_raft/replica.py",
+        "parti_raft/replica/replica.py",
         "Replica._resolve",
         "if proposed_in == term:",
         "if proposed_in:",
@@ -309,7 +309,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "vanished-is-applied-never",
         "a command behind a snapshot is reported as not executed",
-        "parti_raft/replica.py",
+        "parti_raft/replica/replica.py",
         "Replica._install",
         "self._out.unknown.extend(self._pending.pop(index)[1])",
         "self._out.dropped.extend((tag, Drop.OVERWRITTEN) for tag in self._pending.pop(index)[1])",
@@ -319,7 +319,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "stale-read-context",
         "a second read round reuses the context of the first",
-        "parti_raft/replica.py",
+        "parti_raft/replica/replica.py",
         "Replica._begin_read_round",
         "self._read_rounds += 1",
         "self._read_rounds = 1",
@@ -329,7 +329,7 @@ RAFT_GROUPS: Final = (
     Mutant(
         "reads-wait-for-ever",
         "a read that nobody confirms is waited for without end",
-        "parti_raft/replica.py",
+        "parti_raft/replica/replica.py",
         "Replica._give_up_reads",
         "if begun <= older_than:",
         "if begun < 0:",

@@ -8,12 +8,12 @@ from typing import Final
 
 from tests.mutants.mutant import Mutant
 
-_ELECTIONS: Final = "tests/parti_raft/test_elections.py::test_"
+_ELECTIONS: Final = "tests/parti_raft/roles/test_elections.py::test_"
 _GUARDS: Final = "tests/parti_raft/test_guards.py::test_"
 _LOGS: Final = "tests/parti_raft/test_logs.py::test_"
 _QUORUM_AND_PROGRESS: Final = "tests/parti_raft/test_quorum_and_progress.py::test_"
 _RAW_NODE: Final = "tests/parti_raft/test_raw_node.py::test_"
-_REPLICATION: Final = "tests/parti_raft/test_replication.py::test_"
+_REPLICATION: Final = "tests/parti_raft/roles/test_replication.py::test_"
 
 RAFT_LOG: Final = (
     Mutant(
@@ -67,7 +67,7 @@ RAFT_LOG: Final = (
     Mutant(
         "heartbeat-commits-all",
         "a heartbeat names the leader's commit index",
-        "parti_raft/replication.py",
+        "parti_raft/roles/replication.py",
         "broadcast_heartbeat",
         "commit = min(progress.match_index, core.log.committed)",
         "commit = core.log.committed",
@@ -87,7 +87,7 @@ RAFT_LOG: Final = (
     Mutant(
         "append-instead-of-snapshot",
         "a member behind the compaction gets an append without a beginning",
-        "parti_raft/replication.py",
+        "parti_raft/roles/replication.py",
         "send_append",
         "if prev_term is None:",
         "if prev_term == -1:",
@@ -97,7 +97,7 @@ RAFT_LOG: Final = (
     Mutant(
         "compacted-conflicts",
         "an append before the commit index is compared anew",
-        "parti_raft/follower.py",
+        "parti_raft/roles/follower.py",
         "take_entries",
         "if message.index < log.committed:",
         "if message.index < 0:",
@@ -199,7 +199,7 @@ RAFT_LOG: Final = (
     Mutant(
         "snapshot-lowers-term",
         "a snapshot takes the term back",
-        "parti_raft/follower.py",
+        "parti_raft/roles/follower.py",
         "_restore",
         "log.restore(snapshot)",
         "log.restore(snapshot); core.term = snapshot.term",
@@ -209,7 +209,7 @@ RAFT_LOG: Final = (
     Mutant(
         "old-snapshot-installed",
         "an older snapshot replaces newer state",
-        "parti_raft/follower.py",
+        "parti_raft/roles/follower.py",
         "_restore",
         "if snapshot.index <= log.committed:",
         "if snapshot.index == log.committed:",
@@ -229,7 +229,7 @@ RAFT_LOG: Final = (
     Mutant(
         "snapshot-cuts-the-log",
         "a snapshot of what the log holds discards the rest of it",
-        "parti_raft/follower.py",
+        "parti_raft/roles/follower.py",
         "_restore",
         "if log.matches(snapshot.index, snapshot.term):",
         "if log.matches(snapshot.index + 1, snapshot.term + 1):",
@@ -239,7 +239,7 @@ RAFT_LOG: Final = (
     Mutant(
         "followers-learn-no-commit",
         "heartbeats do not move the commit index",
-        "parti_raft/follower.py",
+        "parti_raft/roles/follower.py",
         "take_heartbeat",
         "core.log.commit_to(message.commit)",
         "core.log.commit_to(0)",
@@ -259,7 +259,7 @@ RAFT_LOG: Final = (
     Mutant(
         "idle-leader-sends-no-snapshot",
         "a member that lags behind an idle leader gets nothing",
-        "parti_raft/leader.py",
+        "parti_raft/roles/leader.py",
         "on_heartbeat_response",
         "if progress.match_index < core.log.last_index() or progress.state is ProgressState.PROBE:",
         "if progress.match_index + 1 >= core.log.first_index() and progress.match_index < core.log.last_index():",
@@ -269,7 +269,7 @@ RAFT_LOG: Final = (
     Mutant(
         "probe-never-resumes",
         "a lost append stops a member for ever",
-        "parti_raft/leader.py",
+        "parti_raft/roles/leader.py",
         "on_heartbeat_response",
         "progress.append_paused = False",
         "progress.append_paused = progress.append_paused",
@@ -279,7 +279,7 @@ RAFT_LOG: Final = (
     Mutant(
         "snapshot-state-never-ends",
         "a member that catches up below the snapshot sent is not fed any more",
-        "parti_raft/leader.py",
+        "parti_raft/roles/leader.py",
         "_resume",
         "elif progress.match_index + 1 >= core.log.first_index():",
         "elif progress.match_index >= progress.pending_snapshot + 1:",
@@ -292,7 +292,7 @@ RAFT_LOG: Final = (
     Mutant(
         "unreachable-ignored",
         "what was streamed to nobody is not sent again",
-        "parti_raft/leader.py",
+        "parti_raft/roles/leader.py",
         "report_unreachable",
         "if progress is not None and progress.state is ProgressState.REPLICATE:",
         "if progress is not None and progress.state is ProgressState.SNAPSHOT:",
@@ -315,7 +315,7 @@ RAFT_LOG: Final = (
     Mutant(
         "one-index-per-rejection",
         "a conflict is searched index by index",
-        "parti_raft/follower.py",
+        "parti_raft/roles/follower.py",
         "take_entries",
         "response.reject_hint = LogIndex(hint_index)",
         "response.reject_hint = LogIndex(message.index - 1)",
@@ -325,7 +325,7 @@ RAFT_LOG: Final = (
     Mutant(
         "leader-skips-no-terms",
         "the leader does not skip its own later terms",
-        "parti_raft/leader.py",
+        "parti_raft/roles/leader.py",
         "_on_rejection",
         "hint = LogIndex(core.log.find_conflict_by_term(hint, message.log_term)[0])",
         "hint = message.reject_hint",

@@ -23,9 +23,10 @@ from typing import Final, Self
 
 from tests.mutants import witness
 from tests.mutants.mutant import Mutant
+from tests.support.layout import SOURCE_FOLDERS
 
-_COPIED: Final = ("sidecar", "proto", "operator", "manifests", "examples", "docs", "tests")
-_ON_PATH: Final = ("operator", "sidecar", "proto", ".")
+_COPIED: Final = (*SOURCE_FOLDERS, "manifests", "examples", "docs", "tests")
+_ON_PATH: Final = (*SOURCE_FOLDERS, ".")
 _PLUGIN: Final = "mutant_witness"
 TEST_SECONDS_MAX: Final = 60
 RUN_SECONDS_MAX: Final = 120

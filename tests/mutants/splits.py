@@ -68,7 +68,7 @@ SPLITS: Final = (
     Mutant(
         "split-child-starts-early",
         "one key is in two handlers of the same process",
-        "parti/_assignments.py",
+        "parti/_serving/assignments.py",
         "Ownership.predecessor_of",
         "for ancestor in lineage.ancestors:",
         "for ancestor in ():",

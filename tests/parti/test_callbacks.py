@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from parti import Client, Message, Worker
-from parti._handler import run_in_thread
+from parti._serving.handler import run_in_thread
 from parti.testing import FakeSidecar
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]

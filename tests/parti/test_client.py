@@ -25,7 +25,7 @@ from parti import (
 )
 from parti import _client as client_module
 from parti import _limits as limits
-from parti._transport import resolve_address
+from parti._transport.calls import resolve_address
 from parti.testing import FakeSidecar
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]

@@ -18,7 +18,7 @@ import pytest
 
 from parti import Client, Message, SyncClient, Worker
 from parti.testing import FakeSidecar
-from parti_cli.launching import import_path_environment
+from parti_cli.dev.launching import import_path_environment
 
 WAIT_S = 40.0
 

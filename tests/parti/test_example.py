@@ -9,15 +9,16 @@ import signal
 import sys
 from pathlib import Path
 
-from parti._lineage import takes_lineage
+from parti._serving.lineage import takes_lineage
 from parti.testing import FakeSidecar
+from tests.support.layout import SOURCE_FOLDERS
 
 ROOT = Path(__file__).parents[2]
 APP = ROOT / "examples" / "hello" / "app.py"
 
 
 async def start(address: str, *arguments: str) -> asyncio.subprocess.Process:
-    path = os.pathsep.join([str(ROOT / "sidecar"), str(ROOT / "proto")])
+    path = os.pathsep.join(str(ROOT / folder) for folder in SOURCE_FOLDERS)
     return await asyncio.create_subprocess_exec(
         sys.executable,
         str(APP),

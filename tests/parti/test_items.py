@@ -16,10 +16,11 @@ from typing import Any
 import pytest
 
 import parti
-from parti import _assignments, _limits
+from parti import _limits
 from parti._items.names import Names
 from parti._items.runs import Job, Run
-from parti._kv import Kv
+from parti._kv.client import Kv
+from parti._serving import assignments as _assignments
 from parti.testing import FakeSidecar
 from tests.feeds.database import Database
 from tests.manual.pages import ROOT, blocks

@@ -16,10 +16,10 @@ from msgspec.structs import replace
 import parti
 from parti import NotExecuted, Reason, UnknownOutcome
 from parti import _limits as limits
-from parti._sidecar import SIDE, Sidecar, detail_of
-from parti_common.listening_sockets import stop_listening
+from parti._transport.connection import SIDE, Sidecar, detail_of
+from parti_common.net.listening_sockets import stop_listening
+from parti_common.streams.sockets import Make, dial
 from parti_proto import app_pb2, errors_pb2, kv_pb2, stream_pb2
-from parti_wire.sockets import Make, dial
 from tests.parti.stories import echo
 from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.fake_host import ANY_PORTS, FakeCluster
@@ -138,9 +138,9 @@ async def test_a_sidecar_that_does_not_answer_is_given_up(monkeypatch: pytest.Mo
 
 async def test_a_silent_sidecar_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """As a frozen one: its kernel confirms, it says nothing."""
-    monkeypatch.setattr("parti_wire.frame_stream.LOOK_EVERY_MS", 10)
-    monkeypatch.setattr("parti_wire.frame_stream.PING_AFTER_MS", 30)
-    monkeypatch.setattr("parti._sidecar.SIDE", dataclasses.replace(SIDE, answer_ms=30))
+    monkeypatch.setattr("parti_common.streams.frame_stream.LOOK_EVERY_MS", 10)
+    monkeypatch.setattr("parti_common.streams.frame_stream.PING_AFTER_MS", 30)
+    monkeypatch.setattr("parti._transport.connection.SIDE", dataclasses.replace(SIDE, answer_ms=30))
     async with _sidecar(monkeypatch, _says(CLIENT)), parti.Client("x:1") as client:
         with pytest.raises(UnknownOutcome, match="nothing was heard for 60 ms"):
             await client.send(partition=1)

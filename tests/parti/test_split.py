@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 import parti
-from parti._lineage import lineage_of
+from parti._serving.lineage import lineage_of
 from parti.testing import FakeSidecar
 from parti_proto import app_pb2
 

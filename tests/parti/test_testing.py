@@ -10,7 +10,7 @@ import grpc.aio
 import pytest
 
 from parti import Client, HandlerFailed, Message, NotExecuted, Worker
-from parti._handler import Handler
+from parti._serving.handler import Handler
 from parti.testing import FakeSidecar, run_handler
 from parti_proto import app_pb2
 

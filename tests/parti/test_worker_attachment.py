@@ -19,7 +19,7 @@ from parti import (
     WorkerReplaced,
 )
 from parti import _limits as limits
-from parti._attachment import let_go
+from parti._serving.attachment import let_go
 from parti.testing import FakeSidecar
 from parti_proto import app_pb2, errors_pb2
 from tests.parti.stories import Story, echo
@@ -240,7 +240,9 @@ async def test_runner_cancelled_by_the_ending_loop_ends(
     eventually: Eventually,
 ) -> None:
     monkeypatch.setattr(limits, "CLOSE_MS_MAX", 50)
-    monkeypatch.setattr("parti._lanes.Crash.awaited", False)  # an ending loop cancels that wait too
+    monkeypatch.setattr(
+        "parti._serving.lanes.Crash.awaited", False
+    )  # an ending loop cancels that wait too
     worker = Worker(story.handle, sidecar.address, drain_timeout=0.05)
     async with worker, Client(sidecar.address) as client:
         sending = asyncio.create_task(client.send(partition=0))

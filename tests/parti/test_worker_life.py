@@ -10,17 +10,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from parti import (
-    Client,
-    Message,
-    NotExecuted,
-    Outgoing,
-    Reason,
-    Reply,
-    UnknownOutcome,
-    Worker,
-    _lanes,
-)
+from parti import Client, Message, NotExecuted, Outgoing, Reason, Reply, UnknownOutcome, Worker
+from parti._serving import lanes as _lanes
 from parti.testing import FakeSidecar
 from parti_proto import app_pb2
 from tests.parti.stories import Story, echo, send_and_let_expire

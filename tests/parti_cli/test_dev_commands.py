@@ -20,13 +20,13 @@ import pytest
 from click.testing import CliRunner, Result
 
 from parti_cli.commands import dev as dev_commands
-from parti_cli.devcertificates import make_certificate
-from parti_cli.devcluster import DevCluster
-from parti_cli.devstate import ClusterFiles
+from parti_cli.dev.certificates import make_certificate
+from parti_cli.dev.cluster import DevCluster
+from parti_cli.dev.launching import import_path_environment
+from parti_cli.dev.processes import Process, is_running, wait_ended
+from parti_cli.dev.state import ClusterFiles
 from parti_cli.errors import DevClusterError
-from parti_cli.launching import import_path_environment
 from parti_cli.main import root
-from parti_cli.processes import Process, is_running, wait_ended
 from parti_cli.reloader import look
 
 _STUB = (sys.executable, str(Path(__file__).with_name("stub_sidecar.py")))

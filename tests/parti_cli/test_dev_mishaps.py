@@ -15,11 +15,12 @@ from pathlib import Path
 
 import pytest
 
-from parti_cli import devcluster, launching
 from parti_cli.commands import dev as dev_commands
-from parti_cli.devcluster import DevCluster
-from parti_cli.devstate import DEFAULT_DIRECTORY, ClusterFiles, ClusterState
-from parti_cli.processes import Process, identify, is_running, send_signal, spawn, wait_ended
+from parti_cli.dev import cluster as devcluster
+from parti_cli.dev import launching
+from parti_cli.dev.cluster import DevCluster
+from parti_cli.dev.processes import Process, identify, is_running, send_signal, spawn, wait_ended
+from parti_cli.dev.state import DEFAULT_DIRECTORY, ClusterFiles, ClusterState
 from tests.parti_cli.test_dev_commands import dev, processes, until
 
 _STUB = (sys.executable, str(Path(__file__).with_name("stub_sidecar.py")))

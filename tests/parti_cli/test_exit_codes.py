@@ -14,7 +14,7 @@ import pytest
 from click.testing import Result
 
 from parti_cli.commands import messages
-from parti_cli.launching import import_path_environment
+from parti_cli.dev.launching import import_path_environment
 from parti_proto import app_pb2, errors_pb2
 from tests.parti_cli.fakes import FakeCluster, served
 

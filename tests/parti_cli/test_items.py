@@ -12,8 +12,8 @@ from click.testing import CliRunner, Result
 
 from parti import ItemSpec, Worker
 from parti.testing import FakeSidecar
-from parti_cli.item_files import read_items
 from parti_cli.main import root
+from parti_cli.params.item_files import read_items
 
 
 @pytest.fixture

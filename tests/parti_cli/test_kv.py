@@ -19,10 +19,11 @@ import pytest
 from click.testing import CliRunner, Result
 
 import parti
-from parti_cli import tether
+from parti_cli.lock import exec_child as tether
+from parti_cli.lock.exec_child import CANNOT_RUN
 from parti_cli.main import root
-from parti_cli.tether import CANNOT_RUN
 from tests.parti.kv_world import Sidecar, sidecar
+from tests.support.layout import SOURCE_FOLDERS
 
 ROOT = Path(__file__).parents[2]
 WAIT_S = 20.0
@@ -58,7 +59,7 @@ class Served:
 
     @property
     def environment(self) -> dict[str, str]:
-        path = os.pathsep.join([str(ROOT / "sidecar"), str(ROOT / "proto"), str(ROOT)])
+        path = os.pathsep.join(str(ROOT / folder) for folder in (*SOURCE_FOLDERS, "."))
         return os.environ | {"PARTI_ADDRESS": self.world.address, "PYTHONPATH": path}
 
 

@@ -15,7 +15,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from parti.testing import FakeSidecar
-from parti_cli.kubectl import PARTI_CLUSTERS
+from parti_cli.kube.kubectl import PARTI_CLUSTERS
 from parti_cli.plugin import plugin
 from parti_operator.children import pod_template
 from parti_operator.names import APP_PORT, FORCE_SPLIT_ANNOTATION, MANAGED_BY_LABEL, OPERATOR

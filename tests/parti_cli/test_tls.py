@@ -10,16 +10,16 @@ from pathlib import Path
 import grpc
 import pytest
 
-from parti_cli.devcertificates import make_certificate
+from parti_cli.dev.certificates import make_certificate
 from parti_cli.errors import DevClusterError
-from parti_common.credentials import load_credentials
-from parti_operator.certificates import KeyPair, issue
+from parti_common.net.credentials import load_credentials
 from parti_operator.children import pod_template
-from tests.certificates import CLUSTER, authority, folder
+from parti_operator.pki.certificates import KeyPair, issue
 from tests.parti_cli.fakes import FakeCluster, served
 from tests.parti_cli.test_exit_codes import parti
 from tests.parti_cli.test_plugin import Kubectl, Run, cluster, kubectl, pod, run
 from tests.parti_operator.defaults import cluster_spec
+from tests.support.certificates import CLUSTER, authority, folder
 
 __all__ = ["cluster", "kubectl", "run"]  # fixtures
 

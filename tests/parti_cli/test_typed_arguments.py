@@ -8,7 +8,7 @@ import click
 import pytest
 
 from parti_cli import main
-from parti_cli.numbers import Seconds, Whole
+from parti_cli.params.numbers import Seconds, Whole
 from tests.parti_cli.conftest import Run
 from tests.parti_cli.fakes import FakeCluster
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 
 WITHOUT_EXTRAS = """
 import sys

@@ -7,7 +7,7 @@ import time
 
 import grpc
 
-from parti_common.grpc_transport import make_server
+from parti_common.net.grpc_transport import make_server
 
 
 async def test_calls_that_waited_are_dropped_and_the_next_is_answered() -> None:

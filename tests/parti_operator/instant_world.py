@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 
 from parti_operator import names
 from parti_operator.actions import Bootstrap, DescribeMember
-from parti_operator.kube_api import POD, STATEFUL_SET, Kind, Object
+from parti_operator.admin_client import SidecarAction, SidecarsSeen
+from parti_operator.kube.api import POD, STATEFUL_SET, Kind, Object
 from parti_operator.observed import (
     ClusterView,
     Intent,
@@ -20,7 +21,6 @@ from parti_operator.observed import (
     SidecarSeen,
     SidecarState,
 )
-from parti_operator.sidecars import SidecarAction, SidecarsSeen
 from parti_operator.spec.values import Policy
 from tests.parti_operator.memory_kube import MemoryKube
 

@@ -20,8 +20,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
-from parti_operator.cache import Cache
-from parti_operator.kube_api import (
+from parti_operator.kube.api import (
     CLAIM,
     EVENT,
     KINDS,
@@ -31,6 +30,7 @@ from parti_operator.kube_api import (
     KubeError,
     Object,
 )
+from parti_operator.kube.cache import Cache
 
 Place = tuple[str, str, str]  # plural, namespace, name
 Label = tuple[str, str, str]  # plural, key, value

@@ -26,6 +26,7 @@ from parti_operator.actions import (
     SetPolicy,
     TransferLeader,
 )
+from parti_operator.admin_client import SidecarAction, SidecarError, SidecarsSeen
 from parti_operator.observed import (
     ClusterView,
     Intent,
@@ -36,7 +37,6 @@ from parti_operator.observed import (
     SidecarState,
     TlsSaid,
 )
-from parti_operator.sidecars import SidecarAction, SidecarError, SidecarsSeen
 from parti_operator.spec.values import Policy
 
 MOVES_PER_STEP = 8

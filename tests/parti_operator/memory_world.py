@@ -12,7 +12,7 @@ import json
 from typing import Any
 
 from parti_operator import names
-from parti_operator.kube_api import CLAIM, NODE, POD, STATEFUL_SET, Object
+from parti_operator.kube.api import CLAIM, NODE, POD, STATEFUL_SET, Object
 from tests.parti_operator.memory_kube import MemoryKube
 from tests.parti_operator.memory_sidecars import Disk, MemorySidecars, Process
 

@@ -11,12 +11,8 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from parti_operator.act import Actor
-from parti_operator.cache import Cache, ClusterKey
-from parti_operator.events import Recorder
-from parti_operator.failpoints import Failpoints
-from parti_operator.fleet import Fleet
-from parti_operator.kube_api import (
+from parti_operator.admin_client import Sidecars
+from parti_operator.kube.api import (
     CLAIM,
     CONFIG_MAP,
     DISRUPTION_BUDGET,
@@ -28,15 +24,19 @@ from parti_operator.kube_api import (
     STATEFUL_SET,
     Object,
 )
+from parti_operator.kube.cache import Cache, ClusterKey
+from parti_operator.kube.resync import Resync
 from parti_operator.metrics import Metrics
-from parti_operator.observe import Encryption, Observer
 from parti_operator.plan import plan, refuse
-from parti_operator.queue import QueueLimits, WorkQueue
-from parti_operator.reconciler import Reconciler
-from parti_operator.resync import Resync
-from parti_operator.rivals import Rivals
-from parti_operator.sidecars import Sidecars
-from parti_operator.statuses import Statuses
+from parti_operator.reconcile.act import Actor
+from parti_operator.reconcile.cluster_ownership import Rivals
+from parti_operator.reconcile.events import Recorder
+from parti_operator.reconcile.failpoints import Failpoints
+from parti_operator.reconcile.fleet import Fleet
+from parti_operator.reconcile.observe import Encryption, Observer
+from parti_operator.reconcile.queue import QueueLimits, WorkQueue
+from parti_operator.reconcile.reconciler import Reconciler
+from parti_operator.reconcile.statuses import Statuses
 from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster, with_defaults
 from tests.parti_operator.memory_kube import MemoryKube
 from tests.parti_operator.memory_sidecars import Cluster, MemorySidecars

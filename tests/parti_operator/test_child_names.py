@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from parti_operator.kube_api import EVENT, SERVICE
+from parti_operator.kube.api import EVENT, SERVICE
 from tests.parti_operator.rig import Rig
 
 

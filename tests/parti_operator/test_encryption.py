@@ -11,17 +11,7 @@ from datetime import UTC, datetime
 import pytest
 
 from parti_operator import names
-from parti_operator.authority import as_data, file_of
-from parti_operator.certificates import (
-    KeyPair,
-    authorities_of,
-    ends,
-    fits,
-    is_signed_by,
-    issue,
-    make_authority,
-)
-from parti_operator.kube_api import (
+from parti_operator.kube.api import (
     CONFIG_MAP,
     POD,
     SECRET,
@@ -30,6 +20,16 @@ from parti_operator.kube_api import (
     Kind,
     KubeError,
     Object,
+)
+from parti_operator.pki.authority import as_data, file_of
+from parti_operator.pki.certificates import (
+    KeyPair,
+    authorities_of,
+    ends,
+    fits,
+    is_signed_by,
+    issue,
+    make_authority,
 )
 from tests.parti_operator.defaults import SIDECAR_IMAGE
 from tests.parti_operator.memory_kube import Call

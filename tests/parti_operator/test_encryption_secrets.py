@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from parti_operator.authority import file_of
-from parti_operator.certificates import authorities_of
-from parti_operator.kube_api import SECRET, SERVICE, KubeError
+from parti_operator.kube.api import SECRET, SERVICE, KubeError
+from parti_operator.pki.authority import file_of
+from parti_operator.pki.certificates import authorities_of
 from tests.parti_operator.memory_kube import Call
 from tests.parti_operator.test_encryption import (
     ENCRYPTED,

@@ -8,10 +8,10 @@ from collections.abc import Callable
 import pytest
 
 from parti_operator import names
-from parti_operator.authority import file_of
-from parti_operator.certificates import authorities_of
-from parti_operator.kube_api import CONFIG_MAP, POD, STATEFUL_SET, Kind, Object
-from parti_operator.sidecars import SidecarAction
+from parti_operator.admin_client import SidecarAction
+from parti_operator.kube.api import CONFIG_MAP, POD, STATEFUL_SET, Kind, Object
+from parti_operator.pki.authority import file_of
+from parti_operator.pki.certificates import authorities_of
 from tests.parti_operator.test_encryption import ask_for_another_ca, begun, settled, uids
 from tests.parti_operator.tls_world import TlsRig
 

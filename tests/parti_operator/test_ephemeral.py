@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from parti_operator.kube_api import POD
+from parti_operator.kube.api import POD
 from tests.parti_operator.rig import Rig
 
 

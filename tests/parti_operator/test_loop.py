@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from parti_operator import names
-from parti_operator.kube_api import (
+from parti_operator.kube.api import (
     CLAIM,
     CONFIG_MAP,
     EVENT,
@@ -25,7 +25,7 @@ from parti_operator.kube_api import (
     KubeError,
     Object,
 )
-from parti_operator.reconciler import GROW_AGAIN_MS
+from parti_operator.reconcile.reconciler import GROW_AGAIN_MS
 from tests.parti_operator.memory_kube import Call
 from tests.parti_operator.rig import OperatorRun, Rig
 

@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from parti_operator.children import sidecar_image
-from parti_operator.kube_api import POD
+from parti_operator.kube.api import POD
 from tests.parti_operator.test_encryption import begun, uids
 from tests.parti_operator.test_encryption_under_harm import delete, orphan
 from tests.parti_operator.test_release_turns import NEW_IMAGE, PINNED_IMAGE

@@ -11,7 +11,7 @@ import sys
 import time
 from collections import Counter
 
-from parti_operator.kube_api import PARTI_CLUSTER, POD
+from parti_operator.kube.api import PARTI_CLUSTER, POD
 from tests.parti_operator.instant_world import InstantSidecars, run_pods
 from tests.parti_operator.rig import OperatorRun, Rig
 

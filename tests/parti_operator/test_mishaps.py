@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from parti_operator.kube_api import CLAIM, PARTI_CLUSTER, STATEFUL_SET
+from parti_operator.kube.api import CLAIM, PARTI_CLUSTER, STATEFUL_SET
 from tests.parti_operator.rig import Rig
 
 

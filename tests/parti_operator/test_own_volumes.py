@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from parti_operator.kube_api import CLAIM
+from parti_operator.kube.api import CLAIM
 from parti_operator.spec import InvalidSpecError
 from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.rig import Rig

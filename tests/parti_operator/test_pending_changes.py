@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from parti_operator.kube_api import SECRET
+from parti_operator.kube.api import SECRET
 from parti_operator.names import ConditionType
 from parti_operator.plan import plan
 from parti_operator.plan.conditions import message_of

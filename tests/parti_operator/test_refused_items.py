@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from parti_operator.actions import DeclareItems
-from parti_operator.sidecars import SidecarError
+from parti_operator.admin_client import SidecarError
 from tests.parti_operator.rig import Rig
 
 

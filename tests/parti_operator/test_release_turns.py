@@ -10,10 +10,8 @@ from typing import Any
 import pytest
 
 from parti_operator import names
-from parti_operator.cache import ClusterKey
 from parti_operator.children import children, sidecar_image
-from parti_operator.fleet import Fleet
-from parti_operator.kube_api import (
+from parti_operator.kube.api import (
     EVENT,
     PARTI_CLUSTER,
     POD,
@@ -22,7 +20,9 @@ from parti_operator.kube_api import (
     KubeError,
     Object,
 )
-from parti_operator.plan.turns import OUTSIDE, Place
+from parti_operator.kube.cache import ClusterKey
+from parti_operator.plan.rollout_order import OUTSIDE, Place
+from parti_operator.reconcile.fleet import Fleet
 from parti_operator.spec import parse
 from tests.parti_operator.defaults import SIDECAR_IMAGE
 from tests.parti_operator.memory_kube import Call

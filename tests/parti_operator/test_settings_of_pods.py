@@ -9,7 +9,7 @@ import pytest
 
 from parti_operator import names
 from parti_operator.children.common import digest
-from parti_operator.kube_api import CONFIG_MAP, POD, Object
+from parti_operator.kube.api import CONFIG_MAP, POD, Object
 from tests.parti_operator.rig import Rig
 
 FIRST = "orders-sidecar"

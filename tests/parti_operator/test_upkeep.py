@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from parti_operator.authority import file_of
-from parti_operator.kube_api import SECRET, STATEFUL_SET, KubeError
+from parti_operator.kube.api import SECRET, STATEFUL_SET, KubeError
 from parti_operator.names import ConditionType
 from parti_operator.observed import Intent
+from parti_operator.pki.authority import file_of
 from parti_operator.plan.conditions import message_of
 from tests.parti_operator.memory_kube import Call
 from tests.parti_operator.test_encryption import ask_for_another_ca, begun, settled, uids

@@ -13,14 +13,14 @@ from itertools import permutations
 from typing import Any
 
 from parti_operator import names
-from parti_operator.authority import Authority, file_of, sum_of
-from parti_operator.certificate_secrets import CertificateSecrets
-from parti_operator.certificates import authorities_of, is_signed_by
-from parti_operator.identities import Identities
-from parti_operator.kube_api import CONFIG_MAP, POD, SECRET, Object
-from parti_operator.observe import Encryption
+from parti_operator.admin_client import SidecarAction, SidecarError, Sidecars, SidecarsSeen
+from parti_operator.kube.api import CONFIG_MAP, POD, SECRET, Object
 from parti_operator.observed import TlsMode, TlsSaid
-from parti_operator.sidecars import SidecarAction, SidecarError, Sidecars, SidecarsSeen
+from parti_operator.pki.authority import Authority, file_of, sum_of
+from parti_operator.pki.certificates import authorities_of, is_signed_by
+from parti_operator.pki.cluster_secrets import CertificateSecrets
+from parti_operator.pki.identities import Identities
+from parti_operator.reconcile.observe import Encryption
 from tests.parti_operator.memory_kube import MemoryKube
 from tests.parti_operator.memory_sidecars import MemorySidecars, Process
 from tests.parti_operator.memory_world import MemoryWorld

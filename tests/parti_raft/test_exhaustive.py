@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from parti_raft import leader
 from parti_raft.core import Core
 from parti_raft.log import RaftLog
+from parti_raft.roles import leader
 from tests.parti_raft.exhaustive import SMALL, Bounds, Found, Search, ViolationError
 
 _TWO = Bounds(elections=2, proposals=0, slow_disks=False)

@@ -6,10 +6,10 @@ import pytest
 
 from parti_raft import MessageType, Role
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange, Transition
-from parti_raft.replica_values import Drop, ReplicaLimits
+from parti_raft.replica.values import Drop, ReplicaLimits
 from parti_raft.types import MemberId, Message
 from tests.parti_raft.cluster import Cluster, make_node, message, take_all
-from tests.parti_raft.test_replica import A, B, C, Group, propose, values
+from tests.parti_raft.replica.test_replica import A, B, C, Group, propose, values
 
 VOTE_RESP = MessageType.VOTE_RESP
 

@@ -17,7 +17,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from parti_raft.codec import decode_message, encode_message
-from parti_raft.replica_values import PersistJob, ReplicaLimits
+from parti_raft.replica.values import PersistJob, ReplicaLimits
 from parti_raft.types import ConfState, HardState, LogIndex, Message, Snapshot, Term
 from parti_shard.ids import MemberId, PartitionId, SessionId, StreamId, WorkerId
 from parti_shard.leases.own_session import Profile

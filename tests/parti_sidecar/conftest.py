@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from parti_common import grpc_transport
+from parti_common.net import grpc_transport
 from parti_sidecar.admin_api import service
 from parti_sidecar.rpc import deadlines
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import cast
 
-from parti_common.credentials import Credentials
+from parti_common.net.credentials import Credentials
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import (
     NO_MEMBER,

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
-from parti_common.listening_sockets import stop_listening
+from parti_common.net.listening_sockets import stop_listening
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import BY_KEY, NO_MEMBER, PartitionId
 from parti_shard.state_machine.commands import Cause, Revoke

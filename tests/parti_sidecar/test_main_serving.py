@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from parti_raft.entry_batch import pack_commands
+from parti_raft.replica.entry_batch import pack_commands
 from parti_raft.types import Entry, EntryType, HardState, LogIndex, MemberId, Term
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.state_machine.command_codec import encode_batch

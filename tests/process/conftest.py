@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from parti_cli import launching
+from parti_cli.dev import launching
 from tests.process.forking import spawn
 
 

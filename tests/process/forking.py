@@ -29,10 +29,10 @@ from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple, cast
 
-from parti_cli import processes
-from parti_cli.launching import import_path_environment
-from parti_cli.processes import Process, identify
-from parti_common.grpc_environment import grpc_environment
+from parti_cli.dev import processes
+from parti_cli.dev.launching import import_path_environment
+from parti_cli.dev.processes import Process, identify
+from parti_common.net.grpc_environment import grpc_environment
 
 IMPORTED_BEFORE: Final = (
     "parti",
@@ -70,7 +70,7 @@ def spawn(
     environment: Mapping[str, str],
     directory: str | None = None,
 ) -> Process:
-    """As `parti_cli.processes.spawn`, for the same commands."""
+    """As `parti_cli.dev.processes.spawn`, for the same commands."""
     program = as_program(command, environment)
     if program is None:
         return processes.spawn(command, log=log, environment=environment, directory=directory)

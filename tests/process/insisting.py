@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from parti_cli.connection import AdminConnection
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 from parti_cli.errors import CliError
 from parti_proto import admin_pb2
 from tests.process.world import WAIT_S, World, eventually

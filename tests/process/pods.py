@@ -18,8 +18,8 @@ from itertools import count, islice
 from pathlib import Path
 
 from parti_cli.connection import AdminConnection
+from parti_cli.dev.launching import import_path_environment, log_tail
 from parti_cli.errors import CliError
-from parti_cli.launching import import_path_environment, log_tail
 from parti_proto import admin_pb2
 from tests.process.forking import Fork, Program
 from tests.process.ports import HOST, claimed_base_port

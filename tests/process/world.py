@@ -13,9 +13,9 @@ from pathlib import Path
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from parti_cli.devcluster import DevCluster, Part
-from parti_cli.launching import application_environment
-from parti_cli.processes import Process, send_signal, spawn, wait_ended
+from parti_cli.dev.cluster import DevCluster, Part
+from parti_cli.dev.launching import application_environment
+from parti_cli.dev.processes import Process, send_signal, spawn, wait_ended
 from parti_proto import admin_pb2, app_pb2
 from tests.process.history import Freeze, Sent, Verdict, judge
 from tests.process.load import PARTITIONS, Sender

@@ -13,9 +13,10 @@ from typing import NamedTuple
 
 from parti_kv.store import KvStore
 from parti_raft.confchange import decode_conf_change
-from parti_raft.entry_batch import unpack_commands
 from parti_raft.types import ConfState, EntryType, LogIndex
 from tests.released.finding import found
+
+unpack_commands = found("parti_raft", "unpack_commands")
 
 
 class Log(NamedTuple):

@@ -32,10 +32,10 @@ from zipfile import ZipFile
 
 import pytest
 
-from parti_cli.launching import SIDECAR_COMMAND
+from parti_cli.dev.launching import SIDECAR_COMMAND
 from parti_common.version import VERSION
 from tests.kube.testbed.layout import cache_folder
-from tests.optional import cannot
+from tests.support.optional import cannot
 
 ROOT: Final = Path(__file__).parents[2]
 REQUIRED: Final = "PARTI_RELEASED_REQUIRED"

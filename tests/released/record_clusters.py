@@ -18,14 +18,16 @@ from typing import Final
 from unittest.mock import patch
 
 from parti_raft.confchange import ConfChange, encode_conf_change
-from parti_raft.entry_batch import pack_commands
 from parti_raft.types import ConfState, Entry, EntryType, HardState, LogIndex, Snapshot, Term
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_sidecar.storage.base import Identity, WriteBatch
 from parti_sidecar.storage.memory import MemoryStorage
 from parti_sidecar.storage.sqlite import SqliteStorage
+from tests.released.finding import found
 from tests.sim import run, world
 from tests.sim.raft_checks import Canon
+
+pack_commands = found("parti_raft", "pack_commands")
 
 CLUSTERS: Final = 60
 ENTRIES_MAX: Final = 400  # longer logs hold more of the same

@@ -15,8 +15,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from parti_cli.devcluster import Part
-from parti_cli.launching import import_path_environment
+from parti_cli.dev.cluster import Part
+from parti_cli.dev.launching import import_path_environment
 from tests.process.world import World, running_world
 from tests.released.archives import STORED
 from tests.released.programs import Programs, released

@@ -10,9 +10,9 @@ import pytest
 from parti_kv import commands as kv_commands
 from parti_kv.codec import decode_command, is_kv
 from parti_kv.store import KvStore
-from parti_raft.entry_batch import unpack_commands
-from parti_raft.replica import Replica
-from parti_raft.replica_values import ReplicaLimits
+from parti_raft.replica.entry_batch import unpack_commands
+from parti_raft.replica.replica import Replica
+from parti_raft.replica.values import ReplicaLimits
 from parti_raft.types import EntryType, MemberId
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.state_machine import commands

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import parti
-from parti_cli.launching import import_path_environment
+from parti_cli.dev.launching import import_path_environment
 from tests.released.programs import BASELINE, REQUIRED, TODAY, missing_history, released
 
 

@@ -15,7 +15,7 @@ import pytest
 from parti_kv.codec import encode_command
 from parti_kv.store import KvStore
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange, encode_conf_change
-from parti_raft.entry_batch import pack_commands
+from parti_raft.replica.entry_batch import pack_commands
 from parti_raft.types import ConfState, EntryType, LogIndex, MemberId
 from parti_shard.levels import FIRST_LEVEL
 from parti_shard.state_machine.cluster_machine import ClusterMachine

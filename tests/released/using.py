@@ -19,10 +19,13 @@ import parti
 from parti_operator.actions import DescribeMember, SetIntent, SetPolicy, TransferLeader
 from parti_operator.children import config_map
 from parti_operator.observed import ClusterView, Intent
-from parti_operator.sidecars import GrpcSidecars, SidecarError
 from tests.parti_operator import samples
 from tests.parti_operator.pod_environment import environment
+from tests.released.finding import found
 from tests.surface.commands import group
+
+GrpcSidecars = found("parti_operator", "GrpcSidecars")
+SidecarError = found("parti_operator", "SidecarError")
 
 COMMANDS = (
     "stats",

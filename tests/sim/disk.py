@@ -10,7 +10,7 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING
 
-from parti_raft.replica_values import PersistJob
+from parti_raft.replica.values import PersistJob
 from parti_raft.types import LogIndex, Term
 from parti_sidecar.storage.base import Storage, StorageError, StorageQueueFull, WriteBatch
 from parti_sidecar.storage.limits import GROUP_BATCHES_MAX, QUEUE_BATCHES_MAX

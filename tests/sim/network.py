@@ -14,7 +14,7 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
-from parti_common.grpc_transport import RECONNECT_ATTEMPT_MS
+from parti_common.net.grpc_transport import RECONNECT_ATTEMPT_MS
 from parti_sidecar.peer_api.dialling import HANDSHAKE_MS
 from tests.sim.timeline import MS, S, Timeline
 

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from parti_raft.replica_values import ReplicaLimits
+from parti_raft.replica.values import ReplicaLimits
 from parti_shard.limits import RouterLimits
 from parti_shard.state_machine.policy import STRATEGIES, Policy, Strategy
 from tests.sim.clocks import RATE_ERROR_PPM

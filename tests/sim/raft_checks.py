@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from parti_kv.store import KvStore
 from parti_raft.confchange import ConfChange
-from parti_raft.replica_values import StateMachine
+from parti_raft.replica.values import StateMachine
 from parti_raft.types import ConfState, LogIndex, MemberId, MessageType, Role, Term
 from parti_shard.member.member import Member
 from parti_shard.state_machine.cluster_machine import ClusterMachine

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final, TypeAlias
 
-from parti_raft import stepping
 from parti_raft.core import Core
+from parti_raft.roles import stepping
 from parti_raft.types import Message, MessageType, Role
 from parti_shard.state_machine import table as table_module
 from parti_shard.state_machine.commands import Command, Grant, Outcome, Pin, Release, Revoke

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from parti_common import grpc_transport
+from parti_common.net import grpc_transport
 from parti_shard.ids import NO_MEMBER, PartitionId
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.member.member import Member

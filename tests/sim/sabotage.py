@@ -16,8 +16,8 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from parti_kv.sessions import Sessions
-from parti_raft.replica import Replica
-from parti_raft.replica_values import PersistJob
+from parti_raft.replica.replica import Replica
+from parti_raft.replica.values import PersistJob
 from parti_raft.types import LogIndex
 from parti_shard.errors import Executed, Failure
 from parti_shard.ids import NO_EPOCH, MemberId, PartitionId, SessionId

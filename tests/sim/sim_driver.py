@@ -7,7 +7,7 @@ from collections.abc import Coroutine, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from parti_raft.replica_values import RestoredState
+from parti_raft.replica.values import RestoredState
 from parti_shard.errors import ClusterTooNewError
 from parti_shard.levels import FIRST_LEVEL
 from parti_shard.member.effects import Effects

@@ -13,9 +13,9 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from parti_operator.authority import Authority
-from parti_operator.certificates import KeyPair, is_due, is_signed_by, issue, now_utc
-from parti_operator.kube_api import WEBHOOKS, KubeApi, KubeError
+from parti_operator.kube.api import WEBHOOKS, KubeApi, KubeError
+from parti_operator.pki.authority import Authority
+from parti_operator.pki.certificates import KeyPair, is_due, is_signed_by, issue, now_utc
 
 
 class WebhookCertificate:

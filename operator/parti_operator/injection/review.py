@@ -13,11 +13,11 @@ from dataclasses import replace
 from typing import Any
 
 from parti_operator import names
-from parti_operator.cache import Cache, ClusterKey
 from parti_operator.children import sidecar_image, tls_secret_of
-from parti_operator.facts import is_controlled_by
 from parti_operator.injection.patch import CannotInjectError, Target, sender_patch, target_name
-from parti_operator.kube_api import POD, STATEFUL_SET, Object
+from parti_operator.kube.api import POD, STATEFUL_SET, Object
+from parti_operator.kube.cache import Cache, ClusterKey
+from parti_operator.kube.parsing import is_controlled_by
 from parti_operator.observed import is_of_first_release
 from parti_operator.spec import InvalidSpecError, parse
 

@@ -10,10 +10,10 @@ from typing import Final
 from aiohttp import web
 
 from parti_common.logs import event
-from parti_operator.cache import Cache
 from parti_operator.injection.certificate import WebhookCertificate
 from parti_operator.injection.review import review
-from parti_operator.kube_api import KubeError
+from parti_operator.kube.api import KubeError
+from parti_operator.kube.cache import Cache
 
 PATH: Final = "/inject"
 REFRESH_S: Final = 30.0  # a tool that applies the chart anew may have taken the CA out

@@ -19,7 +19,7 @@ from typing import Any
 
 from parti_operator.actions import Bootstrap
 from parti_operator.names import EventReason
-from parti_operator.plan.look import BLANK_STATES, Look
+from parti_operator.plan.cluster_state import BLANK_STATES, Look
 from parti_operator.plan.values import Occurrence
 
 _FIRST = 0  # the ordinal that begins: it is wanted as long as the cluster is

@@ -12,9 +12,9 @@ from typing import Any
 
 from parti_operator.names import ConditionType
 from parti_operator.observed import MoveSeen
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.findings import Findings
-from parti_operator.plan.look import Look
-from parti_operator.plan.pod_troubles import LISTED_MAX, failing_pods, listed
+from parti_operator.plan.pod_problems import LISTED_MAX, failing_pods, listed
 from parti_operator.plan.quorum import LOST_AFTER_MS
 from parti_operator.plan.timestamps import as_text
 

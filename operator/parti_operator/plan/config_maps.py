@@ -14,7 +14,7 @@ from parti_operator import names
 from parti_operator.actions import DeleteChild
 from parti_operator.children import config_hash, config_text
 from parti_operator.observed import ChildKey, KubeObject
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 
 KIND = "ConfigMap"
 # While the StatefulSet's controller is behind, pods of an earlier template may still appear. So

@@ -25,7 +25,7 @@ from parti_operator.observed import (
     TlsMode,
     TlsSeen,
 )
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 
 _CHANGING: Final = "Changing"
 # The first one that no program can follow which knows nothing of encryption.

@@ -12,10 +12,10 @@ from itertools import chain
 from parti_operator.actions import Action, GrowClaim, SetIntent, SetPolicy, TransferLeader
 from parti_operator.names import ConditionType, EventReason
 from parti_operator.observed import Intent
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.conditions import message_of, was_paused
 from parti_operator.plan.findings import Findings
-from parti_operator.plan.look import Look
-from parti_operator.plan.pod_troubles import LISTED_MAX, failing_pods
+from parti_operator.plan.pod_problems import LISTED_MAX, failing_pods
 from parti_operator.plan.values import Occurrence
 from parti_operator.spec import warnings
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 from parti_operator.actions import SetIntent
 from parti_operator.observed import Intent, MemberSeen
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.records import Asked, read_records
 
 _STRENGTH = (Intent.NONE, Intent.CORDON, Intent.DRAIN, Intent.REMOVE)

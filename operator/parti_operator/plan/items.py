@@ -13,7 +13,7 @@ from typing import Any
 from parti_operator.actions import DeclareItems
 from parti_operator.children.common import digest
 from parti_operator.observed import is_of_first_release
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 
 
 @dataclass(frozen=True, slots=True)

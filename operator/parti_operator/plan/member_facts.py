@@ -10,8 +10,8 @@ from dataclasses import replace
 
 from parti_operator.actions import DescribeMember, SetPolicy
 from parti_operator.observed import MemberSeen
-from parti_operator.plan.look import Look
-from parti_operator.plan.together import recorded_turns
+from parti_operator.plan.batches import recorded_turns
+from parti_operator.plan.cluster_state import Look
 from parti_operator.spec import CAPACITY_DEFAULT
 
 _CAPACITY_MAX = 1_000

@@ -15,7 +15,7 @@ from parti_operator.children import children, must_be_written, spec_hash, with_p
 from parti_operator.names import EventReason
 from parti_operator.observed import ChildKey, KubeObject
 from parti_operator.plan import config_maps
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.release import Release
 from parti_operator.plan.values import Occurrence
 from parti_operator.quantities import amount

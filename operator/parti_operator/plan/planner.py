@@ -20,15 +20,14 @@ from parti_operator.actions import Action, ClearAnnotation
 from parti_operator.names import ConditionType, EventReason
 from parti_operator.observed import ChildKey, Intent, Observed
 from parti_operator.plan.bootstrap import plan_bootstrap
+from parti_operator.plan.cluster_state import Look, is_set
 from parti_operator.plan.conditions import is_silence_short, pause_text, was_paused
 from parti_operator.plan.config_maps import plan_unread
 from parti_operator.plan.encryption import plan_encryption, plan_renewals
 from parti_operator.plan.event_texts import events_of, lasting_of
 from parti_operator.plan.findings import Findings
-from parti_operator.plan.held import held_back
 from parti_operator.plan.intents import IntentPlan, plan_intents
 from parti_operator.plan.items import Declaring, plan_items
-from parti_operator.plan.look import Look, is_set
 from parti_operator.plan.member_facts import plan_descriptions, plan_policy
 from parti_operator.plan.objects import (
     needed_children,
@@ -36,16 +35,17 @@ from parti_operator.plan.objects import (
     plan_claims,
     plan_unused_claims,
 )
+from parti_operator.plan.paused import held_back
 from parti_operator.plan.progress import STALL_MS_MIN, hold
 from parti_operator.plan.quorum import plan_quorum
 from parti_operator.plan.records import read_records
 from parti_operator.plan.release import BEGUN, BEGUN_ILL, holds, plan_release, turn_begun
 from parti_operator.plan.replacing import plan_replacing
 from parti_operator.plan.rolling import plan_rolling
+from parti_operator.plan.rollout_order import Place
 from parti_operator.plan.scaling import plan_scaling
 from parti_operator.plan.splitting import plan_splitting
 from parti_operator.plan.status import status_of
-from parti_operator.plan.turns import Place
 from parti_operator.plan.values import Occurrence, Plan
 
 AGAIN_MS = 100  # a record was written, the action it is for comes next

@@ -24,8 +24,8 @@ from parti_operator import names
 from parti_operator.actions import ClearAnnotation, ForceNewQuorum
 from parti_operator.names import EventReason
 from parti_operator.observed import NodeState, PodSeen, Role, SidecarSeen, SidecarState
-from parti_operator.plan.look import Look
-from parti_operator.plan.pod_troubles import CREATING_MS_MAX
+from parti_operator.plan.cluster_state import Look
+from parti_operator.plan.pod_problems import CREATING_MS_MAX
 from parti_operator.plan.replacing import EXIT_CODE_DAMAGED
 from parti_operator.plan.timestamps import as_text
 from parti_operator.plan.values import Occurrence

@@ -27,9 +27,9 @@ from parti_operator.children import (
 )
 from parti_operator.names import ConditionType
 from parti_operator.observed import ChildKey, KubeObject
+from parti_operator.plan.cluster_state import Look, is_set
 from parti_operator.plan.config_maps import config_name
 from parti_operator.plan.encryption import NOTHING, Encryption
-from parti_operator.plan.look import Look, is_set
 from parti_operator.spec import ClusterSpec
 from parti_operator.spec.sidecar_resources import exceeds_limits, filled
 

@@ -31,7 +31,7 @@ from parti_operator.observed import (
     SidecarSeen,
     SidecarState,
 )
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.values import Occurrence
 
 EXIT_CODE_DAMAGED = 3  # of parti-sidecar: the stored state is damaged

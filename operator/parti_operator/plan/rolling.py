@@ -28,11 +28,7 @@ from parti_operator import names
 from parti_operator.actions import DeletePod, EvictPod, TransferLeader
 from parti_operator.names import EventReason
 from parti_operator.observed import Intent, MemberSeen, PodSeen, Role
-from parti_operator.plan.look import Look
-from parti_operator.plan.progress import progress, stall_after_ms
-from parti_operator.plan.quorum import sidecar_cannot_start
-from parti_operator.plan.release import turn_begun
-from parti_operator.plan.together import (
+from parti_operator.plan.batches import (
     has_no_vote,
     is_drained,
     may_go_along,
@@ -40,6 +36,10 @@ from parti_operator.plan.together import (
     together,
     together_max,
 )
+from parti_operator.plan.cluster_state import Look
+from parti_operator.plan.progress import progress, stall_after_ms
+from parti_operator.plan.quorum import sidecar_cannot_start
+from parti_operator.plan.release import turn_begun
 from parti_operator.plan.values import Occurrence
 
 WAITING = "Waiting"

@@ -28,7 +28,7 @@ from parti_operator import names
 from parti_operator.actions import TransferLeader
 from parti_operator.names import EventReason
 from parti_operator.observed import Intent, MemberSeen, Role
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.progress import progress, stall_after_ms
 from parti_operator.plan.quorum import is_leaderless_for_long
 from parti_operator.plan.values import Occurrence

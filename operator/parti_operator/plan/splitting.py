@@ -18,7 +18,7 @@ from parti_operator import names
 from parti_operator.actions import RaiseLevel, Split
 from parti_operator.names import EventReason
 from parti_operator.observed import ClusterView, is_of_first_release
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.values import Occurrence
 
 _LEVEL_MIN: Final = 2

@@ -11,6 +11,7 @@ from typing import Any
 from parti_operator import names
 from parti_operator.names import ConditionType
 from parti_operator.observed import MemberSeen
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.conditions import (
     Judgement,
     as_conditions,
@@ -18,7 +19,6 @@ from parti_operator.plan.conditions import (
     judge,
 )
 from parti_operator.plan.findings import Findings
-from parti_operator.plan.look import Look
 from parti_operator.plan.release import template_record
 from parti_operator.plan.replacing import lost_since
 from parti_operator.plan.timestamps import as_text

@@ -10,9 +10,9 @@ from dataclasses import replace
 
 from parti_operator.actions import Action, ApplyChild, SetIntent, WriteCertificate
 from parti_operator.observed import Observed
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.encryption import plan_renewals
 from parti_operator.plan.intents import plan_intents
-from parti_operator.plan.look import Look
 from parti_operator.plan.planner import STEP_MS, UNSETTLED_MS
 from parti_operator.plan.progress import hold
 from parti_operator.plan.values import Plan

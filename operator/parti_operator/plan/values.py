@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from parti_operator.actions import Action
 from parti_operator.names import EventReason
 from parti_operator.observed import KubeObject
-from parti_operator.plan.turns import OUTSIDE, Place
+from parti_operator.plan.rollout_order import OUTSIDE, Place
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,14 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from parti_common.items import DECLARED_MAX, WEIGHT_MAX, ItemSpec, check_name, check_set, value_of
+from parti_common.formats.items import (
+    DECLARED_MAX,
+    WEIGHT_MAX,
+    ItemSpec,
+    check_name,
+    check_set,
+    value_of,
+)
 from parti_operator.spec.reading import Section
 from parti_operator.spec.values import DeclaredItem
 

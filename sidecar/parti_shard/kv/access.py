@@ -30,7 +30,7 @@ from parti_kv.commands import (
 from parti_kv.errors import MalformedKvError
 from parti_kv.store import KvStore
 from parti_kv.values import Answers, SessionId, Status
-from parti_raft.replica import Replica
+from parti_raft.replica.replica import Replica
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import NO_MEMBER, LogIndex, MemberId
 from parti_shard.kv.refusals import undecided

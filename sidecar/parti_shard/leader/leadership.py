@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from parti_kv.store import KvStore
-from parti_raft.replica import Replica
+from parti_raft.replica.replica import Replica
 from parti_shard.errors import Failure, MalformedFrameError, Reason
 from parti_shard.ids import LogIndex, MemberId, PartitionId
 from parti_shard.leader.coordinator import Coordinator

@@ -13,7 +13,7 @@ from __future__ import annotations
 import msgspec
 
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange
-from parti_raft.replica import Replica
+from parti_raft.replica.replica import Replica
 from parti_raft.status import ProgressStatus
 from parti_raft.types import NO_MEMBER, LogIndex, MemberId
 from parti_shard.leader.voter_rules import (

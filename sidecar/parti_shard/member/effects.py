@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from parti_raft.replica_values import PersistJob
+from parti_raft.replica.values import PersistJob
 from parti_raft.types import Message
 from parti_shard.errors import Failure
 from parti_shard.ids import LogIndex, MemberId, PartitionId

@@ -30,8 +30,8 @@ from collections.abc import Callable, Hashable, Sequence
 from parti_kv.store import KvStore
 from parti_raft.codec import encode_message
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange
-from parti_raft.replica import Replica
-from parti_raft.replica_values import Drop, PersistJob, RestoredState, Turn
+from parti_raft.replica.replica import Replica
+from parti_raft.replica.values import Drop, PersistJob, RestoredState, Turn
 from parti_raft.types import Message, MessageType
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import NO_MEMBER, MemberId

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from parti_kv.limits import STORE_BYTES_MAX
-from parti_raft.replica_values import ReplicaLimits
+from parti_raft.replica.values import ReplicaLimits
 from parti_shard.leases.own_session import Profile
 from parti_shard.limits import LEVEL_AFTER_MS, RouterLimits
 

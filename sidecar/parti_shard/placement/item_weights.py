@@ -14,7 +14,7 @@ from parti_kv.store import KvStore
 from parti_kv.values import NO_REVISION
 from parti_shard.keys import partition_of
 
-# As in `parti_common.items`, which pure code may not import; a test compares them.
+# As in `parti_common.formats.items`, which pure code may not import; a test compares them.
 PREFIX: Final = b"parti/items/"
 WEIGHT_MAX: Final = 1_000_000
 STEP_KEYS: Final = 1_000

@@ -14,8 +14,8 @@ the caller's duty (`Identity.incarnation`, checked in every handshake).
 from __future__ import annotations
 
 from parti_kv.store import KvStore
-from parti_raft.replica import Replica
-from parti_raft.replica_values import ReplicaLimits, RestoredState
+from parti_raft.replica.replica import Replica
+from parti_raft.replica.values import ReplicaLimits, RestoredState
 from parti_raft.types import NO_MEMBER, ConfState, HardState, LogIndex, Snapshot, Term
 from parti_shard.ids import MemberId
 from parti_shard.state_machine.cluster_machine import ClusterMachine

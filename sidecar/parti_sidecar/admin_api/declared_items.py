@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
-from parti_common import items
+from parti_common.formats import items
 from parti_kv.commands import Op
 from parti_kv.store import KvStore
 from parti_kv.txn import Action, Txn, TxnOp

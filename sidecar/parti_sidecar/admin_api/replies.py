@@ -22,7 +22,7 @@ from parti_sidecar.admin_api.troubles import fill_troubles
 from parti_sidecar.app_api.table_messages import member_name, partition_state, whole_table
 from parti_sidecar.host.host import Host
 from parti_sidecar.host.member_states import is_ready, raft_role
-from parti_sidecar.rpc.doors import Doors
+from parti_sidecar.tls.listeners import Doors
 
 NOT_HEARD = -1
 

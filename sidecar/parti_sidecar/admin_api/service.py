@@ -61,7 +61,7 @@ from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.membership.drain import remaining
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.rpc.deadlines import ROUNDING_SHARE, timeout_ms_of
-from parti_sidecar.rpc.doors import Doors
+from parti_sidecar.tls.listeners import Doors
 from parti_sidecar.traffic.survey import Survey
 
 PING_TIMEOUT_MS = 5_000

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import grpc.aio
 
-from parti_common.trace_context import TRACEPARENT, trace_headers
+from parti_common.formats.trace_context import TRACEPARENT, trace_headers
 from parti_proto import app_pb2
 
 

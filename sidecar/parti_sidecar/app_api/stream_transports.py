@@ -16,12 +16,12 @@ import msgspec
 from google.protobuf.message import Message
 from msgspec.structs import replace
 
+from parti_common.streams.frame_stream import FrameStream
 from parti_proto import app_pb2, kv_pb2, stream_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError
 from parti_shard.limits import RouterLimits
 from parti_sidecar.rpc.grpc_streams import StreamWriter, decoded, read_frame, run_stream
 from parti_sidecar.rpc.socket_errors import TO_APPLICATIONS
-from parti_wire.frame_stream import FrameStream
 
 # How long answers still go to an application that sends no more: a little longer than the last
 # deadline can be away. With the last answer the stream ends by itself.

@@ -6,7 +6,7 @@ from urllib.parse import SplitResult, urlsplit
 
 import msgspec
 
-from parti_common.typed_text import bare
+from parti_common.text.user_input import bare
 from parti_sidecar.config.kinds import BadValueError
 
 

@@ -16,8 +16,8 @@ from typing import Protocol
 
 import msgspec
 
-from parti_common.quantities import BYTES, MILLISECONDS, UnclearNumberError, read_quantity
-from parti_common.typed_text import bare
+from parti_common.text.quantities import BYTES, MILLISECONDS, UnclearNumberError, read_quantity
+from parti_common.text.user_input import bare
 
 PORT_MAX = 65_535  # gRPC wraps a larger port silently
 PORT_DIGITS_MAX = 5  # a longer one would pass as a short one and be stored as it is

@@ -19,8 +19,8 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from parti_common.text_files import NotTextError, read_text, typed_path
-from parti_common.typed_text import bare, trimmed, typed_flags
+from parti_common.text.files import NotTextError, read_text, typed_path
+from parti_common.text.user_input import bare, trimmed, typed_flags
 from parti_sidecar.config.kinds import (
     BadValueError,
     DialAddresses,

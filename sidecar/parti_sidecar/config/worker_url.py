@@ -10,7 +10,7 @@ from ipaddress import ip_address
 
 import msgspec
 
-from parti_common.typed_text import bare
+from parti_common.text.user_input import bare
 from parti_sidecar.config.kinds import BadValueError, SocketPath, join_address, split_address
 
 MESSAGES_PATH = "/messages"

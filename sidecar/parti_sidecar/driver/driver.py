@@ -16,9 +16,9 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from parti_common.clocks import lease_clock_ms, wall_clock_unix_ms
-from parti_common.credentials import Credentials
 from parti_common.logs import event
-from parti_raft.replica_values import RestoredState
+from parti_common.net.credentials import Credentials
+from parti_raft.replica.values import RestoredState
 from parti_shard.errors import Failure, PartiError, Reason, refuse
 from parti_shard.ids import NO_MEMBER, LogIndex, MemberId, PartitionId, StreamId, WorkerId
 from parti_shard.levels import FIRST_LEVEL, NEWEST_LEVEL
@@ -48,8 +48,8 @@ from parti_sidecar.peer_api.address_book import AddressBook
 from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow, judge
 from parti_sidecar.peer_api.outbound_links import MemberLinks, PeerLinks
 from parti_sidecar.process.supervisor import Supervisor
-from parti_sidecar.rpc.tls import Tls
 from parti_sidecar.storage.base import Storage, StoredState
+from parti_sidecar.tls.reloading import Tls
 
 _log = logging.getLogger(__name__)
 

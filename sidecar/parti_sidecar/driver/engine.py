@@ -18,7 +18,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from parti_raft.codec import MalformedMessageError, decode_message, encode_message
-from parti_raft.replica_values import PersistJob
+from parti_raft.replica.values import PersistJob
 from parti_raft.types import LogIndex, MemberId, Message, MessageType, Snapshot
 from parti_shard.errors import MalformedFrameError, PartiError
 from parti_shard.member.effects import Effects, PeerFrame

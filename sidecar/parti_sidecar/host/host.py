@@ -12,7 +12,7 @@ from typing import Protocol
 
 import msgspec
 
-from parti_common.credentials import Credentials
+from parti_common.net.credentials import Credentials
 from parti_shard.errors import Failure, Reason
 from parti_shard.ids import MemberId, PartitionId, StreamId, WorkerId
 from parti_shard.levels import FIRST_LEVEL

@@ -24,7 +24,7 @@ from parti_sidecar.http_api.exchange import (
     failure_response,
     json_response,
 )
-from parti_sidecar.http_api.neighbours import why_stranger
+from parti_sidecar.http_api.local_callers import why_stranger
 from parti_sidecar.http_api.queries import Query, parse_query
 from parti_sidecar.http_api.sending import Sending
 from parti_sidecar.http_api.store import KV_PATH, StorePaths

@@ -25,7 +25,7 @@ from parti_sidecar.http_api.exchange import (
 )
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.http_api.live.markup import document
-from parti_sidecar.http_api.neighbours import why_stranger
+from parti_sidecar.http_api.local_callers import why_stranger
 
 __all__ = ["ClusterPage", "MemberRow", "SidecarView", "sidecar_routes"]
 

@@ -20,8 +20,8 @@ from collections.abc import Coroutine, Mapping
 from http import HTTPStatus
 from typing import Any
 
-from parti_common.listening_sockets import listening_socket, stop_listening
 from parti_common.logs import event
+from parti_common.net.listening_sockets import listening_socket, stop_listening
 from parti_sidecar.config.kinds import join_address, split_address
 from parti_sidecar.http_api.connection import OTHER_ROUTE, REQUEST_TIMEOUT_S, Callers, Connection
 from parti_sidecar.http_api.exchange import (
@@ -33,7 +33,7 @@ from parti_sidecar.http_api.exchange import (
     Respond,
     plain_response,
 )
-from parti_sidecar.http_api.neighbours import is_loopback
+from parti_sidecar.http_api.local_callers import is_loopback
 
 CONNECTIONS_MAX = 64  # from other machines
 LOCAL_CONNECTIONS_MAX = 2_048

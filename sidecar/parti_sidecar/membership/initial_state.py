@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from parti_common.version import VERSION
-from parti_raft.replica_values import ReplicaLimits, RestoredState
+from parti_raft.replica.values import ReplicaLimits, RestoredState
 from parti_raft.types import ConfState, HardState, LogIndex, Snapshot, Term
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import NO_MEMBER

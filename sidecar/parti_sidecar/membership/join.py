@@ -24,9 +24,9 @@ from typing import NoReturn
 import grpc
 import grpc.aio
 
-from parti_common.credentials import Credentials
-from parti_common.grpc_transport import Purpose, open_channel
 from parti_common.logs import event
+from parti_common.net.credentials import Credentials
+from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.ids import NO_MEMBER, MemberId

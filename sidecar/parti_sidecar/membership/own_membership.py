@@ -13,9 +13,9 @@ import secrets
 from collections.abc import Coroutine
 from typing import Any, Protocol, TypeVar
 
-from parti_common.credentials import Credentials
 from parti_common.logs import event
-from parti_raft.replica_values import RestoredState
+from parti_common.net.credentials import Credentials
+from parti_raft.replica.values import RestoredState
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import MemberId
 from parti_shard.member.member import Member

@@ -15,13 +15,13 @@ from typing import Protocol
 
 import msgspec
 
-from parti_common.checkpoints import Checkpoint
+from parti_common.formats.checkpoints import Checkpoint
 from parti_shard.member.router import RouterStats
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
 from parti_sidecar.metrics.meters import DiskMeter, SpanCounts, TableMeter
-from parti_sidecar.rpc.door_stats import DoorStats
 from parti_sidecar.rpc.meter import RpcMeter
-from parti_sidecar.rpc.tls import Tls
+from parti_sidecar.tls.reloading import Tls
+from parti_sidecar.tls.stats import DoorStats
 
 
 class MetricKind(StrEnum):

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from parti_common.checkpoints import PREFIX, Checkpoint, Slot, checkpoint_of, current, slot_of
+from parti_common.formats.checkpoints import (
+    PREFIX,
+    Checkpoint,
+    Slot,
+    checkpoint_of,
+    current,
+    slot_of,
+)
 from parti_kv.limits import RANGE_ITEMS_MAX
 from parti_kv.store import KvStore
 

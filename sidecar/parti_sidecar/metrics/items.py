@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from parti_common.items import PREFIX
+from parti_common.formats.items import PREFIX
 from parti_kv.store import KvStore
 
 SETS_MAX = 100  # each is a series

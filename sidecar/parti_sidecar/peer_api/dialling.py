@@ -7,16 +7,16 @@ from dataclasses import dataclass
 
 import grpc.aio
 
-from parti_common.credentials import Credentials
-from parti_common.grpc_transport import MESSAGE_BYTES_MAX, Purpose, open_channel
+from parti_common.net.credentials import Credentials
+from parti_common.net.grpc_transport import MESSAGE_BYTES_MAX, Purpose, open_channel
+from parti_common.streams.dialled_stream import DialledStream, StreamOwner
+from parti_common.streams.sockets import Make, dial
 from parti_proto import peer_pb2
 from parti_shard.errors import PartiError
 from parti_shard.levels import FIRST_LEVEL
 from parti_sidecar.config.kinds import join_address, split_address
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.status import failure_of
-from parti_wire.dialled_stream import DialledStream, StreamOwner
-from parti_wire.sockets import Make, dial
 
 HANDSHAKE_MS = 2_000
 STREAM_PORT_METHOD = "/parti.v1.Peer/StreamPort"

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
+from parti_common.streams.frame_stream import FrameStream
 from parti_proto import peer_pb2
 from parti_shard.ids import MemberId
 from parti_shard.member.router import Router
@@ -17,7 +18,6 @@ from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import LinkStats, MemberLink
 from parti_sidecar.rpc.frame_codec import forward_frame, result_batch
 from parti_sidecar.rpc.grpc_streams import decoded
-from parti_wire.frame_stream import FrameStream
 
 
 class ForwardLink(MemberLink):

@@ -12,6 +12,8 @@ from contextlib import suppress
 
 import msgspec
 
+from parti_common.streams.errors import BadFrameError
+from parti_common.streams.frame_stream import FrameStream
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 from parti_shard.ids import MemberId
@@ -23,8 +25,6 @@ from parti_sidecar.rpc.grpc_streams import decoded
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.socket_listener import InboundStream
-from parti_wire.errors import BadFrameError
-from parti_wire.frame_stream import FrameStream
 
 UNNAMED = "Peer.Stream"
 FRAMES = "Peer.Frames"

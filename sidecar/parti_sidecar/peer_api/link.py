@@ -15,8 +15,10 @@ import random
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
 
-from parti_common.credentials import Credentials
 from parti_common.logs import event
+from parti_common.net.credentials import Credentials
+from parti_common.streams.errors import BadFrameError
+from parti_common.streams.frame_stream import FrameStream
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import MemberId
@@ -24,8 +26,6 @@ from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.dialling import HANDSHAKE_MS, Route, run_stream
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
-from parti_wire.errors import BadFrameError
-from parti_wire.frame_stream import FrameStream
 
 log = logging.getLogger(__name__)
 

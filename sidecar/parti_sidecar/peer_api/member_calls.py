@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 import grpc.aio
 from google.protobuf.message import Message
 
-from parti_common.grpc_transport import Purpose, open_channel
+from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import admin_pb2
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import MemberId

@@ -14,6 +14,7 @@ from typing import Any
 import grpc.aio
 
 from parti_common.logs import event
+from parti_common.streams.frame_stream import WRITE_STALL_MS
 from parti_proto import peer_pb2
 from parti_raft.config import RESERVED_IDS
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
@@ -22,13 +23,12 @@ from parti_shard.levels import FIRST_LEVEL
 from parti_shard.senders import SENDER_NAME_BYTES_MAX, given_name, is_sender
 from parti_sidecar.config.kinds import LABEL, BadValueError, DialAddress, Kind, Text
 from parti_sidecar.host.host import Applicant, Host, PeerHandshake
-from parti_sidecar.peer_api.doubles import Doubles
+from parti_sidecar.peer_api.duplicate_identity import Doubles
 from parti_sidecar.peer_api.handshake import Introduced, accept_handshake, check_speaker, this_run
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.peer_api.snapshot_transfer import SnapshotKey, SnapshotReceiver
 from parti_sidecar.rpc.grpc_streams import first_frame, read_within, stop_tasks
 from parti_sidecar.rpc.meter import RpcMeter
-from parti_wire.frame_stream import WRITE_STALL_MS
 
 SNAPSHOT = "Peer.Snapshot"
 ADDRESS_CHARS_MAX = 300

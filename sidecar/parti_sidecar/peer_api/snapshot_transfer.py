@@ -19,8 +19,8 @@ import grpc
 import grpc.aio
 import msgspec
 
-from parti_common.grpc_transport import Purpose, open_channel
 from parti_common.logs import event
+from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import peer_pb2
 from parti_raft.codec import decode_message
 from parti_shard.errors import MalformedFrameError, PartiError, Reason, refuse

@@ -21,8 +21,9 @@ from google.protobuf.descriptor import ServiceDescriptor
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
-from parti_common.credentials import Role
-from parti_common.grpc_transport import (
+from parti_common.logs import event
+from parti_common.net.credentials import Role
+from parti_common.net.grpc_transport import (
     FROM_APPLICATIONS_BYTES_MAX,
     BindError,
     UnixSocket,
@@ -31,7 +32,6 @@ from parti_common.grpc_transport import (
     make_server,
     split_address,
 )
-from parti_common.logs import event
 from parti_proto import admin_pb2, app_pb2, kv_pb2, peer_pb2
 from parti_shard.limits import RouterLimits
 from parti_sidecar.admin_api.service import AdminService
@@ -46,11 +46,11 @@ from parti_sidecar.peer_api.inbound_streams import Members
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.peer_api.service import PeerService
 from parti_sidecar.rpc.access import WhoCalls
-from parti_sidecar.rpc.doors import Doors
 from parti_sidecar.rpc.guard import RpcGuard
 from parti_sidecar.rpc.large_requests import LargeRequests
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.socket_listener import Reception, StreamListener
+from parti_sidecar.tls.listeners import Doors
 from parti_sidecar.traffic.survey import Survey
 
 _log = logging.getLogger(__name__)

@@ -13,7 +13,7 @@ import resource
 from parti_common.logs import event
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.http_api.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX
-from parti_sidecar.rpc.front_door import STRANGERS_MAX
+from parti_sidecar.tls.listener import STRANGERS_MAX
 
 FILES_WANTED = 65_536
 # Disk, logs, the loop, gRPC's threads, the HTTP port, and links to about 20 other members.

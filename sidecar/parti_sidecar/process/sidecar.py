@@ -37,8 +37,8 @@ from parti_sidecar.process.open_files import (
     strangers_for,
 )
 from parti_sidecar.process.supervisor import Supervisor
-from parti_sidecar.rpc.doors import Doors
-from parti_sidecar.rpc.tls import Tls
+from parti_sidecar.tls.listeners import Doors
+from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.traffic.survey import Survey
 
 SOCKETS = "sockets"  # folder beside the data: ways from this process to itself

@@ -12,8 +12,8 @@ from typing import Any, Final
 
 import grpc.aio
 
-from parti_common.credentials import Caller, Role
 from parti_common.logs import event
+from parti_common.net.credentials import Caller, Role
 from parti_proto import admin_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 

@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 
 import grpc.aio
 
+from parti_common.streams.frame_stream import WRITE_STALL_MS
 from parti_shard.errors import Reason, refuse
 from parti_sidecar.rpc.deadlines import timeout_ms_of
-from parti_wire.frame_stream import WRITE_STALL_MS
 
 SMALL_BYTES_MAX = 32 << 10  # such messages need no share: the number of calls limits them
 

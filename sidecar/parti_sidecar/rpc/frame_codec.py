@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol, TypeVar
 
+from parti_common.formats import chains
 from parti_proto import app_pb2, errors_pb2, peer_pb2
 from parti_shard.errors import Failure, MalformedFrameError
 from parti_shard.ids import BY_KEY
@@ -25,7 +26,6 @@ from parti_shard.messages.batches import (
     WorkerResults,
 )
 from parti_sidecar.rpc.status import detail_of, failure_from
-from parti_wire import chains
 
 T = TypeVar("T")
 

@@ -23,8 +23,8 @@ import grpc
 import grpc.aio
 from google.protobuf.message import DecodeError, Message
 
+from parti_common.streams.frame_stream import WRITE_STALL_MS
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
-from parti_wire.frame_stream import WRITE_STALL_MS
 
 FIRST_FRAME_MS = 5_000  # a stream has to say who it is in this time
 LAST_WRITE_MS = 1_000  # the write that is under way when the stream is over may take so long

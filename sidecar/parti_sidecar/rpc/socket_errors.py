@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from parti_common.grpc_transport import KEEPALIVE_TIMEOUT_MS
+from parti_common.net.grpc_transport import KEEPALIVE_TIMEOUT_MS
+from parti_common.streams.errors import Side
 from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.rpc.status import INTERNAL_TEXT, detail_of, failure_from
-from parti_wire.errors import Side
 
 # An application's handlers may run on the loop that should answer: a little more patience.
 APP_ANSWER_MS = 10_000

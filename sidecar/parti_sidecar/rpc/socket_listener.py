@@ -11,16 +11,16 @@ import asyncio
 import logging
 from typing import Protocol
 
-from parti_common.credentials import Caller
-from parti_common.grpc_transport import MESSAGE_BYTES_MAX, UnixSocket, listen_for_streams
-from parti_common.listening_sockets import stop_listening
 from parti_common.logs import event
+from parti_common.net.credentials import Caller
+from parti_common.net.grpc_transport import MESSAGE_BYTES_MAX, UnixSocket, listen_for_streams
+from parti_common.net.listening_sockets import stop_listening
+from parti_common.streams.errors import BadFrameError, Side
+from parti_common.streams.frame_stream import FrameStream
+from parti_common.streams.framing import FrameKind
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason, refuse
 from parti_sidecar.rpc.grpc_streams import FIRST_FRAME_MS
 from parti_sidecar.rpc.meter import RpcMeter
-from parti_wire.errors import BadFrameError, Side
-from parti_wire.frame_stream import FrameStream
-from parti_wire.framing import FrameKind
 
 log = logging.getLogger(__name__)
 

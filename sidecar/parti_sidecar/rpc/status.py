@@ -14,7 +14,7 @@ import grpc
 import grpc.aio
 from google.rpc import status_pb2
 
-from parti_common.error_details import DETAILS_KEY, error_detail, exact_reason, executed_of
+from parti_common.net.error_details import DETAILS_KEY, error_detail, exact_reason, executed_of
 from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import Epoch, LogIndex, MemberId

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from parti_common.trace_context import Parent
+from parti_common.formats.trace_context import Parent
 from parti_common.version import VERSION
 
 KIND_SERVER: Final = 2

@@ -17,7 +17,7 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from parti_common import trace_context
+from parti_common.formats import trace_context
 from parti_proto import app_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.messages.batches import ForwardBatch, SendBatch

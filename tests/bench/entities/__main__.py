@@ -8,7 +8,7 @@ import click
 import uvloop
 
 from tests.bench.entities import faults, memory, reminders, speed
-from tests.postgres import running_postgres
+from tests.support.postgres import running_postgres
 
 PARTS = {
     "speed": lambda postgres: speed.beside_by_hand(postgres, seconds=2.0),

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, TypeVar
 
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 from tests.process.ports import claimed_base_port
 
 T = TypeVar("T")

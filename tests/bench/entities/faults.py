@@ -13,11 +13,11 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 import parti
-from parti_cli.devcluster import DevCluster, Part
+from parti_cli.dev.cluster import DevCluster, Part
 from parti_proto import admin_pb2
 from tests.bench.entities.cluster import PARTITIONS, WAIT_S, cluster_on
 from tests.bench.entities.workers import Counter, Tally
-from tests.postgres import Postgres
+from tests.support.postgres import Postgres
 
 logger = logging.getLogger(__name__)
 

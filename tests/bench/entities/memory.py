@@ -8,10 +8,10 @@ import time
 from pathlib import Path
 
 import parti
-from parti_cli.devcluster import DevCluster
+from parti_cli.dev.cluster import DevCluster
 from tests.bench.entities.cluster import cluster_on, each
 from tests.bench.entities.workers import Basket
-from tests.postgres import Postgres
+from tests.support.postgres import Postgres
 
 
 async def asleep_and_awake(postgres: Postgres, count: int) -> str:

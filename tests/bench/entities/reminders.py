@@ -10,7 +10,7 @@ import parti
 from tests.bench.entities.cluster import WAIT_S, cluster_on, each
 from tests.bench.entities.workers import Alarm
 from tests.bench.stats import quantile
-from tests.postgres import Postgres
+from tests.support.postgres import Postgres
 
 PER_ENTITY: Final = 100
 PER_SECOND: Final = 200

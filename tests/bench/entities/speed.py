@@ -16,7 +16,7 @@ from typing import Final
 import parti
 from tests.bench.entities.cluster import WAIT_S, cluster_on, each
 from tests.bench.entities.workers import Counter
-from tests.postgres import Postgres
+from tests.support.postgres import Postgres
 
 IN_FLIGHT: Final = (1, 64, 512)
 KEYS: Final = 1_024

@@ -19,8 +19,8 @@ import pytest
 import yaml
 
 from parti_operator import names
-from parti_operator.authority import as_data
-from parti_operator.certificates import (
+from parti_operator.pki.authority import as_data
+from parti_operator.pki.certificates import (
     CERTIFICATE_DAYS,
     RENEW_DAYS,
     KeyPair,

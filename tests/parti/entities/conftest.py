@@ -12,7 +12,7 @@ from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from tests.parti.entities import kinds
 from tests.parti.entities.tapped import Tapped
-from tests.postgres import Postgres, running_postgres
+from tests.support.postgres import Postgres, running_postgres
 
 
 @pytest.fixture(scope="session")

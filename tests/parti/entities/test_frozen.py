@@ -13,7 +13,7 @@ import pytest
 
 from parti.entities.stores import Fence, Saved, Write, store_at
 from tests.parti.entities.tapped import until
-from tests.postgres import Postgres
+from tests.support.postgres import Postgres
 
 pytestmark = pytest.mark.process
 PAGE = (Path(__file__).parents[3] / "docs" / "fencing.md").read_text()

@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from parti_operator.kube_api import Object
+from parti_operator.kube.api import Object
 from tests.parti_operator.defaults import particluster
 from tests.parti_operator.samples import FULL
 from tests.released.programs import released

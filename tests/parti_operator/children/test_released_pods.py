@@ -17,7 +17,7 @@ from parti_operator import names
 from parti_operator.actions import ApplyChild
 from parti_operator.children import asked_hash, config_map
 from parti_operator.observed import ChildKey
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.objects import plan_children
 from parti_operator.plan.release import plan_release
 from parti_operator.spec import parse

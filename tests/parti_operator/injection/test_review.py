@@ -12,10 +12,10 @@ import pytest
 import yaml
 
 from parti_operator import names
-from parti_operator.cache import Cache
 from parti_operator.children import network_policy, pod_template, stateful_set, with_pods
 from parti_operator.injection.review import review
-from parti_operator.kube_api import PARTI_CLUSTER, POD, STATEFUL_SET, Object
+from parti_operator.kube.api import PARTI_CLUSTER, POD, STATEFUL_SET, Object
+from parti_operator.kube.cache import Cache
 from parti_sidecar.config.settings import Role, SidecarConfig
 from parti_sidecar.config.sources import load_config, parse_arguments
 from tests.parti_operator.defaults import SIDECAR_IMAGE, TEMPLATE, cluster_spec, particluster

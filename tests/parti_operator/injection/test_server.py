@@ -13,14 +13,14 @@ from contextlib import closing
 import pytest
 
 from parti_common.clocks import wall_clock_unix_ms
-from parti_common.listening_sockets import listening_socket
+from parti_common.net.listening_sockets import listening_socket
 from parti_operator import names
-from parti_operator.authority import Authority
-from parti_operator.cache import Cache
-from parti_operator.certificates import authorities_of, is_signed_by
 from parti_operator.injection.certificate import WebhookCertificate
 from parti_operator.injection.server import PATH, Webhook
-from parti_operator.kube_api import SECRET, WEBHOOKS, KubeError
+from parti_operator.kube.api import SECRET, WEBHOOKS, KubeError
+from parti_operator.kube.cache import Cache
+from parti_operator.pki.authority import Authority
+from parti_operator.pki.certificates import authorities_of, is_signed_by
 from tests.parti_operator.memory_kube import MemoryKube
 
 DAY_MS = 86_400_000

@@ -24,7 +24,7 @@ from parti_operator.observed import (
     SidecarState,
     StatefulSetSeen,
 )
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.objects import plan_children
 from parti_operator.plan.release import plan_release
 from parti_operator.plan.timestamps import as_text

@@ -10,8 +10,8 @@ from parti_operator.actions import ApplyChild, DeleteChild
 from parti_operator.children import children, config_hash
 from parti_operator.observed import ChildKey, Observed
 from parti_operator.plan import plan
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.config_maps import UNREAD_MAX, config_name, plan_unread
-from parti_operator.plan.look import Look
 from parti_operator.spec import ClusterSpec
 from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.plan.looks import (

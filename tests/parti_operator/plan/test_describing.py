@@ -9,7 +9,7 @@ import pytest
 
 from parti_operator.actions import DescribeMember
 from parti_operator.observed import NodeSeen, NodeState
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.member_facts import plan_descriptions, plan_policy
 from tests.parti_operator.plan.looks import look, member, pod
 

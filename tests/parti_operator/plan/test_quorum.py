@@ -10,8 +10,8 @@ import pytest
 from parti_operator import names
 from parti_operator.actions import ClearAnnotation, ForceNewQuorum
 from parti_operator.observed import NodeSeen, NodeState, SidecarState, Trouble
-from parti_operator.plan.look import Look
-from parti_operator.plan.pod_troubles import CREATING_MS_MAX
+from parti_operator.plan.cluster_state import Look
+from parti_operator.plan.pod_problems import CREATING_MS_MAX
 from parti_operator.plan.quorum import LOST_AFTER_MS, Quorum, plan_quorum
 from tests.parti_operator.plan.looks import (
     NOW_MS,

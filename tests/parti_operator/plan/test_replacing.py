@@ -18,7 +18,7 @@ from parti_operator.observed import (
     SidecarState,
     Trouble,
 )
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.replacing import Replacing, plan_replacing
 from tests.parti_operator.plan.looks import (
     NOW_MS,

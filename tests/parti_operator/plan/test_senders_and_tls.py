@@ -8,8 +8,8 @@ import pytest
 
 from parti_operator.children import children
 from parti_operator.observed import ChildKey, SecretSeen, TlsSaid, TlsSeen
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.encryption import Encryption, plan_encryption
-from parti_operator.plan.look import Look
 from tests.parti_operator.plan.looks import NOW_MS, observed
 
 

@@ -9,11 +9,11 @@ import pytest
 
 from parti_operator import names
 from parti_operator.actions import RaiseLevel, Split
+from parti_operator.admin_client import cluster_view
 from parti_operator.observed import Observed
 from parti_operator.plan import plan
-from parti_operator.plan.look import Look
+from parti_operator.plan.cluster_state import Look
 from parti_operator.plan.splitting import plan_splitting
-from parti_operator.sidecars import cluster_view
 from parti_proto import admin_pb2
 from tests.parti_operator.plan.looks import NOW_MS, UID, member, pod, quiet
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from parti_operator.kube_api import STATEFUL_SET
+from parti_operator.kube.api import STATEFUL_SET
 from parti_operator.spec.sidecar_resources import DEFAULTS, filled
 from tests.parti_operator.defaults import cluster_spec, crd_schema
 from tests.parti_operator.rig import Rig

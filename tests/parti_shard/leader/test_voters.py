@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from parti_raft.replica_values import ReplicaLimits
+from parti_raft.replica.values import ReplicaLimits
 from parti_raft.types import ConfState, LogIndex
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.leader.voter_rules import Promote

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from parti_raft.codec import decode_message, encode_message
-from parti_raft.replica_values import ReplicaLimits
+from parti_raft.replica.values import ReplicaLimits
 from parti_raft.types import LogIndex, Message, MessageType, Term
 from parti_shard.errors import Executed, MalformedFrameError, Reason
 from parti_shard.ids import NO_MEMBER, NO_SESSION, MemberId

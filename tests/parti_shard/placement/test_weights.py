@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from parti_common import items
+from parti_common.formats import items
 from parti_kv.codec import encode_command
 from parti_kv.commands import ANY_REVISION, Op, Writes
 from parti_kv.store import KvStore

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from parti_raft.replica_values import RestoredState
+from parti_raft.replica.values import RestoredState
 from parti_raft.types import ConfState, HardState, Snapshot, Term
 from parti_shard.ids import NO_MEMBER
 from parti_shard.leases.own_session import Profile

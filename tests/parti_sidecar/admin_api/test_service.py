@@ -18,13 +18,13 @@ from parti_shard.state_machine.commands import DescribeMember, Intent, Pin, SetI
 from parti_shard.state_machine.policy import Policy, Strategy
 from parti_sidecar.admin_api.requests import policy_from, policy_message
 from parti_sidecar.admin_api.service import AdminService
-from parti_sidecar.rpc.door_stats import DoorStats
-from parti_sidecar.rpc.doors import Doors
-from parti_sidecar.rpc.tls import Tls
-from tests.certificates import authority, folder
+from parti_sidecar.tls.listeners import Doors
+from parti_sidecar.tls.reloading import Tls
+from parti_sidecar.tls.stats import DoorStats
 from tests.parti_sidecar.admin_api.real_member import PARTITIONS, real_member
 from tests.parti_sidecar.api_clients import Client
 from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost, Node
+from tests.support.certificates import authority, folder
 
 TWO = MemberId(2)
 

@@ -10,6 +10,7 @@ import pytest
 from google.protobuf.message import Message
 from msgspec.structs import replace
 
+from parti_common.streams import frame_stream
 from parti_proto import app_pb2, kv_pb2, stream_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import MemberId
@@ -22,7 +23,6 @@ from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
 from parti_sidecar.rpc import socket_listener
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.status import INTERNAL_TEXT
-from parti_wire import frame_stream
 from tests.parti_sidecar.api_clients import Client, EchoWorker, until
 from tests.parti_sidecar.driver_world import drivers
 from tests.parti_sidecar.fake_host import ANY_PORTS, CLUSTER, FakeCluster, FakeHost, Node

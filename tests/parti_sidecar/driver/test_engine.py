@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from parti_raft.codec import decode_message
-from parti_raft.replica_values import PersistJob
+from parti_raft.replica.values import PersistJob
 from parti_raft.types import (
     ConfState,
     HardState,

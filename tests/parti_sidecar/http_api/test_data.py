@@ -19,7 +19,7 @@ from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
 from parti_sidecar.config.kinds import split_address
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.exchange import HttpRequest, failure_response
-from parti_sidecar.http_api.neighbours import why_stranger
+from parti_sidecar.http_api.local_callers import why_stranger
 from parti_sidecar.http_api.server import CONNECTIONS_MAX, HttpServer
 from parti_sidecar.kv_api.calls import KvCalls
 from tests.parti_sidecar.driver_world import drivers, until

@@ -40,9 +40,9 @@ from parti_sidecar.metrics.meters import (
 )
 from parti_sidecar.metrics.scrapes import Scrapes
 from parti_sidecar.rpc.meter import RpcMeter
-from parti_sidecar.rpc.tls import Tls
 from parti_sidecar.storage.writer import CommitStats
-from tests.certificates import authority, folder
+from parti_sidecar.tls.reloading import Tls
+from tests.support.certificates import authority, folder
 
 ME, OTHER = MemberId(1), MemberId(2)
 SESSION = SessionId(5)

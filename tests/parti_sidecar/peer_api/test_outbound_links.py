@@ -10,9 +10,9 @@ from typing import cast
 import pytest
 from msgspec.structs import replace
 
-from parti_common.credentials import Credentials
-from parti_common.listening_sockets import stop_listening
 from parti_common.logs import HumanFormatter
+from parti_common.net.credentials import Credentials
+from parti_common.net.listening_sockets import stop_listening
 from parti_proto import app_pb2, peer_pb2
 from parti_shard.errors import Failure, Reason
 from parti_shard.ids import MemberId

@@ -14,8 +14,8 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from msgspec.structs import replace
 
-from parti_common import grpc_transport
-from parti_common.grpc_transport import BindError
+from parti_common.net import grpc_transport
+from parti_common.net.grpc_transport import BindError
 from parti_proto import app_pb2, peer_pb2
 from parti_shard.errors import Executed, Reason
 from parti_sidecar.process import grpc_servers

@@ -12,18 +12,18 @@ import grpc.aio
 import pytest
 from google.protobuf.message_factory import GetMessageClass
 
-from parti_common.credentials import Role, load_credentials
-from parti_common.grpc_transport import Purpose, make_server, open_channel
-from parti_operator.certificates import KeyPair
+from parti_common.net.credentials import Role, load_credentials
+from parti_common.net.grpc_transport import Purpose, make_server, open_channel
+from parti_operator.pki.certificates import KeyPair
 from parti_proto import admin_pb2, peer_pb2
 from parti_sidecar.rpc.access import CALLER_KEY, HOP_KEY, ROLES, needed_role
-from parti_sidecar.rpc.door_stats import DoorStats
-from parti_sidecar.rpc.doors import Doors
 from parti_sidecar.rpc.guard import RpcGuard, snake_case
 from parti_sidecar.rpc.meter import RpcMeter
-from parti_sidecar.rpc.tls import Tls
-from tests.certificates import authority, folder
+from parti_sidecar.tls.listeners import Doors
+from parti_sidecar.tls.reloading import Tls
+from parti_sidecar.tls.stats import DoorStats
 from tests.parti_sidecar.api_clients import until
+from tests.support.certificates import authority, folder
 
 ADMIN = admin_pb2.DESCRIPTOR.services_by_name["Admin"]
 PEER = peer_pb2.DESCRIPTOR.services_by_name["Peer"]

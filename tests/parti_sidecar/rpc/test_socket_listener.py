@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack
 import pytest
 from msgspec.structs import replace
 
-from parti_common.grpc_transport import BindError
+from parti_common.net.grpc_transport import BindError
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import MemberId
@@ -203,7 +203,7 @@ async def test_more_streams_than_the_limit_are_refused() -> None:
 
 
 async def test_only_a_few_refused_streams_keep_their_files(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("parti_wire.frame_stream.LINGER_MS", 600_000)
+    monkeypatch.setattr("parti_common.streams.frame_stream.LINGER_MS", 600_000)
     cluster = FakeCluster()
     await cluster.start()
     node = cluster.nodes[0]
@@ -407,7 +407,7 @@ async def test_the_end_of_the_process_is_told(node: Node, stream: RawStream) -> 
 async def test_one_who_does_not_hang_up_does_not_hold_the_process(
     node: Node, stream: RawStream, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("parti_wire.frame_stream.LINGER_MS", 50)
+    monkeypatch.setattr("parti_common.streams.frame_stream.LINGER_MS", 50)
     await stream.introduce(hello(_handshake(), FRAMES))
     async with asyncio.timeout(5):
         await node.stop()

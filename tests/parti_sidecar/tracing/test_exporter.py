@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from parti_common.trace_context import Parent
+from parti_common.formats.trace_context import Parent
 from parti_sidecar.config.collector_url import CollectorUrl
 from parti_sidecar.config.kinds import BadValueError
 from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse
@@ -22,8 +22,8 @@ from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.metrics.meters import SpanCounts
 from parti_sidecar.tracing import exporter
 from parti_sidecar.tracing.otlp import Span
-from tests import certificates
 from tests.process.world import eventually
+from tests.support import certificates
 
 SPAN = Span("a", 2, Parent("a1" * 16, "b2" * 8, 1), "c3" * 8, "", {}, 1, 2)
 

@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from parti_common.credentials import Role
-from parti_common.traffic_text import key_text, latency_text, rate_text
+from parti_common.net.credentials import Role
+from parti_common.text.traffic import key_text, latency_text, rate_text
 from parti_proto import admin_pb2
 from parti_shard.ids import BY_KEY
 from parti_shard.messages.batches import SendBatch

@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import Final
 
 import parti
-from parti._transport import open_channel, stream_address_call
+from parti._transport.calls import open_channel, stream_address_call
 from parti.kv import Kv
-from parti_cli.devcluster import Part
+from parti_cli.dev.cluster import Part
 from tests.process.chaos.network import HOST, VIA, Network
 from tests.process.chaos.ways import Condition
 from tests.process.chaos.world import ChaosWorld, chaos_world

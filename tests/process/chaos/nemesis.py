@@ -10,7 +10,7 @@ from contextlib import suppress
 from itertools import permutations
 from typing import Final
 
-from parti_cli.devcluster import Part
+from parti_cli.dev.cluster import Part
 from parti_cli.errors import CliError
 from parti_proto import admin_pb2
 from tests.process.chaos.load import Load

@@ -10,9 +10,9 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
 
-from parti_cli.devcluster import DevCluster, Part
-from parti_cli.launching import planned_addresses
-from parti_cli.processes import is_running
+from parti_cli.dev.cluster import DevCluster, Part
+from parti_cli.dev.launching import planned_addresses
+from parti_cli.dev.processes import is_running
 from parti_proto import admin_pb2
 from tests.process.chaos.network import Network
 from tests.process.chaos.notes import NoteReader

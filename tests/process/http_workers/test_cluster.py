@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 import parti
-from parti_cli.devcluster import Part
-from parti_cli.processes import send_signal
+from parti_cli.dev.cluster import Part
+from parti_cli.dev.processes import send_signal
 from parti_proto import admin_pb2
 from parti_sidecar.config.kinds import split_address
 from tests.process.http_workers.servers import PARTITIONS, PATIENT, ask, send, serving

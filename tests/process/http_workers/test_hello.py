@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from parti_cli.devcluster import DevCluster
-from tests.http_programs import ROOT
+from parti_cli.dev.cluster import DevCluster
 from tests.process.http_workers.servers import send, serving
 from tests.programs import program
+from tests.support.http_programs import ROOT
 
 pytestmark = pytest.mark.process
 

@@ -17,8 +17,8 @@ import pytest
 from playwright.async_api import Browser, Locator, Page, async_playwright, expect
 
 from parti import Client, Message, Outgoing, Worker
-from parti_cli.devcluster import DevCluster
-from parti_cli.launching import OWN_PROGRAM
+from parti_cli.dev.cluster import DevCluster
+from parti_cli.dev.launching import OWN_PROGRAM
 from parti_proto import app_pb2
 from tests.process.world import eventually
 from tests.programs import program

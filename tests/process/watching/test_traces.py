@@ -20,9 +20,9 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from parti import Client, HandlerFailed, Worker
-from parti_cli.devcluster import DevCluster
-from parti_cli.devstate import Addresses
-from parti_common.grpc_transport import Purpose, open_channel
+from parti_cli.dev.cluster import DevCluster
+from parti_cli.dev.state import Addresses
+from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import app_pb2, app_pb2_grpc
 from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
 from parti_sidecar.http_api.server import HttpServer

@@ -18,7 +18,7 @@ from parti_proto import admin_pb2
 from parti_shard.errors import Executed, PartiError
 from parti_sidecar.host.host import Host
 from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, json_response
-from parti_sidecar.http_api.neighbours import why_stranger
+from parti_sidecar.http_api.local_callers import why_stranger
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 
 _INTENTS: Final = {"drain": admin_pb2.INTENT_DRAIN, "uncordon": admin_pb2.INTENT_NONE}

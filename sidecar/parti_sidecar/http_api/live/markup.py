@@ -11,7 +11,7 @@ from pathlib import Path
 from string import Template
 from typing import Final
 
-from parti_common.traffic_text import UNKNOWN, key_text, latency_text, rate_text
+from parti_common.text.traffic import UNKNOWN, key_text, latency_text, rate_text
 from parti_proto import admin_pb2
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.http_api.live.moves import Move

@@ -23,7 +23,7 @@ from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.http_api.live.controls import Controls
 from parti_sidecar.http_api.live.markup import asset, parts
 from parti_sidecar.http_api.live.moves import LastMoves
-from parti_sidecar.http_api.neighbours import why_stranger
+from parti_sidecar.http_api.local_callers import why_stranger
 from parti_sidecar.traffic.survey import Survey
 
 EVERY_S: Final = 1.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from parti_common.checkpoints import Checkpoint
+from parti_common.formats.checkpoints import Checkpoint
 from parti_sidecar.metrics.catalog.rows import gauge, of_member_by
 from parti_sidecar.metrics.exposition import MemberReading, MetricDefinition, Sample
 

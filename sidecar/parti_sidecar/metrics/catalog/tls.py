@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from parti_sidecar.metrics.exposition import MetricDefinition, MetricKind, Readings, Sample, Value
-from parti_sidecar.rpc.door_stats import REFUSALS
-from parti_sidecar.rpc.tls import Tls
+from parti_sidecar.tls.reloading import Tls
+from parti_sidecar.tls.stats import REFUSALS
 
 
 def _of(read: Callable[[Tls], Value]) -> Callable[[Readings], Iterable[Sample]]:

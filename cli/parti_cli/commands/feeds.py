@@ -1,0 +1,194 @@
+"""`parti feeds`: how far workers have read their streams, and setting that by hand."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from itertools import groupby
+from typing import Any
+
+import click
+from msgspec.structs import replace
+
+from parti_cli import output
+from parti_cli.connection import AppConnection
+from parti_cli.errors import CliError
+from parti_cli.params.options import PARTITION, Settings, app_options, as_bytes
+from parti_common.formats.checkpoints import (
+    PREFIX,
+    Checkpoint,
+    Slot,
+    checkpoint_of,
+    current,
+    slot_of,
+)
+from parti_common.text.user_input import bare
+from parti_proto import kv_pb2
+
+__all__ = ["feeds"]
+
+_TRIES_MAX = 100  # to get a write in between two commits of the owner
+
+
+@click.group()
+def feeds() -> None:
+    """How far workers have read their streams; set positions.
+
+    Owners note their lag every 5 seconds. No command here connects to a broker.
+    """
+
+
+@feeds.command("list")
+@click.argument("feed", required=False)
+@app_options
+def list_(settings: Settings, feed: str | None) -> None:
+    """All feeds, or the partitions of one.
+
+    JSON: [{feed, partitions, lag, stalled, dead_letters, gaps, error}]; of one feed: [{partition,
+    epoch, position, wanted, lag, dead_letters, gaps, error}]. A lag that is not known is null.
+    """
+    with settings.app() as app:
+        found = current(_read(app, feed))
+    if feed is None:
+        by_feed = groupby(found, key=lambda slot: slot.feed)
+        rows = [_summary(name, [found[slot] for slot in slots]) for name, slots in by_feed]
+    else:
+        rows = [_detail(slot, checkpoint) for slot, checkpoint in found.items()]
+    if settings.as_json:
+        output.document(rows)
+    elif rows:
+        titles = [name.replace("_", " ") for name in rows[0]]
+        output.table(titles, [[_cell(value) for value in row.values()] for row in rows])
+    else:
+        output.note("no worker has read a feed yet")
+
+
+@feeds.command("set-position")
+@click.argument("feed")
+@click.option("--to", metavar="first|new|TIME", help="A time is like 2026-05-01T12:00Z.")
+@click.option("--after", metavar="POSITION", help="Behind this record of one partition.")
+@click.option("--partition", type=PARTITION, help="Only this partition.")
+@click.option("--all", "everywhere", is_flag=True, help="Every partition.")
+@app_options
+def set_position(
+    settings: Settings,
+    feed: str,
+    to: str | None,
+    after: str | None,
+    partition: int | None,
+    *,
+    everywhere: bool,
+) -> None:
+    """Skip records, or run them again. Running workers follow within 5 seconds.
+
+    JSON: {partitions}.
+    """
+    if (partition is not None) == everywhere:
+        raise click.UsageError("give either --partition or --all")
+    if after is not None and everywhere:
+        raise click.UsageError("a position belongs to one partition: give --partition")
+    wanted = _wanted(to, after)
+    with settings.app() as app:
+        slots = [one for one in current(_read(app, feed)) if partition in (None, one.partition)]
+        if not slots:
+            raise CliError(f"feed {feed} has not been read in partition {partition}")
+        for slot in slots:
+            _set(app, slot, wanted)
+    if settings.as_json:
+        output.document({"partitions": [slot.partition for slot in slots]})
+    else:
+        where = f"{len(slots)} partitions" if everywhere else f"partition {partition}"
+        click.echo(f"the position of {feed} is set in {where}")
+
+
+@feeds.command()
+@click.argument("feed")
+@click.confirmation_option(prompt="A worker that still has this feed will start it anew. Go on?")
+@app_options
+def forget(settings: Settings, feed: str) -> None:
+    """Delete the positions of a feed that no worker has any more, and with them its metrics.
+
+    JSON: {deleted}.
+    """
+    with settings.app() as app:
+        slots = sorted(_read(app, feed))  # ancestors first: nobody falls back on them
+        for slot in slots:
+            app.call(app.kv.Delete, kv_pb2.KvDeleteRequest(key=slot.key.encode()))
+    if settings.as_json:
+        output.document({"deleted": len(slots)})
+    else:
+        click.echo(f"{feed} is forgotten")
+
+
+def _wanted(to: str | None, after: str | None) -> str:
+    to, after = bare(to or ""), bare(after or "")
+    if bool(to) == bool(after):
+        raise click.UsageError("give either --to or --after")
+    if after:
+        if not after.isprintable():
+            raise click.UsageError(f"{after!r} is no position")
+        return f"after:{after}"
+    if to.lower() in ("first", "new"):
+        return to.lower()
+    try:
+        moment = datetime.fromisoformat(to.upper().replace(" UTC", "Z"))
+    except ValueError:
+        raise click.UsageError(f"{to} is not first, new or a time like 2026-05-01T12:00Z") from None
+    if moment.tzinfo is None:
+        raise click.UsageError(f"{to} has no time zone: for UTC write {moment.isoformat()}Z")
+    return f"time:{moment.isoformat()}"
+
+
+def _read(app: AppConnection, feed: str | None) -> dict[Slot, Checkpoint]:
+    request = kv_pb2.KvRangeRequest(prefix=as_bytes(PREFIX if feed is None else f"{PREFIX}{feed}/"))
+    found = {}
+    while True:
+        reply: kv_pb2.KvRangeReply = app.call(app.kv.Range, request)
+        for item in reply.items:
+            slot, checkpoint = slot_of(item.key), checkpoint_of(item.value)
+            if slot is not None and checkpoint is not None:
+                found[slot] = checkpoint
+        if not reply.more:
+            break
+        request.after = reply.items[-1].key
+    if feed is not None and not found:
+        raise CliError(f"there is no feed {feed}: `parti feeds list` names them")
+    return found
+
+
+def _set(app: AppConnection, slot: Slot, wanted: str) -> None:
+    """The epoch stays as it is, so that no former owner gets the position back."""
+    key = slot.key.encode()
+    for _ in range(_TRIES_MAX):
+        now: kv_pb2.KvGetReply = app.call(app.kv.Get, kv_pb2.KvGetRequest(key=key))
+        value = replace(checkpoint_of(now.value) or Checkpoint(0), wanted=wanted).encoded()
+        request = kv_pb2.KvCompareAndSetRequest(key=key, value=value, expect=now.revision)
+        if not app.call(app.kv.CompareAndSet, request).compare_failed:
+            return
+    raise CliError(
+        f"partition {slot.partition} commits faster than this connection answers, so it and those "
+        "behind it are not set: run the command in a pod of the cluster"
+    )
+
+
+def _summary(name: str, checkpoints: list[Checkpoint]) -> dict[str, Any]:
+    lags = [one.lag for one in checkpoints if one.lag is not None]
+    errors = [one.error for one in checkpoints if one.error]
+    return {
+        "feed": name,
+        "partitions": len(checkpoints),
+        "lag": sum(lags) if len(lags) == len(checkpoints) else None,
+        "stalled": len(errors),
+        "dead_letters": sum(one.dead_letters for one in checkpoints),
+        "gaps": sum(one.gaps for one in checkpoints),
+        "error": errors[0] if errors else "",
+    }
+
+
+def _detail(slot: Slot, checkpoint: Checkpoint) -> dict[str, Any]:
+    shown = ("epoch", "position", "wanted", "lag", "dead_letters", "gaps", "error")
+    return {"partition": slot.partition} | {name: getattr(checkpoint, name) for name in shown}
+
+
+def _cell(value: object) -> str:
+    text = "unknown" if value is None else str(value) or "-"
+    return text if text.isprintable() else ascii(text)  # an error may quote a record

@@ -1,0 +1,270 @@
+"""`parti items`: named items from the command line."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import click
+from xxhash import xxh3_64_intdigest
+
+from parti_cli import output
+from parti_cli.commands.show import phase_name
+from parti_cli.connection import AppConnection
+from parti_cli.errors import CliError, UsageError
+from parti_cli.params.item_files import read_items, read_json
+from parti_cli.params.numbers import Whole
+from parti_cli.params.options import Settings, app_options
+from parti_cli.params.paths import HomePath
+from parti_common.formats import items as stored
+from parti_common.formats.items import ItemSpec
+from parti_common.text.files import decode_text
+from parti_common.text.user_input import trimmed
+from parti_proto import app_pb2, kv_pb2
+
+__all__ = ["items"]
+
+_set_argument = click.argument("set_name", metavar="SET")
+_file_option = click.option(
+    "--file",
+    "-f",
+    "files",
+    multiple=True,
+    type=HomePath(readable=False),
+    metavar="FILE",
+    help="With more; - is standard input. May be repeated.",
+)
+
+
+@click.group()
+def items() -> None:
+    """Add, remove and find named items, each of which runs at one owner.
+
+    A FILE holds a name on each line; or a table (CSV, TSV) whose header has name, and may have
+    weight and data; or JSON, as a list or one object on each line.
+    """
+
+
+@items.command()
+@_set_argument
+@click.argument("names", nargs=-1)
+@_file_option
+@click.option("--weight", type=Whole(1, stored.WEIGHT_MAX), default=1, help="Default: 1.")
+@click.option("--data", metavar="JSON", default="null", help="What the item's coroutine gets.")
+@app_options
+def add(
+    settings: Settings,
+    *,
+    set_name: str,
+    names: tuple[str, ...],
+    files: tuple[str, ...],
+    weight: int,
+    data: str,
+) -> None:
+    """Add items, or replace their weight and data. What a FILE says outranks the options.
+
+    JSON: {added, replaced}.
+    """
+    with _usage():
+        prefix = stored.prefix_of(set_name)
+        values = {
+            stored.key_of(prefix, item.name): stored.value_of(item)
+            for item in _given(names, files, weight, read_json(data, "--data"))
+        }
+    found = _write(settings, prefix, values)
+    _print_counts(settings, {"added": len(values) - found, "replaced": found})
+
+
+@items.command()
+@_set_argument
+@click.argument("names", nargs=-1)
+@_file_option
+@app_options
+def remove(
+    settings: Settings, set_name: str, names: tuple[str, ...], files: tuple[str, ...]
+) -> None:
+    """Remove items; fails if none of them is there.
+
+    JSON: {removed, absent}.
+    """
+    with _usage():
+        prefix = stored.prefix_of(set_name)
+        keys = {stored.key_of(prefix, item.name): None for item in _given(names, files)}
+    found = _write(settings, prefix, keys)
+    if keys and not found:
+        raise _no_such_item(set_name)
+    _print_counts(settings, {"removed": found, "absent": len(keys) - found})
+
+
+@items.command(name="list")
+@click.argument("set_name", metavar="[SET]", required=False)
+@click.option("--owner", metavar="NAME", help="Only the items of this member.")
+@app_options
+def list_items(settings: Settings, set_name: str | None, owner: str | None) -> None:
+    """List the items of a set with their owners; without SET, the sets.
+
+    JSON, one line each: {name, weight, partition, owner, data} or {set, items, weight}.
+    """
+    with _usage():
+        prefix = stored.PREFIX if set_name is None else stored.prefix_of(set_name)
+    with settings.app() as app:
+        table = next(app.stream(app.stub.WatchTable, app_pb2.WatchTableRequest()))
+        if owner is not None and owner not in table.member_names.values():
+            known = ", ".join(sorted(table.member_names.values()))
+            raise CliError(f"there is no member {owner}", hint=f"The members are {known}.")
+        placed = (_placed(table, entry) for entry in _range(app, prefix))
+        found = [(of, row) for of, row in placed if owner in (None, row["owner"])]
+    rows = _sets(found) if set_name is None else [row for _, row in found]
+    if settings.as_json:
+        for row in rows:
+            output.line(row)
+    elif rows:
+        output.table(list(rows[0]), [[_shown(value) for value in row.values()] for row in rows])
+    else:
+        output.note("no items")
+
+
+@items.command()
+@_set_argument
+@click.argument("name")
+@app_options
+def explain(settings: Settings, set_name: str, name: str) -> None:
+    """Show an item, its partition and its owner.
+
+    JSON: {name, weight, data, declared, partition, owner, epoch, phase}.
+    """
+    with _usage():
+        name = trimmed(name)
+        key = stored.key_of(stored.prefix_of(set_name), name)
+    with settings.app() as app:
+        entry = app.call(app.kv.Get, kv_pb2.KvGetRequest(key=key))
+        if not entry.found:
+            raise _no_such_item(set_name)
+        mark = app.call(app.kv.Get, kv_pb2.KvGetRequest(key=stored.mark_of(key)))
+        located = app.call(app.stub.Locate, app_pb2.LocateRequest(key=name.encode()))
+    state = located.partition
+    facts = stored.read_item(name.encode(), entry.value)._asdict() | {
+        "declared": mark.found,
+        "partition": state.partition,
+        "owner": located.owner_name or None,
+        "epoch": state.epoch,
+        "phase": phase_name(state.phase),
+    }
+    if settings.as_json:
+        output.document(facts)
+        return
+    output.fields([(title, _shown(value)) for title, value in facts.items()])
+    output.note(f"`parti explain {state.partition}` tells why its partition is there.")
+
+
+@contextmanager
+def _usage() -> Iterator[None]:
+    try:
+        yield
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+
+
+def _given(
+    names: tuple[str, ...], files: tuple[str, ...], weight: int = 1, data: Any = None
+) -> list[ItemSpec]:
+    if not names and not files:
+        raise UsageError("name at least one item, or a --file")
+    given = [ItemSpec(trimmed(name), weight, data) for name in names]
+    return given + [item for file in files for item in _read(file, weight, data)]
+
+
+def _read(file: str, weight: int, data: Any) -> list[ItemSpec]:
+    try:
+        content = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+        if content.startswith(b"PK\x03\x04"):
+            raise UsageError(f"{file} is a workbook or an archive: save the list as CSV")
+        return read_items(decode_text(content), weight, data, output.note)
+    except OSError as error:
+        raise UsageError(f"cannot read {file}: {error.strerror}") from None
+    except ValueError as error:
+        raise UsageError(f"{file}: {error}", hint="Nothing was changed.") from None
+
+
+def _write(settings: Settings, prefix: bytes, values: Mapping[bytes, bytes | None]) -> int:
+    """Put the keys, or delete those without a value; return how many were there before."""
+    pairs, found = list(values.items()), 0
+    with settings.app() as app:
+        for mark in _range(app, stored.mark_of(prefix)):
+            if (key := stored.marked_by(mark.key)) in values:
+                raise CliError(stored.declared_text(key), hint="Nothing was changed.")
+        for start in range(0, len(pairs), stored.BATCH_ITEMS):
+            then = [_action(*pair) for pair in pairs[start : start + stored.BATCH_ITEMS]]
+            try:
+                reply = app.call(app.kv.Txn, kv_pb2.KvTxnRequest(then=then))
+            except CliError:
+                output.note(f"{start} of {len(pairs)} items are done; it is safe to try again")
+                raise
+            found += sum(action.found for action in reply.actions)
+    return found
+
+
+def _action(key: bytes, value: bytes | None) -> kv_pb2.KvAction:
+    if value is None:
+        return kv_pb2.KvAction(delete=key)
+    return kv_pb2.KvAction(put=kv_pb2.KvPair(key=key, value=value))
+
+
+def _range(app: AppConnection, prefix: bytes) -> Iterator[kv_pb2.KvItem]:
+    request = kv_pb2.KvRangeRequest(prefix=prefix)
+    while True:
+        page = app.call(app.kv.Range, request)
+        yield from page.items
+        if not page.more:
+            return
+        request.after = page.items[-1].key
+
+
+def _placed(table: app_pb2.TableEvent, entry: kv_pb2.KvItem) -> tuple[bytes, dict[str, Any]]:
+    """Return the item's set and its row."""
+    set_name, _, name = entry.key.removeprefix(stored.PREFIX).partition(b"/")
+    state = table.changed[xxh3_64_intdigest(name) % table.partitions]
+    if state.unborn:
+        state = table.changed[state.partition % table.former_partitions[-1]]
+    item = stored.read_item(name, entry.value)
+    return set_name, {
+        "name": item.name,
+        "weight": item.weight,
+        "partition": state.partition,
+        "owner": table.member_names.get(state.owner),
+        "data": item.data,
+    }
+
+
+def _sets(found: list[tuple[bytes, dict[str, Any]]]) -> list[dict[str, Any]]:
+    weights: dict[bytes, list[int]] = {}
+    for set_name, row in found:
+        weights.setdefault(set_name, []).append(row["weight"])
+    return [
+        {"set": name.decode(errors="backslashreplace"), "items": len(its), "weight": sum(its)}
+        for name, its in weights.items()
+    ]
+
+
+def _shown(value: object) -> str:
+    """For people: what would move the cursor is escaped."""
+    if value is None:
+        return "-"
+    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    return text if text.isprintable() else json.dumps(value)
+
+
+def _print_counts(settings: Settings, counts: Mapping[str, int]) -> None:
+    if settings.as_json:
+        output.document(counts)
+    else:
+        click.echo(", ".join(f"{count} {what}" for what, count in counts.items()))
+
+
+def _no_such_item(set_name: str) -> CliError:
+    hint = f"`parti items list {set_name}` shows those there are; upper and lower case differ."
+    return CliError(f"there is no such item in {set_name}", hint=hint)

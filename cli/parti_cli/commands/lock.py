@@ -1,0 +1,214 @@
+"""`parti lock`: a command that runs only while this machine holds a lock of the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+import signal
+import sys
+import time
+from collections.abc import Sequence
+
+import click
+
+import parti
+from parti_cli import output
+from parti_cli.errors import CannotConnectError, CliError, UsageError
+from parti_cli.lock import exec_child as tether
+from parti_cli.lock.shebang import explain_script
+from parti_cli.params.numbers import Seconds
+from parti_cli.params.options import Settings, app_options, as_bytes
+from parti_proto import app_pb2
+
+__all__ = ["lock"]
+
+RETRY_S = 0.2  # a sidecar may be starting beside this command
+WHY_S = 1.0  # whoever did not get the lock waits so much longer to be told why
+TERMINATE_S = 5.0  # what the command has left when the lock is lost
+
+
+class _WithCommand(click.Command):
+    """Where `--` is left out, click would take the h of `du -sh` for a wish for help."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Behind the program only long options are ours, as scripts may have them there."""
+        options = [each for each in self.get_params(ctx) if isinstance(each, click.Option)]
+        has_value = {name: not each.is_flag for each in options for name in each.opts}
+        ours: list[str] = []
+        words: list[str] = []  # NAME and COMMAND
+        rest = iter(args)
+        for word in rest:
+            is_long, is_behind = word.startswith("--"), len(words) > 1
+            name = word.partition("=")[0] if is_long else word[:2]
+            if word == "--":
+                words += rest
+            elif name not in has_value or (is_behind and not is_long):
+                words.append(word)
+            else:
+                ours.append(word)
+                if has_value[name] and word == name:
+                    if (value := next(rest, None)) is None:
+                        return super().parse_args(ctx, ours)  # which says that it is missing
+                    ours.append(value)
+                if is_behind and not ctx.resilient_parsing:
+                    output.note(f"parti: takes {name} itself; write `-- {words[1]}` to pass it on")
+        return super().parse_args(ctx, [*ours, "--", *words])
+
+
+@click.command(cls=_WithCommand)
+@click.argument("name")
+@click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
+@click.option(
+    "--ttl",
+    type=Seconds(min=1, max=3600),
+    default=10.0,
+    show_default=True,
+    metavar="SECONDS",
+    help="A holder that falls silent loses the lock after this time.",
+)
+@click.option("--no-wait", is_flag=True, help="Fail at once if somebody else holds it.")
+@click.option(
+    "--wait",
+    "wait_s",
+    type=Seconds(min=0, min_open=True),
+    metavar="SECONDS",
+    help="Wait at most so long for it.  [default: as long as it takes]",
+)
+@app_options
+def lock(
+    settings: Settings,
+    name: str,
+    command: tuple[str, ...],
+    ttl: float,
+    wait_s: float | None,
+    *,
+    no_wait: bool,
+) -> None:
+    """Run COMMAND while holding the lock NAME: `parti lock nightly -- ./report.sh`.
+
+    The command finds the fencing token in PARTI_LOCK_TOKEN: it rises from holder to holder, so that
+    a database can refuse a former one. If the lock is lost the command is told to end with SIGTERM
+    and is killed 5 s later; if `parti lock` itself is killed, so is the command (Linux). Ends with
+    the exit code of the command; 1 if the lock was not held, or was lost.
+    """
+    if settings.as_json:
+        raise UsageError("a lock prints nothing of its own: there is no JSON")
+    if shutil.which(command[0]) is None:
+        exists = shutil.which(command[0], os.F_OK)
+        why = "it is not executable (chmod +x)" if exists else "there is no such program"
+        raise CliError(f"cannot run {command[0]}: {why}")
+    explain_script(command[0])
+    _wait_for_sidecar(settings)
+    try:
+        code = asyncio.run(_run(settings, name, command, ttl=ttl, wait=not no_wait, wait_s=wait_s))
+    except asyncio.CancelledError as ended:
+        code = 128 + ended.args[0]
+    except parti.PartiError as error:
+        raise CliError(str(error)) from error
+    sys.exit(code)
+
+
+def _wait_for_sidecar(settings: Settings) -> None:
+    """One that listens says at once why it cannot be; a client would go on trying."""
+    deadline = time.monotonic() + settings.timeout_s
+    while True:
+        try:
+            with settings.app() as app:
+                app.call(app.stub.Locate, app_pb2.LocateRequest(partition=0))
+        except CannotConnectError:
+            if time.monotonic() >= deadline:
+                raise
+            time.sleep(RETRY_S)
+        else:
+            return
+
+
+async def _run(
+    settings: Settings,
+    name: str,
+    command: Sequence[str],
+    *,
+    ttl: float,
+    wait: bool,
+    wait_s: float | None,
+) -> int:
+    task = asyncio.current_task()
+    assert task is not None
+    for number in _ending_signals():  # whoever waits gives the place back
+        asyncio.get_running_loop().add_signal_handler(number, task.cancel, number)
+    async with parti.Client(settings.address) as client:
+        held = client.lock(as_bytes(name), ttl=ttl, value=f"{os.uname().nodename}:{os.getpid()}")
+        try:
+            async with asyncio.timeout(wait_s if wait else settings.timeout_s):
+                had = await held.acquire(wait=wait)
+        except TimeoutError:
+            raise CliError(await _why_not(client, name)) from None
+        if not had:
+            raise CliError(f"the lock {name} was lost" if wait else _held_by_other(name))
+        try:
+            code = await _run_while_held(held, command)
+        finally:
+            lost = held.lost.is_set()
+            await held.release()
+    if lost:
+        raise CliError(f"the lock {name} was lost, and the command was ended")
+    return code
+
+
+def _ending_signals() -> list[signal.Signals]:
+    """Under nohup SIGHUP stays ignored, here and in the command."""
+    nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    return [signal.SIGTERM] if nohup else [signal.SIGTERM, signal.SIGHUP]
+
+
+async def _why_not(client: parti.Client, name: str) -> str:
+    """Say why the lock was not had in time: perhaps nobody holds it, or nobody knows."""
+    try:
+        async with asyncio.timeout(WHY_S):
+            holder = await client.elect(as_bytes(name)).leader()
+    except (TimeoutError, parti.PartiError):
+        return (
+            f"nobody answered for the lock {name} in time: `parti stats` shows if there is a leader"
+        )
+    if holder.token:
+        return _held_by_other(name)
+    return f"nobody answered for the lock {name} in time, and nobody holds it now: try again"
+
+
+def _held_by_other(name: str) -> str:
+    return f"somebody else holds the lock {name}"
+
+
+async def _run_while_held(held: parti.Lock, command: Sequence[str]) -> int:
+    environment = os.environ | {"PARTI_LOCK_NAME": held.name, "PARTI_LOCK_TOKEN": str(held.token)}
+    tethered = (sys.executable, "-I", "-S", tether.__file__, str(os.getpid()), *command)
+    process = await asyncio.create_subprocess_exec(*tethered, env=environment)
+    loop = asyncio.get_running_loop()
+    for number in _ending_signals():
+        loop.add_signal_handler(number, _signal, process, number)
+    # The terminal sends Ctrl-C to the command as well, which decides what it means.
+    loop.add_signal_handler(signal.SIGINT, lambda: None)
+    ending = asyncio.ensure_future(process.wait())
+    losing = asyncio.ensure_future(held.lost.wait())
+    try:
+        await asyncio.wait({ending, losing}, return_when=asyncio.FIRST_COMPLETED)
+        if not ending.done():
+            await _end(process, ending)
+        code = await ending
+    finally:
+        losing.cancel()
+    return code if code >= 0 else 128 - code
+
+
+def _signal(process: asyncio.subprocess.Process, number: int) -> None:
+    with contextlib.suppress(ProcessLookupError):  # it has just ended
+        process.send_signal(number)
+
+
+async def _end(process: asyncio.subprocess.Process, ending: asyncio.Future[int]) -> None:
+    _signal(process, signal.SIGTERM)
+    await asyncio.wait({ending}, timeout=TERMINATE_S)
+    if not ending.done():
+        _signal(process, signal.SIGKILL)

@@ -1,0 +1,136 @@
+"""Who sends most: rates of members, the busiest partitions and keys."""
+
+from __future__ import annotations
+
+import time
+
+import click
+
+from parti_cli import output
+from parti_cli.connection import AdminConnection
+from parti_cli.params.members import format_id
+from parti_cli.params.numbers import Whole
+from parti_cli.params.options import Settings, admin_options
+from parti_common.text.traffic import UNKNOWN, key_text, latency_text, rate_text
+from parti_proto import admin_pb2
+
+__all__ = ["top"]
+
+_EVERY_S = 1.1  # members measure by whole seconds
+_WAITS_MAX = 3
+_COLUMNS = ("sent/s", "delivered/s", "errors/s", "p50", "p99", "parked")
+
+
+@click.command()
+@click.option(
+    "-n", "--count", type=Whole(1, 50), default=10, show_default=True, help="Of each list."
+)
+@click.option("-w", "--watch", is_flag=True, help="Go on until Ctrl-C; JSON: a document a line.")
+@click.option("--no-keys", is_flag=True, help="Leave out the keys, which need the role admin.")
+@admin_options
+def top(settings: Settings, *, count: int, watch: bool, no_keys: bool) -> None:
+    """Show who sends most: members, partitions and keys, over the last seconds.
+
+    Members measure only while somebody asks, so the first answer takes a second. Above 1,000
+    messages a second at one member, latency and the two lists come from samples.
+    JSON: {total, members: [{member_id, name, traffic}], partitions, keys}; `traffic` is null for
+    a member that gave no figures.
+    """
+    request = admin_pb2.GetTrafficRequest(keys=not no_keys)
+    with settings.admin() as admin:
+        while True:
+            reply = _measured(admin, request)
+            del reply.total.top_partitions[count:], reply.total.top_keys[count:]
+            if settings.as_json:
+                (output.line if watch else output.document)(_document(reply))
+            else:
+                _show(reply, clear=watch)
+            if not watch:
+                return
+            time.sleep(_EVERY_S)
+
+
+def _measured(
+    admin: AdminConnection, request: admin_pb2.GetTrafficRequest
+) -> admin_pb2.GetTrafficReply:
+    """Ask again while a member that answers has only just begun to measure."""
+    reply: admin_pb2.GetTrafficReply = admin.call(admin.stub.GetTraffic, request)
+    for _ in range(_WAITS_MAX):
+        if all(each.traffic.measured_ms for each in reply.members if each.HasField("traffic")):
+            break
+        time.sleep(_EVERY_S)
+        reply = admin.call(admin.stub.GetTraffic, request)
+    return reply
+
+
+def _show(reply: admin_pb2.GetTrafficReply, *, clear: bool) -> None:
+    if clear:
+        click.clear()
+    total = reply.total
+    rows = [(each.name, *_cells(each.traffic)) for each in reply.members]
+    output.table(("member", *_COLUMNS), [*rows, ("(all)", *_cells(total))])
+    columns = ("partition", "sent/s", "owner", "most from")
+    if total.top_partitions:
+        click.echo()
+        output.table(columns, [_entry(each) for each in total.top_partitions])
+    if total.top_keys:
+        click.echo()
+        keys = [(key_text(each.key), *_entry(each)) for each in total.top_keys]
+        output.table(("key", *columns), keys)
+    silent = ", ".join(each.name for each in reply.members if not each.traffic.measured_ms)
+    if silent:
+        output.note(f"No figures of {silent} (unreachable, or an older version): sums lack them.")
+
+
+def _cells(traffic: admin_pb2.Traffic) -> list[object]:
+    if not traffic.measured_ms:
+        return [UNKNOWN] * len(_COLUMNS)
+    rates = (traffic.sent_per_s, traffic.delivered_per_s, sum(traffic.failed_per_s.values()))
+    latencies = (traffic.p50_us, traffic.p99_us)
+    return [*map(rate_text, rates), *map(latency_text, latencies), traffic.parked]
+
+
+def _entry(entry: admin_pb2.TopEntry) -> tuple[object, ...]:
+    return entry.partition, rate_text(entry.sent_per_s), entry.owner or UNKNOWN, entry.top_sender
+
+
+def _document(reply: admin_pb2.GetTrafficReply) -> dict[str, object]:
+    return {
+        "total": _figures(reply.total),
+        "members": [
+            {
+                "member_id": format_id(one.member_id),
+                "name": one.name,
+                "traffic": _figures(one.traffic),
+            }
+            for one in reply.members
+        ],
+        "partitions": [_entry_json(each) for each in reply.total.top_partitions],
+        "keys": [
+            {"key": each.key.decode(errors="backslashreplace"), **_entry_json(each)}
+            for each in reply.total.top_keys
+        ],
+    }
+
+
+def _figures(traffic: admin_pb2.Traffic) -> dict[str, object] | None:
+    if not traffic.measured_ms:
+        return None
+    return {
+        "measured_ms": traffic.measured_ms,
+        "sent_per_s": traffic.sent_per_s,
+        "delivered_per_s": traffic.delivered_per_s,
+        "failed_per_s": dict(traffic.failed_per_s),
+        "p50_us": traffic.p50_us or None,
+        "p99_us": traffic.p99_us or None,
+        "parked": traffic.parked,
+    }
+
+
+def _entry_json(entry: admin_pb2.TopEntry) -> dict[str, object]:
+    return {
+        "partition": entry.partition,
+        "sent_per_s": entry.sent_per_s,
+        "owner": entry.owner or None,
+        "top_sender": entry.top_sender,
+    }

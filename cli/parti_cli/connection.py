@@ -1,0 +1,247 @@
+"""One connection to a sidecar's admin or app API, and its failures in words.
+
+Calls block: the command line does one thing at a time. A failure becomes a `CliError` whose exit
+code tells apart that nobody answers (3) and that somebody refused (1).
+"""
+
+from __future__ import annotations
+
+import re
+import socket
+import ssl
+import threading
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from types import TracebackType
+from typing import Any, Self, TypeVar
+
+from parti_cli.errors import AnotherApiError, CannotConnectError, CliError, UsageError
+from parti_cli.quiet_grpc import grpc
+from parti_common.net.addresses import host_of
+from parti_common.net.error_details import error_detail, reason_name
+from parti_proto import app_pb2, errors_pb2, kv_pb2
+from parti_proto.admin_pb2_grpc import AdminStub
+from parti_proto.app_pb2_grpc import RouterStub
+from parti_proto.kv_pb2_grpc import KVStub
+
+__all__ = ["AdminConnection", "AppConnection"]
+
+_Reply = TypeVar("_Reply")
+_PROBE_TIMEOUT_S = 2.0
+_TIMEOUT_S_MAX = 3_650 * 86_400.0  # gRPC takes a deadline centuries away for one that has passed
+# By gRPC, or by this program for a stream that does not begin.
+_TIME_IS_OVER = frozenset({grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED})
+_OPTIONS = [
+    ("grpc.enable_http_proxy", 0),  # a proxy of the environment is not meant for cluster addresses
+    ("grpc.use_local_subchannel_pool", 1),  # no back-off inherited from an earlier connection
+]
+_UNSAFE_TO_REPEAT = (
+    app_pb2.SendRequest,
+    kv_pb2.KvPutRequest,
+    kv_pb2.KvDeleteRequest,
+    kv_pb2.KvCompareAndSetRequest,
+)
+# gRPC has one code for a connection that broke and for one that was never made.
+_NEVER_CONNECTED = re.compile("failed to connect|resol(ving|ution)", re.IGNORECASE)
+_UNKNOWN = " (it may have been executed)"
+_HINTS = {
+    errors_pb2.REASON_NO_LEADER: "The cluster has no leader now. Are most of its voters running? "
+    "`parti members` shows them.",
+    errors_pb2.REASON_NOT_READY: "The member is still starting. If it is the first of a new "
+    "cluster, run `parti bootstrap`; otherwise try again in a moment.",
+    errors_pb2.REASON_UNKNOWN_MEMBER: "`parti members` lists the members there are.",
+    errors_pb2.REASON_BAD_PARTITION: "`parti stats` shows how many partitions there are.",
+    errors_pb2.REASON_NO_WORKER: "Start the application beside the member that owns it.",
+    errors_pb2.REASON_STORE_FULL: "Delete something, or raise `kv_bytes_max` of all members.",
+    errors_pb2.REASON_COMPACTED: "Watch without --after, or from a newer revision.",
+    errors_pb2.REASON_INTERNAL: "This is a bug of parti: please report it.",
+}
+
+
+class _Connection:
+    """A channel, and what its failures mean."""
+
+    what = ""
+    variable = ""
+    default_address = ""
+
+    def __init__(self, address: str, timeout_s: float) -> None:
+        self.address = address
+        self._timeout_s = min(timeout_s, _TIMEOUT_S_MAX)
+        self.channel = self._open()
+
+    def _open(self) -> grpc.Channel:
+        return grpc.insecure_channel(self.address, options=_OPTIONS)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        self.channel.close()
+
+    def call(self, method: Callable[..., _Reply], request: object) -> _Reply:
+        """One unary call within the time given at the command line."""
+        try:
+            return method(request, timeout=self._timeout_s)
+        except grpc.RpcError as error:
+            failure = self._translate(error)
+            if isinstance(request, _UNSAFE_TO_REPEAT) and _is_unanswered(error):
+                failure.message += _UNKNOWN
+            raise failure from error
+
+    def stream(self, method: Callable[..., Any], request: object) -> Iterator[Any]:
+        """A stream without an end, whose first item comes within the time."""
+        call = method(request)
+        impatience = threading.Timer(self._timeout_s, call.cancel)
+        impatience.daemon = True
+        impatience.start()
+        begun = False
+        try:
+            for item in call:
+                impatience.cancel()
+                begun = True
+                yield item
+        except grpc.RpcError as error:
+            if begun and error_detail(error.trailing_metadata()) is None:
+                raise CliError(f"lost the connection to {self.address}") from error
+            raise self._translate(error) from error
+        finally:
+            impatience.cancel()
+            call.cancel()
+
+    def _is_listening(self) -> bool:
+        """Whether a connection is accepted there: a frozen process does, a dead machine not."""
+        try:
+            self._probe().close()
+        except (OSError, ValueError):
+            return False
+        return True
+
+    def _probe(self) -> socket.socket:
+        peer = (host_of(self.address), int(self.address.rpartition(":")[2]))
+        return socket.create_connection(peer, _PROBE_TIMEOUT_S)
+
+    def _cannot_connect(self, reason: str) -> CannotConnectError:
+        return CannotConnectError(
+            f"cannot connect to the {self.what} at {self.address}: {reason}",
+            hint=f"Is the sidecar running? {self._how_to_name()}",
+        )
+
+    def _how_to_name(self) -> str:
+        return (
+            f"Name its {self.what} (by default {self.default_address}) "
+            f"with --addr or {self.variable}."
+        )
+
+    def _translate(self, error: Any) -> CliError:
+        detail = error_detail(error.trailing_metadata())
+        code, text = error.code(), str(error.details())
+        if code is grpc.StatusCode.PERMISSION_DENIED:
+            return CliError(f"not allowed: {text}")
+        if detail is not None:
+            return _refusal(detail)
+        if code is grpc.StatusCode.UNIMPLEMENTED:
+            return AnotherApiError(
+                f"{self.address} is not the {self.what} of a parti sidecar, "
+                "or the sidecar is older than this program",
+                hint=self._how_to_name(),
+            )
+        if code in _TIME_IS_OVER and self._is_listening():
+            return CliError(
+                f"{self.address} did not answer within {self._timeout_s:g} s",
+                hint="Allow more time with --timeout, or ask another member.",
+            )
+        if code is grpc.StatusCode.UNAVAILABLE or code in _TIME_IS_OVER:
+            return self._cannot_connect(text)
+        return CliError(f"{self.address} answered {code.name}: {text}")
+
+
+class AdminConnection(_Connection):
+    """Speaks `parti.v1.Admin`."""
+
+    what = "admin API"
+    variable = "PARTI_ADMIN"
+    default_address = "127.0.0.1:5102"
+
+    def __init__(self, address: str, timeout_s: float, tls_dir: str = "") -> None:
+        """`tls_dir`: a folder with the certificate to show; empty: speak without TLS."""
+        self._tls_dir = tls_dir
+        super().__init__(address, timeout_s)
+        self.stub = AdminStub(self.channel)  # type: ignore[no-untyped-call]  # generated
+
+    def _open(self) -> grpc.Channel:
+        if not self._tls_dir:
+            return super()._open()
+        from parti_common.net.credentials import CredentialsError, load_credentials  # noqa: PLC0415
+
+        try:
+            shown = load_credentials(Path(self._tls_dir), serves=False)
+        except CredentialsError as error:
+            hint = "Name another folder with --tls-dir or PARTI_TLS_DIR."
+            raise UsageError(str(error), hint=hint) from None
+        name = [("grpc.ssl_target_name_override", shown.cluster)]
+        return grpc.secure_channel(self.address, shown.channel, options=[*_OPTIONS, *name])
+
+    def _cannot_connect(self, reason: str) -> CannotConnectError:
+        if not self._is_listening():
+            return super()._cannot_connect(reason)
+        encrypted = self._speaks_tls()
+        if encrypted and not self._tls_dir:
+            reason = "it wants callers to show a certificate"
+            hint = "Name the folder with yours by --tls-dir or PARTI_TLS_DIR."
+        elif encrypted:
+            reason = f"it refuses the certificate in {self._tls_dir}, or is of another cluster"
+            hint = "The log of the sidecar tells why."
+        elif self._tls_dir:
+            reason = "it speaks without TLS"
+            hint = "Leave --tls-dir and PARTI_TLS_DIR away."
+        else:
+            return super()._cannot_connect(reason)
+        text = f"cannot connect to the {self.what} at {self.address}: {reason}"
+        return CannotConnectError(text, hint=hint)
+
+    def _speaks_tls(self) -> bool:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # nothing is said there
+        try:
+            with self._probe() as probe, context.wrap_socket(probe):
+                return True
+        except OSError:
+            return False
+
+
+class AppConnection(_Connection):
+    """Speaks `parti.v1.Router` and `parti.v1.KV`."""
+
+    what = "app API"
+    variable = "PARTI_ADDRESS"
+    default_address = "127.0.0.1:5100"
+
+    def __init__(self, address: str, timeout_s: float) -> None:
+        super().__init__(address, timeout_s)
+        self.stub = RouterStub(self.channel)  # type: ignore[no-untyped-call]  # generated
+        self.kv = KVStub(self.channel)  # type: ignore[no-untyped-call]  # generated
+
+
+def _is_unanswered(error: Any) -> bool:
+    """Whether the request may have arrived, and the sidecar has not said what became of it."""
+    if error_detail(error.trailing_metadata()) is not None:
+        return False
+    if error.code() is grpc.StatusCode.UNAVAILABLE:
+        return not _NEVER_CONNECTED.search(str(error.details()))
+    return error.code() in _TIME_IS_OVER
+
+
+def _refusal(detail: errors_pb2.ErrorDetail) -> CliError:
+    reason = reason_name(detail)
+    executed = {
+        errors_pb2.EXECUTED_YES: " (it was executed)",
+        errors_pb2.EXECUTED_UNKNOWN: _UNKNOWN,
+    }.get(detail.executed, "")
+    text = detail.message or "no further explanation"
+    return CliError(f"{reason}: {text}{executed}", hint=_HINTS.get(detail.reason, ""))

@@ -1,0 +1,1 @@
+"""The local development cluster of `parti dev`."""

@@ -1,0 +1,111 @@
+"""The logs of a local cluster: of one process as they are, of several as one, in order of time."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections import deque
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TextIO
+
+import click
+
+from parti_cli.dev.state import ClusterFiles
+from parti_cli.errors import DevClusterError
+
+__all__ = ["PARTS", "check_members", "show_logs"]
+
+PARTS = ("sidecar", "worker")
+_FOLLOW_POLL_S = 0.2
+_TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+")  # as sidecars begin their lines
+
+
+class _Log:
+    """One file, read once from its beginning to whatever comes later."""
+
+    def __init__(self, path: Path, label: str) -> None:
+        self.label = label
+        self._path = path
+        self._file: TextIO = path.open(encoding="utf-8", errors="replace")
+        self._begun = ""  # a line whose end is not written yet
+
+    def last(self, lines: int) -> list[tuple[str, str]]:
+        """The last lines, each with its time, or that of the line before."""
+        texts = [line.rstrip("\n") for line in deque(self._file, maxlen=lines)]
+        times = [found[0] for text in texts if (found := _TIME.match(text))]
+        written = datetime.fromtimestamp(self._path.stat().st_mtime, UTC)
+        at = times[0] if times else written.isoformat(timespec="milliseconds")
+        timed = []
+        for text in texts:
+            found = _TIME.match(text)
+            at = found[0] if found else at
+            timed.append((at, text))
+        return timed
+
+    def news(self) -> list[str]:
+        """The lines that came since."""
+        *whole, self._begun = (self._begun + self._file.read()).split("\n")
+        return whole
+
+    def close(self) -> None:
+        """Nothing is read any more."""
+        self._file.close()
+
+
+def check_members(files: ClusterFiles, names: Sequence[str]) -> None:
+    """Complain of the first member that has no logs here."""
+    known = files.logged()
+    if not known:
+        raise files.absent()
+    for name in names:
+        if name not in known:
+            text = f"no local member is called {name}"
+            raise DevClusterError(text, hint=f"There are: {', '.join(known)}.")
+
+
+def show_logs(
+    files: ClusterFiles, names: Sequence[str], parts: Sequence[str], *, lines: int, follow: bool
+) -> None:
+    """Print the last lines of each log, then what comes; without names: of all members."""
+    alone = len(names) == len(parts) == 1
+    logs = dict(_found(files, names, parts))
+    if not logs:
+        text = f"{', '.join(names or files.logged())} has no {' or '.join(parts)} log"
+        raise DevClusterError(text, hint="Was it started with --worker?")
+    try:
+        timed = [(*line, log.label) for log in logs.values() for line in log.last(lines)]
+        for _, text, label in timed if alone else sorted(timed, key=lambda line: line[0]):
+            _print(text, "" if alone else label)
+        while follow:
+            logs |= dict(_found(files, names, parts, logs))  # of members that came, a new cluster
+            for log in logs.values():
+                for text in log.news():
+                    _print(text, "" if alone else log.label)
+            time.sleep(_FOLLOW_POLL_S)
+    finally:
+        for log in logs.values():
+            log.close()
+
+
+def _found(
+    files: ClusterFiles,
+    names: Sequence[str],
+    parts: Sequence[str],
+    known: dict[int, _Log] | None = None,
+) -> Iterator[tuple[int, _Log]]:
+    """The logs there are and that are not known yet, by what the disk calls them."""
+    for name in names or files.logged():
+        for part in parts:
+            path = files.log(name, part)
+            try:
+                inode = path.stat().st_ino
+                if inode not in (known or {}):
+                    yield inode, _Log(path, f"{name} {part}")
+            except FileNotFoundError:
+                continue
+
+
+def _print(text: str, label: str) -> None:
+    click.echo(f"{label:<10} | {text}" if label else text)

@@ -1,0 +1,76 @@
+"""The processes of one local member: its sidecar, its worker, and what the worker has started."""
+
+from __future__ import annotations
+
+import signal
+import time
+from enum import StrEnum
+
+from parti_cli.dev.processes import (
+    Process,
+    is_paused,
+    is_running,
+    marked_groups,
+    send_signal,
+    signal_group,
+)
+from parti_cli.dev.state import ClusterFiles, MemberState
+
+__all__ = ["Part", "answers", "end_orphans", "processes_of", "runs", "signal_parts"]
+
+_POLL_S = 0.05
+
+
+class Part(StrEnum):
+    """Which processes of a member are meant."""
+
+    ALL = "all"
+    SIDECAR = "sidecar"
+    WORKER = "worker"
+
+
+def runs(process: Process | None) -> bool:
+    """Whether it was started and lives."""
+    return process is not None and is_running(process)
+
+
+def answers(process: Process | None) -> bool:
+    """Whether it lives and is not frozen."""
+    return process is not None and is_running(process) and not is_paused(process)
+
+
+def processes_of(member: MemberState, part: Part) -> list[tuple[Part, Process]]:
+    """The worker first: it may want to tell its sidecar something when it ends."""
+    both = ((Part.WORKER, member.worker), (Part.SIDECAR, member.sidecar))
+    return [
+        (kind, process)
+        for kind, process in both
+        if process is not None and part in {kind, Part.ALL}
+    ]
+
+
+def signal_parts(
+    files: ClusterFiles, member: MemberState, part: Part, number: signal.Signals
+) -> None:
+    """Signal these processes with their children, also those that have outlived the worker."""
+    # The search comes last: a sidecar that is killed with its worker must not see it end first.
+    reached = {each.pid for _, each in processes_of(member, part) if send_signal(each, number)}
+    if part is not Part.SIDECAR:
+        for group in _worker_groups(files, member) - reached:  # a second SIGTERM often means "now"
+            signal_group(group, number)
+
+
+def end_orphans(files: ClusterFiles, member: MemberState, deadline: float) -> None:
+    """Let the children of an ended worker end until the deadline, then kill them."""
+    while (groups := _worker_groups(files, member)) and time.monotonic() < deadline:
+        time.sleep(_POLL_S)
+    for group in groups:
+        signal_group(group, signal.SIGKILL)
+
+
+def _worker_groups(files: ClusterFiles, member: MemberState) -> set[int]:
+    try:
+        mark = files.worker_mark(member.name).read_bytes()
+    except OSError:  # there is no worker, or an older version started it
+        return set()
+    return marked_groups(member.worker, mark) if member.worker and mark else set()

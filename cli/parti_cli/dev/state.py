@@ -1,0 +1,369 @@
+"""What is remembered of a local cluster in its directory: one JSON file, guarded by a lock.
+
+    DIR/cluster.json             the members with their processes and addresses
+    DIR/cluster.origin           where DIR was when that was written: it may be moved or copied
+    DIR/lock                     held by whoever changes the cluster, for the time of the change
+    DIR/tls                      the certificate of `up --tls`
+    DIR/reload.log               what the process of `up --reload` has to complain about
+    DIR/members/NAME/data        the data directory of the sidecar
+    DIR/members/NAME/*.log       what the sidecar and the worker wrote
+    DIR/members/NAME/worker.mark the variable by which the worker's children are recognised
+
+The file is replaced as a whole, so a reader never sees half of it and needs no lock.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import json
+import os
+import shlex
+import shutil
+import time
+from collections.abc import Iterator
+from dataclasses import asdict, dataclass, field
+from itertools import pairwise
+from pathlib import Path
+
+from parti_cli.dev.processes import Process, is_running
+from parti_cli.errors import DevClusterError
+from parti_common.text.files import read_text, typed_path
+
+__all__ = [
+    "DEFAULT_DIRECTORY",
+    "Addresses",
+    "ClusterFiles",
+    "ClusterState",
+    "MemberState",
+    "current_folder",
+    "nearest_directory",
+]
+
+DEFAULT_DIRECTORY = Path(".parti/dev")
+
+_FORMAT = 1
+_LOCK_POLL_S = 0.02
+_LOCK_WAIT_S = 15.0
+_STATE, _LOCK, _RELOAD_LOG, _MEMBERS = "cluster.json", "lock", "reload.log", "members"
+_CERTIFICATES = "tls"
+
+
+@dataclass(frozen=True, slots=True)
+class Addresses:
+    """Where the four servers of a sidecar listen, as `host:port`."""
+
+    app: str
+    peer: str
+    admin: str
+    http: str
+
+    @property
+    def chosen(self) -> bool:
+        """Whether the ports are known; port 0 leaves the choice to the sidecar."""
+        return not self.peer.endswith(":0")
+
+
+@dataclass(slots=True)
+class MemberState:
+    """One member of the local cluster."""
+
+    name: str
+    arguments: list[str]  # flags of its sidecar beyond those every member has
+    addresses: Addresses
+    sidecar: Process | None = None
+    worker: Process | None = None
+    worker_port: int = 0  # of a worker that is an HTTP server
+
+
+@dataclass(slots=True)
+class ClusterState:
+    """The whole local cluster."""
+
+    partitions: int
+    arguments: list[str]  # flags that every sidecar of this cluster gets
+    worker_command: list[str]  # empty: no application is started beside the sidecars
+    base_port: int  # 0: free ports are chosen
+    members_ever: int = 0  # numbers names and ports; never goes back
+    members: dict[str, MemberState] = field(default_factory=dict)
+    worker_directory: str = ""  # where all processes start; empty: where the command is given
+    reloader: Process | None = None  # starts the workers again when their source changes
+    http_path: str = ""  # not empty: the workers are HTTP servers, and take messages here
+
+    def tls_dir(self, member: MemberState) -> str:
+        """Where the certificate for this member's admin API lies; empty: it wants none."""
+        flags = [*self.arguments, *member.arguments]
+        found = [value for flag, value in pairwise(flags) if flag == "--tls-dir"]
+        if not found or not found[-1]:
+            return ""
+        return str(Path(self.worker_directory, typed_path(found[-1])))
+
+
+def current_folder() -> Path:
+    """Where the command is given; a switch of branches may delete that under a shell."""
+    try:
+        return Path.cwd()
+    except FileNotFoundError:
+        hint = "Change to a folder that exists."
+        raise DevClusterError("the current folder has been deleted", hint=hint) from None
+
+
+def nearest_directory(*, remains_count: bool = False) -> Path:
+    """The default directory here, or that of the nearest folder above that has a cluster.
+
+    With `remains_count`, logs and data of an ended cluster are enough. What belongs to another
+    user is passed by, as git does: its commands would run in the name of this one.
+    """
+    here = current_folder()
+    for folder in (here, *here.parents):
+        files = ClusterFiles(folder / DEFAULT_DIRECTORY)
+        with contextlib.suppress(OSError):
+            found = files.exists() or (remains_count and files.has_remains())
+            if found and files.directory.stat().st_uid == os.getuid():
+                return files.directory
+    return here / DEFAULT_DIRECTORY
+
+
+class ClusterFiles:
+    """Reads and writes the directory of a local cluster."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self._path = directory / _STATE
+        self._origin = self._path.with_suffix(".origin")
+
+    def exists(self) -> bool:
+        """Whether a cluster is remembered here."""
+        return self._path.exists()
+
+    def has_remains(self) -> bool:
+        """Whether there are logs and data, of a cluster that runs or of one that has ended."""
+        return bool(self.logged())
+
+    def command(self, name: str, arguments: str = "") -> str:
+        """A command of `parti dev` for this cluster, as people can type it."""
+        words = ["parti dev", name]
+        try:
+            is_found = self.directory == nearest_directory().resolve()
+        except DevClusterError:  # nothing is found from a deleted folder
+            is_found = False
+        if not is_found:
+            words.append(f"--dir {shlex.quote(str(self.directory))}")
+        return " ".join([*words, arguments] if arguments else words)
+
+    def member_directory(self, name: str) -> Path:
+        """Everything of one member."""
+        return self.directory / _MEMBERS / name
+
+    def data_directory(self, name: str) -> Path:
+        """The sidecar's disk."""
+        return self.member_directory(name) / "data"
+
+    def address_file(self, name: str) -> Path:
+        """Where a sidecar that listens names its ports."""
+        return self.data_directory(name) / "addresses.json"
+
+    def chosen_addresses(self, name: str) -> Addresses | None:
+        """What that file says; None while it is absent or being written."""
+        try:
+            return Addresses(**json.loads(self.address_file(name).read_text(encoding="utf-8")))
+        except (OSError, ValueError):
+            return None
+
+    def log(self, name: str, part: str) -> Path:
+        """What the `sidecar` or the `worker` of a member wrote."""
+        return self.member_directory(name) / f"{part}.log"
+
+    def worker_mark(self, name: str) -> Path:
+        """Holds NAME=VALUE of a variable that only the latest worker and its children have."""
+        return self.member_directory(name) / "worker.mark"
+
+    def logged(self) -> list[str]:
+        """Names of the members that have logs here, also after the end of the cluster."""
+        names = (path.name for path in (self.directory / _MEMBERS).glob("m*"))
+        return sorted((name for name in names if name[1:].isdecimal()), key=lambda n: int(n[1:]))
+
+    @property
+    def certificates(self) -> Path:
+        """The certificate of `up --tls`."""
+        return self.directory / _CERTIFICATES
+
+    @property
+    def reload_log(self) -> Path:
+        """What the process that starts workers again has to complain about."""
+        return self.directory / _RELOAD_LOG
+
+    def load(self) -> ClusterState:
+        """What is remembered; an error that says what to do if nothing is."""
+        state = self._read()
+        if (former := self._former()) is not None:
+            self._relocate(state, former)
+            _disown(state, self._original())
+        for member in state.members.values():
+            if not member.addresses.chosen:  # whoever waited for them may have been interrupted
+                member.addresses = self.chosen_addresses(member.name) or member.addresses
+        return state
+
+    def check_no_copy(self, state: ClusterState) -> None:
+        """Refuse if what is started here would join the cluster that this one was copied from."""
+        original = self._original()
+        ours = {member.addresses for member in state.members.values()}
+        for member in original.members.values() if original else ():
+            if member.addresses in ours and member.sidecar and is_running(member.sidecar):
+                raise DevClusterError(
+                    f"this is a copy of {self._former()}, whose cluster runs on the same ports",
+                    hint=f"`{self.command('down')}` forgets the copy and leaves that one alone; "
+                    f"then `{self.command('up')}` starts a new one.",
+                )
+
+    def _former(self) -> Path | None:
+        """Where this directory was before it was moved or copied."""
+        try:
+            text = os.fsdecode(self._origin.read_bytes())
+        except OSError:  # older versions do not write it
+            return None
+        with contextlib.suppress(OSError):
+            if not text or self.directory.samefile(text):
+                return None
+        return Path(text)
+
+    def _original(self) -> ClusterState | None:
+        former = self._former()
+        try:
+            return ClusterFiles(former)._read() if former else None  # noqa: SLF001 - same class
+        except DevClusterError:  # it was moved, or has ended
+            return None
+
+    def _relocate(self, state: ClusterState, former: Path) -> None:
+        moved = {str(former / _CERTIFICATES): str(self.certificates)}
+        state.arguments = [moved.get(word, word) for word in state.arguments]
+        project = Path(state.worker_directory)
+        if not former.is_relative_to(project):
+            return
+        below = former.relative_to(project)
+        here = Path(*self.directory.parts[: -len(below.parts) or None])
+        # A directory that was named with --dir may have moved without the project.
+        if here / below == self.directory and (
+            below == DEFAULT_DIRECTORY or not os.access(project, os.F_OK)
+        ):
+            state.worker_directory = str(here)
+
+    def _read(self) -> ClusterState:
+        try:
+            document = json.loads(read_text(self._path))
+        except FileNotFoundError:
+            raise self.absent() from None
+        except (OSError, ValueError) as error:
+            raise self._unreadable(str(error)) from error
+        return self._parse(document)
+
+    def absent(self) -> DevClusterError:
+        """There is no cluster, and what to do about it."""
+        hint = f"Start one with `{self.command('up')}`, or name its directory with --dir."
+        if self.has_remains():
+            hint += f" `{self.command('down', '--wipe')}` deletes what the last one left."
+        return DevClusterError(f"there is no local cluster in {self.directory}", hint=hint)
+
+    def save(self, state: ClusterState) -> None:
+        """Replace what is remembered."""
+        document = {"format": _FORMAT, **asdict(state)}
+        temporary = self._path.with_suffix(".new")
+        temporary.write_text(json.dumps(document, indent=2) + "\n", encoding="utf-8")
+        temporary.replace(self._path)
+        if not self._origin.exists() or self._former():
+            self._origin.write_bytes(os.fsencode(self.directory.resolve()))
+
+    def forget(self) -> None:
+        """Nothing runs any more; logs and data stay until the next cluster starts here."""
+        self._path.unlink()
+        self._origin.unlink(missing_ok=True)
+
+    def wipe(self) -> None:
+        """Delete what an earlier cluster left here. With `--dir .` the rest is somebody's own."""
+        self.reload_log.unlink(missing_ok=True)
+        try:
+            for name in self.logged():
+                with contextlib.suppress(FileNotFoundError):
+                    shutil.rmtree(self.member_directory(name))
+        except OSError as error:
+            text = f"cannot delete {error.filename}: {error.strerror}"
+            raise DevClusterError(text) from error
+        with contextlib.suppress(OSError):  # it is absent, or holds other things
+            (self.directory / _MEMBERS).rmdir()
+
+    def hide_from_git(self) -> None:
+        """Keep logs and data out of `git add .`, unless the directory holds other things, too."""
+        ignore = self.directory / ".gitignore"
+        ours = {_STATE, _LOCK, _RELOAD_LOG, _MEMBERS, _CERTIFICATES}
+        if not ignore.exists() and {each.name for each in self.directory.iterdir()} <= ours:
+            ignore.write_text("*\n", encoding="utf-8")
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        """Keep every other program, and thread, from changing the cluster meanwhile."""
+        try:
+            self.directory.mkdir(parents=True, exist_ok=True)
+            descriptor = os.open(self.directory / "lock", os.O_RDWR | os.O_CREAT, 0o644)
+        except OSError as error:
+            text = f"cannot write to {self.directory}: {error.strerror}"
+            raise DevClusterError(text, hint="Name another directory with --dir.") from error
+        try:
+            self._take(descriptor)
+            yield
+        finally:
+            os.close(descriptor)
+
+    def _take(self, descriptor: int) -> None:
+        deadline = time.monotonic() + _LOCK_WAIT_S
+        while True:
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                if time.monotonic() >= deadline:
+                    raise DevClusterError(
+                        f"another program is changing the cluster in {self.directory}",
+                        hint="Wait until it has ended, or use another --dir.",
+                    ) from None
+                time.sleep(_LOCK_POLL_S)
+            else:
+                return
+
+    def _parse(self, document: dict[str, object]) -> ClusterState:
+        try:
+            values = dict(document)
+            if values.pop("format") != _FORMAT:
+                raise self._unreadable("written by another version of parti")
+            members = {item["name"]: _member(item) for item in values.pop("members").values()}  # type: ignore[attr-defined]  # JSON, checked by use
+            reloader = _process(values.pop("reloader", None))
+            return ClusterState(**values, members=members, reloader=reloader)  # type: ignore[arg-type]  # the same
+        except (AttributeError, KeyError, TypeError) as error:
+            raise self._unreadable(f"{type(error).__name__}: {error}") from error
+
+    def _unreadable(self, reason: str) -> DevClusterError:
+        return DevClusterError(
+            f"{self._path} cannot be used: {reason}",
+            hint=f"End its processes by hand if any are left, then delete {self.directory}.",
+        )
+
+
+def _disown(copy: ClusterState, original: ClusterState | None) -> None:
+    """Forget the processes that belong to the original."""
+    if original is None:
+        return
+    if copy.reloader is not None and copy.reloader == original.reloader:
+        copy.reloader = Process(copy.reloader.pid, "never")  # the copy wants one of its own
+    for name in copy.members.keys() & original.members.keys():
+        ours, theirs = copy.members[name], original.members[name]
+        ours.sidecar = None if ours.sidecar == theirs.sidecar else ours.sidecar
+        ours.worker = None if ours.worker == theirs.worker else ours.worker
+
+
+def _member(item: dict[str, object]) -> MemberState:
+    values = dict(item)
+    addresses = Addresses(**values.pop("addresses"))  # type: ignore[arg-type]  # JSON
+    processes = {part: _process(values.pop(part)) for part in ("sidecar", "worker")}
+    return MemberState(**values, **processes, addresses=addresses)  # type: ignore[arg-type]  # JSON
+
+
+def _process(item: object) -> Process | None:
+    return None if item is None else Process(**item)  # type: ignore[arg-type]  # JSON

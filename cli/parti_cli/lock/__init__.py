@@ -1,0 +1,1 @@
+"""Starting the program that `parti lock` runs."""

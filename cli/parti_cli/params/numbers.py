@@ -1,0 +1,59 @@
+"""Numbers at the command line, in every form that has one obvious meaning."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Any
+
+import click
+
+from parti_common.text.quantities import SECONDS, UnclearNumberError, read_quantity
+from parti_common.text.user_input import bare
+
+__all__ = ["Seconds", "Whole"]
+
+
+class Whole(click.IntRange):
+    """A whole number, also with digits in groups: 10 000."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """Give the number, or end with the usage."""
+        return super().convert(_as_number(self, int, value, {}, param, ctx), param, ctx)
+
+
+class Seconds(click.FloatRange):
+    """A time: 20, 1,5, 20s or 500 ms."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """Give the seconds, or end with the usage."""
+        seconds = super().convert(_as_number(self, float, value, SECONDS, param, ctx), param, ctx)
+        if math.isnan(seconds):  # it passes every comparison with a bound
+            self.fail(f"{value} is not a time", param, ctx)
+        return seconds
+
+
+def _as_number(
+    kind: click.IntRange | click.FloatRange,
+    plain: type[int | float],
+    value: Any,
+    units: Mapping[str, int | Decimal],
+    param: click.Parameter | None,
+    ctx: click.Context | None,
+) -> Any:
+    """What click itself would not read; what it would is left to it."""
+    if not isinstance(value, str):
+        return value
+    value = bare(value)
+    try:
+        return plain(value)
+    except ValueError:
+        pass
+    try:
+        number = read_quantity(value, units)
+    except UnclearNumberError as error:
+        kind.fail(str(error), param, ctx)
+    if number is None or (plain is int and number % 1):
+        return value
+    return plain(number)

@@ -1,0 +1,244 @@
+"""The program `kubectl-parti`, which kubectl runs as `kubectl parti`: the same commands for the
+cluster of a PartiCluster, and three of its own: `status`, `split` and `report`.
+
+A command reaches the sidecar of one of the cluster's pods through a forwarded port. Members have
+the names of their pods.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable
+from functools import wraps
+from pathlib import Path
+from typing import Any
+
+import click
+
+from parti_cli import output
+from parti_cli.errors import CliError, UsageError
+from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
+from parti_cli.kube.report import write_report
+from parti_cli.main import root
+from parti_cli.params.numbers import Whole
+from parti_cli.params.paths import HomePath
+
+__all__ = ["main", "plugin"]
+
+_FORWARDED = {
+    "members": "All members: roles, readiness, partitions.",
+    "partitions": "Who owns each partition.",
+    "explain": "Why a partition is where it is; its last changes.",
+    "plan": "What placement would do now; changes nothing.",
+    "stats": "The cluster at a glance, seen by one member.",
+    "top": "Who sends most: members, partitions and keys.",
+    "ping": "Send an empty message to a partition's owner and time it.",
+    "drain": "Hand over all partitions of a member.",
+    "cordon": "Give a member no more partitions.",
+    "uncordon": "End a drain or cordon.",
+    "move": "Move a partition to a member, or back to automatic placement.",
+    "transfer-leader": "Hand Raft leadership over.",
+    "level": "Which versions can run here; what comes next and who is missing.",
+}
+_OF_THE_APP_API = {
+    "items": "Add, remove and find named items.",
+    "feeds": "How far the streams of brokers are read; set their positions.",
+}
+_Command = Callable[..., None]
+_JOINED = re.compile(r"-([no])=?(.+)")
+_LONG = {"n": "--namespace", "o": "--output"}
+
+
+class _Plugin(click.Group):
+    """A group whose failures become words and an exit code."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Read -n=shop and -ojson as kubectl does; click sees "=shop", and an -n in -ojson."""
+        end = args.index("--") if "--" in args else len(args)
+        return super().parse_args(ctx, [*map(_as_long_option, args[:end]), *args[end:]])
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run a command."""
+        try:
+            return super().invoke(ctx)
+        except CliError as error:
+            click.echo(f"kubectl parti: {error.message}", err=True)
+            if error.hint:
+                click.echo(error.hint, err=True)
+            ctx.exit(error.exit_code)
+
+
+def _as_long_option(word: str) -> str:
+    found = _JOINED.fullmatch(word)
+    return f"{_LONG[found[1]]}={found[2]}" if found else word
+
+
+def _kubectl_options(command: _Command) -> _Command:
+    """Add the options that choose a cluster; the command gets a `Kubectl` first."""
+
+    @wraps(command)
+    def run(*, namespace: str, context: str, kubeconfig: str, **others: Any) -> None:
+        command(Kubectl(namespace, context, str(HomePath(readable=False)(kubeconfig))), **others)
+
+    options = (
+        click.option("-n", "--namespace", default="", help="Default: that of the context."),
+        click.option("--context", default="", help="Default: the current one."),
+        click.option("--kubeconfig", default="", help="Default: as kubectl finds it."),
+    )
+    decorated: _Command = run
+    for option in reversed(options):
+        decorated = option(decorated)
+    return decorated
+
+
+@click.group(
+    cls=_Plugin,
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
+)
+@click.version_option(package_name="parti", message="%(version)s")
+def plugin() -> None:
+    """Look at and steer the cluster of a PartiCluster.
+
+    NAME is that of the PartiCluster, MEMBER that of a pod. All commands but `status`, `split` and
+    `report` are those of `parti`; `kubectl parti COMMAND NAME --help` shows their options.
+
+    Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect.
+    """
+
+
+@plugin.command()
+@click.argument("name")
+@_kubectl_options
+def status(kubectl: Kubectl, name: str) -> None:
+    """Show what the operator knows of the cluster NAME: conditions and members."""
+    cluster = kubectl.get(PARTI_CLUSTERS, name)
+    known = cluster.get("status", {})
+    partitions = known.get("partitions", {})
+    counts = ", ".join(f"{partitions.get(key, 0)} {key}" for key in ("owned", "moving", "unowned"))
+    output.fields(
+        [
+            ("cluster", f"{cluster['metadata']['namespace']}/{name}"),
+            ("phase", known.get("phase", "unknown")),
+            ("ready", known.get("ready", "unknown")),
+            ("leader", known.get("leader") or "none"),
+            ("partitions", f"{partitions.get('total', 0)}: {counts}"),
+        ]
+    )
+    for warning in known.get("warnings", []):
+        click.echo(f"warning: {warning}")
+    click.echo()
+    output.table(
+        ("condition", "status", "reason", "message"),
+        [
+            (each["type"], each["status"], each.get("reason", ""), each.get("message", ""))
+            for each in known.get("conditions", [])
+        ],
+    )
+    click.echo()
+    output.table(
+        ("member", "role", "ready", "owns", "lag", "version", "zone"),
+        [_member_row(each, known.get("leader")) for each in known.get("members", [])],
+    )
+
+
+def _member_row(member: Any, leader: str | None) -> tuple[object, ...]:
+    name = member.get("name", "")
+    role = "leader" if name and name == leader else member.get("role", "")
+    ready = "yes" if member.get("ready") else "no"
+    facts = (member.get(key, "") for key in ("partitions", "lag", "version", "zone"))
+    return (name, role.lower(), ready, *facts)
+
+
+@plugin.command()
+@click.argument("name")
+@click.argument("partitions", type=Whole(min=1))
+@click.option("--force", is_flag=True, help="Also if workers do not follow splits.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@_kubectl_options
+def split(kubectl: Kubectl, name: str, partitions: int, *, force: bool, yes: bool) -> None:
+    """Multiply the partitions of NAME, to PARTITIONS in all. It cannot be undone.
+
+    This sets spec.partitions, and the operator does the rest. Change your manifest, too.
+    """
+    present = kubectl.get(PARTI_CLUSTERS, name)["spec"]["partitions"]
+    if partitions % present:
+        raise UsageError(
+            f"{partitions} is not a multiple of the {present} partitions of {name}",
+            hint=f"The next one is {(partitions // present + 1) * present}.",
+        )
+    if not yes:
+        question = f"Split {name} into {partitions} partitions? It cannot be undone"
+        click.confirm(question, abort=True, err=True)
+    patch: dict[str, Any] = {"spec": {"partitions": partitions}}
+    if force:
+        patch["metadata"] = {"annotations": {"parti.dev/force-split": str(partitions)}}
+    kubectl.text("patch", PARTI_CLUSTERS, name, "--type=merge", f"--patch={json.dumps(patch)}")
+    output.note(f"spec.partitions is {partitions}; `kubectl parti status {name}` shows the split")
+
+
+@plugin.command()
+@click.argument("name")
+@click.option(
+    "--file",
+    "path",
+    type=HomePath(path_type=Path, dir_okay=False),
+    help="Where to write it; default: parti-report-NAME.zip.",
+)
+@_kubectl_options
+def report(kubectl: Kubectl, name: str, path: Path | None) -> None:
+    """Collect what is needed to understand a problem of NAME: objects, events, logs, members.
+
+    The operator's log is in it, where you may read that. It holds no payloads and no Secrets;
+    environment variables of the pods are in it.
+    """
+    target = path or Path(f"parti-report-{name}.zip")
+    try:
+        missing = write_report(kubectl, name, target)
+    except OSError as error:
+        raise CliError(f"cannot write the report: {error}") from error
+    output.note(f"wrote {target}" + (f"; not in it: {', '.join(missing)}" if missing else ""))
+
+
+def _forwarding(command: str, text: str) -> click.Command:
+    @click.argument("name")
+    @click.argument("rest", nargs=-1, type=click.UNPROCESSED, metavar="[ARGUMENTS]...")
+    @_kubectl_options
+    def run(kubectl: Kubectl, name: str, rest: tuple[str, ...]) -> None:
+        if not {"-h", "--help"}.isdisjoint((name, *rest)):
+            _run(command, [*rest, "--help"] if command in _OF_THE_APP_API else ["--help"])
+        elif name.startswith("-"):  # kubectl would take it for an option of its own
+            usage = f"kubectl parti {command} NAME {name} ..."
+            raise UsageError(f"the name of the PartiCluster comes before {name}: `{usage}`")
+        elif command in _OF_THE_APP_API:
+            verb, *others = rest or ["list"]
+            with kubectl.app_address(name) as address:
+                _run(command, [verb, "--addr", address, *others])
+        else:
+            with kubectl.admin_access(name) as (address, folder):
+                shown = ["--tls-dir", folder] if folder else []
+                _run(command, [*shown, *rest, "--addr", address])
+
+    settings = {"ignore_unknown_options": True, "help_option_names": []}
+    return click.command(command, short_help=text, help=text, context_settings=settings)(run)
+
+
+def _run(command: str, arguments: list[str]) -> None:
+    """Run a command of `parti` here; it says itself what went wrong."""
+    try:
+        code = root.main([command, *arguments], prog_name="parti", standalone_mode=False)
+    except click.ClickException as error:
+        error.show()
+        code = error.exit_code
+    if isinstance(code, int) and code:
+        click.get_current_context().exit(code)
+
+
+for _name, _text in (_FORWARDED | _OF_THE_APP_API).items():
+    plugin.add_command(_forwarding(_name, _text))
+
+
+def main() -> None:
+    """Entry point."""
+    output.escape_unencodable()
+    plugin(prog_name="kubectl parti", windows_expand_args=False)

@@ -1,0 +1,1 @@
+"""Stored and transmitted formats that several processes read."""

@@ -1,0 +1,111 @@
+"""How named items stand in the key-value store, for everybody who writes or lists them.
+
+An item is the key `parti/items/SET/NAME` with a JSON object as its value. The key names no
+partition: the name is hashed like the key of a message, so a split has nothing to rewrite.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any, Final, NamedTuple
+
+from parti_common.text.user_input import trimmed
+
+PREFIX: Final = b"parti/items/"
+DECLARED_PREFIX: Final = b"parti/declared-items/"  # marks the items of a PartiCluster's spec
+NAME_BYTES_MAX: Final = 512
+WEIGHT_MAX: Final = 1_000_000
+VALUE_BYTES_MAX: Final = 12 << 10  # so that a whole batch fits into one transaction
+BATCH_ITEMS: Final = 128  # the actions of one transaction
+DECLARED_MAX: Final = 1_000
+
+_SET: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_NO_TEXT: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+_PLAIN: Final = b"{}"
+
+
+class ItemSpec(NamedTuple):
+    """An item as it is added and listed. `data` is anything that JSON can hold."""
+
+    name: str
+    weight: int = 1
+    data: Any = None
+
+
+def check_set(name: str) -> str:
+    """Return the name of a set. Raises ValueError."""
+    if not _SET.fullmatch(name):
+        raise ValueError(
+            f"{name!r} cannot name a set of items: use 1 to 63 ASCII letters, digits, '.', '_' "
+            "and '-', beginning with a letter or digit"
+        )
+    return name
+
+
+def check_name(name: str) -> str:
+    """Return the name of an item. Raises ValueError."""
+    if found := _NO_TEXT.search(name):
+        raise ValueError(f"the name {name[:80]!a} holds {found[0]!a}, which is not printable")
+    size = len(name.encode())
+    if not 0 < size <= NAME_BYTES_MAX:
+        raise ValueError(f"the name of an item must have 1 to {NAME_BYTES_MAX} bytes, not {size}")
+    if name != trimmed(name):
+        raise ValueError(f"the name {name!r} begins or ends with white space")
+    return name
+
+
+def prefix_of(set_name: str) -> bytes:
+    """Return what the keys of all items of a set begin with. Raises ValueError."""
+    return PREFIX + check_set(set_name).encode() + b"/"
+
+
+def key_of(prefix: bytes, name: str) -> bytes:
+    """Return the key of an item. Raises ValueError."""
+    return prefix + check_name(name).encode()
+
+
+def mark_of(key: bytes) -> bytes:
+    """Return the key that exists while the item with this key is declared."""
+    return DECLARED_PREFIX + key.removeprefix(PREFIX)
+
+
+def marked_by(mark: bytes) -> bytes:
+    """Return the key of the item that a mark stands for."""
+    return PREFIX + mark.removeprefix(DECLARED_PREFIX)
+
+
+def declared_text(key: bytes) -> str:
+    """Say why a declared item cannot be changed."""
+    name = key.removeprefix(PREFIX).decode()
+    return f"the item {name} is declared in spec.items of the PartiCluster: change it there"
+
+
+def value_of(item: ItemSpec) -> bytes:
+    """Return what is stored for an item. Raises ValueError, and TypeError for odd data."""
+    if not 1 <= item.weight <= WEIGHT_MAX:
+        raise ValueError(f"the weight of {item.name!r} must be 1 to {WEIGHT_MAX}: {item.weight}")
+    fields: dict[str, Any] = {} if item.weight == 1 else {"weight": item.weight}
+    if item.data is not None:
+        fields["data"] = item.data
+    if not fields:
+        return _PLAIN
+    value = json.dumps(fields, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+    if len(value) > VALUE_BYTES_MAX:
+        text = f"the data of {item.name!r} takes {len(value)} bytes, the limit is {VALUE_BYTES_MAX}"
+        raise ValueError(text)
+    return value
+
+
+def read_item(name: bytes, value: bytes) -> ItemSpec:
+    """Read a stored item. Any client can write the key, so what makes no sense is the default."""
+    try:
+        fields = None if value == _PLAIN else json.loads(value.decode())
+    except (ValueError, RecursionError):
+        fields = None
+    if not isinstance(fields, dict):
+        fields = {}
+    weight = fields.get("weight")
+    if type(weight) is not int or not 1 <= weight <= WEIGHT_MAX:
+        weight = 1
+    return ItemSpec(name.decode(errors="backslashreplace"), weight, fields.get("data"))

@@ -1,0 +1,1 @@
+"""Addresses, sockets, TLS credentials and gRPC channels."""

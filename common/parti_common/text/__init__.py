@@ -1,0 +1,1 @@
+"""Parsing of user input and formatting of output."""

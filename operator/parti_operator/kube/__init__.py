@@ -1,0 +1,1 @@
+"""Access to the Kubernetes API: client, credentials, watches, cache and leader election."""

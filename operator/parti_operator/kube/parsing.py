@@ -1,0 +1,325 @@
+"""From objects of the Kubernetes API to the values a plan reads. Pure.
+
+Objects come from the cache (cut down to what is read here) or live; both look the same. A field
+that is missing means what its absence means in Kubernetes, never an error: an object that was
+created a moment ago has no status yet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from parti_operator import names
+from parti_operator.children import mode_told, tls_secret_of, tls_secret_of_pod
+from parti_operator.kube.api import (
+    CONFIG_MAP,
+    DISRUPTION_BUDGET,
+    NETWORK_POLICY,
+    POD_MONITOR,
+    SERVICE,
+    STATEFUL_SET,
+    Kind,
+    Object,
+)
+from parti_operator.observed import (
+    ChildKey,
+    ClaimSeen,
+    NodeSeen,
+    NodeState,
+    PodSeen,
+    StatefulSetSeen,
+    TlsMode,
+    Trouble,
+)
+from parti_operator.spec import ChildNames
+
+_OUT_OF_SERVICE: Final = "node.kubernetes.io/out-of-service"
+_REVISION_LABEL: Final = "controller-revision-hash"
+_ZONE_LABEL: Final = "topology.kubernetes.io/zone"
+HOSTNAME_LABEL: Final = "kubernetes.io/hostname"
+_SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
+# A container that waits for one of these will run by itself in a moment.
+_STARTING: Final = frozenset({"ContainerCreating", "PodInitializing"})
+# Conditions that a pod loses when its containers have to be created.
+_OF_CREATION: Final = ("PodReadyToStartContainers", "Ready")
+_CRASHING: Final = "CrashLoopBackOff"
+# Words that take turns from one attempt to the next; the second one stays.
+_ALIASES: Final = {"ErrImagePull": "ImagePullBackOff"}
+
+
+def child_places(cluster: str, chosen: ChildNames) -> tuple[tuple[Kind, str], ...]:
+    """Kind and name of everything that may be a child, ConfigMaps of later settings aside."""
+    return (
+        (CONFIG_MAP, names.config_map(cluster)),
+        (CONFIG_MAP, names.tls_mode(cluster)),
+        (SERVICE, names.headless_service(cluster)),
+        (SERVICE, chosen.service),
+        (DISRUPTION_BUDGET, chosen.disruption_budget),
+        (NETWORK_POLICY, chosen.network_policy),
+        (POD_MONITOR, chosen.pod_monitor),
+        (STATEFUL_SET, names.stateful_set(cluster)),
+    )
+
+
+def speaks_tls(cluster: str, found: Iterable[tuple[Kind, Object]]) -> bool:
+    """Whether all members take TLS for certain; as long as they may not, all of them take plain.
+    Who has taken the ConfigMap away has not changed what they do.
+    """
+    name = names.tls_mode(cluster)
+    told = (
+        mode_told(object_)
+        for kind, object_ in found
+        if kind == CONFIG_MAP and object_["metadata"]["name"] == name
+    )
+    return next(told, "") != TlsMode.ACCEPT
+
+
+def mounted_secret(
+    stateful_set: Object | None, pods: Iterable[Object], *, in_use: bool
+) -> str | None:
+    """The Secret with the members' certificate, see `TlsSeen.mounted`.
+
+    The operator changes it in the template only while members dial plain. So while it is `in_use`
+    the pods tell the truth, whatever people have done to the StatefulSet.
+    """
+    of_pods = {tls_secret_of_pod(pod) for pod in pods}
+    agreed = len(of_pods) == 1 and "" not in of_pods
+    if stateful_set is None or (agreed and in_use):
+        return max(of_pods, default=None)
+    return tls_secret_of(stateful_set)
+
+
+def is_config_map(cluster: str, name: str) -> bool:
+    """Whether the name is that of a ConfigMap for settings that are not the cluster's first."""
+    return name.startswith(f"{names.config_map(cluster)}-")
+
+
+def is_controlled_by(object_: Mapping[str, Any], uid: str) -> bool:
+    """Whether the object belongs to the owner with this uid, and to nobody else."""
+    owners = object_["metadata"].get("ownerReferences") or ()
+    return any(owner.get("controller") and owner["uid"] == uid for owner in owners)
+
+
+def sort_children(
+    uid: str, found: Iterable[tuple[Kind, Object]]
+) -> tuple[dict[ChildKey, Object], tuple[ChildKey, ...]]:
+    """The children of the PartiCluster with this uid, and what others have under their names."""
+    own: dict[ChildKey, Object] = {}
+    foreign: list[ChildKey] = []
+    for kind, object_ in found:
+        key = ChildKey(kind.name, object_["metadata"]["name"])
+        if is_controlled_by(object_, uid):
+            own[key] = object_
+        else:
+            foreign.append(key)
+    return own, tuple(foreign)
+
+
+def stateful_set_seen(object_: Mapping[str, Any]) -> StatefulSetSeen:
+    """The StatefulSet; its status counts only for the newest template."""
+    metadata, spec, status = object_["metadata"], object_["spec"], object_.get("status") or {}
+    is_current = status.get("observedGeneration", 0) >= metadata.get("generation", 0)
+    return StatefulSetSeen(
+        uid=metadata["uid"],
+        resource_version=metadata["resourceVersion"],
+        replicas=spec.get("replicas", 1),
+        update_revision=status.get("updateRevision", "") if is_current else "",
+        claim_size=_claim_size(spec),
+    )
+
+
+def pod_seen(object_: Mapping[str, Any]) -> PodSeen:
+    metadata, status = object_["metadata"], object_.get("status") or {}
+    labels = metadata.get("labels") or {}
+    return PodSeen(
+        name=metadata["name"],
+        uid=metadata["uid"],
+        ordinal=names.ordinal(metadata["name"]),
+        revision=labels.get(_REVISION_LABEL, ""),
+        config_hash=(metadata.get("annotations") or {}).get(names.CONFIG_HASH_ANNOTATION, ""),
+        node=(object_.get("spec") or {}).get("nodeName") or "",
+        ready=_condition(status, "Ready").get("status") == "True",
+        deleting="deletionTimestamp" in metadata,
+        labels=labels,
+        trouble=_trouble(status),
+        creating_since=_creating_since(status) if _is_creating(status) else "",
+        unready_since=_unready_since(status),
+        sidecar_exit_code=_sidecar_exit_code(status),
+        application_runs=_application_runs(status),
+    )
+
+
+def is_pending(object_: Mapping[str, Any]) -> bool:
+    """Whether none of the pod's containers has started yet."""
+    return (object_.get("status") or {}).get("phase") == "Pending"
+
+
+def pod_address(object_: Mapping[str, Any], port: int) -> str:
+    """Where the pod listens; "" while it has no address or has ended."""
+    status = object_.get("status") or {}
+    address = status.get("podIP") or ""
+    if not address or status.get("phase") in ("Succeeded", "Failed"):
+        return ""
+    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+
+
+def claim_seen(
+    cluster: str, object_: Mapping[str, Any], stateful_set: str = ""
+) -> ClaimSeen | None:
+    """The claim of a pod; None if it is another claim that carries the cluster's label.
+
+    One that is owned by another StatefulSet than the present one, whose uid is given, goes with it:
+    the garbage collector has only not come to it yet.
+    """
+    metadata = object_["metadata"]
+    name = metadata["name"]
+    ordinal = names.ordinal(name)
+    if ordinal < 0 or name != names.data_claim(cluster, ordinal):
+        return None
+    requests = (object_["spec"].get("resources") or {}).get("requests") or {}
+    owners = metadata.get("ownerReferences") or ()
+    sets = {owner["uid"] for owner in owners if owner["kind"] == STATEFUL_SET.name}
+    return ClaimSeen(
+        name=name,
+        uid=metadata["uid"],
+        ordinal=ordinal,
+        cluster_id=(metadata.get("labels") or {}).get(names.CLUSTER_ID_LABEL, ""),
+        size=requests.get("storage", ""),
+        node=(metadata.get("annotations") or {}).get(_SELECTED_NODE, ""),
+        volume=object_["spec"].get("volumeName", ""),
+        bound=(object_.get("status") or {}).get("phase") == "Bound",
+        deleting="deletionTimestamp" in metadata or bool(sets - {stateful_set}),
+    )
+
+
+def lies_on(volume: Mapping[str, Any], node: str) -> bool:
+    """Whether a PersistentVolume can be used on no other node, by its affinity."""
+    required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
+    terms: list[Mapping[str, Any]] = required.get("nodeSelectorTerms") or []
+    return bool(terms) and all(_names_only(term, node) for term in terms)
+
+
+def _names_only(term: Mapping[str, Any], node: str) -> bool:
+    rows = [*(term.get("matchExpressions") or ()), *(term.get("matchFields") or ())]
+    return any(row["operator"] == "In" and row.get("values") == [node] for row in rows)
+
+
+def only_host(volume: Mapping[str, Any]) -> str:
+    """The label `kubernetes.io/hostname` of the only node that can use a PersistentVolume; "" if
+    there may be others. It is mostly, but not everywhere, the node's name.
+    """
+    required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
+    hosts = [_host(term) for term in required.get("nodeSelectorTerms") or ()]
+    return hosts[0] if len(set(hosts)) == 1 else ""
+
+
+def _host(term: Mapping[str, Any]) -> str:
+    for row in term.get("matchExpressions") or ():
+        values: list[str] = row.get("values") or []
+        if row["key"] == HOSTNAME_LABEL and row["operator"] == "In" and len(values) == 1:
+            return values[0]
+    return ""
+
+
+def node_seen(object_: Mapping[str, Any]) -> NodeSeen:
+    metadata = object_["metadata"]
+    labels = metadata.get("labels") or {}
+    return NodeSeen(metadata["name"], _node_state(object_), labels.get(_ZONE_LABEL, ""), labels)
+
+
+def _node_state(object_: Mapping[str, Any]) -> NodeState:
+    taints = (object_.get("spec") or {}).get("taints") or ()
+    if any(taint.get("key") == _OUT_OF_SERVICE for taint in taints):
+        return NodeState.OUT_OF_SERVICE
+    ready = _condition(object_.get("status") or {}, "Ready").get("status") == "True"
+    return NodeState.READY if ready else NodeState.UNREACHABLE
+
+
+def _claim_size(spec: Mapping[str, Any]) -> str:
+    for template in spec.get("volumeClaimTemplates") or ():
+        if template["metadata"]["name"] == names.DATA_VOLUME:
+            requests = (template["spec"].get("resources") or {}).get("requests") or {}
+            return str(requests.get("storage", ""))
+    return ""
+
+
+def _condition(status: Mapping[str, Any], kind: str) -> Mapping[str, Any]:
+    conditions: list[Mapping[str, Any]] = status.get("conditions") or []
+    return next((row for row in conditions if row["type"] == kind), {})
+
+
+def _trouble(status: Mapping[str, Any]) -> Trouble | None:
+    """Why the pod does not run; None if it does or is about to."""
+    scheduled = _condition(status, "PodScheduled")
+    if scheduled.get("status") == "False":
+        since = str(scheduled.get("lastTransitionTime") or "")
+        return replace(_told(scheduled), since=since)
+    for container in _containers(status):
+        waiting = (container.get("state") or {}).get("waiting") or {}
+        if waiting and waiting.get("reason") not in _STARTING:
+            return _waiting(container, waiting)
+    return _told(status) if status.get("phase") == "Failed" else None
+
+
+def _is_creating(status: Mapping[str, Any]) -> bool:
+    """The sidecar comes first: it waits for volumes, the network and its image, and nothing else.
+
+    In a pod with an init container, which it is, the kubelet calls all waiting `PodInitializing`.
+    """
+    own = (each for each in _containers(status) if each["name"] == names.SIDECAR_CONTAINER)
+    states = [container.get("state") or {} for container in own]
+    return any((state.get("waiting") or {}).get("reason") in _STARTING for state in states)
+
+
+def _creating_since(status: Mapping[str, Any]) -> str:
+    """Not since the pod began, if its node has been started anew: then all is created once more."""
+    changes = (_condition(status, kind).get("lastTransitionTime") for kind in _OF_CREATION)
+    return max(str(moment or "") for moment in (status.get("startTime"), *changes))
+
+
+def _unready_since(status: Mapping[str, Any]) -> str:
+    """Since its last container has started: what a startup probe waits for is no fault."""
+    ready = _condition(status, "Ready")
+    containers: list[Mapping[str, Any]] = status.get("containerStatuses") or []
+    running = [(each.get("state") or {}).get("running") or {} for each in containers]
+    started = all(each.get("started") for each in containers) and all(running)
+    if ready.get("status") != "False" or not containers or not started:
+        return ""
+    moments = (ready.get("lastTransitionTime"), *(each.get("startedAt") for each in running))
+    return max(str(moment or "") for moment in moments)
+
+
+def _waiting(container: Mapping[str, Any], waiting: Mapping[str, Any]) -> Trouble:
+    """How it ended says more than how long the kubelet waits, and does not change all the time."""
+    told = _told(waiting)
+    ended = (container.get("lastState") or {}).get("terminated") or {}
+    message = told.message
+    if told.reason == _CRASHING and ended:
+        message = f"it ended with exit code {ended['exitCode']} ({ended.get('reason') or 'Error'})"
+    return Trouble(_ALIASES.get(told.reason, told.reason), message, str(container["name"]))
+
+
+def _told(row: Mapping[str, Any]) -> Trouble:
+    return Trouble(row.get("reason") or "Unknown", row.get("message") or "")
+
+
+def _application_runs(status: Mapping[str, Any]) -> bool:
+    states = [each.get("state") or {} for each in status.get("containerStatuses") or ()]
+    return bool(states) and all("running" in state for state in states)
+
+
+def _sidecar_exit_code(status: Mapping[str, Any]) -> int | None:
+    for container in _containers(status):
+        if container["name"] != names.SIDECAR_CONTAINER:
+            continue
+        state, last = container.get("state") or {}, container.get("lastState") or {}
+        ended = state.get("terminated") or ("running" not in state and last.get("terminated"))
+        if ended:
+            return int(ended["exitCode"])
+    return None
+
+
+def _containers(status: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    return [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]

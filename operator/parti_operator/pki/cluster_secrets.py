@@ -1,0 +1,230 @@
+"""The Secrets with the certificates of clusters. The only place that sees their keys.
+
+They are read by name, for the operator may neither list nor watch Secrets: seldom for a look from
+the cache, always for a live one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Any, Final
+
+from parti_operator import names
+from parti_operator.actions import WriteCertificate
+from parti_operator.children.common import child
+from parti_operator.kube import parsing as facts
+from parti_operator.kube.api import SECRET, KubeApi, KubeError, Object
+from parti_operator.kube.cache import ClusterKey
+from parti_operator.observed import CertificateRole, SecretSeen, TlsSeen
+from parti_operator.pki.authority import Authority, as_data, file_of, sum_of
+from parti_operator.pki.certificates import (
+    KeyPair,
+    authorities_of,
+    fits,
+    is_due,
+    is_signed_by,
+    issue,
+    name_of,
+    now_utc,
+)
+from parti_operator.pki.identities import Identity
+from parti_operator.spec import ClusterRef, read_ref, read_tls
+
+READ_AGAIN_MS: Final = 3_600_000  # they are renewed weeks ahead
+
+
+@dataclass(slots=True)
+class _Held:
+    """What was read for one cluster."""
+
+    at_ms: int
+    mounted: str  # by the members; the spec may name another one by now
+    objects: dict[str, Object | None] = field(default_factory=dict)  # None: there is none
+    forbidden: set[str] = field(default_factory=set)
+    seen: TlsSeen | None = None
+
+
+class CertificateSecrets:
+    """Belongs to one running loop."""
+
+    def __init__(self, kube: KubeApi, authority: Authority, wall_ms: Callable[[], int]) -> None:
+        self._kube = kube
+        self.authority = authority
+        self._wall_ms = wall_ms
+        self._held: dict[ClusterKey, _Held] = {}
+        self._own: dict[str, KeyPair] = {}  # the operator's certificate, by the CA that signed
+
+    async def look(self, resource: Object, mounted: str, *, live: bool) -> TlsSeen:
+        """What the cluster's Secrets hold. Raises KubeError."""
+        ref, given = read_ref(resource), read_tls(resource).secret
+        key = ClusterKey(ref.namespace, ref.name)
+        authorities = tuple(sum_of(pair.certificate) for pair in await self.authority.look())
+        held = self._held.get(key)
+        if not live and held is not None and held.seen is not None:
+            given_serves = held.seen.given is None or not held.seen.given.problem
+            is_new = given_serves and self._wall_ms() - held.at_ms < READ_AGAIN_MS
+            same = (held.seen.authorities, _name(held.seen.given)) == (authorities, given)
+            if is_new and same and held.mounted == mounted and held.seen.mounted_serves:
+                return held.seen
+        held = await self._read(ref, given, mounted)
+        held.seen = self._seen(ref, held, given, authorities)
+        self._held[key] = held
+        return held.seen
+
+    def identity(self, resource: Object, mounted: str) -> Identity | None:
+        """By what the operator shows itself to members that mount this Secret, after a look; None:
+        by nothing.
+        """
+        ref = read_ref(resource)
+        held = self._held.get(ClusterKey(ref.namespace, ref.name))
+        if held is None or held.seen is None:
+            return None
+        seen = held.seen
+        secret = held.objects.get(mounted)
+        if mounted != seen.member.name or mounted == _name(seen.given):
+            return _as_person(secret) if secret is not None and seen.mounted_serves else None
+        if secret is None or seen.member.problem or not seen.authorities:
+            return None
+        signs = seen.member.issuer if seen.member.issuer in seen.authorities else ""
+        own = self._own_certificate(signs or seen.authorities[0])
+        host = names.peers_host(ref.name, ref.namespace)
+        return Identity(own.certificate, own.key, file_of(secret, "ca.crt"), host)
+
+    async def write(self, ref: ClusterRef, action: WriteCertificate) -> None:
+        """Carry the action out on the Secret as it was looked at. Raises KubeError."""
+        held = self._held[ClusterKey(ref.namespace, ref.name)]
+        before = held.objects.get(action.secret)
+        files = self._files(ref, action, before)
+        if before is None or not action.version:
+            written = await self._kube.create(_secret(ref, action, files))
+        else:
+            version = {"resourceVersion": action.version}
+            patch = {"metadata": version, "data": as_data(files)}
+            written = await self._kube.merge(SECRET, ref.namespace, action.secret, patch)
+        held.objects[action.secret] = written
+        held.seen = None  # the next look reads anew
+
+    def forget(self, key: ClusterKey) -> None:
+        """There is no such PartiCluster any more."""
+        self._held.pop(key, None)
+
+    async def _read(self, ref: ClusterRef, given: str, mounted: str) -> _Held:
+        held = _Held(self._wall_ms(), mounted)
+        own = [names.tls_secret(ref.name), names.admin_secret(ref.name)]
+        wanted = dict.fromkeys([*own, given, mounted])
+        await asyncio.gather(*(self._get(ref, name, held) for name in wanted if name))
+        if _is_taken(ref, held.objects.get(own[0])):
+            await self._get(ref, names.other_tls_secret(ref.name), held)
+        return held
+
+    async def _get(self, ref: ClusterRef, name: str, held: _Held) -> None:
+        held.objects[name] = None
+        try:
+            held.objects[name] = await self._kube.get(SECRET, ref.namespace, name)
+        except KubeError as error:
+            if error.status == HTTPStatus.FORBIDDEN:
+                held.forbidden.add(name)
+            elif not error.is_missing:
+                raise
+
+    def _seen(
+        self, ref: ClusterRef, held: _Held, given: str, authorities: tuple[str, ...]
+    ) -> TlsSeen:
+        usual, admin = names.tls_secret(ref.name), names.admin_secret(ref.name)
+        other = names.other_tls_secret(ref.name)
+        keeps_other = held.mounted == other and not _is_taken(ref, held.objects[other])
+        member = other if keeps_other or _is_taken(ref, held.objects[usual]) else usual
+        if member in held.forbidden or _is_taken(ref, held.objects[member]):
+            authorities = ()
+        return TlsSeen(
+            authorities=authorities,
+            member=self._secret_seen(ref, held, member),
+            admin=self._secret_seen(ref, held, admin),
+            given=self._secret_seen(ref, held, given, ours=False) if given else None,
+            mounted_serves=not (
+                held.mounted and self._secret_seen(ref, held, held.mounted).problem
+            ),
+        )
+
+    def _secret_seen(
+        self, ref: ClusterRef, held: _Held, name: str, *, ours: bool = True
+    ) -> SecretSeen:
+        secret = held.objects[name]
+        if secret is None:
+            readable = name not in held.forbidden
+            return SecretSeen(name, problem="there is none", readable=readable)
+        pair = KeyPair(file_of(secret, "tls.crt"), file_of(secret, "tls.key"))
+        trusted = file_of(secret, "ca.crt")
+        known = authorities_of(trusted)
+        signed = [ca for ca in known if fits(pair) and is_signed_by(pair.certificate, ca)]
+        problem = "" if signed else "its certificate, key and CA do not fit together"
+        now = now_utc(self._wall_ms() / 1000)
+        return SecretSeen(
+            name=name,
+            version=secret["metadata"]["resourceVersion"],
+            problem=problem,
+            taken=ours and _is_taken(ref, secret),
+            certificate=sum_of(pair.certificate),
+            trusted=sum_of(trusted),
+            authorities=tuple(map(sum_of, known)),
+            issuer=sum_of(signed[0]) if signed else "",
+            due=not problem and is_due(pair.certificate, now),
+        )
+
+    def _files(
+        self, ref: ClusterRef, action: WriteCertificate, before: Object | None
+    ) -> dict[str, bytes]:
+        """What is to be written; the certificate only if one is signed."""
+        pairs = {sum_of(pair.certificate): pair for pair in self.authority.pairs}
+        present = authorities_of(file_of(before, "ca.crt")) if before is not None else []
+        known = {**{sum_of(ca): ca for ca in present}, **_certificates(pairs.items())}
+        files = {"ca.crt": b"".join(known[each] for each in action.trusted)}
+        if not action.signs:
+            return files
+        host = names.peers_host(ref.name, ref.namespace)
+        made = issue(
+            pairs[action.signs],
+            now_utc(self._wall_ms() / 1000),
+            # Nobody who dials a member is to take a person for it.
+            dns=[host] if action.role is CertificateRole.MEMBER else [],
+            uris=[f"parti://{host}/{action.role}"],
+        )
+        return {**files, "tls.crt": made.certificate, "tls.key": made.key}
+
+    def _own_certificate(self, signs: str) -> KeyPair:
+        now = now_utc(self._wall_ms() / 1000)
+        held = self._own.get(signs)
+        if held is None or is_due(held.certificate, now):
+            [ca] = [p for p in self.authority.pairs if sum_of(p.certificate) == signs]
+            held = self._own[signs] = issue(ca, now, uris=["parti:///operator"])
+        return held
+
+
+def _certificates(pairs: Iterable[tuple[str, KeyPair]]) -> dict[str, bytes]:
+    return {name: pair.certificate for name, pair in pairs}
+
+
+def _as_person(secret: Object) -> Identity:
+    """A person's Secret has one certificate for all."""
+    certificate = file_of(secret, "tls.crt")
+    key, trusted = file_of(secret, "tls.key"), file_of(secret, "ca.crt")
+    return Identity(certificate, key, trusted, name_of(certificate))
+
+
+def _name(seen: SecretSeen | None) -> str:
+    return seen.name if seen is not None else ""
+
+
+def _is_taken(ref: ClusterRef, secret: Object | None) -> bool:
+    return secret is not None and not facts.is_controlled_by(secret, ref.uid)
+
+
+def _secret(ref: ClusterRef, action: WriteCertificate, files: dict[str, bytes]) -> dict[str, Any]:
+    """The whole object. Its mark is made before the files are in it, and tells nothing of them."""
+    kind = (SECRET.api_version, SECRET.name)
+    body = {"type": "kubernetes.io/tls"}
+    made = child(ref, kind=kind, name=action.secret, component="tls", body=body)
+    return {**made, "data": as_data(files)}

@@ -1,0 +1,1 @@
+"""The operator process: configuration, lifecycle and health probes."""

@@ -1,0 +1,1 @@
+"""The reconciliation loop: observe a cluster, plan, and apply the actions."""

@@ -1,0 +1,71 @@
+"""Asks the API whether nodes are gone, and disks with them, before anything is done about it.
+
+The cache may not know a node yet that pods run on already. And a claim names for ever the node that
+its disk was made for: a disk in the network outlives that node. A disk that was there before its
+claim (a local volume made by hand) is named by its own affinity alone.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from parti_operator.kube import parsing as facts
+from parti_operator.kube.api import NODE, VOLUME, Kind, KubeApi, KubeError, Object
+from parti_operator.observed import ClaimSeen, NodeState, Observed
+
+_FORBIDDEN = 403
+
+
+class Places:
+    """Where pods and disks of a cluster are, live."""
+
+    def __init__(self, kube: KubeApi) -> None:
+        self._kube = kube
+
+    async def look(self, observed: Observed) -> Observed:
+        """The same, with what seems gone looked at once more. Raises KubeError."""
+        if observed.nodes is None:
+            return observed
+        nodes = dict(observed.nodes)
+        named = {pod.node for pod in observed.pods} | {claim.node for claim in observed.claims}
+        for name in filter(observed.node_is_gone, sorted(named)):
+            node = await self._find(NODE, name)
+            if node is not None:
+                nodes[name] = facts.node_seen(node)
+        known = replace(observed, nodes=nodes)
+        waiting = {pod.ordinal for pod in observed.pods if not pod.node}
+        claims = [
+            await self._where(claim)
+            if known.node_is_gone(claim.node) or (not claim.node and claim.ordinal in waiting)
+            else claim
+            for claim in known.claims
+        ]
+        return replace(known, claims=tuple(claims))
+
+    async def _where(self, claim: ClaimSeen) -> ClaimSeen:
+        """A disk of which nothing is known is kept: it is on no node."""
+        try:
+            volume = await self._find(VOLUME, claim.volume) if claim.volume else None
+        except KubeError as error:
+            if error.status != _FORBIDDEN:  # roles that are not of the chart may lack this right
+                raise
+            volume = None
+        if volume is None:
+            return replace(claim, node="")
+        if claim.node and facts.lies_on(volume, claim.node):
+            return claim
+        host = facts.only_host(volume)
+        is_lost = host and not await self._is_there(host)
+        return replace(claim, node=(claim.node or host) if is_lost else "")
+
+    async def _is_there(self, host: str) -> bool:
+        nodes = await self._kube.list(NODE, None, f"{facts.HOSTNAME_LABEL}={host}")
+        return any(facts.node_seen(node).state is not NodeState.OUT_OF_SERVICE for node in nodes)
+
+    async def _find(self, kind: Kind, name: str) -> Object | None:
+        try:
+            return await self._kube.get(kind, "", name)
+        except KubeError as error:
+            if error.is_missing:
+                return None
+            raise

@@ -1,0 +1,328 @@
+"""Looks at a cluster: first from the cache, and again live before anything is done.
+
+Both looks give the same value; `live` tells them apart. The sidecars are asked in the first look,
+and their answers serve the second one too, as long as they are fresh.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from parti_operator import names
+from parti_operator.admin_client import Sidecars, SidecarsSeen
+from parti_operator.kube import parsing as facts
+from parti_operator.kube.api import (
+    CLAIM,
+    CONFIG_MAP,
+    PARTI_CLUSTER,
+    POD,
+    POD_MONITOR,
+    STATEFUL_SET,
+    Kind,
+    KubeApi,
+    KubeError,
+    Object,
+)
+from parti_operator.kube.cache import Cache, ClusterKey
+from parti_operator.observed import ChildKey, NodeSeen, Observed, TlsSeen
+from parti_operator.pki.cluster_secrets import CertificateSecrets
+from parti_operator.pki.identities import Identities
+from parti_operator.reconcile.cluster_ownership import unsigned
+from parti_operator.reconcile.fleet import Fleet
+from parti_operator.reconcile.lost_nodes import Places
+from parti_operator.reconcile.pod_failures import RefusedPods
+from parti_operator.spec import ClusterSpec, parse, read_names, read_ref
+from parti_operator.spec.placeholder import placeholder
+
+# A voter may have died since. Nobody may be taken away on the word that all are well.
+ANSWERS_AGE_MS_MAX = 2_000
+
+
+@dataclass(frozen=True, slots=True)
+class Look:
+    """What was observed, and where to reach those it is about."""
+
+    resource: Object  # the PartiCluster
+    observed: Observed
+    addresses: Mapping[str, str]  # of admin APIs, by pod
+
+
+class Encryption(NamedTuple):
+    """What it takes to speak with members that encrypt."""
+
+    secrets: CertificateSecrets
+    identities: Identities
+
+
+@dataclass(frozen=True, slots=True)
+class _Objects:
+    """Everything of one cluster, as objects."""
+
+    resource: Object
+    stateful_set: Object | None
+    pods: list[Object]
+    claims: list[Object]
+    children: list[tuple[Kind, Object]]
+    live: bool
+
+
+class Observer:
+    """Belongs to one running loop."""
+
+    def __init__(
+        self,
+        kube: KubeApi,
+        cache: Cache,
+        sidecars: Sidecars,
+        fleet: Fleet,
+        *,
+        sidecar_image: str,
+        pod_monitor_labels: Mapping[str, str] | None = None,
+        reads_nodes: bool,
+        optional_kinds: Callable[[], frozenset[str]],
+    ) -> None:
+        self.fleet = fleet  # what the looks at all clusters found
+        self._kube = kube
+        self._cache = cache
+        self._sidecars = sidecars
+        self._sidecar_image = sidecar_image
+        self._pod_monitor_labels = pod_monitor_labels or {}
+        self._reads_nodes = reads_nodes
+        self._places = Places(kube)
+        self._refused_pods = RefusedPods(kube)
+        self._optional_kinds = optional_kinds
+        self.encryption: Encryption | None = None  # members speak without TLS, unless it is set
+
+    def cached(self, key: ClusterKey) -> Object | None:
+        """The PartiCluster as the watches told it last."""
+        return self._cache.cluster(key)
+
+    async def look(self, key: ClusterKey, *, valid: bool = True) -> Look | None:
+        """From the cache; None if there is no such PartiCluster. Raises InvalidSpecError.
+
+        A spec that is known not to be `valid` is replaced by a placeholder.
+        """
+        resource = self._cache.cluster(key)
+        if resource is None:
+            return None
+        objects = self._cached(key, resource)
+        pods = _own_pods(objects)
+        addresses = _addresses(pods)
+        tls = await self._look_at_tls(key, objects)
+        look = self._look(objects, await self._sidecars.look(addresses), tls, valid=valid)
+        refused = await self._refused_pods.look(look.observed)
+        return replace(look, observed=replace(look.observed, refused_pods=refused))
+
+    async def look_live(self, key: ClusterKey, seen: Look, *, valid: bool = True) -> Look | None:
+        """Live, with what the sidecars said a moment ago; if the API server took longer than that,
+        they are asked again. Raises KubeError, InvalidSpecError.
+        """
+        began_s = asyncio.get_running_loop().time()
+        objects = await self._read(key)
+        if objects is None:
+            return None
+        before = seen.observed
+        tls = await self._look_at_tls(key, objects)
+        look = self._look(objects, SidecarsSeen(before.sidecars, before.view), tls, valid=valid)
+        observed = replace(look.observed, refused_pods=before.refused_pods)
+        look = replace(look, observed=await self._places.look(observed))
+        if asyncio.get_running_loop().time() - began_s > ANSWERS_AGE_MS_MAX / 1000:
+            said = await self._sidecars.look(look.addresses)
+            anew = replace(look.observed, sidecars=said.sidecars, view=said.view)
+            return replace(look, observed=anew)
+        # A pod that took a name over has not said anything yet.
+        asked = {(pod.name, pod.uid) for pod in before.pods}
+        same = {pod.name for pod in look.observed.pods if (pod.name, pod.uid) in asked}
+        answers = {pod: said for pod, said in before.sidecars.items() if pod in same}
+        return replace(look, observed=replace(look.observed, sidecars=answers))
+
+    async def read_resource(self, key: ClusterKey) -> Object | None:
+        """The PartiCluster alone, live."""
+        return await self._get(PARTI_CLUSTER, key, key.name)
+
+    def forget(self, key: ClusterKey) -> None:
+        """There is no such PartiCluster any more."""
+        self._refused_pods.forget(key)
+        if self.encryption is not None:
+            self.encryption.secrets.forget(key)
+            self.encryption.identities.tell(key, (), None)
+
+    def learn(self, resource: Object) -> None:
+        """A PartiCluster as it was just written: the watch may tell of it only later."""
+        self._cache.learn(PARTI_CLUSTER, resource)
+
+    def _cached(self, key: ClusterKey, resource: Object) -> _Objects:
+        places = facts.child_places(key.name, read_names(resource))
+        wanted = set(places)
+        children = [
+            (kind, object_)
+            for kind in dict.fromkeys(kind for kind, _ in places)
+            for object_ in self._cache.of_cluster(key, kind)
+            if (kind, object_["metadata"]["name"]) in wanted
+            or _is_later_config(key, kind, object_)
+            or facts.is_controlled_by(object_, resource["metadata"]["uid"])
+        ]
+        return _Objects(
+            resource=resource,
+            stateful_set=_only(children, STATEFUL_SET),
+            pods=self._cache.of_cluster(key, POD),
+            claims=self._cache.of_cluster(key, CLAIM),
+            children=children,
+            live=False,
+        )
+
+    async def _read(self, key: ClusterKey) -> _Objects | None:
+        selector = names.selector(key.name)
+        resource = await self._get(PARTI_CLUSTER, key, key.name)
+        if resource is None:
+            return None
+        pods, claims, children = await asyncio.gather(
+            self._kube.list(POD, key.namespace, selector),
+            self._kube.list(CLAIM, key.namespace, selector),
+            self._read_children(key, resource),
+        )
+        return _Objects(
+            resource=resource,
+            stateful_set=_only(children, STATEFUL_SET),
+            pods=pods,
+            claims=claims,
+            children=children,
+            live=True,
+        )
+
+    async def _read_children(self, key: ClusterKey, resource: Object) -> list[tuple[Kind, Object]]:
+        """Each child by its name, so that one of somebody else is found as well; ConfigMaps of
+        later settings by the cluster's label. Those of a name that was given before are known from
+        the cache.
+
+        Kinds that the API server does not know are left out.
+        """
+        known = [
+            (kind, object_["metadata"]["name"])
+            for kind, object_ in self._cached(key, resource).children
+            if not _is_later_config(key, kind, object_)
+        ]
+        wanted = dict.fromkeys([*facts.child_places(key.name, read_names(resource)), *known])
+        places = [
+            (kind, name)
+            for kind, name in wanted
+            if kind != POD_MONITOR or POD_MONITOR.name in self._optional_kinds()
+        ]
+        config_maps, found = await asyncio.gather(
+            self._kube.list(CONFIG_MAP, key.namespace, names.selector(key.name)),
+            asyncio.gather(*(self._get(kind, key, name) for kind, name in places)),
+        )
+        named = [
+            (kind, object_)
+            for (kind, _), object_ in zip(places, found, strict=True)
+            if object_ is not None
+        ]
+        later = [each for each in config_maps if _is_later_config(key, CONFIG_MAP, each)]
+        return [*named, *((CONFIG_MAP, each) for each in later)]
+
+    async def _get(self, kind: Kind, key: ClusterKey, name: str) -> Object | None:
+        try:
+            return await self._kube.get(kind, key.namespace, name)
+        except KubeError as error:
+            if error.is_missing:
+                return None
+            raise
+
+    async def _look_at_tls(self, key: ClusterKey, objects: _Objects) -> TlsSeen | None:
+        """Also sees to it that the sidecars are dialled as they take it."""
+        if self.encryption is None:
+            return None
+        secrets, identities = self.encryption
+        # A pod that does not start may wait for its Secret.
+        starting = any(facts.is_pending(pod) for pod in objects.pods)
+        own, orphans = _own_pods(objects), _orphans(key, objects)
+        in_use = facts.speaks_tls(key.name, objects.children)
+        mounted = facts.mounted_secret(objects.stateful_set, [*own, *orphans], in_use=in_use)
+        seen = await secrets.look(objects.resource, mounted or "", live=objects.live or starting)
+        shown = secrets.identity(objects.resource, mounted) if mounted and in_use else None
+        identities.tell(key, _addresses(own).values(), shown)
+        return replace(seen, mounted=mounted, has_orphans=bool(orphans))
+
+    def _spec(self, resource: Object) -> ClusterSpec:
+        cluster = parse(resource, self._sidecar_image)
+        labels = {**self._pod_monitor_labels, **cluster.pod_monitor_labels}
+        return replace(cluster, pod_monitor_labels=labels)
+
+    def _look(
+        self, objects: _Objects, said: SidecarsSeen, tls: TlsSeen | None, *, valid: bool
+    ) -> Look:
+        resource = objects.resource
+        cluster = self._spec(resource) if valid else placeholder(read_ref(resource))
+        pods = _own_pods(objects)
+        own, foreign = facts.sort_children(cluster.ref.uid, objects.children)
+        stateful_set = own.get(_stateful_set_key(cluster.ref.name))
+        set_uid = "" if stateful_set is None else stateful_set["metadata"]["uid"]
+        claims = (facts.claim_seen(cluster.ref.name, claim, set_uid) for claim in objects.claims)
+        observed = Observed(
+            cluster=cluster,
+            status=unsigned(resource.get("status") or {}),
+            annotations=resource["metadata"].get("annotations") or {},
+            deleting="deletionTimestamp" in resource["metadata"],
+            live=objects.live,
+            stateful_set=None if stateful_set is None else facts.stateful_set_seen(stateful_set),
+            pods=tuple(facts.pod_seen(pod) for pod in pods),
+            claims=tuple(claim for claim in claims if claim is not None),
+            children=own,
+            foreign=foreign,
+            optional_kinds=self._optional_kinds(),
+            nodes=self._nodes(),
+            sidecars=said.sidecars,
+            view=said.view,
+            labels=resource["metadata"].get("labels") or {},
+            tls=tls,
+        )
+        return Look(resource, observed, _addresses(pods))
+
+    def _nodes(self) -> dict[str, NodeSeen] | None:
+        if not self._reads_nodes:
+            return None
+        nodes = map(facts.node_seen, self._cache.nodes())
+        return {node.name: node for node in nodes}
+
+
+def _is_later_config(key: ClusterKey, kind: Kind, object_: Object) -> bool:
+    return kind == CONFIG_MAP and facts.is_config_map(key.name, object_["metadata"]["name"])
+
+
+def _own_pods(objects: _Objects) -> list[Object]:
+    """The pods that the cluster's own StatefulSet controls."""
+    stateful_set = objects.stateful_set
+    if stateful_set is None:
+        return []
+    owner, uid = objects.resource["metadata"]["uid"], stateful_set["metadata"]["uid"]
+    if not facts.is_controlled_by(stateful_set, owner):
+        return []
+    return [pod for pod in objects.pods if facts.is_controlled_by(pod, uid)]
+
+
+def _orphans(key: ClusterKey, objects: _Objects) -> list[Object]:
+    """The pods of a deleted StatefulSet, until they end or the next one adopts them."""
+    own = {pod["metadata"]["name"] for pod in _own_pods(objects)}
+    return [
+        pod
+        for pod in objects.pods
+        if (name := pod["metadata"]["name"]) not in own
+        and name == names.pod(key.name, names.ordinal(name))
+    ]
+
+
+def _only(children: list[tuple[Kind, Object]], wanted: Kind) -> Object | None:
+    return next((object_ for kind, object_ in children if kind == wanted), None)
+
+
+def _addresses(pods: list[Object]) -> dict[str, str]:
+    """Admin APIs of the pods that may answer."""
+    found = {pod["metadata"]["name"]: facts.pod_address(pod, names.ADMIN_PORT) for pod in pods}
+    return {pod: address for pod, address in found.items() if address}
+
+
+def _stateful_set_key(cluster: str) -> ChildKey:
+    return ChildKey(STATEFUL_SET.name, names.stateful_set(cluster))

@@ -1,0 +1,317 @@
+"""One pass over one PartiCluster: look, plan, act, write the status, tell people.
+
+The first plan is made from the cache. If it wants anything done, everything is read anew and the
+plan made again: only that one is carried out. An idle cluster therefore costs no request.
+
+The status is written on every way out, also when an action failed, and only if it differs. It is
+written for the version of the PartiCluster that was planned for: if that has changed meanwhile the
+write fails, and the next pass knows better. The operator is its only writer; a cluster that another
+installation of it works on is left alone, see `rivals`.
+
+A pass has a deadline. An exception ends the pass, never the process: other clusters go on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any
+
+from parti_common.logs import event
+from parti_operator.actions import GrowClaim
+from parti_operator.kube.api import KubeError, Object
+from parti_operator.kube.cache import ClusterKey
+from parti_operator.kube.leader_election import LeaseLostError
+from parti_operator.metrics import ClusterReading, Metrics
+from parti_operator.names import ConditionType, EventReason
+from parti_operator.observed import Observed
+from parti_operator.plan.items import with_items_as_before
+from parti_operator.plan.refused_action import with_refused_action
+from parti_operator.plan.rollout_order import OUTSIDE
+from parti_operator.plan.upkeep import after_refusal, with_upkeep
+from parti_operator.plan.values import Occurrence, Plan
+from parti_operator.reconcile.act import ActionFailedError, Actor
+from parti_operator.reconcile.cluster_ownership import CLAIMED_BY, Standing
+from parti_operator.reconcile.events import Recorder
+from parti_operator.reconcile.observe import Look, Observer
+from parti_operator.reconcile.queue import RequeueMs
+from parti_operator.reconcile.statuses import Statuses
+from parti_operator.spec import InvalidSpecError
+
+PASS_TIMEOUT_MS = 120_000
+# After a change of the status the next looks come soon: the sidecars tell nobody when partitions
+# begin to move, which they do up to `partition_cooldown_ms` later.
+WATCHFUL_MS = 20_000
+WATCHFUL_LOOK_MS = 2_000
+GROW_AGAIN_MS = 300_000  # somebody may have changed the storage class or the quota
+
+# Nothing is wrong with the operator: a line of log, and another pass later.
+_EXPECTED = (ActionFailedError, KubeError, LeaseLostError, TimeoutError)
+
+PlanMaker = Callable[[Observed, int], Plan]
+# What is said of a PartiCluster whose spec cannot be carried out.
+Refuser = Callable[[Mapping[str, Any], InvalidSpecError, int], Plan]
+
+_log = logging.getLogger(__name__)
+
+
+class PassFailedError(Exception):
+    """The pass did not come to its end; it has been logged and counted."""
+
+
+@dataclass(frozen=True, slots=True)
+class _RefusedGrowth:
+    """The API server does not let a disk grow to this size."""
+
+    size: str
+    text: str
+    until_ms: int  # then it is asked again
+
+
+class Reconciler:
+    """Belongs to one running loop; `reconcile` is the work of the queue."""
+
+    def __init__(
+        self,
+        statuses: Statuses,
+        observer: Observer,
+        actor: Actor,
+        recorder: Recorder,
+        metrics: Metrics,
+        *,
+        make_plan: PlanMaker,
+        refuse: Refuser,
+        wall_ms: Callable[[], int],
+    ) -> None:
+        self._statuses = statuses
+        self._observer = observer
+        self._actor = actor
+        self._recorder = recorder
+        self._metrics = metrics
+        self._fleet = observer.fleet
+        self._make_plan = make_plan
+        self._refuse = refuse
+        self._wall_ms = wall_ms
+        self._rivals = statuses.rivals
+        self._began_s = wall_ms() / 1000
+        self._refused_growths: dict[ClusterKey, _RefusedGrowth] = {}
+        self._changed_ms: dict[ClusterKey, int] = {}
+
+    async def reconcile(self, key: ClusterKey) -> RequeueMs:
+        """One pass. Raises PassFailedError."""
+        try:
+            with self._metrics.pass_seconds.time():
+                async with asyncio.timeout(PASS_TIMEOUT_MS / 1000):
+                    requeue_ms = await self._pass(key)
+        except Exception as error:
+            self._fleet.tell_nothing(key)
+            expected = isinstance(error, _EXPECTED)
+            event(
+                _log,
+                "pass failed",
+                level=logging.WARNING if expected else logging.ERROR,
+                error=None if expected else error,
+                namespace=key.namespace,
+                cluster=key.name,
+                reason=str(error) or type(error).__name__,
+            )
+            self._metrics.passes.labels("failed").inc()
+            raise PassFailedError from error
+        self._metrics.passes.labels("done").inc()
+        return requeue_ms
+
+    async def _pass(self, key: ClusterKey) -> RequeueMs:
+        resource = self._observer.cached(key)
+        if resource is None:
+            self._forget(key)
+            return None
+        uid, status = resource["metadata"]["uid"], resource.get("status") or {}
+        known = self._rivals.known.get(key)
+        standing = self._rivals.standing(key, uid, status, self._wall_ms())
+        if standing is not None:
+            if standing.rival not in ("", known):
+                event(
+                    _log,
+                    "another operator works on this cluster",
+                    level=logging.WARNING,
+                    namespace=key.namespace,
+                    cluster=key.name,
+                    operator=standing.rival,
+                )
+            return await self._stand_back(key, resource, standing)
+        return await self._work(key)
+
+    async def _stand_back(self, key: ClusterKey, resource: Object, standing: Standing) -> RequeueMs:
+        """Ask who works on the cluster, or leave it to those who do."""
+        if standing.write is not None:
+            got = await self._statuses.patch(key, resource, standing.write)
+            self._rivals.written(standing.write, got)
+        if standing.rival or CLAIMED_BY in (standing.write or ()):
+            self._fleet.tell(key, OUTSIDE)
+        if standing.rival:
+            self._metrics.clusters.pop(key, None)
+            text = (
+                f"the operator {standing.rival} works on this cluster, and {self._rivals.name}"
+                " keeps still: let only one of them look after this namespace"
+            )
+            told = Occurrence(EventReason.ANOTHER_OPERATOR, text, warning=True)
+            await self._recorder.record(resource, (told,))
+        return standing.again_ms
+
+    async def _work(self, key: ClusterKey) -> RequeueMs:
+        try:
+            look = await self._observer.look(key)
+            if look is None:
+                self._forget(key)
+                return None
+            self._begin_reading(key, look.resource)
+            plan = self._plan(key, look)
+            if plan.actions or plan.look_closer:
+                look = await self._observer.look_live(key, look)
+                if look is None:
+                    self._forget(key)
+                    return None
+                plan = self._plan(key, look)
+        except InvalidSpecError as error:
+            return await self._keep_up(key, error)
+        return await self._carry_out(key, look, plan)
+
+    async def _keep_up(self, key: ClusterKey, error: InvalidSpecError) -> RequeueMs:
+        """The spec is invalid. People are told so even if the cluster cannot be looked at."""
+        try:
+            look = await self._observer.look(key, valid=False)
+            if look is not None and self._upkeep(look, error).actions:
+                look = await self._observer.look_live(key, look, valid=False)
+        except (InvalidSpecError, KubeError):
+            look = None
+        if look is None:
+            return await self._tell_invalid(key, error)
+        plan = self._upkeep(look, error)
+        self._fleet.tell(key, plan.place)
+        await self._carry_out(key, look, plan)
+        return plan.requeue_after_ms
+
+    def _upkeep(self, look: Look, error: InvalidSpecError) -> Plan:
+        now_ms = self._wall_ms()
+        return with_upkeep(self._refuse(look.resource, error, now_ms), look.observed, now_ms)
+
+    def _begin_reading(self, key: ClusterKey, resource: Object) -> None:
+        """By the status that is there: alerts must know also a cluster whose every pass fails."""
+        if key not in self._metrics.clusters:
+            status = resource.get("status") or {}
+            self._metrics.clusters[key] = _reading(resource, status, self._began_s)
+
+    def _plan(self, key: ClusterKey, look: Look) -> Plan:
+        """The plan, by which the clusters take turns.
+
+        Disks that cannot grow count as grown for a while: asking at each pass would be in vain,
+        and every change would have to wait for the next question.
+        """
+        observed, now_ms = replace(look.observed, turn=self._fleet.turn(key)), self._wall_ms()
+        refused = self._refused_growths.get(key)
+        size = observed.cluster.storage.size
+        if refused is None or refused.size != size or now_ms >= refused.until_ms:
+            plan = self._make_plan(observed, now_ms)
+        else:
+            claims = tuple(replace(claim, size=size) for claim in observed.claims)
+            plan = self._make_plan(replace(observed, claims=claims), now_ms)
+            plan = _with_refusal(look.resource, plan, refused.text, now_ms)
+        self._fleet.tell(key, plan.place)
+        return plan
+
+    async def _carry_out(self, key: ClusterKey, look: Look, plan: Plan) -> RequeueMs:
+        try:
+            await self._actor.carry_out(look, plan.actions)
+        except ActionFailedError as failure:
+            if failure.needs_people:
+                withdrawn = after_refusal(failure.action, look.observed, self._wall_ms())
+                with suppress(ActionFailedError):  # it is counted, and the next pass tries again
+                    await self._actor.carry_out(look, withdrawn)
+            return await self._tell_failure(key, look.resource, plan, failure)
+        await self._tell(key, look.resource, plan)
+        return self._next_look_ms(key, plan)
+
+    async def _tell_failure(
+        self, key: ClusterKey, resource: Object, plan: Plan, failure: ActionFailedError
+    ) -> RequeueMs:
+        """Raises it again, unless it is clear when to go on."""
+        requeue_ms = failure.retry_after_ms
+        plan = replace(plan, status=with_items_as_before(plan.status, resource.get("status") or {}))
+        if failure.needs_people:
+            text, now_ms = str(failure), self._wall_ms()
+            plan = _with_refusal(resource, plan, text, now_ms)
+            told = Occurrence(EventReason.ACTION_FAILED, text, warning=True)
+            plan = replace(plan, events=(*plan.events, told))
+            if isinstance(failure.action, GrowClaim):
+                until_ms = now_ms + GROW_AGAIN_MS
+                self._refused_growths[key] = _RefusedGrowth(failure.action.size, text, until_ms)
+                requeue_ms = plan.requeue_after_ms
+        await self._tell(key, resource, plan, succeeded=requeue_ms > 0)
+        if requeue_ms:
+            return requeue_ms
+        raise failure
+
+    async def _tell(
+        self, key: ClusterKey, resource: Object, plan: Plan, *, succeeded: bool = True
+    ) -> None:
+        """By the status, by the metrics, which follow it also when a pass fails, and by events."""
+        if await self._statuses.write(key, resource, plan.status):
+            self._changed_ms[key] = self._wall_ms()
+        before = self._metrics.clusters.get(key)
+        success_s = before.last_success_s if before is not None else self._began_s
+        if succeeded:
+            success_s = self._wall_ms() / 1000
+        self._metrics.clusters[key] = _reading(resource, plan.status, success_s)
+        await self._recorder.record(resource, plan.events)
+
+    async def _tell_invalid(self, key: ClusterKey, error: InvalidSpecError) -> RequeueMs:
+        resource = await self._observer.read_resource(key)
+        if resource is None:
+            self._forget(key)
+            return None
+        plan = self._refuse(resource, error, self._wall_ms())
+        self._fleet.tell(key, plan.place)
+        await self._tell(key, resource, plan)
+        return plan.requeue_after_ms
+
+    def _next_look_ms(self, key: ClusterKey, plan: Plan) -> int:
+        changed_ms = self._changed_ms.get(key)
+        if changed_ms is None or self._wall_ms() - changed_ms >= WATCHFUL_MS:
+            return plan.requeue_after_ms
+        return min(plan.requeue_after_ms, WATCHFUL_LOOK_MS)
+
+    def _forget(self, key: ClusterKey) -> None:
+        """There is no such PartiCluster any more."""
+        self._changed_ms.pop(key, None)
+        self._metrics.clusters.pop(key, None)
+        self._statuses.forget(key)
+        self._refused_growths.pop(key, None)
+        self._fleet.forget(key)
+
+
+def _with_refusal(resource: Object, plan: Plan, text: str, now_ms: int) -> Plan:
+    before = resource.get("status") or {}
+    return replace(plan, status=with_refused_action(plan.status, before, text, now_ms))
+
+
+def _reading(resource: Object, status: Mapping[str, Any], success_s: float) -> ClusterReading:
+    conditions = {row["type"]: row["status"] == "True" for row in status.get("conditions") or ()}
+    partitions = status.get("partitions") or {}
+    return ClusterReading(
+        phase=status.get("phase", "Pending"),
+        ready=conditions.get(ConditionType.READY, False),
+        degraded=conditions.get(ConditionType.DEGRADED, False),
+        # A cluster that has not begun, whatever keeps it from that, has lost nothing.
+        quorum_healthy=conditions.get(ConditionType.QUORUM_HEALTHY, False)
+        or not status.get("clusterID"),
+        # One that was never looked at, or whose spec is refused, waits for nothing.
+        up_to_date=conditions.get(ConditionType.UP_TO_DATE, True),
+        replicas=resource["spec"].get("replicas", 0),
+        ready_replicas=status.get("readyReplicas", 0),
+        partitions_unowned=partitions.get("unowned", 0),
+        partitions_moving=partitions.get("moving", 0),
+        last_success_s=success_s,
+    )

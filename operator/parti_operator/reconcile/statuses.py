@@ -1,0 +1,81 @@
+"""Writes the status of PartiClusters: whole, signed, and only where it differs.
+
+It is written for the version of the PartiCluster that was looked at: if that has changed meanwhile
+the write fails, and the next pass knows better.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from parti_operator.kube.api import PARTI_CLUSTER, KubeApi, Object
+from parti_operator.kube.cache import ClusterKey
+from parti_operator.reconcile.cluster_ownership import Rivals
+from parti_operator.reconcile.observe import Observer
+
+
+@dataclass(frozen=True, slots=True)
+class _Written:
+    """What was written last, and what the API server made of it: it drops what it does not know."""
+
+    asked: Mapping[str, Any]
+    got: Mapping[str, Any]
+
+
+class Statuses:
+    """Belongs to one running loop."""
+
+    def __init__(self, kube: KubeApi, observer: Observer, rivals: Rivals) -> None:
+        self.rivals = rivals
+        self._kube = kube
+        self._observer = observer
+        self._written: dict[ClusterKey, _Written] = {}
+
+    async def write(self, key: ClusterKey, resource: Object, status: Mapping[str, Any]) -> bool:
+        """Whether there was anything to write. Raises KubeError."""
+        found = resource.get("status") or {}
+        signed = self.rivals.signed(status)
+        if signed == found or self._written.get(key) == _Written(signed, found):
+            return False
+        got = await self.patch(key, resource, _merge_patch(found, signed))
+        self._written[key] = _Written(signed, got)
+        return True
+
+    async def patch(
+        self, key: ClusterKey, resource: Object, patch: Mapping[str, Any]
+    ) -> Mapping[str, Any]:
+        """Gives the status that the API server made of it. Raises KubeError."""
+        metadata = resource["metadata"]
+        precondition = {key: metadata[key] for key in ("uid", "resourceVersion")}
+        answer = await self._kube.merge(
+            PARTI_CLUSTER,
+            key.namespace,
+            key.name,
+            {"metadata": precondition, "status": patch},
+            subresource="status",
+        )
+        self._observer.learn(answer)
+        status: Mapping[str, Any] = answer.get("status") or {}
+        return status
+
+    def forget(self, key: ClusterKey) -> None:
+        """There is no such PartiCluster any more."""
+        self._written.pop(key, None)
+        self.rivals.forget(key)
+        self._observer.forget(key)
+
+
+def _merge_patch(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str, Any]:
+    """What makes `after` of `before`, by RFC 7386."""
+    patch: dict[str, Any] = {key: None for key in before if key not in after}
+    for key, value in after.items():
+        known = before.get(key)
+        if isinstance(known, Mapping) and isinstance(value, Mapping):
+            inner = _merge_patch(known, value)
+            if inner:
+                patch[key] = inner
+        elif key not in before or value != known:
+            patch[key] = value
+    return patch

@@ -1,0 +1,106 @@
+"""parti: send messages to the owners of their partitions, and serve the partitions of this pod.
+
+    async with parti.Client() as client:
+        reply = await client.send(key="user-42", payload=b"hello")
+
+    async def handle(message: parti.Message) -> bytes:
+        return b"served under epoch %d" % message.epoch
+
+    parti.Worker(handle).run_forever()
+
+Beside messages there is a replicated key-value store (`client.kv`, `parti.kv`) with locks
+(`client.lock`) and elections (`client.elect`).
+
+All talk only to the sidecar of their own pod (`PARTI_ADDRESS`, default 127.0.0.1:5100). For
+scripts without asyncio there is `SyncClient`; for unit tests of applications `parti.testing`.
+"""
+
+from typing import TYPE_CHECKING
+
+from parti import feeds, kv
+from parti._client import Client
+from parti._errors import (
+    Executed,
+    HandlerFailed,
+    NotExecuted,
+    PartiError,
+    Reason,
+    UnknownOutcome,
+    WorkerReplaced,
+)
+from parti._items.runs import Item
+from parti._keys import partition_of
+from parti._kv.item_sets import ItemSet
+from parti._kv.locks import Election, Lock, LockLost
+from parti._serving.handler import GiveBack
+from parti._serving.lineage import Ancestor, Lineage
+from parti._sync.client import SyncClient
+from parti._sync.item_sets import SyncItemSet
+from parti._sync.kv import SyncElection, SyncKv, SyncLock
+from parti._values import (
+    ClientCounts,
+    Location,
+    Message,
+    Outgoing,
+    Phase,
+    Reply,
+    TableChange,
+    WorkerCounts,
+)
+from parti._worker import Worker
+from parti_common.formats.items import ItemSpec
+
+if TYPE_CHECKING:
+    from parti.entities import Entity, EntityError, EntityWorker, field, shared
+else:
+
+    def __getattr__(name: str) -> object:
+        """Import entities for those who use them: every command of the CLI imports this module."""
+        if name not in {"Entity", "EntityError", "EntityWorker", "field", "shared"}:
+            raise AttributeError(f"module 'parti' has no attribute {name!r}")
+        from parti import entities  # noqa: PLC0415
+
+        return getattr(entities, name)
+
+
+__all__ = [
+    "Ancestor",
+    "Client",
+    "ClientCounts",
+    "Election",
+    "Entity",
+    "EntityError",
+    "EntityWorker",
+    "Executed",
+    "GiveBack",
+    "HandlerFailed",
+    "Item",
+    "ItemSet",
+    "ItemSpec",
+    "Lineage",
+    "Location",
+    "Lock",
+    "LockLost",
+    "Message",
+    "NotExecuted",
+    "Outgoing",
+    "PartiError",
+    "Phase",
+    "Reason",
+    "Reply",
+    "SyncClient",
+    "SyncElection",
+    "SyncItemSet",
+    "SyncKv",
+    "SyncLock",
+    "TableChange",
+    "UnknownOutcome",
+    "Worker",
+    "WorkerCounts",
+    "WorkerReplaced",
+    "feeds",
+    "field",
+    "kv",
+    "partition_of",
+    "shared",
+]

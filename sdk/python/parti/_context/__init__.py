@@ -1,0 +1,1 @@
+"""The trace and call-chain headers that the SDK adds to messages."""

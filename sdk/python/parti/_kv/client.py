@@ -1,0 +1,357 @@
+"""`client.kv`: the replicated key-value store as applications call it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, Sequence
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
+
+import grpc
+import grpc.aio
+
+from parti import _limits as limits
+from parti._arguments import (
+    as_bytes,
+    bounded,
+    checked_key,
+    checked_value,
+    listed,
+    revision_or_none,
+    seconds,
+    whole,
+)
+from parti._errors import NotExecuted, PartiError, Reason
+from parti._kv.pending import NO_CONDITION, Answer, Read, Writes
+from parti._kv.sessions import Session, open_session
+from parti._kv.stream import KvLink
+from parti._kv.values import (
+    ACTIONS,
+    ACTIONS_NAMED,
+    Action,
+    CasResult,
+    Change,
+    Compare,
+    Entry,
+    Item,
+    Page,
+    TxnResult,
+    changes_of,
+    item_of,
+    txn_result,
+)
+from parti._runtime.loop import check_loop
+from parti._transport import calls as transport
+from parti._transport.connection import Sidecar
+from parti_proto import kv_pb2
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+TIMEOUT_S = 30.0
+LIMIT_MAX = (1 << 32) - 1
+_PUT = int(kv_pb2.KV_OP_PUT)
+_DELETE = int(kv_pb2.KV_OP_DELETE)
+_TXN = int(kv_pb2.KV_OP_TXN)
+_OK = int(kv_pb2.KV_STATUS_OK)
+_COMPARE_FAILED = int(kv_pb2.KV_STATUS_COMPARE_FAILED)
+
+
+class Kv:
+    """The store that all members of the cluster share. Get it as `client.kv`.
+
+    Reads are linearizable: they see whatever was acknowledged, anywhere, before they began
+    (`stale=True` reads what this sidecar knows, at once). Writes belong to a session that this
+    client opens with its first one: a write is sent again until it is answered, across new leaders
+    and restarts of the sidecar, and counts once. Only when its time is over without an answer, or
+    its session expired in between, is it an `UnknownOutcome`.
+
+    Keys have 1 to 1024 bytes, values up to 1 MiB; text is taken as UTF-8.
+    """
+
+    def __init__(self, sidecar: Sidecar) -> None:
+        self._sidecar = sidecar
+        self._link: KvLink | None = None
+        self._closed = False
+        self._writes = Writes()
+        self._old: list[Writes] = []  # of sessions that are over, with writes under way
+        self._session: Session | None = None
+        self._keeper: asyncio.Task[None] | None = None
+
+    # --- reads -----------------------------------------------------------------------------------
+
+    async def get(
+        self,
+        key: bytes | str,
+        *,
+        stale: bool = False,
+        timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
+    ) -> Entry | None:
+        """Read a key; None if it is absent."""
+        if stale:
+            request = kv_pb2.KvGetRequest(key=checked_key(key), stale=True)
+            reply = await self.call("Get", request, kv_pb2.KvGetReply, timeout)
+            return Entry(reply.value, reply.revision, reply.created) if reply.found else None
+        link = self._link or self.open_link()
+        link.check_open(link.pending.reads)
+        deadline = link.loop.time() + seconds(timeout)
+        future: asyncio.Future[Entry | None] = link.loop.create_future()
+        link.pending.reads.append(Read(checked_key(key), deadline, future))
+        link.wake()
+        return await future
+
+    async def page(
+        self,
+        prefix: bytes | str = b"",
+        *,
+        after: bytes | str | None = None,
+        limit: int = 0,
+        keys_only: bool = False,
+        stale: bool = False,
+        timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
+    ) -> Page:
+        """Read keys below a prefix, in order, behind `after`; as many as fit, or `limit`."""
+        request = kv_pb2.KvRangeRequest(
+            prefix=_cut(prefix, "prefix"),
+            after=None if after is None else _cut(after, "after"),
+            limit=bounded(limit or 0, "limit", 0, LIMIT_MAX),
+            keys_only=bool(keys_only),
+            stale=bool(stale),
+        )
+        reply = await self.call("Range", request, kv_pb2.KvRangeReply, timeout)
+        return Page(tuple(map(item_of, reply.items)), reply.more, reply.store_revision)
+
+    async def range(
+        self,
+        prefix: bytes | str = b"",
+        *,
+        keys_only: bool = False,
+        stale: bool = False,
+        timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - of each page
+    ) -> AsyncGenerator[Item, None]:
+        """Yield all keys below a prefix, in order. Each page is read at its own moment."""
+        after: bytes | None = None
+        while True:
+            page = await self.page(
+                prefix, after=after, keys_only=keys_only, stale=stale, timeout=timeout
+            )
+            for item in page.items:
+                yield item
+            if not page.more:
+                return
+            after = page.items[-1].key
+
+    async def watch(
+        self, prefix: bytes | str = b"", *, after: int | None = None
+    ) -> AsyncGenerator[Change, None]:
+        """Yield every change below a prefix after a revision (default: from now on), in order.
+
+        Goes on where it was after a lost connection. Raises `PartiError` with reason COMPACTED if
+        changes in between are not kept any more: read the range, then watch from its revision.
+        """
+        after = revision_or_none(after, "revision to watch from")
+        backoff = transport.Backoff()
+        while True:
+            request = kv_pb2.KvWatchRequest(prefix=_cut(prefix, "prefix"), after=after)
+            call = transport.Watch(self.channel, "KV/Watch", request, kv_pb2.KvWatchReply)
+            try:
+                while (reply := await call.read()) is not grpc.aio.EOF:
+                    backoff.reset()
+                    for change in changes_of(reply):
+                        yield change
+                    after = reply.reached
+            except grpc.aio.AioRpcError as error:
+                failure = transport.error_from_status(error)
+                if transport.lasting(failure):
+                    raise failure from None
+            finally:
+                call.cancel()
+            await asyncio.sleep(backoff.next_s())
+
+    # --- writes ----------------------------------------------------------------------------------
+
+    async def put(
+        self,
+        key: bytes | str,
+        value: bytes | str,
+        *,
+        timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
+    ) -> int:
+        """Set a key; gives the revision that this made."""
+        _, revision, _ = await self._write(
+            _PUT, checked_key(key), checked_value(value), NO_CONDITION, timeout
+        )
+        return revision
+
+    async def delete(
+        self,
+        key: bytes | str,
+        *,
+        timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
+    ) -> bool:
+        """Delete a key; whether it was there."""
+        status, _, _ = await self._write(_DELETE, checked_key(key), b"", NO_CONDITION, timeout)
+        return status == _OK
+
+    async def cas(
+        self,
+        key: bytes | str,
+        value: bytes | str | None,
+        *,
+        expect: int,
+        timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
+    ) -> CasResult:
+        """Set a key (`None`: delete it) only if it is at revision `expect`; 0: if it is absent."""
+        expect = whole(expect, "expected revision")
+        if not 0 <= expect < NO_CONDITION:
+            raise NotExecuted(f"{expect} is no revision", Reason.INVALID_ARGUMENT)
+        op, data = (_DELETE, b"") if value is None else (_PUT, checked_value(value))
+        status, revision, _ = await self._write(op, checked_key(key), data, expect, timeout)
+        return CasResult(status != _COMPARE_FAILED, revision)
+
+    async def txn(
+        self,
+        compare: Sequence[Compare] = (),
+        then: Sequence[Action] = (),
+        otherwise: Sequence[Action] = (),
+        *,
+        timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
+    ) -> TxnResult:
+        """If all compares hold, do `then`, else `otherwise`: as one change, seen as a whole."""
+        request = kv_pb2.KvTxnRequest(
+            compare=[each.message() for each in listed(compare, Compare, "kv.Compare")],
+            then=[each.message() for each in listed(then, ACTIONS, ACTIONS_NAMED)],
+            otherwise=[each.message() for each in listed(otherwise, ACTIONS, ACTIONS_NAMED)],
+        )
+        data = checked_txn(request)
+        _, _, result = await self._write(_TXN, b"", data, NO_CONDITION, timeout)
+        return txn_result(kv_pb2.KvTxnReply.FromString(result))
+
+    async def _write(
+        self, op: int, key: bytes, value: bytes, expect: int, timeout_s: float | timedelta
+    ) -> Answer:
+        link = self._link or self.open_link()
+        writes = self._writes
+        future = link.offer(writes, op, key, value, expect, seconds(timeout_s))
+        if not writes.session and self._keeper is None:
+            self._keeper = link.loop.create_task(self._keep_session(), name="parti-kv-keeper")
+        return await future
+
+    # --- the link and the session ----------------------------------------------------------------
+
+    @property
+    def channel(self) -> Any:
+        """For a call that is made now."""
+        return self._sidecar.channel
+
+    def open_link(self) -> KvLink:
+        """The stream, opened with the first operation."""
+        if self._closed:  # whoever has kept this object may still ask
+            raise NotExecuted("the client is closed", Reason.DRAINING)
+        if self._link is None:
+            check_loop(self._sidecar.loop)
+            self._link = KvLink(self._sidecar)
+            self._link.pending.all_writes.append(self._writes)
+        return self._link
+
+    async def call(
+        self,
+        name: str,
+        request: Message,
+        reply: type[Any],
+        timeout_s: float | timedelta,
+    ) -> Any:
+        """Make a unary call that only reads; tries again until the time is over."""
+        deadline = asyncio.get_running_loop().time() + seconds(timeout_s)
+        backoff = transport.Backoff()
+        while True:
+            rest_s = max(0.001, deadline - asyncio.get_running_loop().time())
+            try:
+                return await transport.call(self.channel, f"KV/{name}", request, reply, rest_s)
+            except grpc.aio.AioRpcError as error:
+                failure = transport.error_from_status(error)
+                lasting = transport.lasting(failure) or failure.reason is Reason.DEADLINE_EXCEEDED
+                pause_s = backoff.next_s()
+                if lasting or asyncio.get_running_loop().time() + pause_s >= deadline:
+                    raise NotExecuted(failure.message, failure.reason) from None
+            await asyncio.sleep(pause_s)
+
+    async def close(self) -> None:
+        """End the stream and the session."""
+        self._closed = True
+        keeper, self._keeper = self._keeper, None
+        session, self._session = self._session, None
+        link, self._link = self._link, None
+        async with contextlib.AsyncExitStack() as closing:  # all of it, also if it is cancelled
+            if session is not None:
+                closing.push_async_callback(session.close)
+            if link is not None:
+                closing.push_async_callback(link.close)
+            if keeper is not None:
+                keeper.cancel()
+                await asyncio.wait({keeper})
+
+    async def _keep_session(self) -> None:
+        """Hold a session for the writes, and another one when it is over."""
+        link = self.open_link()
+        while self._writes.queued or self._old:
+            try:
+                # As long as any write may wait: each of them ends at its own deadline.
+                timeout_s = limits.TIMEOUT_MS_MAX / 1000
+                session = await open_session(
+                    self.channel, limits.KV_SESSION_TTL_MS, timeout_s, asyncio.Event()
+                )
+            except PartiError as error:
+                for write in self._writes.leave():
+                    self._writes.fail(write, error)
+                break
+            self._session = session
+            self._writes.session = session.id
+            link.wake()
+            await self._until_over(session, link)
+            await session.stop()
+            self._begin_anew(link)
+        self._keeper = None
+
+    async def _until_over(self, session: Session, link: KvLink) -> None:
+        while not (session.lost.is_set() or self._writes.over):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(limits.KV_REST_MS / 1000):
+                    await session.lost.wait()
+            for old in self._old:
+                self._writes.queued.extend(old.leave())
+            self._old = [old for old in self._old if old.sent]
+            self._writes.come_to_rest()
+            link.wake()
+
+    def _begin_anew(self, link: KvLink) -> None:
+        """Go on without a session; what is still under way in the old one stays there."""
+        old = self._writes
+        old.left = True
+        self._writes = Writes()
+        self._writes.queued.extend(old.leave())
+        link.pending.all_writes.append(self._writes)
+        if old.sent:
+            self._old.append(old)
+
+
+def _cut(bound: object, what: str) -> bytes:
+    """Return as much of a prefix or a position as selects keys; all of it may fit no request."""
+    return as_bytes(bound, what)[: limits.KEY_BYTES_MAX + 1]
+
+
+def checked_txn(request: kv_pb2.KvTxnRequest) -> bytes:
+    """Serialize a transaction within the limits: over them its whole frame would be refused."""
+    if len(request.compare) > limits.KV_COMPARES_MAX:
+        text = f"{len(request.compare)} compares, the limit is {limits.KV_COMPARES_MAX}"
+        raise NotExecuted(text, Reason.INVALID_ARGUMENT)
+    actions = max(len(request.then), len(request.otherwise))
+    if actions > limits.KV_ACTIONS_MAX:
+        text = f"{actions} actions of a branch, the limit is {limits.KV_ACTIONS_MAX}"
+        raise NotExecuted(text, Reason.INVALID_ARGUMENT)
+    data = request.SerializeToString()
+    if len(data) > limits.KV_TXN_BYTES_MAX:
+        text = f"the transaction has {len(data)} bytes, the limit is {limits.KV_TXN_BYTES_MAX}"
+        raise NotExecuted(text, Reason.PAYLOAD_TOO_LARGE)
+    return data

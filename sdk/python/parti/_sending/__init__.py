@@ -1,0 +1,1 @@
+"""The client side: pending messages and the stream that carries them."""

@@ -1,0 +1,1 @@
+"""The worker side: partition assignments, message lanes and handlers."""

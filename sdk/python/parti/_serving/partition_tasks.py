@@ -1,0 +1,68 @@
+"""Companions: what runs beside the messages of a partition for as long as it is owned here.
+
+on_assigned -> `accompany` begins -> Revoke: it is cancelled -> it ends -> on_revoked -> Released
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Sequence
+from typing import TYPE_CHECKING, Protocol
+
+from parti._client import Client
+
+if TYPE_CHECKING:
+    from parti._serving.assignments import Tenure
+
+
+class Companion(Protocol):
+    """A part of the worker that has work of its own in each owned partition."""
+
+    def opened(self, client: Client) -> contextlib.AbstractAsyncContextManager[None]:
+        """Entered before the worker attaches, left after its last partition is released.
+
+        `stop` cancels the entering; what it raises ends the worker.
+        """
+        ...
+
+    async def accompany(self, tenure: Tenure) -> None:
+        """Run in a task of its own, which is cancelled once: when the epoch begins to end.
+
+        What it raises ends the worker.
+        """
+        ...
+
+
+@contextlib.asynccontextmanager
+async def opened(
+    companions: Sequence[Companion], address: str, stopping: asyncio.Event
+) -> AsyncIterator[None]:
+    """Open them all around one client, or as many as there was time for until `stopping`."""
+    async with contextlib.AsyncExitStack() as stack:
+        if companions:
+            client = await stack.enter_async_context(Client(address))
+            async with _until(stopping):
+                for companion in companions:
+                    await stack.enter_async_context(companion.opened(client))
+        yield
+
+
+@contextlib.asynccontextmanager
+async def _until(event: asyncio.Event) -> AsyncIterator[None]:
+    """Leave the block early when the event is set."""
+    bound = asyncio.timeout(None)
+
+    async def expire() -> None:
+        await event.wait()
+        bound.reschedule(0)
+
+    watcher = asyncio.ensure_future(expire())
+    try:
+        async with bound:
+            yield
+    except TimeoutError:
+        if not bound.expired():
+            raise
+    finally:
+        watcher.cancel()

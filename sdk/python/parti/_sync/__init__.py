@@ -1,0 +1,1 @@
+"""The blocking client and the event loop that runs behind it."""

@@ -1,0 +1,196 @@
+"""Everything of gRPC that the SDK uses: channels, methods, statuses, pauses between attempts."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import random
+from collections.abc import Iterator
+from typing import Any, Final
+
+import grpc
+import grpc.aio
+from google.protobuf.message import Message
+
+from parti import _limits as limits
+from parti._errors import (
+    Executed,
+    NotExecuted,
+    PartiError,
+    Reason,
+    UnknownOutcome,
+    error_from_detail,
+)
+from parti._runtime import forks as _forks
+from parti._runtime.threads import native_threads_for_grpc
+from parti_common.net.addresses import THIS_MACHINE, BadAddressError, read_address
+from parti_common.net.error_details import error_detail
+from parti_proto import app_pb2
+
+APP_PORT: Final = 5100
+ADDRESS_VARIABLE: Final = "PARTI_ADDRESS"
+
+# Keepalive closes a link to a frozen sidecar; reconnecting is quick, since the peer is local.
+CHANNEL_OPTIONS: Final[tuple[tuple[str, int], ...]] = (
+    ("grpc.max_receive_message_length", limits.GRPC_MESSAGE_BYTES_MAX),
+    ("grpc.max_send_message_length", limits.GRPC_MESSAGE_BYTES_MAX),
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 3_000),
+    ("grpc.http2.ping_timeout_ms", 3_000),
+    ("grpc.http2.max_pings_without_data", 0),
+    ("grpc.initial_reconnect_backoff_ms", limits.BACKOFF_MS),
+    ("grpc.min_reconnect_backoff_ms", 500),
+    ("grpc.max_reconnect_backoff_ms", limits.BACKOFF_MS_MAX),
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.use_local_subchannel_pool", 1),
+)
+
+
+def resolve_address(address: str | None) -> str:
+    """Return the sidecar's address: the given one, PARTI_ADDRESS, or the default port.
+
+    Raises ValueError, which says what is wrong with it and, of the variable, where it stands.
+    """
+    if address is not None and not isinstance(address, str):
+        kind = type(address).__name__
+        raise TypeError(f"the address must be text as in 'localhost:{APP_PORT}', not {kind}")
+    if given := read_address(address or "", APP_PORT):
+        return given
+    try:
+        named = read_address(os.environ.get(ADDRESS_VARIABLE, ""), APP_PORT)
+    except BadAddressError as error:
+        raise ValueError(f"{ADDRESS_VARIABLE}: {error}") from None
+    return named or f"{THIS_MACHINE}:{APP_PORT}"
+
+
+def open_channel(address: str) -> Any:
+    """Open a channel to the sidecar; call inside the running loop it belongs to.
+
+    Raises RuntimeError in a process where gRPC cannot work.
+    """
+    _forks.check_process()
+    with native_threads_for_grpc():
+        channel = grpc.aio.insecure_channel(address, options=CHANNEL_OPTIONS)
+    _forks.opened(channel)
+    return channel
+
+
+async def close_channel(channel: Any) -> None:
+    """Close a channel, and end what is under way there."""
+    await channel.close()
+    _forks.closed(channel)
+
+
+def stream_address_call(channel: Any, timeout: float) -> Any:
+    """Call `Router.StreamAddress`."""
+    return channel.unary_unary(
+        "/parti.v1.Router/StreamAddress",
+        request_serializer=app_pb2.StreamAddressRequest.SerializeToString,
+        response_deserializer=app_pb2.StreamAddressReply.FromString,
+    )(app_pb2.StreamAddressRequest(), timeout=timeout)
+
+
+@contextlib.contextmanager
+def told_of_closing() -> Iterator[None]:
+    """Closing the client ends a call with `NotExecuted`; gRPC says that the caller is cancelled."""
+    closed = NotExecuted("the client is closed", Reason.DRAINING)
+    try:
+        yield
+    except grpc.aio.UsageError:
+        raise closed from None
+    except asyncio.CancelledError:
+        task = asyncio.current_task()
+        if task is None or task.cancelling():
+            raise
+        raise closed from None
+
+
+async def call(
+    channel: Any, method: str, request: Message, reply: type[Message], timeout_s: float | None
+) -> Any:
+    """Call a unary method."""
+    if timeout_s is not None:
+        timeout_s = min(timeout_s, limits.WAIT_MS_MAX / 1000)
+    with told_of_closing():
+        return await channel.unary_unary(
+            f"/parti.v1.{method}",
+            request_serializer=type(request).SerializeToString,
+            response_deserializer=reply.FromString,
+        )(request, timeout=timeout_s, wait_for_ready=True)
+
+
+class Watch:
+    """A call of a method that goes on answering."""
+
+    def __init__(self, channel: Any, method: str, request: Message, reply: type[Message]) -> None:
+        with told_of_closing():
+            self._call = channel.unary_stream(
+                f"/parti.v1.{method}",
+                request_serializer=type(request).SerializeToString,
+                response_deserializer=reply.FromString,
+            )(request)
+
+    async def read(self) -> Any:
+        """Wait for the next answer; `grpc.aio.EOF` behind the last."""
+        with told_of_closing():
+            return await self._call.read()
+
+    def cancel(self) -> None:
+        """End it."""
+        self._call.cancel()
+
+
+def error_from_status(error: Any) -> PartiError:
+    """Make a PartiError of an AioRpcError: of its ErrorDetail, else of its code."""
+    detail = error_detail(error.trailing_metadata())
+    if detail is not None:
+        return error_from_detail(detail)
+    text = f"{error.code().name}: {error.details()}"
+    if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+        return UnknownOutcome(text, Reason.DEADLINE_EXCEEDED)
+    if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+        return NotExecuted(text, Reason.PROTOCOL_VERSION)
+    return UnknownOutcome(text, Reason.CONNECTION_LOST)
+
+
+def hello(name: str, message_credits: int, partition_credits: int) -> app_pb2.Hello:
+    """Make the first words of a worker."""
+    return app_pb2.Hello(
+        protocol_version=limits.PROTOCOL_VERSION,
+        name=name,
+        credits=message_credits,
+        partition_credits=partition_credits,
+    )
+
+
+def check_welcome(welcome: app_pb2.Welcome) -> None:
+    """Refuse a sidecar that speaks another version of the protocol."""
+    if welcome.protocol_version != limits.PROTOCOL_VERSION:
+        raise NotExecuted(
+            f"the sidecar speaks protocol version {welcome.protocol_version}, "
+            f"this SDK version {limits.PROTOCOL_VERSION}: upgrade the older of the two",
+            Reason.PROTOCOL_VERSION,
+        )
+
+
+def lasting(error: PartiError) -> bool:
+    """Tell whether trying again cannot help: the sidecar refuses us for what we are."""
+    passing = error.reason.passing or error.reason is Reason.DEADLINE_EXCEEDED
+    return error.executed is Executed.NO and not passing
+
+
+class Backoff:
+    """Jittered pauses between attempts: doubled at each failure, reset by a success."""
+
+    def __init__(self) -> None:
+        self.failures = 0
+
+    def reset(self) -> None:
+        self.failures = 0
+
+    def next_s(self) -> float:
+        """Return the next pause in seconds, between a half and the whole of its step."""
+        step_ms = min(limits.BACKOFF_MS_MAX, limits.BACKOFF_MS << min(self.failures, 16))
+        self.failures += 1
+        return step_ms * random.uniform(0.5, 1.0) / 1000  # noqa: S311 - jitter, not a secret

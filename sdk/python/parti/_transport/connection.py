@@ -1,0 +1,100 @@
+"""The sidecar as the SDK reaches it: a gRPC channel for calls, sockets for streams.
+
+Streams carry the frames of the gRPC streams of the same name; a plain socket that is read and
+written in the callbacks of the event loop does it for a fraction of the time. Where it is dialled
+is asked before every attempt, because a sidecar that was restarted listens somewhere else.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any, NoReturn, TypeVar
+
+import grpc
+import grpc.aio
+from google.protobuf.message import DecodeError, Message
+
+from parti import _limits as limits
+from parti._errors import NotExecuted, PartiError, Reason, UnknownOutcome, error_from_detail
+from parti._runtime.loop import check_loop
+from parti._transport import calls as transport
+from parti_common.net.addresses import UNIX, host_of
+from parti_common.streams.dialled_stream import DialledStream, StreamOwner
+from parti_common.streams.errors import Side
+from parti_common.streams.sockets import Make, dial, dial_unix
+from parti_proto import errors_pb2, stream_pb2
+
+Decoded = TypeVar("Decoded", bound=Message)
+
+
+def detail_of(error: Exception) -> errors_pb2.ErrorDetail:
+    """Tell the sidecar why a stream ends; the words of a bug stay inside."""
+    if not isinstance(error, PartiError):
+        error = UnknownOutcome("internal error of the application", Reason.INTERNAL)
+    return errors_pb2.ErrorDetail(
+        reason=errors_pb2.Reason.Name(error.reason),
+        executed=errors_pb2.Executed.Name(error.executed),
+        message=error.message[: limits.ERROR_TEXT_CHARS_MAX],
+    )
+
+
+SIDE = Side(detail_of, error_from_detail, answer_ms=limits.PING_ANSWER_MS)
+
+
+class Sidecar:
+    """One sidecar. Make it inside the running loop it belongs to."""
+
+    def __init__(self, address: str) -> None:
+        self.address = address
+        self.loop = asyncio.get_running_loop()
+        self._channel: Any = transport.open_channel(address)
+
+    def __reduce__(self) -> NoReturn:
+        """Process pools pickle what they are given; their error would name a part of the loop."""
+        raise TypeError("an open client cannot be pickled: pass its address and open one there")
+
+    @property
+    def channel(self) -> Any:
+        """For a call that is made now."""
+        if self._channel is None:
+            raise NotExecuted("the client is closed", Reason.DRAINING)
+        check_loop(self.loop)
+        return self._channel
+
+    async def close(self) -> None:
+        """Close the channel; its streams are closed by those who run them."""
+        channel, self._channel = self._channel, None  # held by a lock, it would forbid forks
+        if channel is not None:
+            await transport.close_channel(channel)
+
+    async def run_stream(
+        self, owner: StreamOwner, kind: stream_pb2.AppStreamKind, first: bytes = b""
+    ) -> None:
+        """Open a stream and serve it to its end; raises why it ended."""
+        hello = stream_pb2.AppStreamHello(kind=kind, first=first).SerializeToString()
+        stream = DialledStream(owner, SIDE, hello=hello, bytes_max=limits.GRPC_MESSAGE_BYTES_MAX)
+        await stream.run(self._dial, handshake_ms=limits.CONNECT_MS_MAX)
+
+    async def _dial(self, make: Make) -> None:
+        try:
+            reply = await transport.stream_address_call(self.channel, limits.CONNECT_MS_MAX / 1000)
+        except grpc.aio.AioRpcError as error:
+            if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                text = "the sidecar is older than this SDK: upgrade it first"
+                raise NotExecuted(text, Reason.PROTOCOL_VERSION) from None
+            raise transport.error_from_status(error) from None
+        if self.address.startswith(UNIX):
+            beside = Path(self.address.removeprefix(UNIX)).with_name(reply.socket_name)
+            await dial_unix(str(beside), make)
+        else:
+            await dial(host_of(self.address), reply.port, make)
+
+
+def decoded(message: type[Decoded], data: bytes) -> Decoded:
+    """Read what the sidecar sent."""
+    try:
+        return message.FromString(data)
+    except DecodeError:
+        text = "the sidecar sent bytes that are no message of this stream"
+        raise UnknownOutcome(text, Reason.MALFORMED_FRAME) from None

@@ -1,0 +1,155 @@
+"""The caller's side: a stand-in for an entity, which sends each call until it is answered.
+
+Every call has an id, so it is safe to send again whatever became of it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import hashlib
+import os
+import random
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+from datetime import timedelta
+from typing import Any
+
+import msgspec
+
+from parti._arguments import as_text, send_timeout
+from parti._errors import Executed, NotExecuted, PartiError, Reason, UnknownOutcome
+from parti._sending.pending import LOST_ON_THE_WAY
+from parti._values import Reply
+from parti.entities import _limits as limits
+from parti.entities._model import activity
+from parti.entities._model.answers import ANSWERS, Answer
+from parti.entities._model.kinds import kind_for
+from parti.entities._model.methods import Method
+from parti.entities._model.wire import Call, entity_key, is_packed, pack
+
+Send = Callable[..., Awaitable[Reply]]  # as `Client.send`
+
+
+class Proxy:
+    """Stands for one entity. With `block`, its methods return results instead of coroutines."""
+
+    __slots__ = ("_block", "_call_id", "_key", "_kind", "_send", "_timeout_s")
+
+    def __init__(
+        self,
+        send: Send,
+        kind: Any,
+        key: str,
+        call_id: str | None,
+        timeout: float | timedelta,
+        block: Callable[[Coroutine[Any, Any, Any]], Any] | None = None,
+    ) -> None:
+        self._send = send
+        self._kind = kind_for(kind)
+        self._key = entity_key(key)
+        self._call_id = "" if call_id is None else as_text(call_id, "call_id")
+        self._timeout_s = send_timeout(timeout)
+        self._block = block
+
+    def __repr__(self) -> str:
+        return f"<{self._kind.name} {self._key!r}>"
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        if name == "key":
+            return self._key
+        method = self._kind.methods.get(name)
+        if method is None:
+            text = "only its public async methods can be called; its fields stay at its owner"
+            raise AttributeError(f"{self._kind.name}.{name} cannot be reached from here: {text}")
+        call, block = functools.partial(self._call, method), self._block
+        return call if block is None else lambda *args, **kwargs: block(call(*args, **kwargs))
+
+    async def _call(self, method: Method, /, *args: object, **kwargs: object) -> Any:
+        call = Call(method.title, *method.write(args, kwargs))
+        call.until_ms = int((time.time() + self._timeout_s) * 1000)
+        self._identify(call)
+        try:
+            answer, packed = await self._ask(pack(call))
+            if answer.error is None:
+                return method.result.read(answer.ok, packed=packed)
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            text = (
+                f"the reply to {call.call} cannot be read ({error}): "
+                "is the worker an EntityWorker, with the same version of this class?"
+            )
+            raise PartiError(text, Reason.INVALID_ARGUMENT, Executed.YES) from None
+        raise answer.raised(self._kind.made_of)
+
+    def _identify(self, call: Call) -> None:
+        outer = activity.current()
+        if isinstance(outer, activity.Turn):
+            raise RuntimeError(  # noqa: TRY004 - the place is wrong, not a type
+                f"the turn {outer.title} cannot wait for {call.call}: "
+                f"use self.tell({call.call}, key, ...), or call it from a @parti.shared method"
+            )
+        call.id = self._call_id
+        if outer is not None:
+            _derive(call, self._key, outer)
+        if not call.id:
+            call.id, call.generated = os.urandom(12).hex(), True
+
+    async def _ask(self, payload: bytes) -> tuple[Answer, bool]:
+        left_s, pause_s, doubt = self._timeout_s, limits.BUSY_PAUSE_S, ""
+        deadline = time.monotonic() + left_s
+        try:
+            while True:
+                answer, packed = await self._attempt(payload, left_s)
+                if not (answer.busy or answer.unknown or answer.refused):
+                    return answer, packed
+                doubt = answer.unknown or doubt
+                left_s = await _pause(answer, pause_s, deadline)
+                pause_s = min(2 * pause_s, limits.BUSY_PAUSE_S_MAX)
+        except NotExecuted as error:
+            if doubt:
+                raise UnknownOutcome(f"{doubt}; then: {error.message}", error.reason) from None
+            raise
+        except RuntimeError as error:  # the client was closed
+            if doubt:
+                raise UnknownOutcome(f"{doubt}; then: {error}", Reason.CONNECTION_LOST) from None
+            raise
+
+    async def _attempt(self, payload: bytes, left_s: float) -> tuple[Answer, bool]:
+        # Not `idempotent`: the client and the sidecar would repeat it unseen, and a "busy" or
+        # "refused" for their repeat would hide that the first copy may have run.
+        try:
+            reply = await self._send(key=self._key, payload=payload, timeout=left_s)
+        except UnknownOutcome as error:
+            if error.reason not in LOST_ON_THE_WAY:
+                raise
+            return Answer(unknown=error.message or error.reason.name), True
+        packed = is_packed(reply.payload)
+        return ANSWERS.read(reply.payload, packed=packed), packed
+
+
+async def _pause(answer: Answer, pause_s: float, deadline: float) -> float:
+    """Wait before the next attempt and return the time left for it; raise if there is none."""
+    if answer.refused:
+        raise NotExecuted(answer.refused, Reason.INVALID_ARGUMENT)
+    pause_s *= random.uniform(0.5, 1.0)  # noqa: S311 - jitter
+    await asyncio.sleep(min(pause_s, deadline - time.monotonic()))
+    left_s = deadline - time.monotonic()
+    if left_s <= 0:
+        reason = Reason.OVERLOADED if answer.busy else Reason.DEADLINE_EXCEEDED
+        raise NotExecuted(answer.busy or "the timeout was over", reason)
+    return left_s
+
+
+def _derive(call: Call, key: str, outer: activity.SharedCall) -> None:
+    """Give a call the id that it will have again when the shared call around it is repeated."""
+    if not outer.made:
+        outer.on_first_call()
+    count = outer.made[call.call, key] = outer.made.get((call.call, key), 0) + 1
+    call.depth = outer.call.depth + 1
+    call.until_ms = max(call.until_ms, outer.call.until_ms)  # so long it may come again
+    if not call.id and outer.call.id != "":
+        origin = pack((outer.call.call, outer.key, str(outer.call.id), count))
+        call.id = hashlib.blake2b(origin, digest_size=16).hexdigest()
+        call.generated = outer.call.generated

@@ -1,0 +1,287 @@
+"""The way of a message to an entity: whether it may run, when, and when it is answered.
+
+The next turn begins before the last one is saved, but no answer leaves before the state that it
+has seen is saved.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import msgspec
+
+from parti._limits import ERROR_TEXT_CHARS_MAX, TIMEOUT_MS_MAX
+from parti._serving.handler import GiveBack
+from parti._values import Message
+from parti.entities import _limits as limits
+from parti.entities._model import wire
+from parti.entities._model.activity import SharedCall
+from parti.entities._model.answers import EntityError, answer, error_answer
+from parti.entities._model.kinds import Kind
+from parti.entities._model.methods import Arguments, Method
+from parti.entities._runtime.committer import Committer
+from parti.entities._runtime.common import Common
+from parti.entities._runtime.holdings import Holdings
+from parti.entities._runtime.memory import Memory, NewerStateError
+from parti.entities._runtime.receipts import receipt_id
+from parti.entities._runtime.records import Cell, Effect, Outcome
+from parti.entities._runtime.scheduler import Scheduler
+from parti.entities._runtime.turns import Turns
+from parti.entities.stores import Due, DueId, StoreRefusedError
+
+
+class Target(NamedTuple):
+    """What a call runs."""
+
+    kind: Kind
+    method: Method
+    arguments: Arguments
+
+
+class BusyError(Exception):
+    """A limit is reached. Unlike `GiveBack` this frees the message's credit: the caller waits."""
+
+
+@dataclass
+class Calls:
+    """The handler of a worker of entities."""
+
+    kinds: dict[str, Kind]
+    remember_ms: int
+    common: Common
+    holdings: Holdings
+    memory: Memory
+    turns: Turns
+    committer: Committer
+    scheduler: Scheduler
+    has_lease: Callable[[], bool]
+    _shared_count: int = 0
+    _refused: dict[DueId, str] = field(default_factory=dict)  # the store would not save its turn
+
+    async def handle(self, message: Message) -> bytes:
+        packed = wire.is_packed(message.payload)
+        try:
+            call, key, target = self._read(message, packed=packed)
+        except (ValueError, TypeError, RecursionError, msgspec.DecodeError) as error:
+            return answer(packed=packed, refused=str(error)[:ERROR_TEXT_CHARS_MAX])
+        holding = self.holdings.of(message.partition)
+        if call.bell_ms is not None:
+            self.scheduler.expect(holding, call.bell_ms)
+            return b""
+        cell = self.memory.enter(holding, (target.kind.name if target else call.call, key))
+        try:
+            if target is None:
+                return await self._due(message, cell, call.due or "")
+            run = self._shared if target.method.shared else self._turn
+            return await run(message, cell, call, target, packed=packed)
+        except (BusyError, NewerStateError) as error:
+            self.common.counts.busy += 1
+            return answer(packed=packed, busy=str(error))
+        finally:
+            self.memory.leave(cell)
+
+    def _read(self, message: Message, *, packed: bool) -> tuple[wire.Call, str, Target | None]:
+        if not message.key:
+            raise ValueError("a call of an entity is sent by its key, not by partition")
+        call, key = wire.read_call(message.payload), wire.entity_key(message.key)
+        if call.due is not None or call.bell_ms is not None:
+            return call, key, None
+        # A copy that has lain in a frozen process may have outlived the receipt of its twin.
+        if 0 < call.until_ms < time.time() * 1000 - limits.CLOCKS_APART_MS_MAX:
+            raise ValueError("the call's deadline is long past: are the machines' clocks right?")
+        kind, _, name = call.call.rpartition(".")
+        target = self._target(kind, name, call, packed=packed)
+        if target.method.shared and not 0 <= call.depth <= limits.DEPTH_MAX:
+            text = f"{call.call} is called {call.depth} deep, the limit is {limits.DEPTH_MAX}"
+            raise ValueError(f"{text}: do shared methods call each other in a circle?")
+        return call, key, target
+
+    def _target(self, of: str, name: str, given: wire.Call | wire.Plan, *, packed: bool) -> Target:
+        kind = self.kinds.get(of)
+        if kind is None:
+            raise ValueError(f"this worker has no kind {of!r}, only {', '.join(self.kinds)}")
+        method = kind.methods.get(name)
+        if method is None:
+            raise ValueError(f"{of} has no method {name!r}, only {', '.join(kind.methods)}")
+        return Target(kind, method, method.read(given.args, given.kwargs, packed=packed))
+
+    # -- turns
+
+    async def _turn(
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+    ) -> bytes:
+        name = b"" if call.id == "" else receipt_id(message.key, call)
+        if cell.users > limits.CALLS_PER_ENTITY_MAX:
+            if first := cell.holding.receipts.answers.get(name):  # "busy" would deny that it ran
+                return await self._repeated(cell, first, packed=packed)
+            raise BusyError(f"{limits.CALLS_PER_ENTITY_MAX} calls wait for this entity already")
+        assert cell.lock is not None
+        async with cell.lock:  # before loading, so that no later call overtakes this one
+            first = cell.holding.receipts.answers.get(name)
+            if first is None:
+                effect, reply = await self._run(message, cell, target, packed=packed)
+                if name:
+                    effect.receipt = name, reply, self._receipt_until_ms(message, call)
+                outcome = self.committer.add(effect)
+        if first is None:
+            return _concluded(await outcome, effect, reply, packed=packed)
+        return await self._repeated(cell, first, packed=packed)
+
+    async def _repeated(self, cell: Cell, first: bytes, *, packed: bool) -> bytes:
+        self.common.counts.repeats += 1
+        await _until_saved(cell)
+        as_it_is = packed or not wire.is_packed(first)
+        return first if as_it_is else wire.to_json(wire.ANY.unpack(first))
+
+    async def _run(
+        self, message: Message, cell: Cell, target: Target, *, packed: bool
+    ) -> tuple[Effect, bytes]:
+        if self.common.counts.receipt_bytes > limits.RECEIPTS_BYTES_MAX:
+            raise BusyError("the worker's memory for receipts is full: shorten remember_calls")
+        await self._prepare(message, cell, target.kind)
+        effect = Effect(cell)
+        try:
+            reply = await self.turns.turn(effect, *target, packed=packed)
+        except EntityError as error:
+            reply = error_answer(error, packed=packed)
+        effect.size_bytes += len(reply) + limits.ROW_BYTES
+        return effect, reply
+
+    async def _prepare(self, message: Message, cell: Cell, kind: Kind) -> None:
+        """Load the entity, and give back a turn that should not begin after its wait."""
+        if not cell.state and not message.ending and message.remaining:
+            await self.memory.load(cell, kind)
+        await self._until_leased(message, cell)
+        if self.committer.trouble:
+            raise GiveBack(self.committer.trouble, after=limits.GIVE_BACK_S)
+
+    async def _until_leased(self, message: Message, cell: Cell) -> None:
+        """Return when a method may begin, or give its message back."""
+        # It waits in its place: given back, it could be overtaken.
+        while not (self.has_lease() or message.ending) and message.remaining:  # noqa: ASYNC110 - three causes
+            await asyncio.sleep(limits.LEASE_PAUSE_S)
+        if message.ending or cell.holding.dropped or not message.remaining:
+            raise GiveBack("it was still waiting for its entity")
+
+    def _receipt_until_ms(self, message: Message, call: wire.Call) -> int:
+        left_ms = max(message.remaining * 1000, call.until_ms - time.time() * 1000)
+        longer_ms = limits.RECEIPT_MS_MIN if call.generated else self.remember_ms
+        return self.common.now_ms() + int(min(left_ms, TIMEOUT_MS_MAX)) + longer_ms
+
+    # -- reminders and tells
+
+    async def _due(self, message: Message, cell: Cell, name: str) -> bytes:
+        assert cell.lock is not None
+        async with cell.lock:
+            row = cell.holding.agenda.claimed.get((*cell.id, name))
+            if row is None:
+                return b""
+            effect = await self._run_due(message, cell, row)
+            outcome = self.committer.add(effect)
+        # What is not saved is still in the store and comes again at once: then it is put off.
+        if await outcome is Outcome.REFUSED:
+            if len(self._refused) >= limits.DUE_RUNNING_MAX:
+                self._refused.clear()
+            self._refused[row[:3]] = effect.why
+        return b""
+
+    async def _run_due(self, message: Message, cell: Cell, row: Due) -> Effect:
+        plan: wire.Plan = wire.PLANS.unpack(row.call)
+        missed, following = plan.tick(self.common.now_ms())
+        effect = Effect(cell, size_bytes=len(row.call) + limits.ROW_BYTES)
+        effect.due[row[:3]] = None if following is None else _moved(row, following, following.at_ms)
+        try:
+            if row[:3] in self._refused:
+                raise StoreRefusedError(self._refused.pop(row[:3]))  # noqa: TRY301 - as if it ran
+            target = self._target(row.kind, plan.method, plan, packed=True)
+            await self._prepare(message, cell, target.kind)
+            await self.turns.turn(effect, *target, missed_ticks=missed)
+        except GiveBack:
+            raise
+        except Exception as error:  # noqa: BLE001 - whatever the application raises
+            self.common.counts.due_failures += 1
+            text = f"the reminder or tell {row.kind}.{plan.method} of {row.key!r} failed"
+            if not isinstance(error, EntityError):
+                pause_ms = limits.DUE_RETRY_MS << min(plan.failures, limits.DUE_RETRY_DOUBLINGS)
+                plan.failures += 1
+                effect.due[row[:3]] = _moved(row, plan, self.common.now_ms() + pause_ms)
+                text += f" and runs again in {pause_ms / 1000:g} s"
+            self.common.warn(f"{row.kind}.{plan.method}", text, error)
+        return effect
+
+    # -- shared calls
+
+    async def _shared(
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+    ) -> bytes:
+        if self._shared_count >= limits.PLACES * (call.depth + 1):
+            raise BusyError(f"{self._shared_count} shared calls run at this worker already")
+        self._shared_count += 1
+        try:
+            if not cell.state:
+                await self.memory.load(cell, target.kind)
+            state = cell.state
+            await _until_saved(cell)
+            await self._until_leased(message, cell)
+            return await self._run_shared(message, cell, state, call, target, packed=packed)
+        finally:
+            self._shared_count -= 1
+
+    async def _run_shared(
+        self,
+        message: Message,
+        cell: Cell,
+        state: bytes,
+        call: wire.Call,
+        target: Target,
+        *,
+        packed: bool,
+    ) -> bytes:
+        """Run it. If it calls entities, a move ends it: its calls may be waiting for that move."""
+        limit = asyncio.timeout(min(message.remaining, TIMEOUT_MS_MAX / 1000))
+        watch: list[asyncio.Task[None]] = []
+
+        async def end_at_move() -> None:
+            await message.until_ending()
+            if not limit.expired():
+                limit.reschedule(0)
+
+        shared = SharedCall(
+            call, cell.id[1], lambda: watch.append(self.common.spawn(end_at_move()))
+        )
+        try:
+            async with limit:
+                return await self.turns.shared(cell, state, *target, shared, packed=packed)
+        except (TimeoutError, asyncio.CancelledError):  # the latter as in `within`
+            if not limit.expired():
+                raise
+            return answer(packed=packed, unknown=f"a move or its deadline interrupted {call.call}")
+        finally:
+            for task in watch:
+                task.cancel()
+
+
+async def _until_saved(cell: Cell) -> None:
+    """Wait until the store has what memory holds of an entity now, or give the message back."""
+    if cell.unsaved is not None:
+        await cell.unsaved.outcome()
+    if cell.holding.dropped:
+        raise GiveBack("the state that it saw was not saved")
+
+
+def _concluded(outcome: Outcome, effect: Effect, reply: bytes, *, packed: bool) -> bytes:
+    if outcome is Outcome.SAVED:
+        return reply
+    if outcome is Outcome.UNKNOWN:
+        return answer(packed=packed, unknown=effect.why)
+    if outcome is Outcome.REFUSED:
+        raise StoreRefusedError(effect.why)
+    raise GiveBack(effect.why)
+
+
+def _moved(row: Due, plan: wire.Plan, at_ms: int) -> Due:
+    return row._replace(at_ms=at_ms, call=wire.pack(plan))

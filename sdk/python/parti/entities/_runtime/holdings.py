@@ -1,0 +1,117 @@
+"""The partitions of a worker in the store. The fence is set before anything is read."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import secrets
+from collections.abc import Callable
+
+from parti._serving.handler import GiveBack
+from parti.entities import _limits as limits
+from parti.entities._runtime.common import Batcher, Common, StoreAwayError
+from parti.entities._runtime.memory import Memory
+from parti.entities._runtime.receipts import Receipts
+from parti.entities._runtime.records import Holding
+from parti.entities.stores import Fence, Taken
+
+
+class FencedError(Exception):
+    """The store does not give a partition to this worker."""
+
+
+class Holdings:
+    """Takes partitions and lets them go."""
+
+    def __init__(self, common: Common, memory: Memory, cluster_id: Callable[[], str]) -> None:
+        self.held: dict[int, Holding] = {}
+        self.changed = asyncio.Event()  # there may be reminders or tells to look for
+        self._common = common
+        self._memory = memory
+        self._cluster_id = cluster_id
+        self._takes = Batcher[Fence, Taken](common, lambda x: common.store.take(cluster_id(), x))
+        self._retaking: dict[int, asyncio.Task[None]] = {}
+        self._why_not: dict[int, str] = {}
+
+    def of(self, partition: int) -> Holding:
+        """Return the holding for a message, or give the message back."""
+        holding = self.held.get(partition)
+        if holding is None:
+            raise GiveBack(self._why_not.get(partition, ""), after=limits.GIVE_BACK_S)
+        return holding
+
+    async def take(self, modulus: int, partition: int, epoch: int) -> None:
+        """Take a partition; raises FencedError, or StoreAwayError when that lasts."""
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + limits.TAKE_S_MAX
+        while True:
+            try:
+                return await self._take(Fence(modulus, partition, epoch, secrets.randbits(62)))
+            except StoreAwayError:
+                if loop.time() >= deadline:
+                    raise
+            await asyncio.sleep(limits.STORE_PAUSE_S)
+
+    def release(self, partition: int) -> None:
+        self._why_not.pop(partition, None)
+        if retaking := self._retaking.pop(partition, None):
+            retaking.cancel()
+        if holding := self.held.pop(partition, None):
+            holding.dropped = True
+            holding.receipts.forget(math.inf)
+            self._memory.drop(holding)
+
+    def doubt(self, holding: Holding, why: str) -> None:
+        """Forget all of a partition, and read it again if the store still lets this worker."""
+        if not holding.dropped:
+            partition = holding.fence.partition
+            self._common.warn("doubt", f"partition {partition} is read again: {why}")
+            self.release(partition)
+            self._why_not[partition] = why
+            self._retaking[partition] = self._common.spawn(self._retake(holding.fence))
+
+    async def tidy(self) -> None:
+        """Forget what has had its time."""
+        now_ms = self._common.now_ms()
+        self._memory.tidy()
+        for holding in self.held.values():
+            holding.receipts.forget(now_ms)
+        if self.held:
+            with contextlib.suppress(StoreAwayError):
+                await self._common.ask(self._common.store.prune(now_ms - limits.RECEIPT_MS_MIN))
+
+    async def _retake(self, fence: Fence) -> None:
+        while True:
+            try:
+                return await self.take(*fence[:3])
+            except (StoreAwayError, FencedError) as error:
+                self._why_not[fence.partition] = str(error)
+            await asyncio.sleep(limits.RETAKE_PAUSE_S)
+
+    async def _take(self, fence: Fence) -> None:
+        common = self._common
+        taken = await self._takes.ask(fence)
+        if fence.token not in taken.tokens:
+            raise FencedError(_refusal(fence, taken, self._cluster_id()))
+        now_ms = common.now_ms()
+        rows = await common.ask(common.store.receipts(fence, now_ms))
+        holding = Holding(fence, taken.buckets, Receipts(common.counts))
+        try:
+            for number, row in enumerate(rows, 1):
+                holding.receipts.restore(row, holding.holds, now_ms)
+                if number % limits.BATCH_ITEMS_MAX == 0:
+                    await asyncio.sleep(0)  # millions would keep other partitions waiting
+        except BaseException:
+            holding.receipts.forget(math.inf)
+            raise
+        self.held[fence.partition] = holding
+        self.changed.set()
+
+
+def _refusal(fence: Fence, taken: Taken, cluster_id: str) -> str:
+    cause = f"the database knows a later owner of partition {fence.partition}"
+    if taken.cluster_id != cluster_id:
+        cause = f"the database belongs to cluster {taken.cluster_id}"
+    command = f"python -m parti.entities adopt STORE {cluster_id}"
+    return f"{cause}; if this cluster is new and replaces the former one, run: {command}"

@@ -1,0 +1,93 @@
+"""Entities wake at their first call, and sleep when they are idle or the least recently used."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+
+from parti._serving.handler import GiveBack
+from parti.entities import _limits as limits
+from parti.entities._model.kinds import Kind
+from parti.entities._runtime.common import Batcher, Common, StoreAwayError
+from parti.entities._runtime.records import Cell, Holding
+from parti.entities.stores import EntityId
+
+
+class Memory:
+    """The entities that are awake. One that has a user stays so."""
+
+    def __init__(self, common: Common, idle_ms: float, awake_max: int) -> None:
+        self._common = common
+        self._idle_ms = idle_ms
+        self._awake_max = awake_max
+        self._loads = Batcher(common, common.store.load)
+        self._idle: OrderedDict[Cell, int] = OrderedDict()  # since when
+        self._idle_bytes = 0
+
+    def enter(self, holding: Holding, name: EntityId) -> Cell:
+        """Begin to use an entity, loaded or not; `leave` must follow."""
+        cell = holding.cells.get(name)
+        if cell is None:
+            cell = holding.cells[name] = Cell(holding, name)
+            self._common.counts.awake += 1
+        if not cell.users:
+            self._not_idle(cell)
+            cell.lock = asyncio.Lock()
+        cell.users += 1
+        return cell
+
+    def leave(self, cell: Cell) -> None:
+        cell.users -= 1
+        if cell.users:
+            return
+        cell.lock = None
+        if cell.holding.dropped or not cell.state:
+            self._sleep(cell)
+            return
+        self._idle[cell] = self._common.now_ms()
+        self._idle_bytes += len(cell.state) + len(cell.unknown)
+        while len(self._idle) > self._awake_max or self._idle_bytes > limits.AWAKE_BYTES_MAX:
+            self._sleep(next(iter(self._idle)))
+
+    async def load(self, cell: Cell, kind: Kind) -> None:
+        """Read the state of an entity that has none in memory."""
+        try:
+            saved = (await self._loads.ask(cell.id)).get(cell.id)
+        except StoreAwayError as error:
+            raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
+        if cell.state:
+            return  # another call was faster, and turns may have run since
+        if saved is None:
+            cell.state = kind.initial()
+        elif saved.version > kind.version:
+            text = f"this {kind.name} was saved as version {saved.version}"
+            raise NewerStateError(f"{text}, and its owner still runs version {kind.version}")
+        else:
+            cell.state, cell.unknown = kind.restored(*saved)
+            cell.in_store = saved == (kind.version, cell.state)
+
+    def tidy(self) -> None:
+        before_ms = self._common.now_ms() - self._idle_ms
+        while self._idle and next(iter(self._idle.values())) <= before_ms:
+            self._sleep(next(iter(self._idle)))
+
+    def drop(self, holding: Holding) -> None:
+        for cell in [cell for cell in holding.cells.values() if not cell.users]:
+            self._sleep(cell)
+
+    def _not_idle(self, cell: Cell) -> None:
+        if self._idle.pop(cell, None) is not None:
+            self._idle_bytes -= len(cell.state) + len(cell.unknown)
+
+    def _sleep(self, cell: Cell) -> None:
+        self._not_idle(cell)
+        del cell.holding.cells[cell.id]
+        self._common.counts.awake -= 1
+        if cell.instance is not None:
+            for value in vars(cell.instance).values():
+                if isinstance(value, asyncio.Task):
+                    value.cancel()
+
+
+class NewerStateError(Exception):
+    """Newer code has saved an entity; this code would damage it."""

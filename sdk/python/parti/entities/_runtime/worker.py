@@ -1,0 +1,186 @@
+"""The worker of entities: puts the parts together, and starts and ends them."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import time
+from collections.abc import Callable
+from datetime import timedelta
+from typing import Any
+
+from parti._arguments import bounded, seconds
+from parti._client import Client
+from parti._limits import CLOSE_MS_MAX
+from parti._serving.lineage import Lineage
+from parti._values import Reply, boottime_ms
+from parti._worker import Worker, cut_off
+from parti.entities import _limits as limits
+from parti.entities._model import activity
+from parti.entities._model.entity import Entity
+from parti.entities._model.kinds import Kind, kind_for
+from parti.entities._runtime.calls import Calls
+from parti.entities._runtime.committer import Committer
+from parti.entities._runtime.common import Common, EntityCounts
+from parti.entities._runtime.holdings import Holdings
+from parti.entities._runtime.memory import Memory
+from parti.entities._runtime.scheduler import Scheduler
+from parti.entities._runtime.turns import Turns
+from parti.entities.stores import Store, store_at
+
+
+class EntityWorker(Worker):
+    """Serves the entities of this pod's partitions; it is started and stopped as any `Worker`."""
+
+    def __init__(  # noqa: PLR0913 - settings, by keyword
+        self,
+        *kinds: type[Entity],
+        store: Store | str | os.PathLike[str],
+        address: str | None = None,
+        sleep_after: float | timedelta = 300.0,
+        awake_max: int = 100_000,
+        remember_calls: float | timedelta = 300.0,
+        turn_timeout: float | timedelta = 60.0,
+        clock: Callable[[], float] = time.time,
+        name: str | None = None,
+        drain_timeout: float | timedelta = 30.0,
+        blocked_after: float | timedelta | None = 1.0,
+    ) -> None:
+        """Prepare a worker.
+
+        Args:
+            *kinds: the classes of entities; every worker of a cluster needs all of them.
+            store: `postgresql://...`, `sqlite:///file.db`, or a `Store`.
+            address: of the sidecar; default `$PARTI_ADDRESS`, then 127.0.0.1:5100.
+            sleep_after: seconds without a call after which an entity leaves the memory.
+            awake_max: idle entities in memory; above it the least recently used one leaves.
+            remember_calls: seconds after its deadline in which a `call_id` is recognized; at
+                least 60.
+            turn_timeout: seconds after which a turn is cancelled and fails.
+            clock: gives the seconds since 1970, for reminders.
+            name: as of `Worker`.
+            drain_timeout: as of `Worker`.
+            blocked_after: as of `Worker`.
+        """
+        common = self._common = Common(_store(store), clock, self._crashed)
+        awake_max = bounded(awake_max, "awake_max", 0, 1 << 40)
+        memory = Memory(common, _span(sleep_after, "sleep_after", 0) * 1000, awake_max)
+        holdings = Holdings(common, memory, lambda: self.cluster_id)
+        scheduler = Scheduler(common, holdings, self._send)
+        self._calls = Calls(
+            _by_name(kinds),
+            int(_span(remember_calls, "remember_calls", limits.RECEIPT_MS_MIN / 1000) * 1000),
+            common,
+            holdings,
+            memory,
+            Turns(common, self._send, _span(turn_timeout, "turn_timeout", 0.001)),
+            Committer(common, holdings, scheduler.saved),
+            scheduler,
+            self._has_lease,
+        )
+        self._clients: dict[int, Client] | None = {}  # by depth; None at the end
+        self._bug: BaseException | None = None
+        super().__init__(
+            self._calls.handle,
+            address,
+            concurrency="free",
+            credits=limits.CREDITS,
+            partition_credits=limits.CREDITS,
+            on_assigned=self._take,
+            on_revoked=self._release,
+            name=name,
+            drain_timeout=drain_timeout,
+            blocked_after=blocked_after,
+        )
+
+    @property
+    def entity_counts(self) -> EntityCounts:
+        """What has happened to entities so far."""
+        return self._common.counts
+
+    async def settle(self, timeout: float | timedelta = 30.0) -> None:  # noqa: ASYNC109 - a bound
+        """Wait until no reminder or tell is due here: for tests, after a jump of the clock."""
+        async with asyncio.timeout(seconds(timeout)):
+            await self._calls.holdings.tidy()
+            while not await self._calls.scheduler.is_idle():
+                self._calls.scheduler.look_everywhere()
+                await asyncio.sleep(limits.LOOK_PAUSE_S)
+
+    async def _run_until_signal(self) -> None:
+        # The process is ours. Calls that wait for a commit outlive young collections of the usual
+        # size, and looking at them again and again takes a fifth of the time.
+        if 0 < gc.get_threshold()[0] < limits.YOUNG_OBJECTS:
+            gc.set_threshold(limits.YOUNG_OBJECTS)
+        await super()._run_until_signal()
+
+    async def _serve(self) -> None:
+        for loop in (self._calls.committer.run, self._calls.scheduler.run, self._tidy):
+            self._common.spawn(loop())
+        try:
+            await super()._serve()
+        finally:
+            await self._ownership.wait_released(CLOSE_MS_MAX / 1000)  # they use the store
+            await self._common.close()
+            clients, self._clients = self._clients or {}, None
+            for client in clients.values():
+                await client.close()
+            if self._bug is not None:
+                raise self._bug
+
+    async def _tidy(self) -> None:
+        while True:
+            await asyncio.sleep(limits.TIDY_EVERY_S)
+            self._calls.scheduler.look_everywhere()
+            await self._calls.holdings.tidy()
+
+    async def _take(self, partition: int, epoch: int, lineage: Lineage) -> None:
+        await self._calls.holdings.take(lineage.partitions, partition, epoch)
+
+    async def _release(self, partition: int, _epoch: int) -> None:
+        self._calls.holdings.release(partition)
+
+    async def _send(self, **message: Any) -> Reply:
+        """Each depth has its own stream, so no call queues behind those that wait for it."""
+        if self._clients is None:
+            raise RuntimeError("the worker of this entity has ended")
+        outer = activity.current()
+        depth = outer.call.depth + 1 if isinstance(outer, activity.SharedCall) else 0
+        if depth not in self._clients:
+            self._clients[depth] = await Client(self.address).__aenter__()
+        return await self._clients[depth].send(**message)
+
+    def _has_lease(self) -> bool:
+        attachment = self._attachment
+        return attachment is not None and boottime_ms() < attachment.runners.lease_until_ms
+
+    def _crashed(self, error: BaseException) -> None:
+        self._bug = self._bug or error
+        if self._running is not None:
+            cut_off(self._running)
+
+
+def _store(given: Store | str | os.PathLike[str]) -> Store:
+    if isinstance(given, str | os.PathLike):
+        return store_at(given)
+    if not hasattr(given, "take"):
+        raise TypeError(f"the store must be a URL or a Store, not {type(given).__name__}")
+    return given
+
+
+def _span(value: float | timedelta, what: str, least_s: float) -> float:
+    span_s = seconds(value, what)
+    if span_s < least_s:
+        raise ValueError(f"{what} must be at least {least_s:g} s, not {span_s:g}")
+    return min(span_s, limits.SPAN_S_MAX)
+
+
+def _by_name(classes: tuple[type[Entity], ...]) -> dict[str, Kind]:
+    if not classes:
+        raise TypeError("name the classes to serve, as in EntityWorker(Cart, store=...)")
+    kinds: dict[str, Kind] = {}
+    for kind in map(kind_for, classes):
+        kind.initial()  # a wrong default is found now, not at the first call
+        if kinds.setdefault(kind.name, kind) is not kind:
+            raise ValueError(f"two kinds are called {kind.name}: give one a `name=` in its class")
+    return kinds

@@ -1,0 +1,250 @@
+"""Entities in SQLite: a file for the workers of one machine, or memory for tests.
+
+Rows are written many to a statement: after each statement the thread has to win the interpreter's
+lock back from the event loop, while other processes wait for the file.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+import sqlite3
+import weakref
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from itertools import chain
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+from parti._runtime.threads import thread_pool
+from parti.entities.stores._interface import (
+    Due,
+    EntityId,
+    Fence,
+    Page,
+    Saved,
+    StoreRefusedError,
+    Taken,
+    Window,
+    Write,
+)
+
+__all__ = ["MemoryStore", "SqliteStore"]
+
+T = TypeVar("T")
+
+_STATEMENT_ROWS_MAX: Final = 512
+_SCHEMA: Final = """
+PRAGMA journal_mode = WAL;
+PRAGMA synchronous = FULL;
+CREATE TABLE IF NOT EXISTS parti_cluster (
+    one INTEGER PRIMARY KEY, id TEXT NOT NULL, buckets INTEGER NOT NULL);
+CREATE TABLE IF NOT EXISTS parti_fence (
+    modulus INTEGER, partition INTEGER, epoch INTEGER NOT NULL, token INTEGER NOT NULL,
+    PRIMARY KEY (modulus, partition)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS parti_entity (
+    kind TEXT, key TEXT, version INTEGER NOT NULL, data BLOB NOT NULL, PRIMARY KEY (kind, key));
+CREATE TABLE IF NOT EXISTS parti_receipt (
+    modulus INTEGER, partition INTEGER, until_ms INTEGER, data BLOB NOT NULL);
+CREATE INDEX IF NOT EXISTS parti_receipt_owner ON parti_receipt (modulus, partition);
+CREATE INDEX IF NOT EXISTS parti_receipt_time ON parti_receipt (until_ms);
+CREATE TABLE IF NOT EXISTS parti_due (
+    kind TEXT, key TEXT, name TEXT, at_ms INTEGER NOT NULL, call BLOB NOT NULL,
+    bucket INTEGER, hash_high INTEGER, hash_low INTEGER, PRIMARY KEY (kind, key, name));
+CREATE INDEX IF NOT EXISTS parti_due_time ON parti_due (bucket, at_ms, name);
+"""
+_TAKE: Final = """
+INSERT INTO parti_fence SELECT :modulus, :partition, :epoch, :token WHERE NOT EXISTS (
+    SELECT 1 FROM parti_fence WHERE modulus > :modulus AND partition % :modulus = :partition)
+ON CONFLICT (modulus, partition) DO UPDATE SET epoch = :epoch, token = :token WHERE epoch <= :epoch
+"""
+_END_ANCESTORS: Final = """
+DELETE FROM parti_fence WHERE modulus < :modulus AND partition = :partition % modulus
+"""
+_TOKENS: Final = """
+SELECT group_concat(token) FROM ({})
+CROSS JOIN parti_fence ON modulus = column1 AND partition = column2
+"""
+_SAVE: Final = """
+INSERT INTO parti_entity {} ON CONFLICT (kind, key)
+DO UPDATE SET version = excluded.version, data = excluded.data
+"""
+_LOAD: Final = """
+SELECT kind, key, version, data FROM ({})
+CROSS JOIN parti_entity ON kind = column1 AND key = column2
+"""
+_DELETE_DUE: Final = """
+DELETE FROM parti_due WHERE rowid IN (SELECT parti_due.rowid FROM ({})
+    CROSS JOIN parti_due ON kind = column1 AND key = column2 AND name = column3)
+"""
+_RECEIPTS: Final = """
+SELECT data FROM parti_receipt WHERE +until_ms > :now AND rowid IN (
+    SELECT rowid FROM parti_receipt WHERE modulus = :modulus AND partition = :partition
+    UNION ALL SELECT rowid FROM parti_receipt WHERE (modulus < :modulus OR modulus > :modulus)
+        AND (partition - :partition) % gcd(modulus, :modulus) = 0)
+"""
+_DUE: Final = """
+SELECT * FROM parti_due WHERE bucket = :bucket AND at_ms BETWEEN :from_ms AND :to_ms
+    AND (hash_high % :modulus * 4294967296 + hash_low) % :modulus = :partition
+ORDER BY at_ms, name LIMIT :rows_max
+"""
+_PRUNE: Final = """
+DELETE FROM parti_receipt WHERE rowid IN (
+    SELECT rowid FROM parti_receipt WHERE until_ms < ? LIMIT 50000)
+"""
+
+
+class _Tables(ABC):
+    """The calls of `Store`, wherever `_run` executes them."""
+
+    @abstractmethod
+    async def _run(self, work: Callable[[sqlite3.Connection], T]) -> T: ...
+
+    async def take(self, cluster_id: str, fences: Sequence[Fence]) -> Taken:
+        return await self._write(lambda database: _take(database, cluster_id, fences))
+
+    async def commit(self, writes: Sequence[Write]) -> frozenset[int]:
+        return await self._write(lambda database: _commit(database, writes))
+
+    async def load(self, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
+        rows = await self._run(lambda database: _with_values(database, _LOAD, ids))
+        return {(kind, key): Saved(version, data) for kind, key, version, data in rows}
+
+    async def receipts(self, fence: Fence, now_ms: int) -> list[bytes]:
+        return await self._column(_RECEIPTS, {**fence._asdict(), "now": now_ms})
+
+    async def due(self, windows: Sequence[Window], now_ms: int) -> list[Page]:
+        return await self._run(lambda database: [_page(database, one, now_ms) for one in windows])
+
+    async def prune(self, before_ms: int) -> None:
+        await self._column(_PRUNE, (before_ms,))
+
+    async def keys(self, kind: str, *, after: str = "", limit: int = 1_000) -> list[str]:
+        query = "SELECT key FROM parti_entity WHERE kind = ? AND key > ? ORDER BY key LIMIT ?"
+        return await self._column(query, (kind, after, limit))
+
+    async def adopt(self, cluster_id: str) -> None:
+        def change(database: sqlite3.Connection) -> None:
+            if not database.execute("UPDATE parti_cluster SET id = ?", (cluster_id,)).rowcount:
+                raise StoreRefusedError("no cluster has used this database")
+            database.execute("DELETE FROM parti_fence")
+
+        await self._write(change)
+
+    async def _column(self, query: str, values: Any) -> list[Any]:
+        return await self._run(lambda database: [one for (one,) in database.execute(query, values)])
+
+    async def _write(self, work: Callable[[sqlite3.Connection], T]) -> T:
+        def transaction(database: sqlite3.Connection) -> T:
+            database.execute("BEGIN IMMEDIATE")
+            with database:
+                return work(database)
+
+        try:
+            return await self._run(transaction)
+        except (sqlite3.IntegrityError, sqlite3.DataError) as error:
+            raise StoreRefusedError(str(error)) from error
+
+
+class SqliteStore(_Tables):
+    """A `Store` in a file, which all workers of the cluster must share."""
+
+    def __init__(self, path: str | os.PathLike[str]) -> None:
+        if os.fspath(path) in {"", ":memory:"}:
+            raise ValueError("name a file, as in sqlite:///entities.db; tests have MemoryStore")
+        self._path = Path(path).expanduser().absolute()
+        if not self._path.parent.is_dir():
+            raise ValueError(f"the folder of the database does not exist: {self._path.parent}")
+        self._thread = thread_pool(1, "parti-entities")
+        self._database: sqlite3.Connection | None = None
+
+    async def close(self) -> None:
+        await asyncio.shield(asyncio.wrap_future(self._thread.submit(self._disconnect)))
+
+    async def _run(self, work: Callable[[sqlite3.Connection], T]) -> T:
+        def connected() -> T:
+            self._database = self._database or _connect(str(self._path))
+            return work(self._database)
+
+        return await asyncio.wrap_future(self._thread.submit(connected))
+
+    def _disconnect(self) -> None:
+        database, self._database = self._database, None
+        if database is not None:
+            database.close()
+
+
+class MemoryStore(_Tables):
+    """A `Store` for tests, which lives as long as this object."""
+
+    def __init__(self) -> None:
+        self._database = _connect(":memory:")
+        weakref.finalize(self, self._database.close)
+
+    async def close(self) -> None:
+        """Keep everything, for the next worker."""
+
+    async def _run(self, work: Callable[[sqlite3.Connection], T]) -> T:
+        return work(self._database)
+
+
+def _connect(path: str) -> sqlite3.Connection:
+    database = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
+    try:
+        database.create_function("gcd", 2, math.gcd, deterministic=True)
+        database.executescript(_SCHEMA)
+    except BaseException:
+        database.close()
+        raise
+    return database
+
+
+def _with_values(
+    database: sqlite3.Connection, statement: str, rows: Sequence[Sequence[object]]
+) -> list[Any]:
+    """Execute a statement in which `{}` stands for the rows."""
+    found: list[Any] = []
+    for start in range(0, len(rows), _STATEMENT_ROWS_MAX):
+        some = rows[start : start + _STATEMENT_ROWS_MAX]
+        marks = ",".join([f"({','.join('?' * len(some[0]))})"] * len(some))
+        found += database.execute(statement.format(f"VALUES {marks}"), list(chain(*some)))
+    return found
+
+
+def _take(database: sqlite3.Connection, cluster_id: str, fences: Sequence[Fence]) -> Taken:
+    first = (cluster_id, fences[0].modulus)
+    database.execute("INSERT OR IGNORE INTO parti_cluster VALUES (1, ?, ?)", first)
+    ((owner, buckets),) = database.execute("SELECT id, buckets FROM parti_cluster")
+    tokens = set()
+    for fence in fences:
+        if owner == cluster_id and database.execute(_TAKE, fence._asdict()).rowcount:
+            database.execute(_END_ANCESTORS, fence._asdict())
+            tokens.add(fence.token)
+    return Taken(owner, buckets, frozenset(tokens))
+
+
+def _commit(database: sqlite3.Connection, writes: Sequence[Write]) -> frozenset[int]:
+    lists = _with_values(database, _TOKENS, [one.fence[:2] for one in writes])
+    stored = {int(token) for (text,) in lists if text for token in text.split(",")}
+    passed = [one for one in writes if one.fence.token in stored]
+    fences = [(*one.fence[:3], one.fence.token + 1) for one in passed]
+    states = [pair for one in passed for pair in one.states.items()]
+    due = [pair for one in passed for pair in one.due.items()]
+    receipts = [(*one.fence[:2], one.receipts_until_ms, one.receipts) for one in passed]
+    _with_values(database, "REPLACE INTO parti_fence {}", fences)
+    _with_values(database, _SAVE, [(*name, *saved) for name, saved in states if saved])
+    for name in (name for name, saved in states if saved is None):
+        database.execute("DELETE FROM parti_entity WHERE kind = ? AND key = ?", name)
+    _with_values(database, "REPLACE INTO parti_due {}", [row for _, row in due if row])
+    _with_values(database, _DELETE_DUE, [name for name, row in due if row is None])
+    _with_values(database, "INSERT INTO parti_receipt {}", [row for row in receipts if row[-1]])
+    tokens = (one.fence.token for one in writes)
+    return frozenset(token for token in tokens if token in stored or token + 1 in stored)
+
+
+def _page(database: sqlite3.Connection, window: Window, now_ms: int) -> Page:
+    until_now = {**window._asdict(), "to_ms": now_ms}
+    next_one = {**until_now, "from_ms": now_ms + 1, "to_ms": math.inf, "rows_max": 1}
+    rows, later = ([Due(*row) for row in database.execute(_DUE, x)] for x in (until_now, next_one))
+    return Page(rows, later[0].at_ms if later else None)

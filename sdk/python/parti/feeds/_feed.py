@@ -1,0 +1,91 @@
+"""A source with its settings, and what the handler gets from it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import KW_ONLY, dataclass
+from datetime import datetime
+from typing import Final, Literal
+
+from parti._arguments import as_text, kind_of, whole
+from parti._serving.handler import is_async
+from parti._values import Message
+from parti.feeds._settings import quoted_name
+from parti.feeds._source import Source
+
+NAME_CHARS_MAX: Final = 250
+
+
+@dataclass(slots=True)
+class FeedMessage(Message):
+    """A record as the handler gets it. Nobody waits for a reply, so it has no deadline."""
+
+    feed: str = ""
+    slot: str = ""  # names this partition of this feed: see `Feed.positions`
+    position: str = ""
+    attempt: int = 1  # at this owner
+
+
+@dataclass(slots=True)
+class Feed:
+    """A source with settings: `Worker(handle, sources=[Feed(source, start="new")])`.
+
+    Attributes:
+        source: the broker's stream.
+        name: under which positions are kept; default the source's.
+        start: where a partition without a position begins: "first", "new", or at a time.
+        dead_letters: where a record goes after `attempts` failures: a subject, stream or topic
+            of the same broker, or `async def put_aside(message, error)`. Without it a record is
+            tried for ever, and those behind it wait.
+        attempts: see `dead_letters`.
+        positions: `async def take_over(slot, epoch)`, for exactly one effect. It raises the fence
+            of a slot in the application's database and returns the position that the handler
+            has stored there last, or None.
+        on_gap: when the broker has deleted unread records, "report" logs and counts that and
+            reads on; "stop" waits for `parti feeds set-position`.
+        separate_keys: its keys name other things than those of direct messages and other feeds.
+            Otherwise the worker refuses what would run beside the records of its key.
+    """
+
+    source: Source
+    _: KW_ONLY
+    name: str = ""
+    start: Literal["first", "new"] | datetime = "first"
+    dead_letters: str | Callable[[FeedMessage, BaseException], Awaitable[None]] | None = None
+    attempts: int = 5
+    positions: Callable[[str, int], Awaitable[str | None]] | None = None
+    on_gap: Literal["report", "stop"] = "report"
+    separate_keys: bool = False
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.source, Source):
+            raise TypeError(f"a source must be a parti.feeds.Source, not {kind_of(self.source)}")
+        name = self.name = as_text(self.name or getattr(self.source, "name", ""), "name of a feed")
+        if not (0 < len(name) <= NAME_CHARS_MAX and name.isprintable()) or "/" in name:
+            raise ValueError(
+                f"a feed's name has 1 to {NAME_CHARS_MAX} printable characters and no slash, "
+                f"unlike {quoted_name(name)}: give one with Feed(source, name=...)"
+            )
+        if whole(self.attempts, "number of attempts") < 1:
+            raise ValueError("attempts must be at least 1")
+        if self.on_gap not in ("report", "stop"):
+            raise ValueError(f"on_gap must be report or stop, not {self.on_gap!r}")
+        if self.positions is not None and not is_async(self.positions):
+            raise TypeError("positions must be an `async def take_over(slot, epoch)`")
+        self._check_start()
+        self._check_dead_letters()
+
+    def _check_start(self) -> None:
+        if isinstance(self.start, datetime):
+            if self.start.utcoffset() is None:
+                raise ValueError("start needs a time zone: datetime(..., tzinfo=UTC)")
+        elif self.start not in ("first", "new"):
+            raise ValueError(f"start must be first, new or a datetime, not {self.start!r}")
+
+    def _check_dead_letters(self) -> None:
+        target = self.dead_letters
+        if isinstance(target, str) and target:
+            if type(self.source).put_aside is Source.put_aside:
+                raise ValueError(f"{self.name} cannot store dead letters: give a function instead")
+        elif target is not None and (isinstance(target, str) or not is_async(target)):
+            raise TypeError("dead_letters must be a name or an `async def f(message, error)`")

@@ -1,0 +1,282 @@
+"""One feed in one partition under one epoch: claim, read, and commit for the last time."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections import deque
+from collections.abc import Coroutine
+from dataclasses import dataclass, field
+from typing import Any
+
+from msgspec.structs import replace
+
+from parti._serving.assignments import Tenure
+from parti._serving.handler import GiveBack
+from parti._transport.calls import Backoff
+from parti.feeds import _failures as failures
+from parti.feeds import _limits as limits
+from parti.feeds import _tasks as tasks
+from parti.feeds._commits import Claim, Commits
+from parti.feeds._feed import Feed, FeedMessage
+from parti.feeds._retries import Troubles, described
+from parti.feeds._source import Gap, Progress, Record, SourceError
+from parti.feeds._start import position_in_database
+from parti.feeds._window import Window
+from parti_common.formats.checkpoints import Checkpoint, Slot
+
+logger = logging.getLogger("parti.feeds")
+
+
+@dataclass(slots=True)
+class Shared:
+    """What all partitions of a feed have in common at a worker."""
+
+    feed: Feed
+    commits: Commits
+    records_max: int
+    troubles: Troubles = field(default_factory=Troubles)
+    began_s: float = field(default_factory=time.monotonic)
+
+    def until_look_s(self) -> float:
+        """All partitions look at the same moment, so that they share one read and one commit."""
+        every_s = limits.LOOK_EVERY_S
+        left_s = every_s - (time.monotonic() - self.began_s) % every_s
+        return left_s if left_s > every_s / 100 else left_s + every_s  # a timer may end early
+
+
+class Reading:
+    def __init__(
+        self, shared: Shared, tenure: Tenure, slot: Slot, first: Checkpoint, revision: int
+    ) -> None:
+        self._feed = shared.feed
+        self._source = shared.feed.source
+        self._commits = shared.commits
+        self._troubles = shared.troubles
+        self._until_look_s = shared.until_look_s
+        self._tenure = tenure
+        self._slot = slot
+        self._slot_name = str(slot)
+        self._source_partition = slot.partition % self._source.partitions
+        self._notes = first  # the parts of the checkpoint that the window does not have
+        self._done_before = set(first.ahead)
+        self._failing: dict[int, str] = {}  # by the id of the message
+        self._looked_at: deque[str] = deque(maxlen=limits.STUCK_LOOKS)  # first undone records
+        self._claim = Claim(slot, revision, self._checkpoint)
+        self._window = Window(tenure, shared.records_max, self._changed, self._failed)
+        self._window.position = self._window.read_until = first.position
+        self._window.handled = first.handled
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    async def run(self) -> None:
+        """Return when somebody else has written the checkpoint; `close` has to follow."""
+        while not await self._commits.now(self._claim, limits.COMMIT_S_MAX):
+            if self._claim.lost.is_set():
+                return
+        self._spawn(self._keep_reading())
+        self._spawn(self._keep_looking())
+        await self._claim.lost.wait()
+
+    async def close(self) -> None:
+        """Stop reading, let handlers finish, commit."""
+        self._window.closed = True
+        try:
+            await tasks.end(self._tasks)
+            await self._window.close()
+            cut = self._tenure.assignment.cut
+            timeout_s = limits.CUT_COMMIT_S_MAX if cut else limits.COMMIT_S_MAX
+            await self._commits.now(self._claim, timeout_s)
+        finally:
+            self._claim.lost.set()
+
+    # -- the checkpoint
+
+    def _checkpoint(self) -> Checkpoint:
+        window = self._window
+        # Records that have overtaken others are worth their bytes only where a move is to repeat
+        # nothing; after a crash they run again.
+        ahead = [*window.done_ahead(), *sorted(self._done_before)] if window.closed else []
+        return replace(
+            self._notes,
+            position=window.position,
+            handled=window.handled if self._feed.positions else "",
+            ahead=tuple(ahead[: 2 * limits.WINDOW_RECORDS_MAX]),
+            error=self._notes.error or self._handler_error() or self._stuck_error(),
+        )
+
+    def _handler_error(self) -> str:
+        self._failing = {n: text for n, text in self._failing.items() if self._window.holds(n)}
+        return next(iter(self._failing.values()), "")
+
+    def _stuck_error(self) -> str:
+        """A handler that hangs, or gives its record back again and again, raises no error."""
+        first = self._window.first_undone
+        stuck = first and self._looked_at.count(first) == limits.STUCK_LOOKS
+        return f"the record at {first} is still not done" if stuck else ""
+
+    def _changed(self) -> None:
+        self._commits.soon(self._claim)
+
+    def _note(self, **parts: Any) -> None:
+        self._notes = replace(self._notes, **parts)
+        self._changed()
+
+    # -- reading
+
+    async def _keep_reading(self) -> None:
+        backoff = Backoff()
+        while not self._window.closed:
+            try:
+                await tasks.apart(self._read(backoff))
+            except (Exception, asyncio.CancelledError) as error:
+                if isinstance(error, asyncio.CancelledError) and tasks.is_cancelled():
+                    raise
+                self._note(error=described(error))
+                await self._troubles.pause(f"{self._slot} is not read", error, backoff)
+            else:
+                await asyncio.sleep(backoff.next_s())
+
+    async def _read(self, backoff: Backoff) -> None:
+        window = self._window
+        count = 0
+        items = self._source.read(self._source_partition, window.read_until)
+        async with contextlib.aclosing(items):
+            async for item in items:
+                if window.closed:
+                    return
+                has_room = self._take(item)
+                count += 1
+                if count == 1:
+                    backoff.reset()
+                    self._note(error="")
+                if not has_room:
+                    await window.wait_for_room()
+                elif not count % limits.WINDOW_RECORDS_MAX:  # passed over without ever waiting
+                    await asyncio.sleep(0)
+
+    def _take(self, item: Record | Progress | Gap) -> bool:
+        """Tell whether there is room for more."""
+        position = item.position
+        if type(position) is not str or len(position) > limits.POSITION_CHARS_MAX:
+            raise SourceError(f"a position is text of up to {limits.POSITION_CHARS_MAX} characters")
+        if position in self._done_before and not isinstance(item, Gap):
+            self._done_before.remove(position)
+            self._window.add_done(position)
+        elif isinstance(item, Record) and self._is_ours(item):
+            return self._window.add(self._message_of(item))
+        else:
+            if isinstance(item, Gap):
+                self._report(item)
+            self._window.pass_over(position)
+        return True
+
+    def _is_ours(self, record: Record) -> bool:
+        """Where the cluster has more partitions than the source, several share one of those."""
+        if not record.key:
+            return self._slot.partition == self._source_partition
+        hashed = self._source.hash_of(record.key)
+        if hashed % self._source.partitions != self._source_partition:
+            raise SourceError(
+                f"the record at {record.position} is in partition {self._source_partition}, but "
+                f"its key belongs to {hashed % self._source.partitions}: its publisher uses "
+                "another hash or another number of partitions"
+            )
+        return hashed % self._slot.partitions == self._slot.partition
+
+    def _message_of(self, record: Record) -> FeedMessage:
+        tenure = self._tenure
+        return FeedMessage(
+            tenure.partition,
+            tenure.epoch,
+            record.key,
+            record.payload,
+            record.headers,
+            id=next(tenure.runners.offer_ids),
+            _end=tenure.assignment.end,
+            feed=self._slot.feed,
+            slot=self._slot_name,
+            position=record.position,
+        )
+
+    def _report(self, gap: Gap) -> None:
+        if self._feed.on_gap == "stop":
+            raise SourceError(f"{gap.text}: `parti feeds set-position` lets it go on")
+        logger.error("feed %s: %s", self._slot, gap.text)
+        self._note(gaps=self._notes.gaps + 1)
+
+    # -- looking around
+
+    async def _keep_looking(self) -> None:
+        while not self._window.closed:
+            await asyncio.sleep(self._until_look_s())
+            self._looked_at.append(self._window.first_undone)
+            await self._commits.look_at(self._claim)
+            self._note(lag=await self._lag())
+
+    async def _lag(self) -> int | None:
+        undone = self._window.undone_count
+        try:
+            async with tasks.foreign_call():
+                asking = self._source.lag(self._source_partition, self._window.read_until)
+                unread = await tasks.apart(asking)
+        except Exception:  # noqa: BLE001 - whatever the broker's client raises; reading reports it
+            return None
+        sharing = self._slot.partitions // self._source.partitions
+        return None if unread is None else undone + -(-unread // sharing)
+
+    # -- records that failed
+
+    def _failed(self, message: FeedMessage, error: BaseException) -> None:
+        self._spawn(self._recover(message, error))
+
+    async def _recover(self, message: FeedMessage, error: BaseException) -> None:
+        if isinstance(error, GiveBack):
+            await asyncio.sleep(error.after)
+            self._window.offer(message)
+            return
+        self._note_failure(message, "fails", error)
+        if await self._settled(message, error):
+            self._window.finish(message)
+        else:
+            message.attempt += 1
+            self._window.offer(message)
+
+    async def _settled(self, message: FeedMessage, error: BaseException) -> bool:
+        """Whether a record needs no further attempt; asks until that is known."""
+        await failures.pause_after(message.attempt)
+        backoff = Backoff()
+        while True:
+            await self._tenure.leased()  # a former owner fails at the fence, with sound records
+            try:
+                async with tasks.foreign_call():
+                    return await self._took_effect(message) or await self._given_up(message, error)
+            except Exception as trouble:  # noqa: BLE001 - of the application or the broker's client
+                self._note_failure(message, "has failed and cannot be settled", trouble)
+                await self._troubles.pause(f"{self._slot} waits", trouble, backoff)
+
+    async def _took_effect(self, message: FeedMessage) -> bool:
+        """A transaction may have committed although its caller got an error."""
+        stored = await position_in_database(self._feed, self._tenure)
+        if not stored or stored != message.position:
+            return False
+        self._window.handled = stored
+        return True
+
+    async def _given_up(self, message: FeedMessage, error: BaseException) -> bool:
+        if self._feed.dead_letters is None or message.attempt < self._feed.attempts:
+            return False
+        await tasks.apart(failures.put_aside(self._feed, message, error))
+        self._note(dead_letters=self._notes.dead_letters + 1)
+        return True
+
+    def _note_failure(self, message: FeedMessage, what: str, error: BaseException) -> None:
+        self._failing[message.id] = f"the record at {message.position} {what}: {described(error)}"
+        self._changed()
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.get_running_loop().create_task(work, name="parti-feed")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(self._tenure.runners.crash.watch)

@@ -1,0 +1,36 @@
+"""What a feed does about errors: a line in the log now and then, and a pause."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+
+from parti._limits import ERROR_TEXT_CHARS_MAX
+from parti._serving.lanes import text_of
+from parti._transport.calls import Backoff
+from parti.feeds import _limits as limits
+from parti.feeds._source import SourceError
+
+logger = logging.getLogger("parti.feeds")
+
+
+def described(error: BaseException) -> str:
+    """In one line, which also fits into a header."""
+    text = " ".join(text_of(error).removeprefix("SourceError: ").split())
+    return text.removesuffix(":")[:ERROR_TEXT_CHARS_MAX]
+
+
+class Troubles:
+    """Of one feed: when a broker is away, all its partitions fail alike."""
+
+    def __init__(self) -> None:
+        self._log_after_s = 0.0
+
+    async def pause(self, what: str, error: BaseException, backoff: Backoff) -> None:
+        refused = isinstance(error, SourceError)
+        if time.monotonic() >= self._log_after_s:
+            self._log_after_s = time.monotonic() + limits.LOG_EVERY_S
+            level = logging.ERROR if refused else logging.WARNING
+            logger.log(level, "feed %s: %s", what, described(error))
+        await asyncio.sleep(limits.REFUSED_PAUSE_S if refused else backoff.next_s())

@@ -1,0 +1,203 @@
+"""Feeds as companions of a worker: sources are opened once, and read in every owned partition.
+
+A source that does not fit ends the worker, before it attaches if the broker answers. A broker that
+is away does not: direct messages are served, and its feeds begin when it is back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Callable, Iterable
+
+from parti._arguments import listed
+from parti._client import Client
+from parti._errors import Reason
+from parti._serving.assignments import Concurrency, Tenure
+from parti._transport.calls import Backoff
+from parti._values import Message
+from parti.feeds import _key_routing as meeting
+from parti.feeds import _limits as limits
+from parti.feeds import _tasks as tasks
+from parti.feeds._commits import Commits
+from parti.feeds._feed import Feed
+from parti.feeds._reading import Reading, Shared
+from parti.feeds._retries import Troubles, described
+from parti.feeds._source import Source, SourceError
+from parti.feeds._start import first_checkpoint, note_error
+from parti_common.formats.checkpoints import Slot
+
+logger = logging.getLogger("parti.feeds")
+
+
+class _Connection:
+    """Opens a source in a task of its own: no reader that is cancelled takes it along."""
+
+    def __init__(self, source: Source, on_open: Callable[[Source], None]) -> None:
+        self.tried = asyncio.Event()
+        self.trouble = ""  # why it is not open yet
+        self.opening = asyncio.get_running_loop().create_task(self._open(), name="parti-feed-open")
+        self._source = source
+        self._on_open = on_open
+        self._refusal = ""
+
+    def check(self, count: int) -> None:
+        """Raise what is known to be wrong with it, for a cluster of so many (0: not known)."""
+        if self._refusal:
+            raise SourceError(self._refusal)
+        if count and self.opening.done():
+            self._source.check(count)
+
+    async def close(self) -> None:
+        await tasks.end([self.opening])
+        await self._close_source()
+
+    async def _open(self) -> None:
+        backoff, troubles = Backoff(), Troubles()
+        while True:
+            try:
+                async with tasks.foreign_call():
+                    await tasks.apart(self._source.open())
+                self._on_open(self._source)
+            except SourceError as error:
+                self._refusal = described(error)
+            except Exception as error:  # noqa: BLE001 - whatever the broker's client raises
+                self.trouble = f"not connected: {described(error)}"
+                self.tried.set()
+                await self._close_source()
+                await troubles.pause(f"{self._source.name} is not connected", error, backoff)
+                continue
+            self.tried.set()
+            return
+
+    async def _close_source(self) -> None:
+        try:
+            async with tasks.foreign_call():
+                await self._source.close()
+        except Exception as error:  # noqa: BLE001 - as above
+            logger.warning("%s was not closed: %s", self._source.name, described(error))
+
+
+class Feeds:
+    """All feeds of a worker (`Companion`)."""
+
+    def __init__(
+        self, sources: Iterable[Source | Feed], concurrency: Concurrency, records_max: int
+    ) -> None:
+        given = listed(sources, (Source, Feed), "parti.feeds.Source or Feed")
+        self._feeds = [one if isinstance(one, Feed) else Feed(one) for one in given]
+        if len({feed.name for feed in self._feeds}) < len(self._feeds):
+            raise ValueError("two feeds have one name: give another with Feed(source, name=...)")
+        if concurrency != "partition" and any(feed.positions for feed in self._feeds):
+            raise ValueError('one position for a partition needs concurrency="partition"')
+        self._records_max = min(records_max, limits.WINDOW_RECORDS_MAX)
+        self._share = 0.0  # of all partitions: about one over the number of workers
+        self._open: list[tuple[Shared, _Connection]] = []
+        self._committing: asyncio.Task[None] | None = None
+        self._sharing_keys = [feed for feed in self._feeds if not feed.separate_keys]
+        self._first_open: Feed | None = None  # of those; the others have to hash like it
+
+    def check_key(self, message: Message, count: int) -> tuple[Reason, str] | None:
+        """Refuse a direct message that could run beside a record of its key (`KeyCheck`)."""
+        meeting.restore_key(message)
+        if not message.key or not self._sharing_keys:
+            return None
+        feed = self._first_open or self._sharing_keys[0]
+        return meeting.refusal(message, count, feed.name, feed.source.hash_of)
+
+    def _check_hash(self, source: Source) -> None:
+        for feed in self._sharing_keys:
+            if feed.source is not source:
+                continue
+            first = self._first_open = self._first_open or feed
+            if source is not first.source and not meeting.agree(
+                source.hash_of, first.source.hash_of
+            ):
+                raise SourceError(
+                    f"{first.name} and {feed.name} use different hashes, so one key could run in "
+                    "two places: use one hash, or Feed(source, separate_keys=True)"
+                )
+
+    @contextlib.asynccontextmanager
+    async def opened(self, client: Client) -> AsyncIterator[None]:
+        commits = Commits(client.kv, lambda: self._share)
+        connections: dict[int, _Connection] = {}
+        async with contextlib.AsyncExitStack() as stack:
+            for feed in self._feeds:
+                if (connection := connections.get(id(feed.source))) is None:
+                    connection = connections[id(feed.source)] = _Connection(
+                        feed.source, self._check_hash
+                    )
+                    stack.push_async_callback(connection.close)
+                self._open.append((Shared(feed, commits, self._records_max), connection))
+            count = await _partition_count(client)
+            for connection in connections.values():
+                await connection.tried.wait()
+                connection.check(count)
+            self._committing = asyncio.create_task(commits.run(), name="parti-feed-commits")
+            stack.push_async_callback(tasks.end, [self._committing])
+            yield
+
+    async def accompany(self, tenure: Tenure) -> None:
+        assert self._committing is not None
+        followers = [_Follower(shared, connection, tenure) for shared, connection in self._open]
+        running = [asyncio.create_task(one.run(), name="parti-feed") for one in followers]
+        self._share += 1 / tenure.lineage.partitions
+        try:
+            watched = [*running, self._committing]
+            ended, _ = await asyncio.wait(watched, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.gather(*ended)  # they end by errors only
+        finally:
+            self._share -= 1 / tenure.lineage.partitions
+            await tasks.end(running)
+            await asyncio.gather(*(one.reading.close() for one in followers if one.reading))
+
+
+class _Follower:
+    """Reads one feed in one partition, and anew whenever somebody else has set its position."""
+
+    def __init__(self, shared: Shared, connection: _Connection, tenure: Tenure) -> None:
+        self.reading: Reading | None = None
+        self._shared = shared
+        self._connection = connection
+        self._tenure = tenure
+        self._slot = Slot(shared.feed.name, tenure.lineage.partitions, tenure.partition)
+
+    async def run(self) -> None:
+        connection, kv = self._connection, self._shared.commits.kv
+        while not connection.opening.done():
+            await note_error(self._slot, self._tenure.epoch, kv, connection.trouble)
+            await asyncio.wait({connection.opening}, timeout=limits.LOOK_EVERY_S)
+        connection.check(self._slot.partitions)
+        while True:
+            self.reading = await self._begin()
+            await self.reading.run()
+            await self.reading.close()
+
+    async def _begin(self) -> Reading:
+        shared, slot, epoch = self._shared, self._slot, self._tenure.epoch
+        kv = shared.commits.kv
+        backoff = Backoff()
+        while True:
+            await self._tenure.leased()
+            try:
+                async with tasks.foreign_call():
+                    first, revision = await first_checkpoint(shared.feed, self._tenure, kv)
+            except Exception as error:  # noqa: BLE001 - also the application's and the broker's
+                await note_error(slot, epoch, kv, described(error))
+                await shared.troubles.pause(f"{slot} does not start", error, backoff)
+            else:
+                return Reading(shared, self._tenure, slot, first, revision)
+
+
+async def _partition_count(client: Client) -> int:
+    """0 if the sidecar does not say it in time: every partition checks again when it comes."""
+    with contextlib.suppress(TimeoutError):
+        async with (
+            asyncio.timeout(limits.CALL_S_MAX),
+            contextlib.aclosing(client.watch_table()) as changes,
+        ):
+            async for change in changes:
+                return change.partitions
+    return 0

@@ -1,0 +1,41 @@
+"""What sources share in reading their settings."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Iterable
+from urllib.parse import urlsplit
+
+from parti._arguments import kind_of, listed
+from parti_common.text.user_input import bare
+
+
+def servers_of(given: object, variable: str, default: str) -> list[str]:
+    """From a list or from text; without any, from the environment."""
+    given = given or os.environ.get(variable, "")
+    if isinstance(given, bytes) or not isinstance(given, Iterable):
+        raise TypeError(f"the servers must be str or a list of str, not {kind_of(given)}")
+    if isinstance(given, str):
+        separators = "," if "@" in given else r"[,;\s]"  # a password may hold the others
+        given = re.split(separators, bare(given))
+    parts = listed(given, str, "servers as str")
+    return [server for part in parts if (server := bare(part))] or [default]
+
+
+def quoted_name(name: str) -> str:
+    """Quote a wrong name for an error, unless it is a server's URL, which may hold a password."""
+    return "a URL" if "://" in name or "@" in name.partition(":")[2] else repr(name)
+
+
+def checked_url(url: str, broker: str) -> str:
+    """Refuse a URL whose password a client would take for host or port, and quote in errors."""
+    with contextlib.suppress(ValueError):
+        parts = urlsplit(url)
+        if parts.port != 0 and (parts.scheme == "unix" or "@" not in parts.path + parts.fragment):
+            return url
+    raise ValueError(
+        f"the URL of {broker} cannot be read: check its port, and give a password that has any of "
+        "/ ? # , [ ] as the option password="
+    )

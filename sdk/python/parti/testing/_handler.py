@@ -1,0 +1,41 @@
+"""Calling a handler as the worker would, without any of the rest."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+from parti._arguments import as_bytes, check_function, header_bytes, seconds
+from parti._serving.handler import Handler, async_handler, payload_of
+from parti._values import Message, boottime_ms
+
+
+async def run_handler(
+    handler: Handler,
+    payload: bytes | str = b"",
+    *,
+    key: bytes | str = b"",
+    partition: int = 0,
+    epoch: int = 1,
+    headers: Mapping[str, str] | None = None,
+    timeout: float | timedelta | None = None,  # noqa: ASYNC109 - told to the handler, not waited for
+) -> bytes:
+    """Call a handler with one message and return its reply as the sender would get it.
+
+    As in a worker, plain functions run in a thread.
+    """
+    check_function(handler, "handler")
+    header_bytes(headers or {})  # what cannot be sent is refused here as well
+    timeout_s = math.inf if timeout is None else seconds(timeout)
+    message = Message(
+        partition=partition,
+        epoch=epoch,
+        key=as_bytes(key, "key"),
+        payload=as_bytes(payload, "payload"),
+        headers=dict(headers or {}),
+        deadline_ms=0 if timeout_s == math.inf else boottime_ms() + int(timeout_s * 1000),
+    )
+    with ThreadPoolExecutor(1) as threads:
+        return payload_of(await async_handler(handler, threads, lambda _: True)(message))

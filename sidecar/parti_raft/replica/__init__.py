@@ -1,0 +1,1 @@
+"""A Raft replica: the node combined with its log, snapshots and state machine."""

@@ -1,0 +1,1 @@
+"""The behaviour of leader, candidate and follower."""

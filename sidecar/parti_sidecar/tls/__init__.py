@@ -1,0 +1,1 @@
+"""TLS termination for the network ports, with certificate reloading."""

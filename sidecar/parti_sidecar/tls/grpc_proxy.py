@@ -1,0 +1,146 @@
+"""A gRPC server behind a front door: it hears plain HTTP/2, and knows who makes each call.
+
+Each connection goes on to the server through a unix socket in a folder that only this process
+reads. Its own end of that socket has a name that nobody had before, and gRPC tells that name with
+each call: so a call leads to the caller that the front door has met.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import os
+import socket
+from pathlib import Path
+from typing import Final, cast
+
+import grpc.aio
+
+from parti_common.net.credentials import Caller
+from parti_common.streams.sockets import UNWRITTEN_BYTES_HIGH, UNWRITTEN_BYTES_LOW
+
+LINGER_S: Final = 10.0  # what was written before the end may take so long to arrive
+
+_NAMED: Final = "unix-abstract:"  # how gRPC tells the name of an end
+_STRANGER: Final = Caller("", None)
+
+
+class GrpcDoor:
+    """Belongs to one server; `path` is where that has to listen. `callers`: by connection."""
+
+    def __init__(self, directory: Path, name: str, callers: dict[str, Caller]) -> None:
+        directory.mkdir(mode=0o700, exist_ok=True)
+        # The path of a socket has 107 bytes at most; this one is short wherever the folder is.
+        self._directory = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+        self.path = f"/proc/self/fd/{self._directory}/{name}"
+        Path(self.path).unlink(missing_ok=True)  # of a process that was killed
+        self._callers = callers
+        self._numbers = itertools.count(1)
+
+    def close(self) -> None:
+        """After the server has ended."""
+        os.close(self._directory)
+
+    def admit(self, caller: Caller) -> asyncio.Protocol:
+        """Carry a connection to the server."""
+        name = f"parti/{os.getpid()}/{id(self):x}/{next(self._numbers)}"
+        self._callers[name] = caller
+        return _Outside(self.path, name, self._callers)
+
+
+def caller_of_call(callers: dict[str, Caller], context: grpc.aio.ServicerContext) -> Caller:
+    """Tell who makes a call; whoever found the socket itself has no role."""
+    return callers.get(str(context.peer()).removeprefix(_NAMED), _STRANGER)
+
+
+class _End(asyncio.Protocol):
+    """One of two connections of which each gets what the other receives."""
+
+    def __init__(self) -> None:
+        self.transport: asyncio.Transport | None = None
+        self.other: _End | None = None
+        self._early: list[bytes] = []  # until the other one is there
+        self._late: asyncio.TimerHandle | None = None
+
+    def join(self, other: _End) -> None:
+        """From now on the other one gets what comes here."""
+        self.other = other
+        for data in self._early:
+            self.data_received(data)
+        self._early.clear()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        transport = cast("asyncio.Transport", transport)  # uvloop's for TLS has no such class
+        self.transport = transport
+        transport.set_write_buffer_limits(high=UNWRITTEN_BYTES_HIGH, low=UNWRITTEN_BYTES_LOW)
+
+    def data_received(self, data: bytes) -> None:
+        if self.other is None:
+            self._early.append(data)  # uvloop reads once before a pause counts
+            return
+        assert self.other.transport is not None
+        self.other.transport.write(data)
+
+    def pause_writing(self) -> None:
+        if self.other is not None and self.other.transport is not None:
+            self.other.transport.pause_reading()
+
+    def resume_writing(self) -> None:
+        if self.other is not None and self.other.transport is not None:
+            self.other.transport.resume_reading()
+
+    def connection_lost(self, _error: Exception | None) -> None:
+        if self._late is not None:
+            self._late.cancel()
+        if self.other is not None:
+            self.other.leave()
+
+    def leave(self) -> None:
+        """End when what was written has arrived, and soon in any case."""
+        if self.transport is not None and not self.transport.is_closing():
+            self.transport.close()
+            loop = asyncio.get_running_loop()
+            self._late = loop.call_later(LINGER_S, self.transport.abort)
+
+
+class _Outside(_End):
+    """The caller's connection; the one to the server is made when it is there."""
+
+    def __init__(self, path: str, name: str, callers: dict[str, Caller]) -> None:
+        super().__init__()
+        self._path = path
+        self._name = name
+        self._callers = callers
+        self._connecting: asyncio.Task[None] | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self._connecting = asyncio.get_running_loop().create_task(self._connect())
+
+    def connection_lost(self, error: Exception | None) -> None:
+        if self._connecting is not None:
+            self._connecting.cancel()
+        self._callers.pop(self._name, None)
+        super().connection_lost(error)
+
+    async def _connect(self) -> None:
+        loop = asyncio.get_running_loop()
+        inner = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        inside = _End()
+        inside.join(self)  # the server speaks first
+        assert self.transport is not None
+        self.transport.pause_reading()
+        try:
+            inner.setblocking(False)
+            inner.bind(f"\0{self._name}")
+            await loop.sock_connect(inner, self._path)
+            await loop.create_unix_connection(lambda: inside, sock=inner)
+        except BaseException as error:
+            inner.close()
+            self.transport.abort()
+            if isinstance(error, OSError):  # the server ends
+                return
+            raise
+        self.join(inside)
+        self._connecting = None
+        self.transport.resume_reading()

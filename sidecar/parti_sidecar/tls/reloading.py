@@ -1,0 +1,133 @@
+"""How this process shows who it is and asks the same of others, read anew while it runs.
+
+`tls_dir` holds the files of `net.credentials`, and `mode` if a running cluster is on its
+way to encryption or back. In every mode members of the neighbouring ones reach each other:
+
+| mode | takes | dials |
+|---|---|---|
+| accept | TLS and plain | plain |
+| prefer | TLS and plain | TLS |
+| require, and without the file | TLS | TLS |
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from enum import StrEnum
+from pathlib import Path
+from typing import Final
+
+from parti_common.logs import event
+from parti_common.net.credentials import Credentials, CredentialsError, load_credentials
+
+MODE_FILE: Final = "mode"
+LOOK_EVERY_S: Final = 2.0
+
+_log = logging.getLogger(__name__)
+
+
+class TlsMode(StrEnum):
+    """See the module's docstring."""
+
+    ACCEPT = "accept"
+    PREFER = "prefer"
+    REQUIRE = "require"
+
+
+class Tls:
+    """The present state of the folder. What does not load is left, logged and counted."""
+
+    def __init__(self, directory: Path) -> None:
+        """Raises CredentialsError."""
+        self.directory = directory
+        self.credentials = load_credentials(directory)
+        self.mode = _mode(directory)
+        self.reloads = 0
+        self.reloads_failed = 0
+        self.watchers: list[Callable[[], None]] = []  # called after each change
+        self._seen = _signs(directory)
+        self._complaint = ""
+        self._told_of: Credentials | None = None  # that they have run out
+
+    @property
+    def complaint(self) -> str:
+        """Why the files that lie there now do not serve; empty if they do."""
+        return self._complaint
+
+    @property
+    def takes_plain(self) -> bool:
+        """Whether callers who do not say who they are get in."""
+        return self.mode is not TlsMode.REQUIRE
+
+    @property
+    def dials(self) -> Credentials | None:
+        """What to show to other members; None: dial plain."""
+        return None if self.mode is TlsMode.ACCEPT else self.credentials
+
+    async def run(self) -> None:
+        """Look after the folder for ever; a task for the supervisor."""
+        while True:
+            await asyncio.sleep(LOOK_EVERY_S)
+            self.look()
+
+    def look(self) -> None:
+        """Take what is new in the folder."""
+        self._tell_of_end()
+        signs = _signs(self.directory)
+        if signs == self._seen:
+            return
+        try:
+            credentials, mode = load_credentials(self.directory), _mode(self.directory)
+        except CredentialsError as error:  # perhaps half written: looked at again
+            if str(error) != self._complaint:
+                self._complaint = str(error)
+                self.reloads_failed += 1
+                event(
+                    _log,
+                    "new TLS files cannot serve, the old ones stay",
+                    level=logging.ERROR,
+                    why=str(error),
+                )
+            return
+        self._seen, self._complaint = signs, ""
+        self.credentials, self.mode = credentials, mode
+        self.reloads += 1
+        days = round((credentials.expires_unix_s - time.time()) / 86_400)
+        event(_log, "TLS files read anew", mode=mode.value, days_left=days)
+        for tell in list(self.watchers):
+            tell()
+
+    def _tell_of_end(self) -> None:
+        if time.time() > self.credentials.expires_unix_s and self._told_of is not self.credentials:
+            self._told_of = self.credentials
+            text = "the certificate of this member has run out: others refuse new connections"
+            event(_log, text, level=logging.ERROR, directory=str(self.directory))
+
+
+def _mode(directory: Path) -> TlsMode:
+    try:
+        text = (directory / MODE_FILE).read_text("utf-8-sig").strip().lower()
+    except FileNotFoundError:
+        return TlsMode.REQUIRE
+    except (OSError, UnicodeDecodeError) as error:
+        raise CredentialsError(f"{directory / MODE_FILE}: {error}") from error
+    try:
+        return TlsMode(text or TlsMode.REQUIRE)
+    except ValueError:
+        known = ", ".join(TlsMode)
+        raise CredentialsError(f"{directory / MODE_FILE}: {text!r} is none of {known}") from None
+
+
+def _signs(directory: Path) -> tuple[tuple[str, int, int, int], ...]:
+    """What tells that a file is another one; Kubernetes replaces them all by one link."""
+    found = []
+    for path in sorted(directory.iterdir()) if directory.is_dir() else ():
+        try:
+            status = path.stat()
+        except OSError:  # it is being replaced
+            continue
+        found.append((path.name, status.st_ino, status.st_size, status.st_mtime_ns))
+    return tuple(found)

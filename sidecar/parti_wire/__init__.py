@@ -1,1 +1,0 @@
-"""What members, a sidecar and its applications have in common: streams of frames, addresses."""

@@ -1,0 +1,69 @@
+"""What docs/protocol.md promises to clients in other languages."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+
+import pytest
+
+import parti
+from parti._errors import error_from_detail
+from parti._transport.calls import CHANNEL_OPTIONS
+from parti_common.net import grpc_transport
+from parti_proto import errors_pb2
+from parti_shard.errors import Executed, Failure, Reason
+from parti_shard.limits import RouterLimits
+from parti_sidecar.app_api.worker_service import CREDITS_MAX, NAME_CHARACTERS_MAX
+from parti_sidecar.rpc.status import detail_of, failure_from
+from tests.bench.batching import echoing, send
+from tests.manual.pages import command_lines, fenced
+from tests.support import go_client
+
+PAGE = (go_client.ROOT / "docs" / "protocol.md").read_text()
+UNITS = {"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "s": 1_000}
+
+
+def test_the_limits_are_those_of_the_code() -> None:
+    section = PAGE.partition("## Limits")[2].partition("\n## ")[0]
+    cells = "|".join(row.split("|")[2] for row in section.splitlines() if row.startswith("|"))
+    found = re.findall(r"(\d+) (KiB|MiB|s|)", cells.replace(",", ""))
+    limits = RouterLimits()
+    assert [int(number) * UNITS[unit] for number, unit in found] == [
+        *(limits.key_bytes_max, limits.headers_bytes_max),
+        grpc_transport.FROM_APPLICATIONS_BYTES_MAX,
+        *(limits.default_timeout_ms, limits.timeout_ms_max),
+        *(limits.client_in_flight_max, limits.client_in_flight_bytes_max),
+        *(limits.answers_unread_max, limits.answers_unread_bytes_max),
+        *(CREDITS_MAX, NAME_CHARACTERS_MAX, grpc_transport.CONCURRENT_STREAMS_MAX),
+        grpc_transport.KEEPALIVE_ACCEPTED_MS,
+    ]
+
+
+def test_options_and_commands_are_those_in_use() -> None:
+    shown = {(name, int(value)) for name, value in re.findall(r"`(grpc\.\w+)` \| (\d+)", PAGE)}
+    assert shown
+    assert shown <= set(CHANNEL_OPTIONS)
+    protos = os.path.relpath(go_client.ROOT / "proto", go_client.EXAMPLE)
+    assert command_lines(*fenced(PAGE)[0]) == [
+        ["cd", str(go_client.EXAMPLE.relative_to(go_client.ROOT))],
+        list(go_client.INSTALL),
+        ["protoc", f"-I{protos}", *go_client.OPTIONS, *go_client.PROTOS],
+        ["go", "run", "."],  # the test below runs the program built from this folder
+    ]
+
+
+def test_a_missing_detail_never_reads_as_not_executed() -> None:
+    missing = errors_pb2.ItemError().detail
+    assert failure_from(missing).executed is Executed.UNKNOWN
+    assert isinstance(error_from_detail(missing), parti.UnknownOutcome)
+    safe = [one for one in Executed if detail_of(Failure(Reason.DRAINING, one)).not_executed]
+    assert safe == [Executed.NO]
+
+
+@pytest.mark.process
+def test_the_client_in_go_gets_replies_from_a_real_sidecar(tmp_path: Path) -> None:
+    with echoing(tmp_path, 1) as address:
+        sent = send(address, "-for=100ms", "-callers=64")
+    assert re.match(r"[1-9]\d* messages a second", sent.stdout), sent.stderr

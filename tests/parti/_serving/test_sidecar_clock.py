@@ -1,0 +1,75 @@
+"""Worker and sidecar with different boot clocks: leases end at the right moment all the same."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from parti import Client, Worker
+from parti._serving.sidecar_clock import LOOKS, SidecarClock
+from parti.testing import FakeSidecar, _fake
+from tests.parti.stories import echo
+
+HOUR_MS = 3_600_000
+WAY_MS = 3  # of a frame from the sidecar to the worker
+Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
+
+
+@pytest.mark.parametrize("ahead_ms", [HOUR_MS, 1_000, -1_000, -HOUR_MS])
+def test_a_lease_is_never_over_later_than_the_sidecar_says(
+    caplog: pytest.LogCaptureFixture, ahead_ms: int
+) -> None:
+    clock, now_ms = SidecarClock(), 10 * HOUR_MS  # of the sidecar
+    clock.welcomed(now_ms, now_ms + WAY_MS + ahead_ms, 0.010)
+    for _ in range(2 * LOOKS):
+        now_ms += 400
+        ends_ms = clock.here(now_ms + 2_000, now_ms, now_ms + WAY_MS + ahead_ms) - ahead_ms
+        assert now_ms + 2_000 - 15 <= ends_ms <= now_ms + 2_000 + WAY_MS
+    assert "different boot clocks" in caplog.text
+
+
+def test_a_clock_that_drifts_is_followed() -> None:
+    clock, now_ms = SidecarClock(), HOUR_MS
+    clock.welcomed(now_ms, now_ms + 5_000, 0.010)
+    for step in range(10_000):
+        now_ms += 400
+        ahead_ms = 5_000 - step  # 0.25 %
+        ends_ms = clock.here(now_ms + 2_000, now_ms, now_ms + WAY_MS + ahead_ms) - ahead_ms
+    assert now_ms + 2_000 - 100 <= ends_ms <= now_ms + 2_000 + WAY_MS
+
+
+@pytest.mark.parametrize("took_s", [0.001, 30.0])
+def test_the_same_clock_is_taken_as_it_is(took_s: float) -> None:
+    clock = SidecarClock()
+    clock.welcomed(HOUR_MS, HOUR_MS + int(took_s * 1_000), took_s)
+    assert clock.here(HOUR_MS + 2_000, HOUR_MS + 50, HOUR_MS + 90) == HOUR_MS + 2_000
+
+
+def test_an_old_sidecar_says_nothing_of_its_clock() -> None:
+    clock = SidecarClock()
+    clock.welcomed(0, HOUR_MS, 0.010)
+    assert clock.here(7_000, 0, HOUR_MS) == 7_000
+
+
+@pytest.mark.parametrize("ahead_ms", [HOUR_MS, -HOUR_MS])
+async def test_messages_run_as_long_as_the_lease_on_whatever_clock(
+    monkeypatch: pytest.MonkeyPatch, eventually: Eventually, ahead_ms: int
+) -> None:
+    ours = _fake.boottime_ms
+    monkeypatch.setattr(_fake, "boottime_ms", lambda: ours() + ahead_ms + 100 * HOUR_MS)
+    async with (
+        FakeSidecar(partitions=1) as sidecar,
+        Worker(echo, sidecar.address),
+        Client(sidecar.address) as client,
+    ):
+        sidecar.set_lease(60_000)
+        assert (await client.send(partition=0, payload="a", timeout=5)).payload == b"a"
+        sidecar.set_lease(-1)
+        waiting = asyncio.create_task(client.send(partition=0, payload="b"))
+        await eventually(lambda: sidecar.running_count == 1)
+        await asyncio.sleep(0.1)
+        assert not waiting.done(), "the lease is over"
+        sidecar.set_lease(60_000)
+        assert (await waiting).payload == b"b"

@@ -1,0 +1,259 @@
+"""Requests and watches reach the API server in the same way, the one that `kubectl` takes."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import socket
+import ssl
+import sys
+import time
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import kopf
+import pytest
+import yaml
+from aiohttp import web
+from kopf._cogs.clients.auth import APIContext
+
+from parti_operator.kube import credentials as access
+from parti_operator.kube.api import POD
+from parti_operator.kube.cache import Cache
+from parti_operator.kube.client import connect
+from parti_operator.kube.credentials import KubeConfigError, connection_of, load_access, proxy_for
+from parti_operator.kube.watches import Watches
+from parti_operator.pki.certificates import issue, make_authority, now_utc
+
+PROXY = "http://localhost:3128"
+
+
+@pytest.mark.parametrize(
+    ("host", "excepted", "goes_by_proxy"),
+    [
+        ("10.96.0.1:443", "", True),
+        ("10.96.0.1:443", "10.96.0.0/12", False),
+        ("10.96.0.1:443", "localhost, 10.96.0.0/12 ,.svc", False),
+        ("10.96.0.1:443", "192.168.0.0/16", True),
+        ("10.96.0.1:443", "10.96.0.1", False),
+        ("10.96.0.1:443", "10.96.0.1:6443", True),
+        ("[fd00::1]:443", "fd00::/8", False),
+        ("[fd00::1]:443", "[fd00::1]:443", False),
+        ("api.shop.example", "shop.example", False),
+        ("api.shop.example", ".shop.example", False),
+        ("api.shop.example", "*.SHOP.example", False),
+        ("workshop.example", "shop.example", True),
+        ("api.shop.example", "10.0.0.0/nonsense,", True),
+        ("api.shop.example", "*", False),
+        ("127.0.0.1:6443", "", False),
+        ("localhost:6443", "", False),
+    ],
+)
+def test_proxies_and_their_exceptions(host: str, excepted: str, *, goes_by_proxy: bool) -> None:
+    url = f"https://{host}"
+    for names in (("HTTPS_PROXY", "NO_PROXY"), ("https_proxy", "no_proxy")):
+        environ = dict(zip(names, (PROXY, excepted), strict=True))
+        assert proxy_for(url, environ) == (PROXY if goes_by_proxy else None)
+    assert proxy_for(url, {"HTTP_PROXY": PROXY}) is None, "that is for http://"
+
+
+def test_a_proxy_may_be_named_without_its_scheme() -> None:
+    assert proxy_for("https://a", {"HTTPS_PROXY": "localhost:3128"}) == PROXY
+
+
+@pytest.fixture
+async def server() -> AsyncIterator[tuple[str, list[str]]]:
+    """An API server that notes the `Authorization` of each request."""
+    heard: list[str] = []
+
+    async def handle(request: web.Request) -> web.Response:
+        heard.append(request.headers.get("Authorization", ""))
+        return web.json_response({"metadata": {}})
+
+    app = web.Application()
+    app.router.add_route("*", "/{tail:.*}", handle)
+    runner = web.AppRunner(app, shutdown_timeout=0.1)
+    await runner.setup()
+    await web.TCPSite(runner, "127.0.0.1", 0).start()
+    yield f"http://127.0.0.1:{runner.addresses[0][1]}", heard
+    await runner.cleanup()
+
+
+def kubeconfig(folder: Path, server: str, user: dict[str, Any], **cluster: str) -> dict[str, str]:
+    path = folder / "kubeconfig"
+    config = {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "current-context": "test",
+        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+        "clusters": [{"name": "test", "cluster": {"server": server, **cluster}}],
+        "users": [{"name": "test", "user": user}],
+    }
+    path.write_text(yaml.safe_dump(config))
+    return {"KUBECONFIG": str(path)}
+
+
+def user_of(kind: str, folder: Path) -> dict[str, Any]:
+    if kind == "token":
+        return {"token": "secret"}
+    if kind == "tokenFile":
+        (folder / "token").write_text("secret\n")
+        return {"tokenFile": str(folder / "token")}
+    version = "client.authentication.k8s.io/v1"
+    told = {"apiVersion": version, "kind": "ExecCredential", "status": {"token": "secret"}}
+    program = f"print({json.dumps(told)!r})"
+    return {
+        "exec": {
+            "apiVersion": version,
+            "command": sys.executable,
+            "args": ["-c", program],
+            "interactiveMode": "Never",
+        }
+    }
+
+
+async def test_an_excepted_server_is_not_asked_through_the_proxy(
+    tmp_path: Path, server: tuple[str, list[str]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The libraries read these variables too, and know no networks in NO_PROXY."""
+    url, heard = server
+    with socket.socket() as proxy:
+        proxy.bind(("127.0.0.1", 0))  # it does not listen, so it refuses every request
+        monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{proxy.getsockname()[1]}")
+        monkeypatch.setenv("no_proxy", "127.0.0.0/8")
+        environ = os.environ | kubeconfig(tmp_path, url, user_of("token", tmp_path))
+        kube = await connect(lambda *_: None, environ)
+        try:
+            await kube.get(POD, "shop", "orders-0")
+        finally:
+            await kube.close()
+    assert heard == ["Bearer secret"]
+
+
+@pytest.mark.parametrize("kind", ["token", "tokenFile", "exec"])
+async def test_requests_and_watches_carry_the_same_token(
+    kind: str, tmp_path: Path, server: tuple[str, list[str]]
+) -> None:
+    url, heard = server
+    environ = kubeconfig(tmp_path, url, user_of(kind, tmp_path))
+    kube = await connect(lambda *_: None, environ)
+    await kube.get(POD, "shop", "orders-0")
+    await kube.close()
+    assert heard == ["Bearer secret"]
+    watches = Watches(
+        Cache(lambda _: None), kinds=(), namespaces=(), heard=lambda _: None, environ=environ
+    )
+    login = await watches._login()
+    assert isinstance(login, kopf.ConnectionInfo)
+    assert (login.server, login.as_http_headers()) == (url, {"Authorization": "Bearer secret"})
+    assert (login.proxy_url, login.trust_env) == (None, False)
+
+
+async def test_a_token_that_was_renewed_is_used(
+    tmp_path: Path, server: tuple[str, list[str]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, heard = server
+    kube = await connect(lambda *_: None, kubeconfig(tmp_path, url, user_of("tokenFile", tmp_path)))
+    monkeypatch.setattr(access, "TOKEN_AGE_S_MAX", 0)
+    (tmp_path / "token").write_text("newer\r\n")
+    await kube.get(POD, "shop", "orders-0")
+    await kube.close()
+    assert heard == ["Bearer newer"]
+
+
+@pytest.mark.parametrize(("host", "shown"), [("10.96.0.1", "10.96.0.1"), ("fd00::1", "[fd00::1]")])
+async def test_in_a_pod_the_api_server_is_found_without_dns(
+    host: str, shown: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("SERVICE_TOKEN_FILENAME", "SERVICE_CERT_FILENAME"):
+        path = tmp_path / name
+        path.write_text("t\n")
+        monkeypatch.setattr(access, name, str(path))
+    environ = {
+        "KUBERNETES_SERVICE_HOST": host,
+        "KUBERNETES_SERVICE_PORT": "443",
+        "HTTPS_PROXY": PROXY,
+        "NO_PROXY": "10.0.0.0/8,fd00::/8",
+    }
+    found = connection_of(await load_access(environ))
+    assert (found["server"], found["token"], found["proxy_url"]) == (
+        f"https://{shown}:443",
+        "t",
+        None,
+    )
+
+
+async def test_of_several_kubeconfigs_the_first_context_counts(tmp_path: Path) -> None:
+    paths = []
+    for port, name in enumerate(("none", "first", "second"), start=1):
+        kubeconfig(tmp_path, f"http://127.0.0.1:{port}", {"token": name})
+        text = (tmp_path / "kubeconfig").read_text().replace("test", name)
+        (tmp_path / name).write_text(text.replace("current-context: none", 'current-context: ""'))
+        paths.append(str(tmp_path / name))
+    found = connection_of(await load_access({"KUBECONFIG": os.pathsep.join(paths)}))
+    assert (found["server"], found["token"]) == ("http://127.0.0.1:2", "first")
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [(b"", "empty"), (b"token: [secret", "not YAML"), ("a: b".encode("utf-16"), "UTF-8")],
+)
+async def test_an_unreadable_kubeconfig_is_refused_with_the_cause(
+    tmp_path: Path, content: bytes, cause: str
+) -> None:
+    (tmp_path / "config").write_bytes(content)
+    with pytest.raises(KubeConfigError, match=cause):
+        await load_access({"KUBECONFIG": str(tmp_path / "config")})
+
+
+@pytest.mark.parametrize("place", ["config", "work"])
+async def test_a_relative_command_is_found_beside_its_kubeconfig_or_else_here(
+    place: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("config", "work"):
+        (tmp_path / name).mkdir()
+    monkeypatch.chdir(tmp_path / "work")
+    user = user_of("exec", tmp_path)
+    user["exec"]["command"] = "./login"
+    (tmp_path / place / "login").write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} "$@"\n')
+    (tmp_path / place / "login").chmod(0o755)
+    environ = kubeconfig(tmp_path / "config", "http://127.0.0.1:1", user)
+    assert connection_of(await load_access(environ))["token"] == "secret"
+
+
+@pytest.fixture
+async def named_server(tmp_path: Path) -> AsyncIterator[str]:
+    """A server on loopback whose certificate is for `api.example` alone, signed by `ca.crt`."""
+    now = now_utc(time.time())
+    authority = make_authority("test", now)
+    pair = issue(authority, now, dns=["api.example"])
+    (tmp_path / "ca.crt").write_bytes(authority.certificate)
+    (tmp_path / "server.pem").write_bytes(pair.certificate + pair.key)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "server.pem")
+    runner = web.AppRunner(web.Application(), shutdown_timeout=0.1)
+    await runner.setup()
+    await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=context).start()
+    yield f"https://127.0.0.1:{runner.addresses[0][1]}"
+    await runner.cleanup()
+
+
+async def test_watches_check_the_certificate_for_the_tls_server_name(
+    tmp_path: Path, named_server: str
+) -> None:
+    async def ask(name: str) -> int:
+        cluster = {"certificate-authority": "ca.crt", "tls-server-name": name}
+        environ = kubeconfig(tmp_path, named_server, {"token": "secret"}, **cluster)
+        watches = Watches(
+            Cache(lambda _: None), kinds=(), namespaces=(), heard=lambda _: None, environ=environ
+        )
+        session = APIContext(await watches._login()).session
+        async with session, session.get(named_server) as answer:
+            return answer.status
+
+    with pytest.raises(aiohttp.ClientConnectorCertificateError, match=r"other\.example"):
+        await ask("other.example")
+    assert await ask("api.example") == 404

@@ -1,0 +1,131 @@
+"""Health by the operator's own work, and the three pages."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import aiohttp
+import pytest
+
+from parti_operator.metrics import Metrics
+from parti_operator.process.health import PASS_MS_MAX, HealthServer, Vitals, illnesses, obstacles
+from parti_operator.reconcile.reconciler import PASS_TIMEOUT_MS
+from tests.parti_operator.test_encryption import begun
+from tests.parti_operator.tls_world import TlsRig
+
+_WELL = Vitals(
+    longest_pass_ms=0, since_resync_ms=0, resync_ms=600_000, dead_watches=0, cache_filled=True
+)
+
+
+def test_a_stuck_pass_is_an_illness_only_after_its_own_deadline() -> None:
+    assert illnesses(_WELL) == []
+    assert illnesses(replace(_WELL, longest_pass_ms=PASS_TIMEOUT_MS)) == []
+    [ill] = illnesses(replace(_WELL, longest_pass_ms=PASS_MS_MAX + 1))
+    assert "pass" in ill
+
+
+def test_missed_comparisons_are_an_illness() -> None:
+    assert illnesses(replace(_WELL, since_resync_ms=1_700_000)) == []
+    [ill] = illnesses(replace(_WELL, since_resync_ms=1_900_000))
+    assert "compared" in ill
+
+
+def test_a_watch_that_ended_is_an_illness() -> None:
+    [ill] = illnesses(replace(_WELL, dead_watches=2))
+    assert ill == "2 watches have ended"
+
+
+def test_clusters_of_another_operator_are_listed_up_to_a_number() -> None:
+    left = tuple(f"shop/c{number}" for number in range(9))
+    [text] = obstacles(replace(_WELL, left_to_others=left))
+    assert text == (
+        "another operator works on 9 clusters: shop/c0, shop/c1, shop/c2, shop/c3, shop/c4, ..."
+    )
+
+
+async def _ask(port: int, path: str, host: str = "127.0.0.1") -> tuple[int, str]:
+    async with (
+        aiohttp.ClientSession() as session,
+        session.get(f"http://{host}:{port}{path}") as answer,
+    ):
+        return answer.status, await answer.text()
+
+
+@pytest.mark.parametrize(
+    ("vitals", "health", "readiness"),
+    [
+        (_WELL, 200, 200),
+        (replace(_WELL, cache_filled=False), 200, 503),
+        (replace(_WELL, dead_watches=1), 503, 200),
+        (replace(_WELL, left_to_others=("shop/orders",)), 200, 503),
+    ],
+)
+async def test_the_pages(vitals: Vitals, health: int, readiness: int) -> None:
+    metrics = Metrics()
+    metrics.count_request("get", "pods", 200)
+    metrics.heard("pods")
+    server = HealthServer(lambda: vitals, metrics.text)
+    port = await server.start("127.0.0.1", 0)
+    try:
+        assert (await _ask(port, "/healthz"))[0] == health
+        assert (await _ask(port, "/readyz"))[0] == readiness
+        status, text = await _ask(port, "/metrics")
+        assert status == 200
+        sample = 'parti_operator_api_requests_total{resource="pods",status="200",verb="get"} 1.0'
+        assert sample in text
+        assert 'parti_operator_watch_last_event_timestamp_seconds{resource="pods"}' in text
+    finally:
+        await server.stop()
+
+
+@pytest.mark.parametrize("every", ["0.0.0.0", "::"])
+async def test_a_pod_of_either_family_is_probed(every: str) -> None:
+    server = HealthServer(lambda: _WELL, Metrics().text)
+    port = await server.start(every, 0)
+    try:
+        for host in ("127.0.0.1", "[::1]"):
+            assert (await _ask(port, "/healthz", host))[0] == 200
+    finally:
+        await server.stop()
+
+
+async def test_a_taken_port_is_an_error() -> None:
+    first = HealthServer(lambda: _WELL, Metrics().text)
+    port = await first.start("127.0.0.1", 0)
+    second = HealthServer(lambda: _WELL, Metrics().text)
+    try:
+        with pytest.raises(OSError, match="Address already in use"):
+            await second.start("127.0.0.1", port)
+    finally:
+        await second.stop()
+        await first.stop()
+
+
+def test_failures_of_the_operator_are_counted_from_zero() -> None:
+    """An increase from nothing to one is none for Prometheus."""
+    text = Metrics().text().decode()
+    assert 'parti_operator_actions_total{action="EvictPod",outcome="failed"} 0.0' in text
+    assert 'parti_operator_reconciles_total{outcome="failed"} 0.0' in text
+    assert 'parti_operator_missed_changes_total{resource="pods"} 0.0' in text
+
+
+@pytest.mark.parametrize("method", ["GetStatus", "SetIntent", "Split"])
+def test_failed_calls_of_sidecars_are_counted_from_zero(method: str) -> None:
+    value = Metrics().registry.get_sample_value
+    labels = {"method": method, "status": "UNAVAILABLE"}
+    assert value("parti_operator_sidecar_calls_failed_total", labels) == 0
+
+
+def test_refusals_of_the_requests_that_an_operator_makes_are_counted_from_zero() -> None:
+    rig, value = TlsRig(), Metrics().registry.get_sample_value
+
+    async def script() -> None:
+        await begun(rig)
+        rig.change(sidecar={"logLevel": "debug"})
+        await rig.until(lambda: ("evict", "pods") in rig.kube.calls, "rolling")
+
+    rig.play(script)
+    for verb, plural in rig.kube.calls:
+        labels = {"verb": verb, "resource": plural, "status": "403"}
+        assert value("parti_operator_api_requests_total", labels) == 0, labels

@@ -1,0 +1,115 @@
+"""The operator's parts know of each other what they must; the process runs in `tests/kube`."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, cast
+
+import pytest
+
+from parti_operator.kube.api import SECRET, SERVICE, KubeError
+from parti_operator.kube.cache import ClusterKey
+from parti_operator.kube.resync import RETURN_EVERY_MS
+from parti_operator.kube.watches import WatchError
+from parti_operator.metrics import Metrics
+from parti_operator.names import CLUSTER_LABEL, RENEW_CA_ANNOTATION
+from parti_operator.process import lifecycle
+from parti_operator.process.config import load_config
+from parti_operator.process.lifecycle import Operator, Outside
+from tests.parti_operator.defaults import particluster
+from tests.parti_operator.memory_kube import Call, MemoryKube
+from tests.parti_operator.virtual_time import run_virtual
+
+NOTHING = cast("Any", None)
+
+
+def test_a_namespace_that_cannot_be_read_is_not_watched(monkeypatch: pytest.MonkeyPatch) -> None:
+    kube = MemoryKube()
+    watched: list[tuple[str, ...]] = []
+
+    def refuse(call: Call) -> None:
+        if call.namespace == "gone":
+            raise KubeError(403, "Forbidden", "cannot list")
+
+    def watch(*_: object, namespaces: tuple[str, ...], **__: object) -> None:
+        watched.append(namespaces)
+        raise WatchError
+
+    async def main() -> None:
+        kube.rules.append(refuse)
+        outside = Outside(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+        variables = {
+            "PARTI_OPERATOR_NAMESPACE": "shop",
+            "PARTI_OPERATOR_NAMESPACES": "gone,shop",
+        }
+        with pytest.raises(WatchError):
+            await Operator(load_config([], variables), outside)._work()
+
+    monkeypatch.setattr(lifecycle, "Watches", watch)
+    run_virtual(main())
+    assert watched == [("shop",)]
+
+
+def test_after_an_outage_everything_is_compared_closely() -> None:
+    """The renewals of the lease notice the outage, for the comparisons."""
+    kube = MemoryKube()
+
+    async def main() -> None:
+        outside = Outside(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+        operator = Operator(load_config([], {"PARTI_OPERATOR_NAMESPACE": "shop"}), outside)
+        await operator._resync.first()
+        running = asyncio.create_task(operator._resync.run(600_000))
+        kube.fail("get", "leases", 500)
+        await operator._election.win()
+        metadata = {"name": "a", "namespace": "shop", "labels": {CLUSTER_LABEL: "orders"}}
+        kube.put({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": {}})
+        await asyncio.sleep(2 * RETURN_EVERY_MS / 1000)
+        assert operator._cache.of_cluster(ClusterKey("shop", "orders"), SERVICE)
+        running.cancel()
+
+    run_virtual(main())
+
+
+def test_no_cluster_waits_in_the_queue_of_a_replica_that_stands_by() -> None:
+    kube = MemoryKube()
+
+    async def main() -> None:
+        outside = Outside(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+        operator = Operator(load_config([], {"PARTI_OPERATOR_NAMESPACE": "shop"}), outside)
+        kube.feed(operator._cache)
+        kube.put(particluster(name="first"))
+        await operator._resync.first()
+        kube.put(particluster(name="second"))
+        assert operator._queue.depth == 0
+        leading = asyncio.create_task(operator._lead())
+        await asyncio.sleep(1)
+        assert operator._queue.stats.runs >= 2
+        kube.put(particluster(name="third"))
+        assert operator._queue.depth == 1
+        leading.cancel()
+        await asyncio.gather(leading, return_exceptions=True)
+        await operator._queue.drain(0)
+
+    run_virtual(main())
+
+
+def test_a_replica_that_begins_to_lead_reads_the_ca_anew() -> None:
+    """Else it would lead clusters back to the CA that it read while it stood by."""
+    kube = MemoryKube()
+
+    async def main() -> None:
+        outside = Outside(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+        config = load_config([], {"PARTI_OPERATOR_NAMESPACE": "shop"})
+        standby, former = Operator(config, outside), Operator(config, outside)
+        first = await standby._authority.look()
+        [secret] = kube.all(SECRET)
+        asked = {"metadata": {"annotations": {RENEW_CA_ANNOTATION: "true"}}}
+        kube.edit(SECRET, "shop", secret["metadata"]["name"], asked)
+        second = await former._authority.look()
+        leading = asyncio.create_task(standby._lead())
+        await asyncio.sleep(1)
+        assert await standby._authority.look() == second != first
+        leading.cancel()
+        await asyncio.gather(leading, return_exceptions=True)
+
+    run_virtual(main())

@@ -1,0 +1,171 @@
+"""Two installations of the operator that look after one namespace: one works, the other says so."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from parti_operator.kube.api import EVENT, PARTI_CLUSTER, STATEFUL_SET
+from parti_operator.kube.cache import ClusterKey
+from parti_operator.reconcile.cluster_ownership import AGAIN_MS, ANSWER_MS, MARKS_MAX, Rivals
+from tests.parti_operator.memory_kube import Call
+from tests.parti_operator.rig import Rig
+
+ORDERS = ClusterKey("shop", "orders")
+OTHER = {"name": "team/operator", "image": "example/parti-sidecar:2"}
+
+
+def generation(rig: Rig) -> int:
+    [stateful_set] = rig.kube.all(STATEFUL_SET)
+    found: int = stateful_set["metadata"]["generation"]
+    return found
+
+
+def told(rig: Rig) -> list[str]:
+    return [
+        event["message"] for event in rig.kube.all(EVENT) if event["reason"] == "AnotherOperator"
+    ]
+
+
+def test_the_second_operator_of_a_namespace_says_so_and_keeps_still() -> None:
+    rig = Rig()
+
+    async def script() -> None:
+        first = await rig.operator()
+        rig.create()
+        await rig.until(lambda: rig.is_settled(3), "ready")
+        before = generation(rig)
+        second = await rig.operator(**OTHER)
+        await asyncio.sleep(5)
+        assert generation(rig) == before
+        assert second.rivals.known
+        await asyncio.sleep(60)
+        assert generation(rig) == before
+        assert second.rivals.known == {ORDERS: "parti/operator"}
+        assert not first.rivals.known
+        assert ORDERS not in second.metrics.clusters
+        [text] = told(rig)
+        assert "team/operator keeps still" in text
+        rig.change(replicas=5)
+        await rig.until(lambda: rig.is_settled(5), "scaled by the first")
+        assert second.metrics.registry.get_sample_value(
+            "parti_operator_actions_total", {"action": "ApplyChild", "outcome": "done"}
+        ) in (None, 0)
+        for run in (first, second):
+            await run.end()
+
+    rig.play(script)
+
+
+def test_both_begin_with_a_new_cluster_and_one_makes_it() -> None:
+    rig = Rig()
+
+    async def script() -> None:
+        runs = [await rig.operator(), await rig.operator(**OTHER)]
+        rig.create()
+        await rig.until(lambda: rig.is_settled(3), "ready")
+        await rig.until(lambda: any(run.rivals.known for run in runs), "noticed", within_s=5)
+        assert sum(bool(run.rivals.known) for run in runs) == 1
+        before = generation(rig)
+        await asyncio.sleep(700)
+        assert generation(rig) == before
+        assert sum(bool(run.rivals.known) for run in runs) == 1
+        for run in runs:
+            await run.end()
+
+    rig.play(script)
+
+
+def test_an_operator_that_was_moved_takes_its_clusters_over() -> None:
+    rig = Rig()
+
+    async def script() -> None:
+        first = await rig.operator()
+        rig.create()
+        await rig.until(lambda: rig.is_settled(3), "ready")
+        await first.end()
+        second = await rig.operator(name="elsewhere/operator")
+        rig.change(replicas=4)
+        took_s = await rig.until(lambda: rig.is_settled(4), "scaled by the second")
+        assert took_s > ANSWER_MS / 1000
+        assert not second.rivals.known
+        assert not told(rig)
+        await second.end()
+
+    rig.play(script)
+
+
+def test_an_operator_that_outlives_the_first_takes_over_later() -> None:
+    rig = Rig()
+
+    async def script() -> None:
+        first = await rig.operator()
+        rig.create()
+        await rig.until(lambda: rig.is_settled(3), "ready")
+        second = await rig.operator(**OTHER)
+        await rig.until(lambda: bool(second.rivals.known), "noticed")
+        await first.end()
+        await rig.until(
+            lambda: not second.rivals.known, "free", within_s=(AGAIN_MS + ANSWER_MS) / 1000 + 5
+        )
+        await rig.until(lambda: rig.status().get("operator") == "team/operator", "taken over")
+        await second.end()
+
+    rig.play(script)
+
+
+def test_a_rival_that_is_too_old_to_know_of_names_is_noticed_too() -> None:
+    """It writes the status whole, without them."""
+    rig = Rig()
+
+    def wipe(call: Call) -> None:
+        if call.moment == "after" and call.verb == "merge" and call.kind == PARTI_CLUSTER:
+            rig.kube.edit(PARTI_CLUSTER, "shop", "orders", {"status": {"operator": None}})
+
+    async def script() -> None:
+        rig.create()
+        rig.kube.rules.append(wipe)
+        run = await rig.operator()
+        await rig.until(lambda: bool(run.rivals.known), "noticed", within_s=30)
+        assert run.rivals.known == {ORDERS: "an older version"}
+        assert not list(rig.kube.all(STATEFUL_SET))
+        await run.end()
+
+    rig.play(script)
+
+
+# --- one after the other
+
+
+def stand(rivals: Rivals, status: dict[str, Any], now_ms: int, uid: str = "a") -> Any:
+    return rivals.standing(ORDERS, uid, status, now_ms)
+
+
+def test_a_crd_that_keeps_no_names_stops_nobody() -> None:
+    rivals = Rivals("me")
+    first = stand(rivals, {}, 0)
+    assert first.write == {"operator": "me"}
+    rivals.written(first.write, {"phase": "Ready"})
+    assert stand(rivals, {}, 100) is None
+
+
+def test_a_status_that_a_person_wiped_is_signed_again() -> None:
+    rivals = Rivals("me")
+    for now_ms in range(0, 100 * MARKS_MAX, 100):
+        assert stand(rivals, {}, now_ms).write == {"operator": "me"}
+    left = stand(rivals, {}, 1_000)
+    assert left.rival
+    assert stand(rivals, {}, AGAIN_MS).write == {"operator": "me"}
+
+
+@pytest.mark.parametrize("uid", ["a", "b"])
+def test_a_namesake_is_another_cluster(uid: str) -> None:
+    rivals = Rivals("me")
+    theirs = {"operator": "they"}
+    assert stand(rivals, theirs, 0).write == {"claimedBy": "me"}
+    again = stand(rivals, theirs, 1_000, uid)
+    assert (again.rival, again.write) == (
+        ("they", None) if uid == "a" else ("", {"claimedBy": "me"})
+    )

@@ -1,0 +1,135 @@
+"""What seems gone is looked at: nodes the cache does not know, disks that outlive their node."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from parti_operator.kube.api import NODE, VOLUME, KubeError
+from parti_operator.observed import Observed
+from parti_operator.reconcile.lost_nodes import Places
+from tests.parti_operator.memory_kube import MemoryKube
+from tests.parti_operator.plan.looks import claim, observed, pod
+
+HOSTNAME = "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
+
+
+def _volume(*terms: dict[str, Any]) -> dict[str, Any]:
+    """Of the claim of orders-2."""
+    return {
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": {"name": "volume-2"},
+        "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": list(terms)}}},
+    }
+
+
+def _term(key: str, *values: str, field: str = "matchExpressions") -> dict[str, Any]:
+    return {field: [{"key": key, "operator": "In", "values": list(values)}]}
+
+
+def _on_lost_node() -> Observed:
+    """The disk of orders-2 was made for a node that is not listed."""
+    claims = (claim(0), claim(1), claim(2, node="former", volume="volume-2"))
+    return observed(pods=(pod(0), pod(1), pod(2, node="")), claims=claims)
+
+
+LOCAL = _term(HOSTNAME, "former")
+
+
+@pytest.mark.parametrize(
+    ("volume", "node"),
+    [
+        (_volume(LOCAL), "former"),
+        (_volume(_term("metadata.name", "former", field="matchFields")), "former"),
+        (_volume(_term(ZONE, "zone-1")), ""),
+        (_volume(_term(HOSTNAME, "former", "node-5")), ""),
+        (_volume(LOCAL, _term(ZONE, "zone-1")), ""),
+        (_volume(), ""),
+        (None, ""),
+    ],
+    ids=["local", "by field", "in the network", "two nodes", "or elsewhere", "anywhere", "unknown"],
+)
+async def test_only_a_disk_that_no_other_node_can_use_went_with_its_node(
+    volume: dict[str, Any] | None, node: str
+) -> None:
+    kube = MemoryKube()
+    if volume is not None:
+        kube.put(volume)
+    looked = await Places(kube).look(_on_lost_node())
+    assert [each.node for each in looked.claims] == ["node-0", "node-1", node]
+
+
+def _node(name: str, host: str, *, in_service: bool = True) -> dict[str, Any]:
+    taint = {"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}
+    return {
+        "apiVersion": "v1",
+        "kind": "Node",
+        "metadata": {"name": name, "labels": {HOSTNAME: host}},
+        "spec": {"taints": [] if in_service else [taint]},
+    }
+
+
+@pytest.mark.parametrize("selected", ["", "former"], ids=["made by hand", "made for a pod"])
+@pytest.mark.parametrize(
+    ("there", "lost"),
+    [
+        ([], True),
+        ([_node("former", "host-7", in_service=False)], True),
+        ([_node("former", "host-7")], False),
+        ([_node("other", "host-8")], True),
+    ],
+    ids=["gone", "out of service", "there", "another"],
+)
+async def test_a_local_disk_is_known_by_the_hostname_in_its_affinity(
+    selected: str, there: list[dict[str, Any]], *, lost: bool
+) -> None:
+    kube = MemoryKube()
+    kube.put(_volume(_term(HOSTNAME, "host-7")))
+    for node in there:
+        kube.put(node)
+    claims = (claim(0), claim(1), claim(2, node=selected, volume="volume-2"))
+    seen = observed(pods=(pod(0), pod(1), pod(2, node="")), claims=claims)
+    looked = await Places(kube).look(seen)
+    assert looked.node_is_gone(looked.claims[2].node) is lost
+
+
+async def test_volumes_of_pods_that_have_a_node_are_not_asked_for() -> None:
+    kube = MemoryKube()
+    claims = tuple(claim(ordinal, node="", volume="volume-2") for ordinal in range(3))
+    await Places(kube).look(observed(claims=claims))
+    assert kube.requests() == 0
+
+
+async def test_a_node_that_only_the_cache_does_not_know_is_there() -> None:
+    kube = MemoryKube()
+    kube.put({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "new"}})
+    seen = observed(pods=(pod(0), pod(1, node="new"), pod(2, node="gone")))
+    looked = await Places(kube).look(seen)
+    assert seen.node_is_gone("new")
+    assert not looked.node_is_gone("new")
+    assert looked.node_is_gone("gone")
+
+
+async def test_who_may_not_read_nodes_asks_for_none() -> None:
+    seen = observed(nodes=None)
+    kube = MemoryKube()
+    kube.fail("get", NODE.plural, 403)
+    assert await Places(kube).look(seen) is seen
+
+
+@pytest.mark.parametrize(("plural", "status"), [(NODE.plural, 403), (VOLUME.plural, 500)])
+async def test_what_cannot_be_read_is_not_lost(plural: str, status: int) -> None:
+    kube = MemoryKube()
+    kube.fail("get", plural, status)
+    with pytest.raises(KubeError):
+        await Places(kube).look(_on_lost_node())
+
+
+async def test_without_the_right_to_volumes_disks_are_kept_and_all_else_goes_on() -> None:
+    kube = MemoryKube()
+    kube.fail("get", VOLUME.plural, 403)
+    looked = await Places(kube).look(_on_lost_node())
+    assert looked.claims[2].node == ""

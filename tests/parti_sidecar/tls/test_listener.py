@@ -1,0 +1,364 @@
+"""The front door with real sockets: who gets in, and what the service behind it is told."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import functools
+import socket
+import ssl
+import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, NoReturn
+
+import grpc
+import grpc.aio
+import pytest
+
+from parti_common.net.credentials import Role, load_credentials
+from parti_common.net.grpc_transport import Purpose, make_server, open_channel
+from parti_operator.pki.certificates import KeyPair, issue
+from parti_sidecar.tls import listener as front_door
+from parti_sidecar.tls.listener import FrontDoor
+from parti_sidecar.tls.listeners import Doors
+from parti_sidecar.tls.reloading import Tls
+from parti_sidecar.tls.stats import DoorStats
+from tests.parti_common.streams.stream_world import on_uvloop
+from tests.parti_sidecar.api_clients import until
+from tests.support.certificates import CLUSTER, authority, folder, servers_only
+
+METHOD = "/t.T/WhoAmI"
+HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes((0, 0, 0, 4, 0, 0, 0, 0, 0))
+
+
+class House:
+    """A gRPC server behind a front door. It answers with the name and role of the caller."""
+
+    def __init__(self, address: str, ca: KeyPair, tls: Tls, stats: DoorStats) -> None:
+        self.address = address
+        self.ca = ca
+        self.tls = tls
+        self.stats = stats
+
+    async def ask(self, shown: Path | None, payload: bytes = b"") -> str:
+        credentials = load_credentials(shown) if shown is not None else None
+        async with open_channel(self.address, Purpose.CALLS, credentials) as channel:
+            reply: bytes = await channel.unary_unary(METHOD)(payload, timeout=5)
+        return reply.decode()
+
+
+Open = Callable[..., AbstractAsyncContextManager[House]]
+
+
+@asynccontextmanager
+async def opened(
+    place: Path,
+    *,
+    least: Role = Role.READER,
+    calls_max: int = 100,
+    strangers_max: int = front_door.STRANGERS_MAX,
+    **files: Any,
+) -> AsyncIterator[House]:
+    ca = authority()
+    tls = Tls(folder(place / "server", ca, **files))
+    server = make_server(connections_max=calls_max)
+    doors = Doors(tls, place / "sockets", stats := DoorStats(), strangers_max)
+    door = doors.behind("test")
+
+    async def who(request: bytes, context: grpc.aio.ServicerContext) -> bytes:
+        caller = doors.caller_of(context)
+        role = caller.role.name if caller.role is not None else "nobody"
+        return f"{caller.name} {role} {len(request)}".encode()
+
+    handler = grpc.unary_unary_rpc_method_handler(who)
+    server.add_generic_rpc_handlers(
+        (grpc.method_handlers_generic_handler("t.T", {"WhoAmI": handler}),)
+    )
+    server.add_insecure_port(f"unix:{door.path}")
+    await server.start()
+    address = doors.open("127.0.0.1:0", door.admit, least)
+    try:
+        yield House(address, ca, tls, stats)
+    finally:
+        await doors.close()
+        await server.stop(0)
+        doors.release()
+
+
+@pytest.fixture
+def house(tmp_path: Path, connections_end: None, patient_dials: None) -> Open:
+    return functools.partial(opened, tmp_path)
+
+
+async def test_a_call_tells_who_made_it(house: Open, tmp_path: Path) -> None:
+    async with house() as here:
+        member = folder(tmp_path / "member", here.ca)
+        operator = folder(tmp_path / "operator", here.ca, role="operator")
+        assert await here.ask(member) == f"parti://{CLUSTER}/member MEMBER 0"
+        assert await here.ask(operator) == "parti:///operator OPERATOR 0"
+        assert here.stats.admitted == {"tls": 2}
+
+
+async def test_large_messages_pass(house: Open, tmp_path: Path) -> None:
+    async with house() as here:
+        member = folder(tmp_path / "member", here.ca)
+        assert (await here.ask(member, bytes(8 << 20))).endswith(f" {8 << 20}")
+
+
+@dataclass(frozen=True)
+class Refusal:
+    """Who comes, and what must be counted and said."""
+
+    made: Callable[[KeyPair], KeyPair]
+    reason: str
+    said: str
+
+
+def _issued(days: int = 90, ago: timedelta = timedelta(0), **names: Any) -> Any:
+    named = names or {"dns": [CLUSTER], "uris": [f"parti://{CLUSTER}/member"]}
+    return lambda ca: issue(ca, datetime.now(UTC) - ago, days=days, **named)
+
+
+REFUSALS = {
+    "other CA": Refusal(lambda _: _issued()(authority("other")), "handshake", "unable to get"),
+    "expired": Refusal(_issued(1, timedelta(days=3)), "handshake", "certificate has expired"),
+    "not valid yet": Refusal(_issued(90, -timedelta(days=2)), "handshake", "not yet valid"),
+    "only server auth": Refusal(servers_only, "handshake", "unsuitable certificate purpose"),
+    "other cluster": Refusal(
+        _issued(dns=["cart-peers.default.svc"], uris=["parti://cart-peers.default.svc/member"]),
+        "role",
+        f"parti://cart-peers.default.svc/member is no member of {CLUSTER}",
+    ),
+    "role too low": Refusal(
+        _issued(uris=[f"parti://{CLUSTER}/admin"]),
+        "role",
+        f"parti://{CLUSTER}/admin is no member of {CLUSTER}",
+    ),
+}
+
+
+@pytest.mark.parametrize("case", REFUSALS)
+async def test_a_certificate_is_refused_with_the_cause(
+    house: Open, tmp_path: Path, caplog: pytest.LogCaptureFixture, case: str
+) -> None:
+    """At the ports for members."""
+    refusal = REFUSALS[case]
+    async with house(least=Role.MEMBER) as here, asyncio.timeout(10):
+        shown = refusal.made(here.ca)
+        (tmp_path / "both.pem").write_bytes(shown.certificate + shown.key)
+        context = ssl.create_default_context(cadata=here.ca.certificate.decode())
+        context.load_cert_chain(tmp_path / "both.pem")
+        reader, writer = await _dial(here.address, context, CLUSTER)
+        with suppress(ConnectionError, ssl.SSLError):  # the server's alert, if it comes in time
+            assert await reader.read() == b""
+        writer.close()
+        await until(lambda: here.stats.refused, "the refusal")
+    assert here.stats.refused == {refusal.reason: 1}
+    assert not here.stats.admitted
+    lines = [record.__dict__["parti_values"] for record in caplog.records]
+    assert [line["reason"] for line in lines] == [refusal.reason]
+    assert refusal.said in lines[0]["why"]
+
+
+async def test_who_speaks_plain_is_told_apart(
+    house: Open, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with house() as here:
+        with pytest.raises(grpc.aio.AioRpcError) as found:
+            await here.ask(None)
+        assert found.value.code() is grpc.StatusCode.UNAVAILABLE
+        assert here.stats.refused["plain"] >= 1
+    assert "without TLS" in caplog.records[0].__dict__["parti_values"]["why"]
+
+
+async def _dial(
+    address: str, context: ssl.SSLContext, server_hostname: str
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    host, _, port = address.rpartition(":")
+    return await asyncio.open_connection(
+        host, int(port), ssl=context, server_hostname=server_hostname
+    )
+
+
+@pytest.mark.parametrize("mode", ["accept", "prefer"])
+async def test_plain_callers_get_in_on_the_way(house: Open, tmp_path: Path, mode: str) -> None:
+    async with house(mode=mode) as here:
+        member = folder(tmp_path / "member", here.ca)
+        assert await here.ask(None) == "plain OPERATOR 0"
+        assert "MEMBER" in await here.ask(member)
+
+
+async def test_files_are_read_anew(house: Open, tmp_path: Path) -> None:
+    async with house() as here:
+        there = here.tls.directory
+        new = authority("new")
+        both = here.ca.certificate + new.certificate
+        folder(there, here.ca, trusted=both)
+        here.tls.look()
+        assert (here.tls.reloads, here.tls.reloads_failed) == (1, 0)
+        assert "MEMBER" in await here.ask(folder(tmp_path / "member", new, trusted=both))
+        (there / "mode").write_text("\ufeffAccept\r\n", "utf-8")
+        here.tls.look()
+        assert await here.ask(None) == "plain OPERATOR 0"
+
+
+BAD: dict[str, Callable[[Path], object]] = {
+    "a key that does not fit": lambda there: (there / "tls.key").write_bytes(authority().key),
+    "half a file": lambda there: (there / "ca.crt").write_bytes(
+        (there / "ca.crt").read_bytes()[:200]
+    ),
+    "an empty Secret": lambda there: [each.unlink() for each in there.iterdir()],
+    "a mode that is none": lambda there: (there / "mode").write_text("on"),
+}
+
+
+@pytest.mark.parametrize("case", BAD)
+async def test_files_that_cannot_serve_are_left(house: Open, tmp_path: Path, case: str) -> None:
+    async with house() as here:
+        member = folder(tmp_path / "member", here.ca)
+        BAD[case](here.tls.directory)
+        here.tls.look()
+        here.tls.look()
+        assert (here.tls.reloads, here.tls.reloads_failed) == (0, 1)
+        assert str(here.tls.directory) in here.tls.complaint
+        assert "MEMBER" in await here.ask(member), "the old certificate goes on serving"
+        folder(here.tls.directory, here.ca, mode="prefer")
+        here.tls.look()
+        assert (here.tls.reloads, here.tls.complaint) == (1, "")
+
+
+async def test_the_limit_of_connections_holds_behind_a_door(house: Open, tmp_path: Path) -> None:
+    async with house(calls_max=2) as here, asyncio.timeout(10):
+        context = load_credentials(folder(tmp_path / "member", here.ca)).client
+        come = [await _dial(here.address, context, CLUSTER) for _ in range(2)]
+        for reader, _writer in come:
+            await reader.readexactly(9)  # inside
+        reader, late = await _dial(here.address, context, CLUSTER)
+        assert await reader.read() == b""
+        for writer in (late, *(writer for _, writer in come)):
+            writer.close()
+
+
+async def test_who_says_nothing_is_sent_away(house: Open, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("parti_sidecar.tls.listener.HANDSHAKE_S", 0.05)
+    async with house() as here, asyncio.timeout(5):
+        host, _, port = here.address.rpartition(":")
+        reader, writer = await asyncio.open_connection(host, int(port))
+        assert await reader.read() == b""
+        writer.close()
+        assert here.stats.refused == {"silent": 1}
+
+
+async def test_who_says_nothing_makes_room_for_a_member(
+    house: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("parti_sidecar.tls.listener.HANDSHAKE_S", 600)
+    async with house(strangers_max=1) as here:
+        host, _, port = here.address.rpartition(":")
+        with socket.create_connection((host, int(port))):
+            assert "MEMBER" in await here.ask(folder(tmp_path / "member", here.ca))
+            assert here.stats.refused["crowded"]
+
+
+@pytest.mark.usefixtures("patient_dials")
+@on_uvloop
+async def test_the_loop_of_the_process_serves_both_kinds() -> None:
+    """uvloop reads once more after a pause that comes with the connection."""
+    with TemporaryDirectory() as place:
+        async with opened(Path(place), mode="prefer") as here:
+            member = folder(Path(place) / "member", here.ca)
+            for _ in range(20):
+                assert await here.ask(None, bytes(300_000)) == "plain OPERATOR 300000"
+            assert "MEMBER" in await here.ask(member, bytes(8 << 20))
+
+
+@pytest.mark.parametrize("stricter", ["mode", "trust"])
+async def test_who_would_not_get_in_now_goes_after_a_while(
+    house: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stricter: str
+) -> None:
+    monkeypatch.setattr("parti_sidecar.tls.listeners.OUTLIVES_S", 0.05)
+    async with house(mode="prefer") as here, asyncio.timeout(10):
+        new, there = authority("new"), here.tls.directory
+        both = here.ca.certificate + new.certificate
+        folder(there, here.ca, trusted=both)
+        here.tls.look()
+        old = load_credentials(folder(tmp_path / "old", here.ca, trusted=both)).client
+        fresh = load_credentials(folder(tmp_path / "fresh", new, trusted=both)).client
+        host, _, port = here.address.rpartition(":")
+        guests = {
+            "plain": await asyncio.open_connection(host, int(port)),
+            "old": await _dial(here.address, old, CLUSTER),
+            "fresh": await _dial(here.address, fresh, CLUSTER),
+        }
+        guests["plain"][1].write(HTTP2_PREFACE)
+        for reader, _writer in guests.values():
+            await reader.readexactly(9)  # the server's settings: it is inside
+        if stricter == "mode":
+            (there / "mode").unlink()
+        else:
+            folder(there, new)
+        here.tls.look()
+        unwanted = guests.pop("plain" if stricter == "mode" else "old")
+        await unwanted[0].read()
+        assert here.stats.refused["outdated"] == 1
+        for reader, writer in (*guests.values(), unwanted):
+            assert reader is unwanted[0] or not reader.at_eof()
+            writer.close()
+
+
+def _no_files(_listening: socket.socket) -> NoReturn:
+    """Fail as `accept` does when all files are open; to use them up would starve other threads."""
+    raise OSError(errno.EMFILE, "Too many open files")
+
+
+async def test_a_process_without_files_rests_and_accepts_again(
+    house: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("parti_sidecar.tls.listener.ACCEPT_AGAIN_S", 0.2)
+    async with house() as here, asyncio.timeout(20):
+        member = folder(tmp_path / "member", here.ca)
+        await here.ask(member)
+        asking = asyncio.create_task(here.ask(member))
+        began = time.monotonic()
+        with monkeypatch.context() as patch:
+            patch.setattr(socket.socket, "accept", _no_files)
+            await until(lambda: here.stats.refused["files"], "an accept that failed")
+            await asyncio.sleep(0.1)
+            rests = (time.monotonic() - began) / front_door.ACCEPT_AGAIN_S
+            assert here.stats.refused["files"] <= 1 + rests, "it does not spin"
+        assert "MEMBER" in await asking
+        assert "MEMBER" in await here.ask(member)
+
+
+@on_uvloop
+async def test_after_an_outage_one_handshake_begins_in_each_turn_of_the_loop() -> None:
+    """All members come back at once, and leases are renewed by the same loop."""
+    members, turn, turns = 60, 0, list[int]()
+    loop = asyncio.get_running_loop()
+
+    def count() -> None:
+        nonlocal turn
+        turn += 1
+        loop.call_soon(count)
+
+    def let_in(door: FrontDoor, stranger: socket.socket, *, encrypted: bool) -> None:
+        turns.append(turn)
+        really(door, stranger, encrypted=encrypted)
+
+    really = FrontDoor._let_in
+    with TemporaryDirectory() as place, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FrontDoor, "_let_in", let_in)
+        patch.setattr(front_door, "HANDSHAKE_S", 60.0)
+        async with opened(Path(place)) as here, asyncio.timeout(60):
+            context = load_credentials(folder(Path(place) / "member", here.ca)).client
+            count()
+            come = [_dial(here.address, context, CLUSTER) for _ in range(members)]
+            for _reader, writer in await asyncio.gather(*come):
+                writer.close()
+            await until(lambda: here.stats.admitted["tls"] == members, "all are inside")
+    assert len(set(turns)) == len(turns) == members

@@ -1,0 +1,38 @@
+"""Entities on real clusters: the measurements of `tests.bench.entities` at a small size."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.bench.entities import faults, memory, reminders, speed
+from tests.support.postgres import Postgres, running_postgres
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
+
+
+@pytest.fixture(scope="module")
+def postgres() -> Iterator[Postgres]:
+    with running_postgres() as server:
+        yield server
+
+
+async def test_counts_and_tells_are_exact_under_every_fault(postgres: Postgres) -> None:
+    await faults.exact_under_faults(postgres, 1_000, in_flight=24)
+
+
+async def test_reminders_that_fell_due_while_all_was_dead_run_once(postgres: Postgres) -> None:
+    await reminders.late_and_overdue(postgres, 10_000, members=1)
+
+
+async def test_a_new_worker_wakes_what_the_former_one_saved(postgres: Postgres) -> None:
+    await memory.asleep_and_awake(postgres, 500)
+
+
+async def test_speed_is_compared_on_both_databases(
+    postgres: Postgres, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(speed, "IN_FLIGHT", (8,))
+    monkeypatch.setattr(speed, "KEYS", 16)
+    assert len((await speed.beside_by_hand(postgres, 0.1, members=1)).splitlines()) == 2

@@ -1,0 +1,76 @@
+"""The SDK, the CLI and the operator of a release work with today's sidecars, and the reverse."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+
+import parti
+from parti_cli.dev.launching import import_path_environment
+from tests.process.history import Outcome
+from tests.process.load import Load, settled
+from tests.process.world import running_world
+from tests.released.programs import TODAY, Programs, released
+
+pytestmark = pytest.mark.process
+
+old_sidecars_or_new = pytest.mark.parametrize("sidecars", ["released", "today"])
+
+
+def sides(sidecars: str) -> tuple[Programs, Programs]:
+    """Who runs as sidecars, and whose SDK, CLI and operator use them."""
+    old = released()
+    return (old, TODAY) if sidecars == "released" else (TODAY, old)
+
+
+@old_sidecars_or_new
+async def test_sidecars_serve_users_of_another_version(tmp_path: Path, sidecars: str) -> None:
+    server, users = sides(sidecars)
+    async with running_world(tmp_path, 2, programs=server, sdk=users, partitions=8) as world:
+        places = world.cluster.addresses("m1")
+        assert (await world.status("m1")).version == server.version
+        command = users.with_sdk("tests.released.using", places.app, places.admin)
+        await asyncio.to_thread(said, command, import_path_environment())
+
+
+@old_sidecars_or_new
+async def test_a_member_joins_a_cluster_of_another_version(tmp_path: Path, sidecars: str) -> None:
+    """It gets the table and the store as a snapshot, and serves."""
+    founder, joiner = sides(sidecars)
+    often = ("--snapshot-every-entries", "16")
+    async with running_world(tmp_path, 1, programs=founder, arguments=often) as world:
+        async with parti.Client(world.cluster.addresses("m1").app) as client:
+            for number in range(40):
+                await client.kv.put(f"k{number}", "v")
+        name = await world.add(joiner)
+        assert (await world.status(name)).version == joiner.version
+        await world.wait_spread(2)
+        async with parti.Client(world.cluster.addresses(name).app) as client:
+            assert len((await client.kv.page("k", stale=True)).items) == 40  # its own
+        senders = await world.senders_everywhere()
+        async with Load(senders):
+            await asyncio.gather(*(settled(sender, 50) for sender in senders))
+        assert set(world.judge().outcomes) == {Outcome.ACKNOWLEDGED}
+
+
+@old_sidecars_or_new
+def test_sidecars_read_the_settings_of_another_operator(tmp_path: Path, sidecars: str) -> None:
+    reader, operator = sides(sidecars)
+    clusters = json.loads(said(operator.with_sdk("tests.released.using"), {}))
+    assert len(clusters) == 3
+    for text, variables in clusters:
+        file = tmp_path / "sidecar.yaml"
+        file.write_text(text)
+        environment = import_path_environment() | variables | {"PARTI_CONFIG": str(file)}
+        assert "cluster_id:" in said([*reader.sidecar, "--print-config"], environment)
+
+
+def said(command: list[str], environment: dict[str, str]) -> str:
+    """The output of a program that ends well."""
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout

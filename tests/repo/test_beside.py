@@ -1,0 +1,83 @@
+"""`tools/beside.py`: both commands count, and neither outlives it."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+AUTOGROUP = Path("/proc/self/autogroup")
+DEADLINE_S = 60  # far above what it takes: the background is last in line for the processors
+
+
+def _beside(background: str, foreground: str) -> list[str]:
+    return [sys.executable, str(ROOT / "tools" / "beside.py"), background, foreground]
+
+
+def _shell(script: str) -> str:
+    return f"sh -c '{script}'"
+
+
+@pytest.mark.parametrize(
+    ("background", "foreground", "expected"), [(0, 0, 0), (3, 0, 3), (0, 4, 4), (3, 4, 4)]
+)
+def test_both_run_to_their_ends_and_both_must_succeed(
+    background: int, foreground: int, expected: int
+) -> None:
+    command = _beside(
+        _shell(f"echo behind; sleep 0.3; echo whole; exit {background}"),
+        _shell(f"echo before; exit {foreground}"),
+    )
+    done = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+    assert done.returncode == expected
+    before, shown = done.stdout.split("beside it:")
+    assert before.splitlines()[0] == "before"
+    assert "\nbehind\nwhole\n" in shown
+    assert f"ended with {foreground}, " in shown
+    assert shown.endswith(f" with {background}\n")
+
+
+def test_only_the_background_is_last_in_line() -> None:
+    script = _shell(f"sleep 0.3; nice; ps -o sid= -p $$; cat {AUTOGROUP} || true")
+    done = subprocess.run(
+        _beside(script, script), capture_output=True, text=True, timeout=DEADLINE_S, check=True
+    )
+    before, shown = done.stdout.split("beside it:")
+    niceness, session, *group = before.splitlines()[:3]
+    assert int(niceness) == os.nice(0)
+    assert int(session) == os.getsid(0)
+    niceness, session, *low_group = shown.splitlines()[1:4]
+    assert int(niceness) == 19
+    assert int(session) != os.getsid(0)
+    if AUTOGROUP.exists():
+        assert group[0].split() != low_group[0].split()
+        assert low_group[0].endswith(" nice 19")
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+def test_who_stops_it_stops_both(number: signal.Signals, tmp_path: Path) -> None:
+    """A terminal tells the whole group of an interrupt; other signals come to it alone."""
+    alive = tmp_path / "alive"
+    os.mkfifo(alive)
+    # The background has a child of its own, as a runner of tests has.
+    background = _shell(f"exec > {alive}; echo up; sleep 600 & wait")
+    foreground = _shell(f"exec > {alive}; echo up; exec sleep 600")
+    process = subprocess.Popen(_beside(background, foreground), start_new_session=True)
+    clock = threading.Timer(DEADLINE_S, os.killpg, (process.pid, signal.SIGKILL))
+    clock.start()
+    with alive.open() as ends:
+        assert [ends.readline(), ends.readline()] == ["up\n", "up\n"]
+        if number is signal.SIGINT:
+            os.killpg(process.pid, number)
+        else:
+            process.send_signal(number)
+        assert process.wait() == 128 + number
+        assert ends.read() == ""  # the end of a pipe: nobody holds it any more
+    assert clock.is_alive(), "it was killed"
+    clock.cancel()

@@ -1,0 +1,206 @@
+"""What a package index gets: floors that are true, links that lead somewhere, the protocol."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
+import tarfile
+import tomllib
+import zipfile
+from email.message import Message
+from email.parser import BytesParser
+from pathlib import Path
+
+import pytest
+
+from parti_common.version import VERSION
+from tests.compiled import MODULES
+from tests.manual.pages import DOCS, blocks
+from tests.manual.terminal import type_in
+from tests.support.layout import source_path
+from tools import dist
+
+ROOT = Path(__file__).resolve().parents[2]
+PINNED = f"python@sha256:{'0' * 64}"
+
+
+@pytest.fixture(scope="module")
+def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("dist")
+    build = [sys.executable, "-m", "tools.dist", "--only", "packages", "chart", f"--out={folder}"]
+    subprocess.run(build, cwd=ROOT, check=True, capture_output=True, timeout=100)
+    return folder
+
+
+def metadata(built: Path) -> Message:
+    (wheel,) = built.glob("*.whl")
+    with zipfile.ZipFile(wheel) as opened:
+        (name,) = (each for each in opened.namelist() if each.endswith("/METADATA"))
+        return BytesParser().parsebytes(opened.read(name))
+
+
+def test_links_of_the_description_lead_out_of_the_index(built: Path) -> None:
+    found = metadata(built)
+    text = str(found.get_payload())
+    links = re.findall(r"\]\(([^)]+)\)", text)
+    assert len(links) > 20
+    repository = dict(each.split(", ") for each in found.get_all("Project-URL", []))["Repository"]
+    for link in links:
+        assert link.startswith("https://"), link
+        path = re.sub(rf"^{repository}/(blob|raw)/main/", "", link).partition("#")[0]
+        assert (ROOT / path).exists(), link
+
+
+def test_the_source_distribution_has_the_protocol(built: Path) -> None:
+    (archive,) = built.glob("*.tar.gz")
+    with tarfile.open(archive) as opened:
+        names = {name.partition("/")[2] for name in opened.getnames()}
+    protocol = {str(path.relative_to(ROOT)) for path in ROOT.glob("proto/parti/v1/*.proto")}
+    assert len(protocol) >= 6
+    assert protocol <= names
+
+
+def test_kopf_is_bounded_because_the_operator_knows_the_names_of_its_tasks(built: Path) -> None:
+    (kopf,) = (each for each in metadata(built).get_all("Requires-Dist", []) if "kopf" in each)
+    assert "<" in kopf
+
+
+def test_a_release_has_its_files_and_their_sums(built: Path) -> None:
+    sums = dict(line.split()[::-1] for line in (built / "SHA256SUMS").read_text().splitlines())
+    chart = f"parti-{VERSION.replace('.dev', '-dev')}.tgz"
+    packages = {f"parti-{VERSION}.tar.gz", f"parti-{VERSION}-py3-none-any.whl"}
+    assert sums.keys() == {chart, "install.yaml", *packages}
+    for name, digest in sums.items():
+        assert hashlib.sha256((built / name).read_bytes()).hexdigest() == digest
+
+
+@pytest.mark.timeout(300)
+def test_the_first_page_installs_working_programs(built: Path, tmp_path: Path) -> None:
+    """Without a network: pip finds the dependencies among the packages of this environment."""
+    (archive,) = built.glob("*.tar.gz")
+    type_in(tmp_path, f"mkdir clone packages && tar -xf '{archive}' -C clone --strip-components=1")
+    for path in Path(sysconfig.get_path("purelib")).iterdir():
+        if not re.match(r"(parti|pip|setuptools)\b", path.name):
+            (tmp_path / "packages" / path.name).symlink_to(path)
+    offline = f"export PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0 PYTHONPATH='{tmp_path}/packages'"
+    [steps] = blocks(DOCS / "getting-started.md", "sh")
+    # Without a pip of the new environment, the steps must not change the one that runs the tests.
+    guard = 'pip() { test "$VIRTUAL_ENV" -ef .venv && command pip "$@"; }'
+    printed = type_in(tmp_path / "clone", f"set -e; exec 2>&1; {offline}; {guard}\n{steps}")
+    assert "does not provide the extra" not in printed
+    for name in ("parti", "parti-sidecar"):
+        assert VERSION in type_in(tmp_path, f"{offline}; clone/.venv/bin/{name} --version")
+
+
+@pytest.fixture
+def calls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A log of the calls to programs that need a registry, which stand-ins replace."""
+    for name in ("docker", "helm", "pipx"):
+        script = f'echo {name} "$@" >> "{tmp_path}/calls"; [ "$2" != inspect ] || echo "$FOUND"'
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setenv("ENGINE", str(tmp_path / "docker"))
+    monkeypatch.setenv("FOUND", PINNED)
+    monkeypatch.delenv("BASE", raising=False)
+    return tmp_path / "calls"
+
+
+@pytest.mark.parametrize(("base", "pulls"), [("", 1), ("localhost/python:3", 0), (PINNED, 0)])
+def test_all_images_are_built_on_one_recorded_digest(
+    base: str, pulls: int, calls: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("BASE", base)
+    dist.images(tmp_path)
+    log = calls.read_text()
+    assert log.count("docker pull ") == pulls
+    assert log.count("docker build ") == log.count(f"--build-arg=BASE={PINNED} ") == 4
+    assert log.count(f"image.base.name={PINNED} ") == len(dist.IMAGES)
+    assert (tmp_path / "base-image.txt").read_text() == f"{PINNED}\n"
+
+
+def test_a_base_without_a_digest_is_refused(calls: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FOUND", "python@")
+    with pytest.raises(SystemExit, match="knows no digest"):
+        dist.images(calls.parent)
+    assert "docker build" not in calls.read_text()
+
+
+def test_the_release_page_publishes_what_was_built(
+    built: Path, calls: Path, tmp_path: Path
+) -> None:
+    dist.images(shutil.copytree(built, tmp_path / "dist"))
+    saved = re.findall(r"save --output .*/(dist/\S+) (\S+)", calls.read_text())
+    calls.unlink()
+    [steps] = blocks(DOCS / "releasing.md", "sh")
+    before = f"""set -e; V={VERSION}; PATH="$PWD:$PATH"; mkdir wheelhouse; touch wheelhouse/a.whl
+        unset GIT_DIR GIT_INDEX_FILE; export GIT_CONFIG_GLOBAL=/dev/null
+        git init; git init --bare remote; git remote add origin remote
+        git -c user.name=test -c user.email=test@localhost commit --allow-empty -m release"""
+    assert type_in(tmp_path, f"{before}\n{steps}git -C remote tag").endswith(f"\nv{VERSION}\n")
+    chart, source, wheel = (next(built.glob(f"*.{end}")).name for end in ("tgz", "tar.gz", "whl"))
+    registry = saved[0][1].rpartition("/")[0]
+    assert calls.read_text() == (
+        "".join(f"docker load --input {file}\ndocker push {name}\n" for file, name in saved)
+        + f"helm push dist/{chart} oci://{registry}/charts\n"
+        + f"pipx run twine upload dist/{source} dist/{wheel} wheelhouse/a.whl\n"
+    )
+
+
+@pytest.mark.parametrize(
+    ("command", "complaint"),
+    [
+        ("tools.dist --only chart --out {used}", "is not empty"),
+        ("tools.dist --only images --out {used}/new", "no-engine is not installed"),
+        ("tools.compile_modules {used}", "holds other files"),
+        ("hatchling build -t wheel -d {used}", "PARTI_COMPILE must be 1 or 0"),
+        ("pytest -p tests.compiled --collect-only tests/parti_common/streams", "is not compiled"),
+    ],
+)
+def test_a_build_that_would_mislead_is_refused(
+    tmp_path: Path, command: str, complaint: str
+) -> None:
+    (tmp_path / "mine").touch()
+    words = [sys.executable, "-m", *(word.format(used=tmp_path) for word in command.split())]
+    given = os.environ | {"ENGINE": "no-engine", "PARTI_COMPILE": "maybe", "PYTHONPATH": ""}
+    done = subprocess.run(words, cwd=ROOT, env=given, capture_output=True, timeout=100, check=False)
+    assert done.returncode
+    assert complaint in done.stderr.decode()
+
+
+def test_compiled_modules_avoid_what_mypyc_builds_but_cannot_run() -> None:
+    for module in MODULES:
+        source = (ROOT / source_path(f"{module.replace('.', '/')}.py")).read_text()
+        found = re.search(
+            r"^class .*\bStruct\b|^(import|from) (copy|weakref)\b", source, re.MULTILINE
+        )
+        assert found is None, module
+
+
+def floor(package: str) -> tuple[int, ...]:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    (found,) = (each for each in project["dependencies"] if re.match(rf"{package}\b(?!-)", each))
+    lowest = re.search(r">=([\d.]+)", found)
+    assert lowest is not None
+    return tuple(map(int, lowest[1].split(".")))
+
+
+def test_generated_code_takes_the_oldest_packages_that_are_allowed() -> None:
+    modules = list(ROOT.glob("proto/parti_proto/*_pb2*.py"))
+    assert len(modules) >= 12
+    for path in modules:
+        text = path.read_text()
+        if path.stem.endswith("_grpc"):
+            made = re.search(r"GRPC_GENERATED_VERSION = '([\d.]+)'", text)
+            assert made is not None
+            needed, allowed = tuple(map(int, made[1].split("."))), floor("grpcio")
+        else:
+            numbers = re.search(r"Domain\.PUBLIC,\s*(\d+),\s*(\d+),\s*(\d+)", text)
+            assert numbers is not None
+            needed, allowed = tuple(map(int, numbers.groups())), floor("protobuf")
+        assert needed <= allowed, path.name

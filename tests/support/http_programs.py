@@ -1,0 +1,67 @@
+"""How the programs in other languages that speak HTTP with a sidecar are built."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from tests.kube.testbed.commands import run
+
+ROOT: Final = Path(__file__).parents[2]
+BUILD_S: Final = 1_200.0
+_TYPESCRIPT: Final = ("typescript@5.9.3", "@types/node@20.19.0")
+
+
+def _go(source: Path, target: Path) -> None:
+    command = ["go", "build", "-trimpath", "-o", str(target), "main.go"]
+    run(command, environment={**os.environ, "CGO_ENABLED": "0"}, folder=source, deadline_s=BUILD_S)
+
+
+def _rust(source: Path, target: Path) -> None:
+    work = target.with_name("target")
+    run(["cargo", "build", "--locked", "--target-dir", work], folder=source, deadline_s=BUILD_S)
+    shutil.move(work / "debug" / "hello", target)
+    shutil.rmtree(work)
+
+
+def _typescript(source: Path, target: Path) -> None:
+    """Checks the types, too. The target is a folder."""
+    shutil.copytree(source, target)
+    install = ["npm", "install", "--prefix=.", "--ignore-scripts", "--no-audit", *_TYPESCRIPT]
+    run(install, folder=target, deadline_s=BUILD_S)
+    flags = ["--strict", "--skipLibCheck", "--module", "nodenext", "app.mts"]
+    run([target / "node_modules/.bin/tsc", *flags], folder=target, deadline_s=BUILD_S)
+    shutil.rmtree(target / "node_modules")
+
+
+def _java(source: Path, target: Path) -> None:
+    """The target is a folder of classes."""
+    run(["javac", "-d", target, source / "Hello.java"], deadline_s=BUILD_S)
+
+
+_SOURCES: Final = {
+    "hello-go": (_go, "examples/http/go"),
+    "hello-typescript": (_typescript, "examples/http/typescript"),
+    "hello-java": (_java, "examples/http/java"),
+    "hello-rust": (_rust, "examples/http/rust"),
+    "http-ledger": (_go, "tests/process/http_workers/ledger"),
+    "http-load": (_go, "tests/bench/http_load"),
+}
+
+
+def _build(name: str, home: Path) -> None:
+    build, folder = _SOURCES[name]
+    build(ROOT / folder, home / name)
+
+
+def recipes() -> Iterator[tuple[str, str, Callable[[Path], None]]]:
+    """Name, version and build of each; the version changes with its source."""
+    for name, (_, folder) in _SOURCES.items():
+        paths = sorted([*(ROOT / folder).glob("*"), *(ROOT / folder).glob("src/*")])
+        digest = hashlib.sha256(b"".join(path.read_bytes() for path in paths if path.is_file()))
+        yield name, digest.hexdigest()[:12], partial(_build, name)
