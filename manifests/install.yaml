@@ -13,7 +13,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -1622,7 +1622,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 rules:
@@ -1774,7 +1774,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
@@ -1799,7 +1799,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
@@ -1830,7 +1830,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -1853,7 +1853,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 roleRef:
@@ -1873,7 +1873,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -1887,7 +1887,7 @@ spec:
       labels:
         app.kubernetes.io/name: parti-operator
         app.kubernetes.io/instance: parti
-        app.kubernetes.io/version: 0.2.0.dev0
+        app.kubernetes.io/version: 0.3.0.dev0
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: parti
     spec:
@@ -1903,7 +1903,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
       - name: operator
-        image: ghcr.io/parti-dev/parti-operator:0.2.0.dev0
+        image: ghcr.io/parti-dev/parti-operator:0.3.0.dev0
         imagePullPolicy: IfNotPresent
         env:
         - name: PARTI_OPERATOR_POD_NAME
@@ -1919,7 +1919,7 @@ spec:
         - name: PARTI_OPERATOR_LEASE_NAME
           value: parti-operator
         - name: PARTI_OPERATOR_SIDECAR_IMAGE
-          value: ghcr.io/parti-dev/parti-sidecar:0.2.0.dev0
+          value: ghcr.io/parti-dev/parti-sidecar:0.3.0.dev0
         - name: PARTI_OPERATOR_ROLLS_MAX
           value: '1'
         - name: PARTI_OPERATOR_HTTP_ADDRESS
@@ -1994,7 +1994,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2013,7 +2013,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 rules:
@@ -2056,7 +2056,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 roleRef:
@@ -2076,7 +2076,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2098,7 +2098,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.2.0.dev0
+    app.kubernetes.io/version: 0.3.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 automountServiceAccountToken: false
