@@ -17,10 +17,11 @@ from __future__ import annotations
 
 import fcntl
 import os
+import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cache
@@ -42,9 +43,14 @@ REQUIRED: Final = "PARTI_RELEASED_REQUIRED"
 STEP_S: Final = 600.0  # for each program that makes an environment: packages may have to be fetched
 _MADE: Final = "made"  # a file that an environment gets last
 
-# The first state that counts as released. What it wrote has to open, and what speaks with it has to
-# understand it, for ever.
+# Every later version must open the data of these commits and interoperate with their programs.
 BASELINE: Final = "72016c8ad6fa2381dfa8f9505194ed3ecb362efc"
+RELEASE_0_2: Final = "490b49e638dbbdc3d79327af679c8e60fa1f0266"
+RELEASES: Final[Mapping[str, str]] = {"0.1.0": BASELINE, "0.2.0": RELEASE_0_2}
+# Installed from the release's development requirements, where it has them.
+_EXTRAS: Final = re.compile(
+    r"^(?:aiokafka|async-timeout|asyncpg|nats-py|packaging|redis)==\S+", re.MULTILINE
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +160,8 @@ def _make(home: Path, commit: str) -> None:
             f"--requirement={source}/requirements/{part}.txt" for part in ("sidecar", "operator")
         )
         _install(home, *needs)
+        if extras := _EXTRAS.findall((source / "requirements/dev.txt").read_text()):
+            _install(home, *extras)
         _run([sys.executable, "-m", "hatchling", "build", "--target=wheel"], source)
         _install(home, *map(str, source.glob("dist/*.whl")))
     # Else each of the first processes compiles all that it imports.
@@ -188,7 +196,8 @@ def _run(command: Sequence[str], folder: Path | None = None) -> bytes:
 
 if __name__ == "__main__":
     try:
-        released()
+        for release in RELEASES.values():
+            released(release)
     except pytest.skip.Exception as reason:
         sys.stderr.write(f"tests of released programs will be skipped: {reason}\n")
     except pytest.fail.Exception as reason:

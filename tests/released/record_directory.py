@@ -19,8 +19,7 @@ from parti_cli.dev.cluster import Part
 from parti_cli.dev.launching import import_path_environment
 from tests.process.world import World, running_world
 from tests.released.archives import STORED
-from tests.released.programs import Programs, released
-from tests.surface.released import RELEASES
+from tests.released.programs import RELEASES, Programs, released
 
 PARTITIONS: Final = 8
 # A snapshot, a log behind it, and a store whose size is not the default.

@@ -7,13 +7,9 @@ For a new release add its commit to `RELEASES` and run this.
 from __future__ import annotations
 
 import subprocess
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Final
 
-from tests.released.programs import BASELINE, released, released_tree
-
-RELEASES: Final[Mapping[str, str]] = {"0.1.0": BASELINE}
+from tests.released.programs import RELEASES, released, released_tree
 
 
 def kept(version: str) -> Path:

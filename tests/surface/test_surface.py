@@ -13,9 +13,9 @@ from typing import Final
 
 import pytest
 
-from tests.released.programs import ROOT
+from tests.released.programs import RELEASES, ROOT
 from tests.surface.__main__ import surface
-from tests.surface.released import RELEASES, kept, printed
+from tests.surface.released import kept, printed
 
 EXCUSED: Final = {
     "command parti dev logs --part is 'sidecar' if absent": "still so where one member is named",
