@@ -37,6 +37,7 @@ from parti_kv.snapshot import State, encode_state, read_state
 from parti_kv.txn import (
     Action,
     ActionResult,
+    Answers,
     Txn,
     TxnOp,
     TxnResult,
@@ -46,7 +47,6 @@ from parti_kv.txn import (
 )
 from parti_kv.values import (
     NO_REVISION,
-    Answers,
     KeyRecord,
     LockView,
     Page,

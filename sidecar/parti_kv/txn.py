@@ -6,6 +6,7 @@ Operations of a branch see what those before them did. Nothing counts if a limit
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from enum import IntEnum
 from struct import Struct
 from typing import NamedTuple, TypeVar
@@ -82,6 +83,16 @@ class TxnResult(msgspec.Struct, frozen=True):
 
     succeeded: bool
     actions: tuple[ActionResult, ...] = ()
+
+
+@dataclass(slots=True)
+class Answers:
+    """The answers to a batch of writes, in its order."""
+
+    statuses: Sequence[int]
+    revisions: Sequence[int]
+    # Of transactions, by position: encoded if a session had kept it; `read_txn_result` takes both.
+    results: dict[int, bytes | TxnResult] = field(default_factory=dict)
 
 
 _COMPARE = Struct("<BBQ")

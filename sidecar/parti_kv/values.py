@@ -5,15 +5,10 @@ Revisions count the changes of the store; each write, and each transaction as a 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final, NamedTuple, NewType, TypeAlias
+from typing import Final, NamedTuple, NewType, TypeAlias
 
 import msgspec
-
-if TYPE_CHECKING:
-    from parti_kv.txn import TxnResult
 
 Revision = NewType("Revision", int)
 SessionId = NewType("SessionId", int)
@@ -76,16 +71,6 @@ class Page(NamedTuple):
 
 # As sessions keep it: status, revision, and for a transaction its encoded result.
 Answer: TypeAlias = tuple[int, int, bytes]
-
-
-@dataclass(slots=True)
-class Answers:
-    """The answers to a batch of writes, in its order."""
-
-    statuses: Sequence[int]
-    revisions: Sequence[int]
-    # Of transactions, by position: encoded if a session had kept it; `read_txn_result` takes both.
-    results: dict[int, bytes | TxnResult] = field(default_factory=dict)
 
 
 class Ticket(msgspec.Struct, frozen=True):

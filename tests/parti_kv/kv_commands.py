@@ -15,8 +15,8 @@ from parti_kv.commands import (
     Writes,
 )
 from parti_kv.store import KvStore
-from parti_kv.txn import Txn, TxnResult, read_txn_result
-from parti_kv.values import Answers, SessionId, Status
+from parti_kv.txn import Answers, Txn, TxnResult, read_txn_result
+from parti_kv.values import SessionId, Status
 
 Item: TypeAlias = tuple[Op, bytes, bytes, int]
 

@@ -29,8 +29,7 @@ from parti_shard.leases import lease
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.origin import dispatch
 from parti_shard.origin.dispatch import Dispatch
-from parti_shard.origin.lanes import Lane
-from parti_shard.origin.outgoing import QUEUED, Outgoing
+from parti_shard.origin.lanes import QUEUED, Lane, Outgoing
 from parti_shard.origin.parking import Parking
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.held_partition import Holding, Stage

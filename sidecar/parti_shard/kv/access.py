@@ -29,7 +29,8 @@ from parti_kv.commands import (
 )
 from parti_kv.errors import MalformedKvError
 from parti_kv.store import KvStore
-from parti_kv.values import Answers, SessionId, Status
+from parti_kv.txn import Answers
+from parti_kv.values import SessionId, Status
 from parti_raft.replica.replica import Replica
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import NO_MEMBER, LogIndex, MemberId

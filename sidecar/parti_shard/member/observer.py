@@ -11,7 +11,7 @@ from typing import Protocol
 
 from parti_shard.errors import Failure
 from parti_shard.messages.batches import ForwardBatch, SendBatch
-from parti_shard.origin.outgoing import Outgoing
+from parti_shard.origin.lanes import Outgoing
 
 
 class Observer(Protocol):

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from parti_shard.messages.context import Core
-from parti_shard.origin.lanes import Lane
+from parti_shard.origin.lanes import DONE, PARKED, QUEUED, SENT, WAITING, Lane, Outgoing
 from parti_shard.origin.origin import Origin
-from parti_shard.origin.outgoing import DONE, PARKED, QUEUED, SENT, WAITING, Outgoing
 from parti_shard.owner.held_partition import WITH_WORKER, Stage
 from parti_shard.owner.intake import Intake
 from parti_shard.owner.owner import Owner

@@ -16,9 +16,8 @@ from parti_shard.ids import NO_MEMBER, NO_SESSION, LogIndex, MemberId, Partition
 from parti_shard.messages.batches import ForwardBatch
 from parti_shard.messages.context import Core
 from parti_shard.origin.dividing import Dividing
-from parti_shard.origin.lanes import Lane, OwnerLink
+from parti_shard.origin.lanes import DONE, QUEUED, SENT, Lane, Outgoing, OwnerLink
 from parti_shard.origin.outcomes import Outcomes
-from parti_shard.origin.outgoing import DONE, QUEUED, SENT, Outgoing
 from parti_shard.origin.parking import Parking
 from parti_shard.origin.validation import Entrance
 from parti_shard.state_machine.table_state import OWNED, REVOKING

@@ -21,11 +21,19 @@ from parti_shard.messages.batches import ResultBatch, SendBatch
 from parti_shard.messages.context import Core
 from parti_shard.messages.frame_checks import check_results
 from parti_shard.messages.outboxes import answer_dropped
-from parti_shard.origin.client_stream import ClientStream
 from parti_shard.origin.dispatch import NOT_SENT_IN_TIME, Dispatch
-from parti_shard.origin.lanes import Lane, OwnerLink
+from parti_shard.origin.lanes import (
+    DONE,
+    PARKED,
+    QUEUED,
+    SENT,
+    WAITING,
+    ClientStream,
+    Lane,
+    Outgoing,
+    OwnerLink,
+)
 from parti_shard.origin.outcomes import Outcomes
-from parti_shard.origin.outgoing import DONE, PARKED, QUEUED, SENT, WAITING, Outgoing
 from parti_shard.origin.pace import Pace
 from parti_shard.origin.validation import Entrance
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from parti_shard.errors import Executed, Failure
 from parti_shard.ids import NO_EPOCH, Epoch
 from parti_shard.messages.context import Core
-from parti_shard.origin.outgoing import DONE, Outgoing
+from parti_shard.origin.lanes import DONE, Outgoing
 
 
 class Outcomes:

@@ -14,8 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from parti_shard.messages.context import Core
-from parti_shard.origin.client_stream import ClientStream
-from parti_shard.origin.outgoing import WAITING, Outgoing
+from parti_shard.origin.lanes import WAITING, ClientStream, Outgoing
 
 
 class Pace:

@@ -12,8 +12,7 @@ from collections import deque
 from operator import attrgetter
 
 from parti_shard.messages.context import Core
-from parti_shard.origin.lanes import Lane
-from parti_shard.origin.outgoing import PARKED, QUEUED, Outgoing
+from parti_shard.origin.lanes import PARKED, QUEUED, Lane, Outgoing
 
 _seq = attrgetter("seq")
 

@@ -17,9 +17,7 @@ from parti_shard.messages.batches import SendBatch
 from parti_shard.messages.context import Core
 from parti_shard.messages.deadline_wheel import DeadlineWheel
 from parti_shard.messages.frame_checks import check_send, size_problem, target_problem
-from parti_shard.origin.client_stream import ClientStream
-from parti_shard.origin.lanes import Lane
-from parti_shard.origin.outgoing import Outgoing
+from parti_shard.origin.lanes import ClientStream, Lane, Outgoing
 
 _NO_TABLE: Final = Failure(Reason.NOT_READY, Executed.NO, "this member has no table yet")
 

@@ -13,7 +13,7 @@ from struct import Struct
 
 from parti_kv.codec import is_kv
 from parti_kv.store import KvStore
-from parti_kv.values import Answers
+from parti_kv.txn import Answers
 from parti_raft.confchange import ConfChange
 from parti_raft.types import ConfState
 from parti_shard.errors import MalformedFrameError

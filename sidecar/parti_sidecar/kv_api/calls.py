@@ -16,8 +16,8 @@ from parti_kv.commands import ANY_REVISION, Op, Writes
 from parti_kv.errors import MalformedKvError, TooLargeError
 from parti_kv.limits import KEY_BYTES_MAX
 from parti_kv.store import KvStore
-from parti_kv.txn import Txn, TxnResult
-from parti_kv.values import NO_SESSION, Answers, SessionId, Status
+from parti_kv.txn import Answers, Txn, TxnResult
+from parti_kv.values import NO_SESSION, SessionId, Status
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.kv.refusals import REFUSALS
 from parti_shard.kv.stats import Kind

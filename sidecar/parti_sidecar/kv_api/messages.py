@@ -15,6 +15,7 @@ from parti_kv.limits import VALUE_BYTES_MAX
 from parti_kv.txn import (
     Action,
     ActionResult,
+    Answers,
     Compare,
     Relation,
     Target,
@@ -23,15 +24,7 @@ from parti_kv.txn import (
     TxnResult,
     read_txn_result,
 )
-from parti_kv.values import (
-    NO_REVISION,
-    Answers,
-    Change,
-    KeyRecord,
-    LockView,
-    Record,
-    SessionId,
-)
+from parti_kv.values import NO_REVISION, Change, KeyRecord, LockView, Record, SessionId
 from parti_proto import kv_pb2
 from parti_shard.errors import Failure, MalformedFrameError
 from parti_sidecar.kv_api.calls import Once

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 
 from parti_kv.errors import MalformedKvError
 from parti_kv.limits import DEDUP_WINDOW
-from parti_kv.values import Answers
+from parti_kv.txn import Answers
 from parti_proto import kv_pb2
 from parti_shard.errors import Failure, MalformedFrameError, PartiError
 from parti_shard.kv.stats import Kind

@@ -22,7 +22,7 @@ from parti_proto import app_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.messages.batches import ForwardBatch, SendBatch
 from parti_shard.messages.outboxes import CLIENT, INBOUND, WORKER
-from parti_shard.origin.outgoing import Outgoing
+from parti_shard.origin.lanes import Outgoing
 from parti_sidecar.metrics.meters import SpanCounts
 from parti_sidecar.tracing.otlp import KIND_CLIENT, KIND_SERVER, Span
 

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from parti_shard.errors import Failure
 from parti_shard.messages.batches import ForwardBatch, SendBatch
 from parti_shard.messages.outboxes import CLIENT, WORKER
-from parti_shard.origin.outgoing import Outgoing
+from parti_shard.origin.lanes import Outgoing
 
 SAMPLES_PER_SECOND: Final = 1_000
 _STEPS: Final = 8  # of latency to each doubling: a figure is off by 4.5 % at most

@@ -8,7 +8,8 @@ import pytest
 
 from parti_kv.codec import encode_command
 from parti_kv.commands import Configure, ExpireSession
-from parti_kv.values import NO_SESSION, Answers, SessionId, Status
+from parti_kv.txn import Answers
+from parti_kv.values import NO_SESSION, SessionId, Status
 from parti_raft.replica.values import ReplicaLimits
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import MemberId

@@ -7,7 +7,8 @@ import pytest
 from parti_kv.codec import encode_command
 from parti_kv.errors import MalformedKvError
 from parti_kv.store import KvStore
-from parti_kv.values import Answers, Status
+from parti_kv.txn import Answers
+from parti_kv.values import Status
 from parti_shard.errors import MalformedFrameError
 from parti_shard.ids import LogIndex, MemberId
 from parti_shard.state_machine.cluster_machine import ClusterMachine

@@ -16,7 +16,8 @@ from parti._values import boottime_ms
 from parti_kv.codec import encode_command
 from parti_kv.commands import CloseSession, Command, ExpireSession, OpenSession, Writes
 from parti_kv.store import KvStore
-from parti_kv.values import Answers, SessionId
+from parti_kv.txn import Answers
+from parti_kv.values import SessionId
 from parti_proto import kv_pb2
 from parti_shard.ids import LogIndex
 from parti_shard.kv.session_keeper import KvKeeper
