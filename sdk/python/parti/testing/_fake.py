@@ -26,10 +26,7 @@ from parti.testing._store import FakeStore
 from parti.testing._streams import ClientStream, Routed, Sink, WorkerStream, error_detail
 from parti_common.formats import chains
 from parti_proto import app_pb2, errors_pb2
-from parti_shard.ids import Epoch, PartitionId
-from parti_shard.state_machine.splits import Splits, split_problem
-from parti_sidecar.app_api.stream_transports import Wire
-from parti_sidecar.app_api.table_messages import add_lineage
+from parti_sidecar.embedding import Epoch, PartitionId, Splits, Wire, add_lineage, split_problem
 
 MEMBER_ID: Final = 1
 DEFAULT_TIMEOUT_MS: Final = 30_000

@@ -3,25 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 import grpc
 import grpc.aio
 from google.protobuf import any_pb2
 from google.rpc import status_pb2
 
+from parti.testing._store import FakeStore
 from parti.testing._streams import ClientStream, Routed, UnaryReply, WorkerStream
 from parti_common.net.error_details import DETAILS_KEY
 from parti_common.net.grpc_transport import split_address
 from parti_proto import app_pb2, errors_pb2
-from parti_sidecar.app_api.stream_transports import Applications, Wire
-from parti_sidecar.app_api.worker_service import checked_hello
-from parti_sidecar.config.connections import Connections
-from parti_sidecar.rpc.meter import RpcMeter
-from parti_sidecar.rpc.socket_listener import StreamListener
-
-if TYPE_CHECKING:
-    from parti.testing._fake import FakeSidecar
+from parti_sidecar.embedding import Splits, StreamListener, Wire, checked_hello, stream_listener
 
 SERVER_OPTIONS = (
     ("grpc.so_reuseport", 0),
@@ -31,10 +25,26 @@ SERVER_OPTIONS = (
 )
 
 
+class Backend(Protocol):
+    """The attributes and methods of the fake sidecar that its server uses."""
+
+    partitions: int
+    table_index: int
+    splits: Splits
+    store: FakeStore
+
+    def client_joined(self, wire: Wire) -> ClientStream: ...
+    def worker_joined(self, hello: app_pb2.Hello, wire: Wire) -> WorkerStream: ...
+    def route(self, message: Routed) -> None: ...
+    def partition_of(self, key: bytes | str) -> int: ...
+    def locate(self, partition: int) -> app_pb2.PartitionState: ...
+    async def wait_table(self, seen_index: int) -> int: ...
+
+
 class Clients:
     """Begins the streams of clients."""
 
-    def __init__(self, fake: FakeSidecar) -> None:
+    def __init__(self, fake: Backend) -> None:
         self._fake = fake
 
     def open_stream(self, wire: Wire) -> ClientStream:
@@ -45,7 +55,7 @@ class Clients:
 class Workers:
     """Begins the streams of workers."""
 
-    def __init__(self, fake: FakeSidecar) -> None:
+    def __init__(self, fake: Backend) -> None:
         self._fake = fake
 
     def open_stream(self, first: app_pb2.WorkerFrame, wire: Wire) -> WorkerStream:
@@ -56,7 +66,7 @@ class Workers:
 class Server:
     """Serves `Router`, `KV` and all streams on loopback ports, also again after `stop`."""
 
-    def __init__(self, fake: FakeSidecar) -> None:
+    def __init__(self, fake: Backend) -> None:
         self.port = 0
         self._fake = fake
         self._server: Any = None
@@ -67,8 +77,7 @@ class Server:
         """Listen, at the former port if there was one."""
         assert self._server is None
         fake = self._fake
-        reception = Applications(Clients(fake), Workers(fake), fake.store.kv_service)
-        self._streams = StreamListener(reception, RpcMeter(), Connections().client_streams)
+        self._streams = stream_listener(Clients(fake), Workers(fake), fake.store)
         _, self._streams_port = split_address(await self._streams.start("127.0.0.1:0"))
         server = grpc.aio.server(options=SERVER_OPTIONS)
         server.add_generic_rpc_handlers((self._router(), fake.store.handlers()))

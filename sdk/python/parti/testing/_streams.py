@@ -5,14 +5,11 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import Generic, Protocol, TypeVar
 
 from parti._errors import Executed, Reason
 from parti_proto import app_pb2, errors_pb2
-from parti_sidecar.app_api.stream_transports import Wire
-
-if TYPE_CHECKING:
-    from parti.testing._fake import FakeSidecar
+from parti_sidecar.embedding import Wire
 
 Frame = TypeVar("Frame")
 
@@ -57,6 +54,15 @@ def error_detail(
     )
 
 
+class FrameRouter(Protocol):
+    """The methods of the fake sidecar that its streams call."""
+
+    def take(self, client: ClientStream, frame: app_pb2.SendFrame) -> None: ...
+    def client_left(self, client: ClientStream) -> None: ...
+    def worker_said(self, worker: WorkerStream, frame: app_pb2.WorkerFrame) -> None: ...
+    def worker_left(self, worker: WorkerStream) -> None: ...
+
+
 class Stream(ABC, Generic[Frame]):
     """Frames for one peer, whatever carries them (an `AppStream` of the sidecar)."""
 
@@ -85,7 +91,7 @@ class ClientStream(Stream[app_pb2.ResultFrame]):
 
     executes = True
 
-    def __init__(self, fake: FakeSidecar, wire: Wire, welcome: app_pb2.Welcome) -> None:
+    def __init__(self, fake: FrameRouter, wire: Wire, welcome: app_pb2.Welcome) -> None:
         super().__init__(wire)
         self._fake = fake
         self._welcome: app_pb2.Welcome | None = welcome
@@ -150,7 +156,7 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
 
     executes = False
 
-    def __init__(self, fake: FakeSidecar, wire: Wire, hello: app_pb2.Hello) -> None:
+    def __init__(self, fake: FrameRouter, wire: Wire, hello: app_pb2.Hello) -> None:
         super().__init__(wire)
         self._fake = fake
         self.hello = hello
