@@ -81,7 +81,7 @@ EXECUTED_YES: Executed
 EXECUTED_UNKNOWN: Executed
 
 class ErrorDetail(_message.Message):
-    __slots__ = ("reason", "executed", "retry_after_ms", "owner", "epoch", "table_index", "message", "newer_reason", "not_executed")
+    __slots__ = ("reason", "executed", "retry_after_ms", "owner", "epoch", "table_index", "message", "newer_reason", "not_executed", "partitions")
     REASON_FIELD_NUMBER: _ClassVar[int]
     EXECUTED_FIELD_NUMBER: _ClassVar[int]
     RETRY_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
@@ -91,6 +91,7 @@ class ErrorDetail(_message.Message):
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     NEWER_REASON_FIELD_NUMBER: _ClassVar[int]
     NOT_EXECUTED_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     reason: Reason
     executed: Executed
     retry_after_ms: int
@@ -100,7 +101,8 @@ class ErrorDetail(_message.Message):
     message: str
     newer_reason: Reason
     not_executed: bool
-    def __init__(self, reason: _Optional[_Union[Reason, str]] = ..., executed: _Optional[_Union[Executed, str]] = ..., retry_after_ms: _Optional[int] = ..., owner: _Optional[int] = ..., epoch: _Optional[int] = ..., table_index: _Optional[int] = ..., message: _Optional[str] = ..., newer_reason: _Optional[_Union[Reason, str]] = ..., not_executed: _Optional[bool] = ...) -> None: ...
+    partitions: int
+    def __init__(self, reason: _Optional[_Union[Reason, str]] = ..., executed: _Optional[_Union[Executed, str]] = ..., retry_after_ms: _Optional[int] = ..., owner: _Optional[int] = ..., epoch: _Optional[int] = ..., table_index: _Optional[int] = ..., message: _Optional[str] = ..., newer_reason: _Optional[_Union[Reason, str]] = ..., not_executed: _Optional[bool] = ..., partitions: _Optional[int] = ...) -> None: ...
 
 class ItemError(_message.Message):
     __slots__ = ("position", "detail")

@@ -65,6 +65,7 @@ class Failure(msgspec.Struct, frozen=True):
     owner: MemberId = NO_MEMBER
     epoch: Epoch = NO_EPOCH
     table_index: LogIndex = LogIndex(0)
+    partitions: int = 0  # the partition count, if a worker refused a misrouted key
 
 
 class PartiError(Exception):

@@ -7,7 +7,7 @@ from typing import Final
 from tests.mutants.mutant import Mutant
 
 _FEEDS: Final = "tests/feeds/test_feeds.py::test_"
-_MEETING: Final = "tests/feeds/test_meeting.py::test_"
+_ROUTING: Final = "tests/feeds/test_key_routing.py::test_"
 _DATABASE: Final = "tests/feeds/test_database.py::test_"
 
 FEEDS: Final = (
@@ -63,7 +63,7 @@ FEEDS: Final = (
         "refusal",
         "if partition == message.partition:",
         "if partition >= 0:",
-        (_MEETING + "a_message_is_refused_where_the_records_of_its_key_do_not_run",),
+        (_ROUTING + "a_message_is_refused_where_the_records_of_its_key_do_not_run",),
     ),
     Mutant(
         "ancestors-position-forgotten",

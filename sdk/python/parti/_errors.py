@@ -72,6 +72,7 @@ class PartiError(Exception):
         owner: member id of the owner as known to who refused; 0 if unknown.
         epoch: epoch of the partition as known to who refused; 0 if unknown.
         table_index: log index of the table the refusal rests on; 0 if unknown.
+        partitions: the partition count, if a worker refused a misrouted key; otherwise 0.
     """
 
     def __init__(
@@ -84,6 +85,7 @@ class PartiError(Exception):
         owner: int = 0,
         epoch: int = 0,
         table_index: int = 0,
+        partitions: int = 0,
     ) -> None:
         super().__init__(message)
         self.message = message
@@ -93,6 +95,7 @@ class PartiError(Exception):
         self.owner = owner
         self.epoch = epoch
         self.table_index = table_index
+        self.partitions = partitions
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Errors travel between processes, whatever their classes ask for."""
@@ -154,6 +157,7 @@ def error_from_detail(detail: ErrorDetail) -> PartiError:
         "owner": detail.owner,
         "epoch": detail.epoch,
         "table_index": detail.table_index,
+        "partitions": detail.partitions,
     }
     if executed is Executed.NO:
         return NotExecuted(message, reason, **details)

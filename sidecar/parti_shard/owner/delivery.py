@@ -226,7 +226,7 @@ def _of_application(said: Failure, *, epoch_is_over: bool) -> Failure:
     """What a worker says of a message, without what only members may say of it."""
     text = said.message[:ERROR_TEXT_MAX]
     if said.executed is Executed.NO and said.reason in _NOT_STARTED:
-        return Failure(said.reason, Executed.NO, text)
+        return Failure(said.reason, Executed.NO, text, partitions=said.partitions)
     if epoch_is_over and said.executed is Executed.UNKNOWN and said.reason is Reason.OWNER_LOST:
         return Failure(Reason.OWNER_LOST, Executed.UNKNOWN, text)
     executed = Executed.YES if said.executed is Executed.NO else said.executed

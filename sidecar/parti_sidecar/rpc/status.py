@@ -86,6 +86,7 @@ def detail_of(failure: Failure) -> errors_pb2.ErrorDetail:
         owner=failure.owner,
         epoch=failure.epoch,
         table_index=failure.table_index,
+        partitions=failure.partitions,
         message=failure.message,
     )
 
@@ -101,6 +102,7 @@ def failure_from(detail: errors_pb2.ErrorDetail) -> Failure:
         owner=MemberId(detail.owner),
         epoch=Epoch(detail.epoch),
         table_index=LogIndex(detail.table_index),
+        partitions=detail.partitions,
     )
 
 

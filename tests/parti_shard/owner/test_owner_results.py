@@ -42,6 +42,15 @@ def test_failures_a_worker_may_tell(failure: Failure, outcome: str) -> None:
     assert bench.answers() == {1: outcome}
 
 
+def test_the_partition_count_in_a_workers_refusal_reaches_the_origin() -> None:
+    bench = serving()
+    bench.arrive(forward(b"a", epoch=1, first=1))
+    ((delivery, _),) = bench.delivered()
+    refusal = Failure(Reason.INVALID_ARGUMENT, partitions=8)
+    bench.says(worker_failed(delivery, failure=refusal))
+    assert bench.router.take_inbound(INBOUND).failures == {0: refusal}
+
+
 def test_a_worker_may_say_that_an_epoch_was_lost_that_is_over() -> None:
     bench = serving()
     bench.arrive(forward(b"a", epoch=1, first=1))

@@ -61,7 +61,8 @@ def test_the_enums_are_those_of_the_protocol() -> None:
 
 @pytest.mark.parametrize("reason", [r for r in Reason if r is not Reason.OK])
 async def test_every_failure_survives_the_status(reason: Reason) -> None:
-    failure = Failure(reason, Executed.UNKNOWN, "why", 5, MemberId(1 << 63), Epoch(3), LogIndex(4))
+    owner = MemberId(1 << 63)
+    failure = Failure(reason, Executed.UNKNOWN, "why", 5, owner, Epoch(3), LogIndex(4), 8)
     context, arrived = await _carried(failure)
     assert context.code is status.CODES[reason]
     assert context.code is not grpc.StatusCode.OK

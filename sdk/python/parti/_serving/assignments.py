@@ -22,7 +22,7 @@ from typing import Any, Literal
 from google.protobuf.message import DecodeError
 
 from parti import _limits as limits
-from parti._errors import Executed, Reason, UnknownOutcome
+from parti._errors import Executed, NotExecuted, Reason, UnknownOutcome
 from parti._serving.handler import AsyncCallback
 from parti._serving.lanes import Lane, OnOutcome, Runners, text_of
 from parti._serving.lineage import AsyncOnAssigned, Lineage, lineage_of
@@ -36,7 +36,7 @@ logger = logging.getLogger("parti.worker")
 
 Concurrency = Literal["partition", "key", "free"]
 # Given a message and the number of partitions: why it must not run here, if it must not.
-KeyCheck = Callable[[Message, int], tuple[Reason, str] | None]
+KeyCheck = Callable[[Message, int], NotExecuted | None]
 
 
 class Assignment:
@@ -291,7 +291,7 @@ class Assignments:
                 assignment.end,
             )
             if check_key and (refusal := check_key(message, assignment.lineage.partitions)):
-                self._refuse(message_id, *refusal)
+                self._refuse(message_id, refusal.reason, refusal.message, refusal.partitions)
                 continue
             if chain and self._waits_for(message):
                 self._refuse(message_id, Reason.INVALID_ARGUMENT, chains.refusal(partition))
@@ -321,8 +321,8 @@ class Assignments:
             lane = assignment.lanes[name] = Lane(assignment, name)
         return lane
 
-    def _refuse(self, message_id: int, reason: Reason, text: str) -> None:
-        self._outbox.fail(message_id, reason, Executed.NO, text)
+    def _refuse(self, message_id: int, reason: Reason, text: str, partitions: int = 0) -> None:
+        self._outbox.fail(message_id, reason, Executed.NO, text, partitions)
 
     def _find(self, partition: int, epoch: int) -> Assignment | None:
         assignment = self.by_partition.get(partition)

@@ -41,12 +41,15 @@ class Outbox:
         if first:
             self._wake()
 
-    def fail(self, message_id: int, reason: Reason, executed: Executed, text: str) -> None:
+    def fail(
+        self, message_id: int, reason: Reason, executed: Executed, text: str, partitions: int = 0
+    ) -> None:
         """Answer a message with an error."""
         detail = errors_pb2.ErrorDetail(
             reason=errors_pb2.Reason.Name(reason),
             executed=errors_pb2.Executed.Name(executed),
             message=text[: limits.ERROR_TEXT_CHARS_MAX],
+            partitions=partitions,
         )
         self._errors.append(errors_pb2.ItemError(position=len(self._ids), detail=detail))
         self.succeed(message_id, b"")

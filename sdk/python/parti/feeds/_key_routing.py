@@ -20,7 +20,7 @@ Hash = Callable[[bytes], int]
 
 KEY_HEADER: Final = "parti-feed-key"
 _PROBES: Final = (b"1", b"20", b"300")
-_COUNT: Final = re.compile(r"runs this key in partition \d+ of (\d+)")
+_COUNT_IN_0_2: Final = re.compile(r"runs this key in partition \d+ of (\d+)")
 
 
 def agree(one: Hash, other: Hash = xxh3_64_intdigest) -> bool:
@@ -37,23 +37,31 @@ def restore_key(message: Message) -> None:
         message.key = unquote_to_bytes(headers.pop(KEY_HEADER))
 
 
-def refusal(message: Message, count: int, feed: str, hash_of: Hash) -> tuple[Reason, str] | None:
-    """Why a message with a key must not run in its partition, which is one of `count`."""
+def refusal(message: Message, count: int, feed: str, hash_of: Hash) -> NotExecuted | None:
+    """Return an error unless the message's key belongs to its partition, one of `count`."""
     try:
         partition = hash_of(message.key) % count
     except ConnectionError as error:
-        return Reason.OVERLOADED, f"feed {feed} cannot tell yet where this key runs: {error}"
-    except Exception as error:  # noqa: BLE001 - the application's own hash, and any sender's key
-        return Reason.INVALID_ARGUMENT, f"feed {feed} cannot hash this key: {error!r}"
+        text = f"feed {feed} cannot tell yet where this key runs: {error}"
+        return NotExecuted(text, Reason.OVERLOADED)
+    except Exception as error:  # noqa: BLE001 - the application's hash may reject any sender's key
+        return NotExecuted(f"feed {feed} cannot hash this key: {error!r}", Reason.INVALID_ARGUMENT)
     if partition == message.partition:
         return None
-    return Reason.INVALID_ARGUMENT, (
+    # Do not reword: SDK 0.2 extracts the count from this sentence with `_COUNT_IN_0_2`.
+    text = (
         f"feed {feed} runs this key in partition {partition} of {count}: use source.send(), or "
         "Feed(source, separate_keys=True) if its keys name other things"
     )
+    return NotExecuted(text, Reason.INVALID_ARGUMENT, partitions=count)
 
 
 def count_in(error: NotExecuted) -> int:
-    """The number of partitions that a refusal names; 0 if it is about something else."""
-    found = _COUNT.search(str(error))
+    """Return the partition count that a refusal of a misrouted key carries, or 0 for other errors.
+
+    Workers of 0.2 do not set the field and sidecars of 0.2 drop it, so the text is the fallback.
+    """
+    if error.partitions:
+        return error.partitions
+    found = _COUNT_IN_0_2.search(error.message)
     return int(found[1]) if found else 0

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable, Iterable
 
 from parti._arguments import listed
 from parti._client import Client
-from parti._errors import Reason
+from parti._errors import NotExecuted
 from parti._serving.assignments import Concurrency, Tenure
 from parti._transport.calls import Backoff
 from parti._values import Message
@@ -98,7 +98,7 @@ class Feeds:
         self._sharing_keys = [feed for feed in self._feeds if not feed.separate_keys]
         self._first_open: Feed | None = None  # of those; the others have to hash like it
 
-    def check_key(self, message: Message, count: int) -> tuple[Reason, str] | None:
+    def check_key(self, message: Message, count: int) -> NotExecuted | None:
         """Refuse a direct message that could run beside a record of its key (`KeyCheck`)."""
         meeting.restore_key(message)
         if not message.key or not self._sharing_keys:

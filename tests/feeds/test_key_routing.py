@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import Any
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 import parti
 from parti.feeds import Feed, FeedMessage, SourceError
 from parti.feeds._hashes import fnv1a
+from parti.feeds._key_routing import count_in
 from parti.nats import NatsStream
 from parti.testing import FakeSidecar
 from tests.feeds.memory import Memory, Seen
@@ -32,8 +34,10 @@ async def test_a_message_is_refused_where_the_records_of_its_key_do_not_run() ->
     seen = Seen()
     async with FakeSidecar(partitions=4) as sidecar, parti.Client(sidecar.address) as client:
         async with parti.Worker(seen, sidecar.address, sources=[Foreign(4)]):
-            with pytest.raises(parti.NotExecuted, match=r"use source\.send\(\)"):
+            with pytest.raises(parti.NotExecuted, match=r"use source\.send\(\)") as raised:
                 await client.send(key=APART)
+            assert raised.value.partitions == 4
+            assert re.search(r"runs this key in partition \d+ of 4", str(raised.value)), "for 0.2"
             with pytest.raises(parti.NotExecuted, match="cannot hash this key"):
                 await client.send(key=b"\xff")
             await client.send(partition=0, payload="no key")
@@ -79,6 +83,13 @@ async def test_what_the_source_sends_meets_its_records_through_splits(
         await seen.wait(30 * len(steps))
     assert steps == {key: ["in", "out"] * 60 for key in steps}
     assert seen.by_key() == {key: list(range(30)) for key in steps}
+
+
+def test_the_count_comes_from_the_field_or_from_the_sentence_of_0_2() -> None:
+    invalid = parti.Reason.INVALID_ARGUMENT
+    assert count_in(parti.NotExecuted("any text", invalid, partitions=8)) == 8
+    assert count_in(parti.NotExecuted("feed a runs this key in partition 1 of 4", invalid)) == 4
+    assert count_in(parti.NotExecuted("any text", invalid)) == 0
 
 
 async def test_feeds_with_different_hashes_are_refused(sidecar: FakeSidecar) -> None:
