@@ -26,7 +26,7 @@ from parti_sidecar.app_api.table_messages import add_lineage
 from parti_sidecar.app_api.worker_service import checked_hello
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.host.outcomes import Outcomes
-from parti_sidecar.host.store_watchers import StoreNews
+from parti_sidecar.host.store_watchers import StoreWatchers
 from parti_sidecar.kv_api.service import KvService
 from parti_sidecar.rpc.guard import RpcGuard
 from parti_sidecar.rpc.meter import RpcMeter
@@ -65,7 +65,7 @@ class EmbeddedStore:
         self.store = KvStore()
         self.store.bytes_max = bytes_max
         self.stats = KvStats()
-        self.store_news = StoreNews()
+        self.store_watchers = StoreWatchers()
         self._clock_ms = clock_ms
         self._keeper = KvKeeper(self.store)
         self._outcomes = Outcomes()
@@ -166,4 +166,4 @@ class EmbeddedStore:
         effects, self._effects = self._effects, Effects()
         effects.locks_changed = self.store.locks.take_changed()
         self._outcomes.deliver(effects)
-        self.store_news.tell(effects)
+        self.store_watchers.notify(effects)

@@ -32,7 +32,7 @@ from parti_common.version import VERSION
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.config.sources import ConfigError, dump_config, load_config, parse_arguments
 from parti_sidecar.process.log_output import log_output
-from parti_sidecar.process.prerequisites import unmet
+from parti_sidecar.process.prerequisites import unmet_prerequisite
 from parti_sidecar.storage.base import CorruptState, Storage, StorageError, StoredState
 
 if TYPE_CHECKING:
@@ -80,7 +80,7 @@ def start(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     if arguments.print_config:
         sys.stdout.write(dump_config(config))
         return 0
-    problem = unmet()
+    problem = unmet_prerequisite()
     if problem:
         return _complain([problem])
     set_up_logs(
@@ -99,7 +99,7 @@ def start(argv: Sequence[str], environ: Mapping[str, str]) -> int:
 def _run_on_disk(config: SidecarConfig, force_new_quorum: str) -> int:
     # Imported when the settings are known to be good: help and complaints come at once.
     from parti_sidecar.process.open_data_dir import open_storage  # noqa: PLC0415
-    from parti_sidecar.process.volume import fitted  # noqa: PLC0415
+    from parti_sidecar.process.volume import fit_to_volume  # noqa: PLC0415
 
     for name, value in grpc_environment().items():
         os.environ.setdefault(name, value)
@@ -117,7 +117,7 @@ def _run_on_disk(config: SidecarConfig, force_new_quorum: str) -> int:
     except StorageError as error:
         return _complain([str(error)])
     try:
-        return _run_process(fitted(config), storage, stored, tls)
+        return _run_process(fit_to_volume(config), storage, stored, tls)
     finally:
         # A disk that hangs would hold this thread, too, where nobody hears signals any more.
         closing = threading.Thread(target=_close, args=(storage,), daemon=True)

@@ -234,8 +234,8 @@ MESSAGES: Final = (
         "a stream ends with 'not executed' though messages before ran",
         "parti_common/streams/frame_stream.py",
         "FrameStream._fail",
-        "if self.served and _claims_too_much(detail):",
-        "if not self.served and _claims_too_much(detail):",
+        "if self.served and _wrongly_claims_not_executed(detail):",
+        "if not self.served and _wrongly_claims_not_executed(detail):",
         (_STREAM_ENDS + "a_bad_frame_does_not_say_that_those_before_it_did_not_run",),
     ),
     Mutant(

@@ -138,7 +138,7 @@ async def test_a_sidecar_that_does_not_answer_is_given_up(monkeypatch: pytest.Mo
 
 async def test_a_silent_sidecar_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """As a frozen one: its kernel confirms, it says nothing."""
-    monkeypatch.setattr("parti_common.streams.frame_stream.LOOK_EVERY_MS", 10)
+    monkeypatch.setattr("parti_common.streams.frame_stream.CHECK_EVERY_MS", 10)
     monkeypatch.setattr("parti_common.streams.frame_stream.PING_AFTER_MS", 30)
     monkeypatch.setattr("parti._transport.connection.SIDE", dataclasses.replace(SIDE, answer_ms=30))
     async with _sidecar(monkeypatch, _says(CLIENT)), parti.Client("x:1") as client:

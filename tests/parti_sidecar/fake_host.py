@@ -40,7 +40,7 @@ from parti_shard.state_machine.commands import (
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
 from parti_sidecar.host.host import Admission, Applicant, PeerHandshake
-from parti_sidecar.host.store_watchers import StoreNews
+from parti_sidecar.host.store_watchers import StoreWatchers
 from parti_sidecar.membership.join import refuse_without_cluster
 from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow
 from parti_sidecar.peer_api.outbound_links import PeerLinks
@@ -89,7 +89,7 @@ class FakeHost:
     proposed: list[Command] = field(default_factory=list)
     on_propose: Callable[[Command], int] = lambda _command: 0
     links: PeerLinks | None = None
-    store_news: StoreNews = field(default_factory=StoreNews)
+    store_watchers: StoreWatchers = field(default_factory=StoreWatchers)
 
     def __post_init__(self) -> None:
         self.router: Router | None = None

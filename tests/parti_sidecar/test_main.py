@@ -157,7 +157,7 @@ def test_a_directory_that_cannot_be_made_is_refused(tmp_path: Path) -> None:
 REMOVED_ON_A_FULL_DISK = """
 import os, sys
 from parti_sidecar import main
-from parti_sidecar.membership.own_membership import OwnMembership
+from parti_sidecar.membership.local_membership import LocalMembership
 from parti_sidecar.membership.removal import RemovedError
 from parti_sidecar.storage.base import DiskFull
 from parti_sidecar.storage.sqlite import SqliteStorage
@@ -168,7 +168,7 @@ async def start(membership, advertised):
 def set_identity(storage, identity):
     raise DiskFull("no room")
 
-OwnMembership.start, SqliteStorage.set_identity = start, set_identity
+LocalMembership.start, SqliteStorage.set_identity = start, set_identity
 sys.exit(main.start(sys.argv[1:], os.environ))
 """
 

@@ -132,14 +132,14 @@ def caller_of(shown: Mapping[str, Any] | None, cluster: str) -> Caller:
     if not shown:
         return Caller("", None)
     names = shown.get("subjectAltName", ())
-    return judged(
+    return caller_from_names(
         [name for kind, name in names if kind == "DNS"],
         [name for kind, name in names if kind == "URI"],
         cluster,
     )
 
 
-def judged(dns: Iterable[str], uris: Iterable[str], cluster: str) -> Caller:
+def caller_from_names(dns: Iterable[str], uris: Iterable[str], cluster: str) -> Caller:
     """Give the highest role that the names of a certificate have in `cluster`."""
     dns, ours = list(dns), [uri for uri in uris if uri.startswith(_URI)]
     roles = [role for uri in ours if (role := _role(uri, cluster)) is not None]
@@ -215,7 +215,7 @@ def _handshake(
             client.wrap_bio(back, there, server_side=False),
             server.wrap_bio(there, back, server_side=True),
         )
-        _meet(sides)
+        _complete_handshake(sides)
         shown = sides[1].getpeercert()
     except ssl.SSLError as error:
         use = "both sides" if serves else "clients"
@@ -229,7 +229,7 @@ def _handshake(
     return dict(shown)
 
 
-def _meet(sides: Iterable[ssl.SSLObject]) -> None:
+def _complete_handshake(sides: Iterable[ssl.SSLObject]) -> None:
     sides = tuple(sides)
     for _flight in range(_FLIGHTS_MAX):
         waiting = 0

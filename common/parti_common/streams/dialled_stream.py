@@ -79,9 +79,9 @@ class DialledStream:
 
     def connected(self, stream: FrameStream) -> None:
         self._stream = stream
-        stream.say(FrameKind.HELLO, self._hello)
+        stream.send_frame(FrameKind.HELLO, self._hello)
 
-    def said(self, kind: FrameKind, body: bytes) -> None:
+    def control_received(self, kind: FrameKind, body: bytes) -> None:
         if kind is not FrameKind.ACCEPTED or self._is_open:
             raise BadFrameError(f"a frame {kind.name} out of turn")
         assert self._stream is not None

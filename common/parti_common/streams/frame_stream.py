@@ -29,7 +29,7 @@ from parti_common.streams.framing import FrameKind, FrameSplitter, framed
 from parti_common.streams.sockets import tune
 from parti_proto import errors_pb2
 
-LOOK_EVERY_MS = 1_000
+CHECK_EVERY_MS = 1_000
 PING_AFTER_MS = 5_000  # of silence
 WRITE_STALL_MS = 10_000  # a peer that takes nothing for so long is given up
 LINGER_MS = 1_000  # a last frame and the peer's end of the connection may take so long
@@ -42,7 +42,7 @@ class StreamUser(Protocol):
         """The connection is there; nothing was said yet."""
         ...
 
-    def said(self, kind: FrameKind, body: bytes) -> None:
+    def control_received(self, kind: FrameKind, body: bytes) -> None:
         """A HELLO, ACCEPTED or DONE was received."""
         ...
 
@@ -75,7 +75,7 @@ class FrameStream(asyncio.Protocol):
         self._splitter = FrameSplitter(bytes_max)
         self._frames: Iterator[tuple[FrameKind, bytes]] = iter(())  # received, not looked at
         self._held = False  # what comes in is left alone
-        self._deaf = False  # nothing comes in
+        self._reading_paused = False  # nothing comes in
         self._transport: asyncio.Transport | None = None
         self._over = False
         self._timer: asyncio.TimerHandle | None = None  # the next look; after the end: the last act
@@ -92,7 +92,7 @@ class FrameStream(asyncio.Protocol):
 
     # -- for the user
 
-    def say(self, kind: FrameKind, body: bytes = b"") -> None:
+    def send_frame(self, kind: FrameKind, body: bytes = b"") -> None:
         """Send one frame that is not taken, at once."""
         if not self._over and self._transport is not None:
             self._transport.write(framed(kind, body))
@@ -101,7 +101,7 @@ class FrameStream(asyncio.Protocol):
         """Take frames up to this size from now on."""
         self._splitter.bytes_max = bytes_max
 
-    def expect_signs(self, within_ms: int) -> None:
+    def set_silence_timeout(self, within_ms: int) -> None:
         """Give the other side up after so much silence; from half of it on it is asked."""
         self._ping_after_ms = within_ms // 2
         self._silence_ms_max = within_ms
@@ -117,7 +117,7 @@ class FrameStream(asyncio.Protocol):
         """Say that there is something to take, once this turn of the loop has added its rest."""
         if not self._pumped:
             self._pumped = True
-            self._loop.call_soon(self._turn_over)
+            self._loop.call_soon(self._next_iteration)
         self._woken = True
 
     async def all_read(self) -> None:
@@ -131,19 +131,19 @@ class FrameStream(asyncio.Protocol):
         await asyncio.wait({self._read, self.closed}, return_when=asyncio.FIRST_COMPLETED)
 
     def hold(self) -> None:
-        """Take no more frames in until `go_on`; the other side will notice."""
+        """Take no more frames in until `resume`; the other side will notice."""
         if not self._held and not self._over:
             assert self._transport is not None
             self._held = True
-            if not self._deaf:
-                self._deaf = True
+            if not self._reading_paused:
+                self._reading_paused = True
                 self._transport.pause_reading()
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Take frames in again."""
         if self._held:
             self._held = False
-            self._loop.call_soon(self._read_on)
+            self._loop.call_soon(self._resume_reading)
 
     def end(self, error: Exception) -> None:
         """Tell the other side why the stream ends, and end it."""
@@ -158,7 +158,7 @@ class FrameStream(asyncio.Protocol):
     def close(self) -> None:
         """End the stream without a word, and the connection with it."""
         self._conclude_silently()
-        self._hang_up()
+        self._close_transport()
 
     # -- for the event loop
 
@@ -166,7 +166,7 @@ class FrameStream(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)  # uvloop's has other ancestors
         self.connected_s = self._loop.time()
         tune(self._transport, self._side.unconfirmed_ms)
-        self._timer = self._loop.call_later(LOOK_EVERY_MS / 1000, self._look)
+        self._timer = self._loop.call_later(CHECK_EVERY_MS / 1000, self._check_liveness)
         try:
             self._user.connected(self)
         except Exception as error:  # noqa: BLE001 - `ended` tells what it was
@@ -176,12 +176,12 @@ class FrameStream(asyncio.Protocol):
         self._heard = True
         if not self._over:
             self._frames = self._splitter.feed(data)
-            self._take_in_all()
+            self._dispatch_all()
 
     def eof_received(self) -> bool:
         """Have the transport closed, with what it still holds."""
         self._conclude_silently()
-        self._hang_up()
+        self._close_transport()
         return False
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -206,40 +206,40 @@ class FrameStream(asyncio.Protocol):
     def _listening(self) -> bool:
         return not self._held and not self._over
 
-    def _take_in_all(self) -> None:
+    def _dispatch_all(self) -> None:
         try:
             for kind, body in self._frames:
-                self._take_in(kind, body)
+                self._dispatch(kind, body)
                 if not self._listening:
                     return
         except Exception as error:  # noqa: BLE001 - as above
             self._fail(error)
 
-    def _read_on(self) -> None:
+    def _resume_reading(self) -> None:
         """What was received before the pause comes first."""
         if self._listening:
-            self._take_in_all()
+            self._dispatch_all()
         if self._listening:
             assert self._transport is not None
-            self._deaf = False
+            self._reading_paused = False
             self._transport.resume_reading()
 
-    def _take_in(self, kind: FrameKind, body: bytes) -> None:
+    def _dispatch(self, kind: FrameKind, body: bytes) -> None:
         if kind is FrameKind.DATA:
             self._user.received(body)
         elif kind is FrameKind.PING:
             if not self._paused:  # whoever asks and does not listen gets no heap of answers
-                self.say(FrameKind.PONG)
+                self.send_frame(FrameKind.PONG)
         elif kind is FrameKind.END:
             self._conclude(self._side.error_from(_detail(body)))
-            self._hang_up()
+            self._close_transport()
         elif kind is FrameKind.PONG:
             self._pongs += 1
             if self._read is not None and 0 < self._read_at_pong <= self._pongs:
                 self._read.set_result(None)
                 self._read = None
         else:
-            self._user.said(kind, body)
+            self._user.control_received(kind, body)
 
     # -- writing
 
@@ -249,7 +249,7 @@ class FrameStream(asyncio.Protocol):
         if self._over or self._paused or transport is None:
             return
         self._pumped = True
-        self._loop.call_soon(self._turn_over)
+        self._loop.call_soon(self._next_iteration)
         try:
             while not self._paused:
                 body = self._user.take()
@@ -267,9 +267,9 @@ class FrameStream(asyncio.Protocol):
 
     def _ping(self) -> None:
         self._pings += 1
-        self.say(FrameKind.PING)
+        self.send_frame(FrameKind.PING)
 
-    def _turn_over(self) -> None:
+    def _next_iteration(self) -> None:
         self._pumped = False
         if self._woken:
             self._woken = False
@@ -277,29 +277,29 @@ class FrameStream(asyncio.Protocol):
 
     # -- liveness
 
-    def _look(self) -> None:
-        self._timer = self._loop.call_later(LOOK_EVERY_MS / 1000, self._look)
+    def _check_liveness(self) -> None:
+        self._timer = self._loop.call_later(CHECK_EVERY_MS / 1000, self._check_liveness)
         if self._paused:
-            self._look_for_stall()
+            self._check_stall()
         else:
-            self._look_for_silence()
+            self._check_silence()
         self._heard = False
 
-    def _look_for_stall(self) -> None:
+    def _check_stall(self) -> None:
         """A ping would stand behind what the other side does not take."""
         assert self._transport is not None
         unwritten_bytes = self._transport.get_write_buffer_size()
         stuck = unwritten_bytes >= self._unwritten_bytes
         self._silent_ms = 0
-        self._stalled_ms = self._stalled_ms + LOOK_EVERY_MS if stuck else 0
+        self._stalled_ms = self._stalled_ms + CHECK_EVERY_MS if stuck else 0
         self._unwritten_bytes = unwritten_bytes
         if self._stalled_ms >= WRITE_STALL_MS:
             self._give_up("the other side takes no frames")
 
-    def _look_for_silence(self) -> None:
+    def _check_silence(self) -> None:
         self._stalled_ms = self._unwritten_bytes = 0
         heard = self._heard or self._held  # who is not listened to is not silent
-        self._silent_ms = 0 if heard else self._silent_ms + LOOK_EVERY_MS
+        self._silent_ms = 0 if heard else self._silent_ms + CHECK_EVERY_MS
         if self._silent_ms >= self._silence_ms_max:
             self._give_up(f"nothing was heard for {self._silent_ms} ms")
         elif self._silent_ms >= self._ping_after_ms:
@@ -319,11 +319,11 @@ class FrameStream(asyncio.Protocol):
         if isinstance(error, WireError):
             error = self._side.error_from(error.detail)
         detail = self._side.detail_of(error)
-        if self.served and _claims_too_much(detail):
+        if self.served and _wrongly_claims_not_executed(detail):
             detail.executed = errors_pb2.EXECUTED_UNKNOWN
             detail.not_executed = False
             error = self._side.error_from(detail)
-        self.say(FrameKind.END, detail.SerializeToString())
+        self.send_frame(FrameKind.END, detail.SerializeToString())
         self._conclude(error)
         self._half_close()
 
@@ -344,11 +344,11 @@ class FrameStream(asyncio.Protocol):
             self._transport.write_eof()
         else:  # TLS has no half: it sends what is written, and its own end
             self._transport.close()
-        if self._deaf and not self._transport.is_closing():
+        if self._reading_paused and not self._transport.is_closing():
             self._transport.resume_reading()
         self._arm_abort()
 
-    def _hang_up(self) -> None:
+    def _close_transport(self) -> None:
         """Close the connection; what is still to be written has a moment to go out."""
         if self._transport is not None and not self.closed.done():
             self._transport.close()
@@ -374,7 +374,7 @@ class FrameStream(asyncio.Protocol):
             self._timer = None
 
 
-def _claims_too_much(detail: errors_pb2.ErrorDetail) -> bool:
+def _wrongly_claims_not_executed(detail: errors_pb2.ErrorDetail) -> bool:
     """Of what came before a bad frame some may have run; only DRAINING promises that all that has
     is answered.
     """

@@ -17,12 +17,12 @@ from parti_shard.member.member import Member
 from parti_shard.senders import is_sender
 from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.table import Phase, Table
+from parti_sidecar.admin_api.assign_failures import fill_assign_failures
 from parti_sidecar.admin_api.requests import policy_message
-from parti_sidecar.admin_api.troubles import fill_troubles
 from parti_sidecar.app_api.table_messages import member_name, partition_state, whole_table
 from parti_sidecar.host.host import Host
 from parti_sidecar.host.member_states import is_ready, raft_role
-from parti_sidecar.tls.listeners import Doors
+from parti_sidecar.tls.listeners import TlsListeners
 
 NOT_HEARD = -1
 
@@ -42,20 +42,20 @@ def status_of(host: Host, version: str) -> admin_pb2.Status:
         _fill_raft(status, member)
         _fill_partitions(status, member)
         _fill_traffic(status, member, host.now_ms())
-        fill_troubles(status, member)
+        fill_assign_failures(status, member)
     return status
 
 
-def tls_state(doors: Doors, outdated_streams: int) -> admin_pb2.TlsState:
+def tls_state(tls_listeners: TlsListeners, outdated_streams: int) -> admin_pb2.TlsState:
     """What a migration or a change of the CA has to know of this member."""
-    tls = doors.tls
+    tls = tls_listeners.tls
     files = tls.credentials
     return admin_pb2.TlsState(
         mode=tls.mode.value,
         certificate_sha256=hashlib.sha256(files.certificate).hexdigest(),
         trusted_sha256=hashlib.sha256(files.trusted).hexdigest(),
         expires_unix_ms=round(files.expires_unix_s * 1000),
-        plain_connections=doors.plain_members,
+        plain_connections=tls_listeners.plain_members,
         complaint=tls.complaint,
         outdated_streams=outdated_streams,
     )

@@ -28,6 +28,7 @@ from parti_shard.state_machine.commands import (
 )
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
+from parti_sidecar.admin_api.assign_failures import errors_at
 from parti_sidecar.admin_api.declared_items import declare_items
 from parti_sidecar.admin_api.levels import (
     level_reply,
@@ -53,7 +54,6 @@ from parti_sidecar.admin_api.requests import (
     policy_from,
 )
 from parti_sidecar.admin_api.splits import check_level, check_number, check_workers
-from parti_sidecar.admin_api.troubles import errors_at
 from parti_sidecar.app_api.table_messages import checked_partition, member_name, table_of
 from parti_sidecar.app_api.unary_sends import SendRequest, UnarySends
 from parti_sidecar.host.host import Host
@@ -61,7 +61,7 @@ from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.membership.drain import remaining
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.rpc.deadlines import ROUNDING_SHARE, timeout_ms_of
-from parti_sidecar.tls.listeners import Doors
+from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.traffic.survey import Survey
 
 PING_TIMEOUT_MS = 5_000
@@ -81,10 +81,10 @@ class AdminService:
         sends: UnarySends,
         calls: LeaderCalls,
         version: str,
-        doors: Doors | None = None,
+        tls_listeners: TlsListeners | None = None,
         survey: Survey | None = None,
     ) -> None:
-        self._doors = doors
+        self._tls_listeners = tls_listeners
         self._host = host
         self._survey = survey or Survey(host)
         self._sends = sends
@@ -96,8 +96,8 @@ class AdminService:
         self, _request: admin_pb2.GetStatusRequest, _context: grpc.aio.ServicerContext
     ) -> admin_pb2.Status:
         status = status_of(self._host, self._version)
-        if self._doors is not None:
-            status.tls.CopyFrom(tls_state(self._doors, self._host.outdated_streams()))
+        if self._tls_listeners is not None:
+            status.tls.CopyFrom(tls_state(self._tls_listeners, self._host.outdated_streams()))
         return status
 
     async def list_members(
@@ -119,7 +119,7 @@ class AdminService:
             except PartiError as error:
                 _unless_leader_away(error)
         view = members_view(self._host, member)
-        await _say_troubles(self._host, view)
+        await _add_assign_errors(self._host, view)
         return view
 
     async def list_partitions(
@@ -332,7 +332,7 @@ class AdminService:
         return member
 
 
-async def _say_troubles(host: Host, reply: admin_pb2.ListMembersReply) -> None:
+async def _add_assign_errors(host: Host, reply: admin_pb2.ListMembersReply) -> None:
     """Add what the applications said of the partitions that they could not take."""
     troubled = {MemberId(row.member_id): row for row in reply.members if row.not_taken}
     for member, errors in (await errors_at(host, troubled)).items():

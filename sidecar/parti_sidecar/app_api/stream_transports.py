@@ -44,10 +44,10 @@ class Wire(Protocol):
         ...
 
     def hold(self) -> None:
-        """Take no more frames in until `go_on`."""
+        """Take no more frames in until `resume`."""
         ...
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Take frames in again."""
         ...
 
@@ -99,7 +99,7 @@ class GrpcWire:
     def hold(self) -> None:
         self._listening.clear()
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         self._listening.set()
 
     async def run(self, stream: AppStream) -> None:
@@ -143,7 +143,7 @@ class SocketWire:
         self.executes = False
         self.wake = stream.wake
         self.hold = stream.hold
-        self.go_on = stream.go_on
+        self.resume = stream.resume
 
     def carry(self, stream: AppStream) -> None:
         """Carry this stream from now on."""
@@ -253,16 +253,16 @@ class Applications:
             ),
         }
 
-    def introduced(self, hello: bytes) -> AppIntroduction:
+    def parse_hello(self, hello: bytes) -> AppHello:
         """Read a hello."""
         said = decoded(stream_pb2.AppStreamHello, hello)
         kind = self._kinds.get(said.kind)
         if kind is None:
             raise MalformedFrameError(f"there is no kind {said.kind} of streams")
-        return AppIntroduction(kind, said.first)
+        return AppHello(kind, said.first)
 
 
-class AppIntroduction(msgspec.Struct, frozen=True):
+class AppHello(msgspec.Struct, frozen=True):
     """What a stream of an application said first."""
 
     kind: _Kind
@@ -276,7 +276,7 @@ class AppIntroduction(msgspec.Struct, frozen=True):
     def accept(self, stream: FrameStream) -> SocketWire:
         """Begin what was asked for."""
         if self.kind.silence_ms_max:
-            stream.expect_signs(self.kind.silence_ms_max)
+            stream.set_silence_timeout(self.kind.silence_ms_max)
         wire = SocketWire(stream, self.kind.frames)
         wire.carry(self.kind.open_stream(self.first, wire))
         return wire

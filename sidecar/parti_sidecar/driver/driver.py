@@ -35,17 +35,17 @@ from parti_sidecar.host.host import PeerHandshake
 from parti_sidecar.host.links import Links
 from parti_sidecar.host.member_states import ready_missing
 from parti_sidecar.host.outcomes import Outcomes
-from parti_sidecar.host.store_watchers import StoreNews
+from parti_sidecar.host.store_watchers import StoreWatchers
 from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.membership.initial_state import member_settings
 from parti_sidecar.membership.join import refuse_without_cluster
-from parti_sidecar.membership.own_membership import OwnMembership
+from parti_sidecar.membership.local_membership import LocalMembership
 from parti_sidecar.membership.removal import REMOVED, RemovedError
 from parti_sidecar.membership.resolver import Resolver
 from parti_sidecar.metrics.exposition import MemberReading
 from parti_sidecar.metrics.meters import Meters, TableMeter
 from parti_sidecar.peer_api.address_book import AddressBook
-from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow, judge
+from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow, handshake_failure
 from parti_sidecar.peer_api.outbound_links import MemberLinks, PeerLinks
 from parti_sidecar.process.supervisor import Supervisor
 from parti_sidecar.storage.base import Storage, StoredState
@@ -75,7 +75,7 @@ class Driver:
         self.me = stored.identity.member_id
         self.member: Member | None = None
         self.links: MemberLinks | None = None
-        self.store_news = StoreNews()
+        self.store_watchers = StoreWatchers()
         self.observers: list[Observer] = []  # for the router, once there is one
         self.fail = supervisor.fail
         self.spawn = supervisor.spawn
@@ -94,7 +94,7 @@ class Driver:
         self._outcomes = Outcomes()
         self._addresses = AddressBook(self._recorded_address)
         self._links_wanted_at_ms = 0
-        self.membership = OwnMembership(self, storage, stored, self._outcomes)
+        self.membership = LocalMembership(self, storage, stored, self._outcomes)
 
     # --- the life of the member
 
@@ -214,7 +214,7 @@ class Driver:
         """Why a peer must be refused, if it must."""
         if self._local is None:
             return Failure(Reason.NOT_READY, message="this member is in no cluster yet")
-        return judge(handshake, self._local, self._level)
+        return handshake_failure(handshake, self._local, self._level)
 
     def peer_heard(self, handshake: PeerHandshake) -> None:
         """Remember where a peer says it listens; it can be reached again."""
@@ -334,7 +334,7 @@ class Driver:
         self._hold_links(self.now_ms())
         self._wake_writers(self.member.router)
         self._outcomes.deliver(effects)
-        self.store_news.tell(effects)
+        self.store_watchers.notify(effects)
 
     def _tell_changed(self, member: Member, changed: Sequence[PartitionId]) -> None:
         session, now_ms = member.session.session, self.now_ms()
@@ -366,7 +366,7 @@ class Driver:
         """The member's state for one scrape."""
         if self.member is None:
             return None
-        return reading(self.member, self._table_meter, self.store_news.watchers, self.now_ms())
+        return reading(self.member, self._table_meter, self.store_watchers.watchers, self.now_ms())
 
     def _forget_member(self, member: MemberId) -> None:
         """End the links; the hint stays, so that the member can still be told that it is out."""

@@ -29,7 +29,7 @@ from parti_sidecar.storage.writer import CommitStats, StorageWriter
 _NO_DATA = Snapshot()
 
 
-class Heart(Protocol):
+class DrivenMember(Protocol):
     """A pure member as the engine drives it; `now_ms` is the lease clock."""
 
     def tick(self, now_ms: int) -> None:
@@ -115,7 +115,7 @@ class Engine:
 
     def __init__(  # noqa: PLR0913 - the driver names all of them
         self,
-        heart: Heart,
+        member: DrivenMember,
         storage: Storage,
         links: Links,
         *,
@@ -127,7 +127,7 @@ class Engine:
         loop: Loop | None = None,
         open_writer: OpenWriter = StorageWriter,
     ) -> None:
-        self._heart = heart
+        self._member = member
         self._links = links
         self._clock = clock
         self._tick_s = tick_ms / 1000
@@ -190,14 +190,14 @@ class Engine:
         if self._ended:
             return
         self._timer = self._loop.call_later(self._tick_s, self._tick)
-        self._guarded(lambda: self._heart.tick(self._clock()))
+        self._guarded(lambda: self._member.tick(self._clock()))
         self._turn()
 
     def _durable(self, jobs: list[PersistJob]) -> None:
         for job in jobs:
             if self._ended:
                 return
-            self._guarded(partial(self._heart.persisted, job))
+            self._guarded(partial(self._member.persisted, job))
         self._turn()
 
     def _disk_failed(self, error: Exception) -> None:
@@ -221,7 +221,7 @@ class Engine:
         self._fail(reason)
 
     def _run_turn(self) -> None:
-        effects = self._heart.turn(self._clock())
+        effects = self._member.turn(self._clock())
         for job in effects.jobs:
             batch = WriteBatch(
                 job.hard_state, job.entries, job.snapshot, job.compact_to, effects.level

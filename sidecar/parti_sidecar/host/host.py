@@ -20,7 +20,7 @@ from parti_shard.member.member import Member
 from parti_shard.member.router import Destination, Router
 from parti_shard.state_machine.commands import Command
 from parti_shard.state_machine.policy import Policy
-from parti_sidecar.host.store_watchers import StoreNews
+from parti_sidecar.host.store_watchers import StoreWatchers
 
 NOT_READY = Failure(
     Reason.NOT_READY, message="this member has no table yet: it waits to bootstrap or to join"
@@ -133,7 +133,7 @@ class Host(Protocol):
         """Time of the lease clock."""
 
     @property
-    def store_news(self) -> StoreNews:
+    def store_watchers(self) -> StoreWatchers:
         """Who is told of changes of the key-value store."""
 
     def touch(self) -> None:

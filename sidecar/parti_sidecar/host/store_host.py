@@ -13,7 +13,7 @@ from parti_kv.commands import Writes
 from parti_kv.store import KvStore
 from parti_kv.values import SessionId
 from parti_shard.kv.stats import KvStats
-from parti_sidecar.host.store_watchers import StoreNews
+from parti_sidecar.host.store_watchers import StoreWatchers
 
 
 class StoreAccess(Protocol):
@@ -63,7 +63,7 @@ class StoreHost(Protocol):
         """None until this process belongs to a cluster."""
 
     @property
-    def store_news(self) -> StoreNews:
+    def store_watchers(self) -> StoreWatchers:
         """Who is told of changes."""
 
     def now_ms(self) -> int:

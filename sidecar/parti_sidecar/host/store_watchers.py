@@ -7,7 +7,7 @@ from collections.abc import Callable
 from parti_shard.member.effects import Effects
 
 
-class StoreNews:
+class StoreWatchers:
     """Watchers of one sidecar; a call means only that it is worth looking again."""
 
     def __init__(self) -> None:
@@ -19,7 +19,7 @@ class StoreNews:
         """How many watch, keys and locks together."""
         return len(self._watchers) + sum(map(len, self._lock_watchers.values()))
 
-    def tell(self, effects: Effects) -> None:
+    def notify(self, effects: Effects) -> None:
         """Wake whoever watches what a turn has changed."""
         if effects.store_changed:
             for wake in list(self._watchers.values()):

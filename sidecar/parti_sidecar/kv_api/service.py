@@ -174,7 +174,7 @@ class KvService:
         else:
             store = await self._calls.read(TIMEOUT_MS)
             reached = store.revision
-        with self._watching(self._host.store_news.watch) as changed:
+        with self._watching(self._host.store_watchers.watch) as changed:
             now_s = asyncio.get_running_loop().time
             await context.write(watch_reply((), reached))
             told, told_at_s = reached, now_s()
@@ -209,7 +209,7 @@ class KvService:
     async def _until_held(self, name: bytes, session: SessionId) -> None:
         """Wait until the session holds the lock. Raises PartiError if it has no place any more."""
         store = self._calls.store()
-        watch = self._host.store_news.watch_lock
+        watch = self._host.store_watchers.watch_lock
         with self._watching(lambda wake: watch(name, wake)) as changed:
             while not store.locks.holds(name, session):
                 if store.locks.ticket(name, session) is None:
@@ -229,7 +229,7 @@ class KvService:
         """Send who holds a lock, for as long as the watcher stays."""
         name = checked_key(request.name)
         store = await self._calls.read(TIMEOUT_MS)
-        watch = self._host.store_news.watch_lock
+        watch = self._host.store_watchers.watch_lock
         told: LockView | None = None
 
         def look() -> tuple[LockView, int]:

@@ -137,7 +137,7 @@ class KvStream:
             else:
                 frame.MergeFrom(reads)
         if not self._is_full():
-            self._wire.go_on()
+            self._wire.resume()
         if frame is not None:
             self._meter.frame_out(KV_STREAM, len(frame.seq) + len(frame.read_id))
         return frame

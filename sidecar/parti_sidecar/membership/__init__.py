@@ -1,1 +1,1 @@
-"""A member's way into a cluster (`own_membership`), through a lost quorum, and out again."""
+"""A member's way into a cluster (`local_membership`), through a lost quorum, and out again."""

@@ -90,7 +90,7 @@ def next_order(identity: Identity, cluster_id: str) -> Order:
     return Order(cluster_id, identity.incarnation + 1)
 
 
-def carry_out(storage: Storage, stored: StoredState, order: Order) -> None:
+def execute_order(storage: Storage, stored: StoredState, order: Order) -> None:
     """Become the only voter; the storage must be opened anew. Raises OrderRefusedError."""
     identity = stored.identity
     if identity.cluster_id != order.cluster_id or identity.removed:

@@ -8,7 +8,8 @@ An answer that cannot get better by waiting (another cluster, another protocol) 
 with the reason, but only when nobody else answered who may let the member in later. Everything
 else is tried again for ever, since a cluster may take its time to come up.
 
-A member that joins may be told to found the cluster instead (`stand_back`). It then asks around
+A member that joins may be told to found the cluster instead (`stop_for_bootstrap`).
+It then asks around
 once more and refuses if anybody who answers has a cluster, or may have taken it in: founding
 beside a cluster that exists would make two of one name.
 """
@@ -79,17 +80,17 @@ class Joiner:
         self._credentials = credentials
         self._round = asyncio.Lock()
         self._admission: Admission | None = None
-        self._stood_back = False
-        self.may_found = False  # told to found the cluster, and not refused
+        self._stopped_for_bootstrap = False
+        self.may_bootstrap = False  # told to found the cluster, and not refused
         self._told: dict[str, str] = {}  # what the log says of each address
 
     async def admission(self) -> Admission | None:
-        """Ask until one says yes; None after `stand_back`. Raises CannotJoinError."""
+        """Ask until one says yes; None after `stop_for_bootstrap`. Raises CannotJoinError."""
         wait_ms = ROUND_AGAIN_FIRST_MS
         try:
             while True:
                 async with self._round:
-                    if self._stood_back:
+                    if self._stopped_for_bootstrap:
                         return None
                     answer = await self._ask_to_be_taken_in()
                     if isinstance(answer, Admission):
@@ -100,7 +101,7 @@ class Joiner:
         finally:
             await self.close()
 
-    async def tell_address(self) -> Refusals:
+    async def announce_address(self) -> Refusals:
         """One round for a member that is in; the leader, who says yes, notes where it is."""
         answer = await self._ask_everybody()
         return {} if isinstance(answer, Admission) else answer
@@ -109,12 +110,12 @@ class Joiner:
         """Wait for no lookup any more."""
         await self._resolver.close()
 
-    async def stand_back(self) -> None:
+    async def stop_for_bootstrap(self) -> None:
         """Ask no more, for the member is to found its cluster. Raises PartiError: there is one."""
         async with self._round:
-            if self._stood_back:
+            if self._stopped_for_bootstrap:
                 return
-            self.may_found = True  # before it asks: of two that ask each other, one hears of it
+            self.may_bootstrap = True  # before it asks: of two that ask each other, one hears of it
             try:
                 answer = await self._ask_to_be_taken_in()
                 if isinstance(answer, Admission):
@@ -122,9 +123,9 @@ class Joiner:
                     refuse(Reason.CONFLICT, text)
                 self._unless_looking_up()
                 _unless_alone(answer)
-                self._stood_back = True
+                self._stopped_for_bootstrap = True
             finally:
-                self.may_found = self._stood_back
+                self.may_bootstrap = self._stopped_for_bootstrap
 
     def _unless_looking_up(self) -> None:
         """Whoever cannot be asked yet may be of a cluster: a second one must not be founded."""
@@ -233,7 +234,7 @@ def refuse_without_cluster(
 
     It may ask itself, if it does not know all its addresses.
     """
-    if joiner is not None and joiner.may_found and asked_by not in (NO_MEMBER, joiner.me):
+    if joiner is not None and joiner.may_bootstrap and asked_by not in (NO_MEMBER, joiner.me):
         refuse(Reason.CONFLICT, "this member is about to found a cluster")
     refuse(Reason.NOT_READY, "this member is not part of a cluster")
 

@@ -18,21 +18,21 @@ from parti_sidecar.membership.join import Joiner
 ALONE_S = 3.0  # between two looks; longer than an election takes
 
 
-class LonelyHost(Protocol):
+class RejoinHost(Protocol):
     """What it takes of the driver."""
 
     def now_ms(self) -> int: ...
     def left_behind(self, told_by: str) -> None: ...
 
 
-async def find_back(host: LonelyHost, member: Member, joiner: Joiner) -> None:
+async def rediscover_leader(host: RejoinHost, member: Member, joiner: Joiner) -> None:
     """Ask around whenever nobody leads, as long as the process runs."""
     try:
         while True:
             await asyncio.sleep(ALONE_S)
             if quorum_seen(member, host.now_ms()):
                 continue
-            for address, failure in (await joiner.tell_address()).items():
+            for address, failure in (await joiner.announce_address()).items():
                 if failure.reason is Reason.UNKNOWN_MEMBER:
                     host.left_behind(address)
     finally:

@@ -21,7 +21,7 @@ from parti_sidecar.metrics.loop_lag import LoopLagProbe
 from parti_sidecar.metrics.meters import DiskMeter, SpanCounts, TableMeter
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.tls.reloading import Tls
-from parti_sidecar.tls.stats import DoorStats
+from parti_sidecar.tls.stats import ListenerStats
 
 
 class MetricKind(StrEnum):
@@ -118,7 +118,7 @@ class Sources(msgspec.Struct, frozen=True):
     disk: DiskMeter
     loop: LoopLagProbe
     http: HttpCounts
-    doors: DoorStats = msgspec.field(default_factory=DoorStats)
+    tls_listeners: ListenerStats = msgspec.field(default_factory=ListenerStats)
     tls: Tls | None = None  # of a sidecar that has certificates
     worker_requests: Counter[str] = msgspec.field(default_factory=Counter)
     spans: SpanCounts = msgspec.field(default_factory=SpanCounts)

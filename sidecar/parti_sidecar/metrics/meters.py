@@ -20,7 +20,7 @@ from parti_shard.state_machine.table import Phase, Table
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.storage.writer import CommitStats
-from parti_sidecar.tls.stats import DoorStats
+from parti_sidecar.tls.stats import ListenerStats
 
 FSYNC_BOUNDS_S = (0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 1.0)
 HANDOVER_BOUNDS_S = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 3.0, 5.0, 10.0, 30.0)
@@ -74,7 +74,7 @@ class Meters:
     rpc: RpcMeter = field(default_factory=RpcMeter)
     disk: DiskMeter = field(default_factory=DiskMeter)
     loop: LoopLagProbe = field(default_factory=LoopLagProbe)
-    doors: DoorStats = field(default_factory=DoorStats)
+    tls_listeners: ListenerStats = field(default_factory=ListenerStats)
     worker_requests: Counter[str] = field(default_factory=Counter)  # over HTTP, by outcome
     spans: SpanCounts = field(default_factory=SpanCounts)
 

@@ -24,13 +24,13 @@ from parti_sidecar.peer_api.dialling import STREAM_PORT_METHOD
 from parti_sidecar.peer_api.handshake import LocalPeer, this_run
 
 ASK_TIMEOUT_S = 1.0  # whoever comes from another address waits so long at most
-HELD_FREE_S = 60.0  # for the rightful process, since it was heard last
-DOUBLES_MAX = 1_024  # of which the newest are remembered
+RESERVED_S = 60.0  # for the rightful process, since it was heard last
+DUPLICATES_MAX = 1_024  # of which the newest are remembered
 
 _log = logging.getLogger(__name__)
 
 
-class _Double(msgspec.Struct, frozen=True):
+class _Duplicate(msgspec.Struct, frozen=True):
     """A process that was refused, and where the rightful one was heard last."""
 
     run: int
@@ -38,28 +38,28 @@ class _Double(msgspec.Struct, frozen=True):
     heard_s: float
 
 
-class Doubles:
+class DuplicateDetector:
     """See the module's docstring."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self._known: dict[MemberId, _Double] = {}
+        self._known: dict[MemberId, _Duplicate] = {}
 
     async def refuse(self, member: MemberId, address: str, run: int) -> None:
         """Raise PartiError if another process than this `run` is the member."""
         if run in (0, this_run()) or not address:
             return  # an old program, which does not say it, or this very process
         if member == self._host.me:
-            self._refuse(member, address, _Double(run, "this address", time.monotonic()))
+            self._refuse(member, address, _Duplicate(run, "this address", time.monotonic()))
         known = self._host.address_of(member)
         if known in ("", address):
             return
-        double = self._known.get(member)
+        duplicate = self._known.get(member)
         if await self._run_at(known, member) not in (0, run):
-            self._refuse(member, address, _Double(run, known, time.monotonic()))
-        if double is not None and double.run == run:
-            if time.monotonic() - double.heard_s < HELD_FREE_S:
-                self._refuse(member, address, double)
+            self._refuse(member, address, _Duplicate(run, known, time.monotonic()))
+        if duplicate is not None and duplicate.run == run:
+            if time.monotonic() - duplicate.heard_s < RESERVED_S:
+                self._refuse(member, address, duplicate)
             del self._known[member]
 
     async def _run_at(self, address: str, member: MemberId) -> int:
@@ -83,23 +83,23 @@ class Doubles:
         run: int = reply.run
         return run
 
-    def _refuse(self, member: MemberId, address: str, double: _Double) -> None:
+    def _refuse(self, member: MemberId, address: str, duplicate: _Duplicate) -> None:
         before = self._known.pop(member, None)
-        self._known[member] = double
-        if len(self._known) > DOUBLES_MAX:
+        self._known[member] = duplicate
+        if len(self._known) > DUPLICATES_MAX:
             del self._known[next(iter(self._known))]
-        if before is None or before.run != double.run:
+        if before is None or before.run != duplicate.run:
             event(
                 _log,
                 "a second process has the identity of a member and is refused",
                 level=logging.WARNING,
                 id=f"{member:016x}",
                 address=address,
-                alive_at=double.alive_at,
+                alive_at=duplicate.alive_at,
             )
         text = (
-            f"member {member:016x} is alive at {double.alive_at}, and this is a second process with"
-            " its identity: its disk or machine was copied. Empty the data directory here to join"
-            " as a new member"
+            f"member {member:016x} is alive at {duplicate.alive_at}, and this is a second process"
+            " with its identity: its disk or machine was copied. Empty the data directory here to"
+            " join as a new member"
         )
         refuse(Reason.CONFLICT, text)

@@ -50,7 +50,7 @@ class LocalPeer(msgspec.Struct, frozen=True):
         )
 
 
-class Introduced(Protocol):
+class HasHandshake(Protocol):
     """A message that may carry a handshake."""
 
     @property
@@ -68,7 +68,9 @@ def cannot_follow(can: int, level: int) -> Failure | None:
     return Failure(Reason.PROTOCOL_VERSION, message=text)
 
 
-def judge(said: PeerHandshake, local: LocalPeer, level: int = FIRST_LEVEL) -> Failure | None:
+def handshake_failure(
+    said: PeerHandshake, local: LocalPeer, level: int = FIRST_LEVEL
+) -> Failure | None:
     """Why a peer must be refused by this member of a cluster of this level, if it must."""
     if said.protocol_version != PROTOCOL_VERSION:
         text = f"protocol {said.protocol_version}, this member speaks {PROTOCOL_VERSION}"
@@ -86,14 +88,14 @@ def judge(said: PeerHandshake, local: LocalPeer, level: int = FIRST_LEVEL) -> Fa
     return cannot_follow(said.level, level)
 
 
-def accept_handshake(host: Host, frame: Introduced) -> PeerHandshake:
-    """Check who speaks, and take note that it was heard. Raises PartiError as `check_speaker`."""
-    handshake = check_speaker(host, frame)
+def accept_handshake(host: Host, frame: HasHandshake) -> PeerHandshake:
+    """Check the handshake and record the peer as reachable. Raises PartiError if it is refused."""
+    handshake = check_handshake_frame(host, frame)
     host.peer_heard(handshake)
     return handshake
 
 
-def check_speaker(host: Host, frame: Introduced) -> PeerHandshake:
+def check_handshake_frame(host: Host, frame: HasHandshake) -> PeerHandshake:
     """Check who speaks. Raises PartiError with the host's reason when it must be refused."""
     if not frame.HasField("handshake"):
         raise MalformedFrameError("the first frame of a peer must hold a handshake")

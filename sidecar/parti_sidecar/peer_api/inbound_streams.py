@@ -52,9 +52,9 @@ class Members:
         self.meter = meter
         self._newest: dict[tuple[int, MemberId], FrameStream] = {}
 
-    def introduced(self, hello: bytes) -> MemberIntroduction:
+    def parse_hello(self, hello: bytes) -> MemberHello:
         """Read a hello."""
-        return MemberIntroduction(self, decoded(peer_pb2.StreamHello, hello))
+        return MemberHello(self, decoded(peer_pb2.StreamHello, hello))
 
     def prefer(self, kind: int, member: MemberId, stream: FrameStream) -> None:
         """Let a stream take the place of an older one, until it is over itself."""
@@ -78,7 +78,7 @@ class Members:
             del self._newest[kind, member]
 
 
-class MemberIntroduction(msgspec.Struct, frozen=True):
+class MemberHello(msgspec.Struct, frozen=True):
     """What a stream of a member said first."""
 
     members: Members

@@ -18,7 +18,7 @@ from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.member_calls import call_member
-from parti_sidecar.rpc.access import CALLER_KEY, HOP_KEY, WhoCalls, named
+from parti_sidecar.rpc.access import CALLER_KEY, HOP_KEY, CallerLookup, named
 
 CALL_TIMEOUT_MS = 10_000  # for callers without a deadline
 DEADLINE_MARGIN_MS = 50  # the answer still has to come back
@@ -30,7 +30,7 @@ Reply = TypeVar("Reply", bound=Message)
 class LeaderCalls:
     """The way from any member to the leader."""
 
-    def __init__(self, host: Host, who: WhoCalls | None = None) -> None:
+    def __init__(self, host: Host, who: CallerLookup | None = None) -> None:
         self._host = host
         self._who = who
 

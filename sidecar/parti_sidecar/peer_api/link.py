@@ -36,7 +36,7 @@ REFUSED_LAST_MS = 10_000
 UNREACHABLE_AFTER_MS = 5_000  # a restart takes less; then it is said where nobody answers
 STEADY_AFTER_MS = 2_000  # a link that lived so long starts over with short waits
 HOLD_FIRST_S = 0.1  # twice as long each time, until the slowest handler fits
-HOLD_LOOK_S = 0.002
+HOLD_POLL_S = 0.002
 
 _WRONG_PEER = frozenset(
     {
@@ -50,8 +50,8 @@ _WRONG_PEER = frozenset(
 
 def _for_good(failure: Failure) -> bool:
     """Whether the peer refuses this member, and not only this attempt."""
-    double = failure.reason is Reason.CONFLICT and failure.executed is Executed.NO
-    return double or failure.reason in _WRONG_PEER
+    duplicate = failure.reason is Reason.CONFLICT and failure.executed is Executed.NO
+    return duplicate or failure.reason in _WRONG_PEER
 
 
 @dataclass(slots=True)
@@ -221,7 +221,7 @@ class MemberLink(ABC):
         loop = asyncio.get_running_loop()
         until = loop.time() + within_s
         while self.owed() and loop.time() < until:  # noqa: ASYNC110 - deadlines answer, too
-            await asyncio.sleep(HOLD_LOOK_S)
+            await asyncio.sleep(HOLD_POLL_S)
         return not self.owed()
 
     async def _pause(self, seconds: float) -> None:

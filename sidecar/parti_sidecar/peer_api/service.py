@@ -23,8 +23,13 @@ from parti_shard.levels import FIRST_LEVEL
 from parti_shard.senders import SENDER_NAME_BYTES_MAX, given_name, is_sender
 from parti_sidecar.config.kinds import LABEL, BadValueError, DialAddress, Kind, Text
 from parti_sidecar.host.host import Applicant, Host, PeerHandshake
-from parti_sidecar.peer_api.duplicate_identity import Doubles
-from parti_sidecar.peer_api.handshake import Introduced, accept_handshake, check_speaker, this_run
+from parti_sidecar.peer_api.duplicate_identity import DuplicateDetector
+from parti_sidecar.peer_api.handshake import (
+    HasHandshake,
+    accept_handshake,
+    check_handshake_frame,
+    this_run,
+)
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.peer_api.snapshot_transfer import SnapshotKey, SnapshotReceiver
 from parti_sidecar.rpc.grpc_streams import first_frame, read_within, stop_tasks
@@ -50,7 +55,7 @@ class PeerService:
         self._meter = meter
         self._leader_calls = leader_calls
         self._stream_port = stream_port
-        self._doubles = Doubles(host)
+        self._duplicates = DuplicateDetector(host)
         self._unreachable_for: dict[MemberId, str] = {}
         self._snapshots = SnapshotReceiver()
         self._newest: dict[MemberId, asyncio.Task[None]] = {}
@@ -63,7 +68,7 @@ class PeerService:
         The stream tells that the member is back, not this: two members that hear only each other's
         questions would make each other ask again at once, for ever.
         """
-        said = await self._only_speaker(request)
+        said = await self._check_peer(request)
         self._note_unreachable(said.from_member, request.unreachable)
         return peer_pb2.StreamPortReply(
             port=self._stream_port, run=this_run(), level=self._host.newest_level
@@ -73,7 +78,7 @@ class PeerService:
         self, request: peer_pb2.SnapshotOffsetRequest, _context: grpc.aio.ServicerContext
     ) -> peer_pb2.SnapshotOffsetReply:
         """Tell how much of a snapshot is here."""
-        said = await self._only_speaker(request)
+        said = await self._check_peer(request)
         self._host.peer_heard(said)
         sender = said.from_member
         key = SnapshotKey(request.index, request.term, request.size_bytes, request.crc32c)
@@ -100,7 +105,7 @@ class PeerService:
             if not self._leader_calls.leads_here(context):
                 reply = peer_pb2.JoinReply
                 return await self._leader_calls.carry(JOIN_METHOD, request, reply, context)
-        await self._doubles.refuse(MemberId(request.member_id), request.address, request.run)
+        await self._duplicates.refuse(MemberId(request.member_id), request.address, request.run)
         admission = await self._host.membership.admit(
             Applicant(
                 member=MemberId(request.member_id),
@@ -134,10 +139,10 @@ class PeerService:
             )
         self._unreachable_for[sender] = address
 
-    async def _only_speaker(self, frame: Introduced) -> PeerHandshake:
+    async def _check_peer(self, frame: HasHandshake) -> PeerHandshake:
         """Check who speaks, and that no other process does so in the same name."""
-        said = check_speaker(self._host, frame)
-        await self._doubles.refuse(said.from_member, said.from_address, said.run)
+        said = check_handshake_frame(self._host, frame)
+        await self._duplicates.refuse(said.from_member, said.from_address, said.run)
         return said
 
     async def _read_snapshot(

@@ -45,12 +45,12 @@ from parti_sidecar.kv_api.service import KvService
 from parti_sidecar.peer_api.inbound_streams import Members
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.peer_api.service import PeerService
-from parti_sidecar.rpc.access import WhoCalls
+from parti_sidecar.rpc.access import CallerLookup
 from parti_sidecar.rpc.guard import RpcGuard
 from parti_sidecar.rpc.large_requests import LargeRequests
 from parti_sidecar.rpc.meter import RpcMeter
-from parti_sidecar.rpc.socket_listener import Reception, StreamListener
-from parti_sidecar.tls.listeners import Doors
+from parti_sidecar.rpc.socket_listener import StreamAcceptor, StreamListener
+from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.traffic.survey import Survey
 
 _log = logging.getLogger(__name__)
@@ -83,7 +83,7 @@ class ApiSettings(msgspec.Struct, frozen=True):
     workers_refused_because: str = ""  # not empty in a sidecar that only routes
     advertise_stream_port: int = 0  # where others reach `peer_streams`, if not there
     connections: Connections = msgspec.field(default_factory=Connections)
-    doors: Doors | None = None  # of a sidecar that has certificates
+    tls_listeners: TlsListeners | None = None  # of a sidecar that has certificates
     survey: Survey | None = None  # that the admin API shares with the live page
 
 
@@ -98,7 +98,7 @@ class ApiServers:
         self._router: RouterService | None = None
         self._members: Members | None = None
         self._listeners: list[StreamListener] = []
-        self._doors: Doors | None = None
+        self._tls_listeners: TlsListeners | None = None
 
     @classmethod
     async def start(
@@ -130,22 +130,22 @@ class ApiServers:
 
     async def stop(self, *, grace_ms: int) -> None:
         """Close the ports, end the streams after the grace, wait for the handlers."""
-        if self._doors is not None:
-            await self._doors.close()
+        if self._tls_listeners is not None:
+            await self._tls_listeners.close()
         if self._servers:
             await asyncio.gather(*(server.stop(grace_ms / 1000) for server in self._servers))
         await asyncio.gather(*(listener.stop() for listener in self._listeners))
         await self._guard.wait_idle(HANDLERS_END_MS)
         self._servers.clear()
-        if self._doors is not None:
-            self._doors.release()
+        if self._tls_listeners is not None:
+            self._tls_listeners.release()
         if self._socket is not None:
             self._socket.release()
 
     async def _start(
         self, host: Host, addresses: ApiAddresses, settings: ApiSettings, meter: RpcMeter
     ) -> ApiAddresses:
-        self._doors = settings.doors
+        self._tls_listeners = settings.tls_listeners
         sends = UnarySends(host)
         peer, streams, admin = await self._start_for_machines(
             host, addresses, settings, meter, sends
@@ -164,10 +164,12 @@ class ApiServers:
         sends: UnarySends,
     ) -> tuple[str, str, str]:
         """Serve members, people and the operator; gives the addresses that were bound."""
-        who = self._doors.caller_of if self._doors is not None else None
+        who = self._tls_listeners.caller_of if self._tls_listeners is not None else None
         limits = settings.connections
         calls = LeaderCalls(host, who)
-        admin = AdminService(host, sends, calls, settings.version, self._doors, settings.survey)
+        admin = AdminService(
+            host, sends, calls, settings.version, self._tls_listeners, settings.survey
+        )
         self._members = Members(host, meter)
         listener = self._listener(self._members, meter, limits.peer_streams)
         streams = await self._listen_for_members(listener, addresses)
@@ -225,12 +227,12 @@ class ApiServers:
 
     async def _listen_for_members(self, streams: StreamListener, addresses: ApiAddresses) -> str:
         """Listen at the usual port, which a firewall may let through, or where there is room."""
-        usual, doors = addresses.usual_peer_streams, self._doors
+        usual, tls_listeners = addresses.usual_peer_streams, self._tls_listeners
 
         async def listen(address: str) -> str:
-            if doors is None:
+            if tls_listeners is None:
                 return await streams.start(address)
-            return doors.open(address, streams.admit, Role.MEMBER)
+            return tls_listeners.open(address, streams.admit, Role.MEMBER)
 
         if usual:
             with suppress(BindError):
@@ -241,23 +243,25 @@ class ApiServers:
             event(_log, text, taken=usual, address=bound)
         return bound
 
-    def _bind(self, server: grpc.aio.Server, address: str, name: str, least: Role) -> str:
+    def _bind(self, server: grpc.aio.Server, address: str, name: str, min_role: Role) -> str:
         """Listen for other machines, behind a front door if there are certificates."""
-        if self._doors is None:
+        if self._tls_listeners is None:
             return bind(server, address)
-        behind = self._doors.behind(name)
-        server.add_insecure_port(f"unix:{behind.path}")
-        return self._doors.open(address, behind.admit, least)
+        proxy = self._tls_listeners.new_proxy(name)
+        server.add_insecure_port(f"unix:{proxy.path}")
+        return self._tls_listeners.open(address, proxy.admit, min_role)
 
-    def _listener(self, reception: Reception, meter: RpcMeter, streams_max: int) -> StreamListener:
-        self._listeners.append(StreamListener(reception, meter, streams_max))
+    def _listener(
+        self, acceptor: StreamAcceptor, meter: RpcMeter, streams_max: int
+    ) -> StreamListener:
+        self._listeners.append(StreamListener(acceptor, meter, streams_max))
         return self._listeners[-1]
 
     async def _serve(
         self,
         server: grpc.aio.Server,
         services: dict[ServiceDescriptor, object],
-        who: WhoCalls | None = None,
+        who: CallerLookup | None = None,
     ) -> grpc.aio.Server:
         """Have a server offer these services, health and reflection."""
         names = [descriptor.full_name for descriptor in services]

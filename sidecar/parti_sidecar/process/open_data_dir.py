@@ -19,7 +19,7 @@ from parti_raft.types import MemberId
 from parti_sidecar.config.settings import Role, SidecarConfig
 from parti_sidecar.membership.forced_quorum import (
     OrderRefusedError,
-    carry_out,
+    execute_order,
     next_order,
     read_order,
     remove_order,
@@ -50,7 +50,7 @@ def open_storage(config: SidecarConfig, force_new_quorum: str = "") -> tuple[Sto
         order = read_order(config.data_dir)
         if order is not None and not stored.identity.removed:
             try:
-                carry_out(storage, stored, order)
+                execute_order(storage, stored, order)
             except OrderRefusedError:
                 remove_order(config.data_dir)  # or it would be refused at every start
                 raise

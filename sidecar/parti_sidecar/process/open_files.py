@@ -13,14 +13,14 @@ import resource
 from parti_common.logs import event
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.http_api.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX
-from parti_sidecar.tls.listener import STRANGERS_MAX
+from parti_sidecar.tls.listener import UNAUTHENTICATED_MAX
 
 FILES_WANTED = 65_536
 # Disk, logs, the loop, gRPC's threads, the HTTP port, and links to about 20 other members.
 FILES_RESERVED = 256
 # Of a call through a front door: the caller's connection, and both ends of the inner one.
-FILES_BEHIND_DOOR = 3
-STRANGERS_PART = 48  # of the files, at each of the three front doors
+FILES_PER_PROXIED_CALL = 3
+UNAUTHENTICATED_PART = 48  # of the files, at each of the three front doors
 
 _log = logging.getLogger(__name__)
 
@@ -36,13 +36,11 @@ def raise_limit() -> int:
     return max(soft, wanted)
 
 
-def connections_for(
-    files: int, client_streams_max: int, *, behind_doors: bool = False
-) -> Connections:
+def connections_for(files: int, client_streams_max: int, *, proxied: bool = False) -> Connections:
     """Who may connect where so many files may be open; says so if those are too few."""
     room = files - min(FILES_RESERVED, files // 2)
     found = Connections.sharing(
-        room, client_streams_max, files_per_call=FILES_BEHIND_DOOR if behind_doors else 1
+        room, client_streams_max, files_per_call=FILES_PER_PROXIED_CALL if proxied else 1
     )
     if found.client_streams < client_streams_max:
         event(
@@ -57,11 +55,11 @@ def connections_for(
 
 def http_connections_for(files: int, others: Connections) -> int:
     """How many programs of this machine may connect by HTTP: they get the files that are left."""
-    calls = (others.peer_calls + others.admin_calls) * FILES_BEHIND_DOOR
+    calls = (others.peer_calls + others.admin_calls) * FILES_PER_PROXIED_CALL
     taken = others.client_streams + others.client_calls + others.peer_streams + calls
     return max(CONNECTIONS_MAX, min(LOCAL_CONNECTIONS_MAX, files - FILES_RESERVED - taken))
 
 
-def strangers_for(files: int) -> int:
+def unauthenticated_for(files: int) -> int:
     """How many connections may wait at one front door for their handshake."""
-    return max(1, min(STRANGERS_MAX, files // STRANGERS_PART))
+    return max(1, min(UNAUTHENTICATED_MAX, files // UNAUTHENTICATED_PART))

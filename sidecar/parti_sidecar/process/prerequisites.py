@@ -11,7 +11,7 @@ from parti_common.extras import extra_missing, missing_packages, why_not_importe
 SQLITE_MIN = (3, 37, 0)  # the first with STRICT tables
 
 
-def unmet() -> str:
+def unmet_prerequisite() -> str:
     """Why the sidecar cannot run here, in one sentence; empty if it can."""
     if find_spec("prometheus_client") is None:  # only the first scrape would notice
         return extra_missing("sidecar", missing_packages("sidecar") or ["prometheus-client"])

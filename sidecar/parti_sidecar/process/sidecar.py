@@ -23,8 +23,8 @@ from parti_sidecar.http_api.live.routes import LivePage
 from parti_sidecar.http_api.pages import SidecarView, sidecar_routes
 from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.kv_api.calls import KvCalls
+from parti_sidecar.membership.local_membership import LocalMembership
 from parti_sidecar.membership.only_voter import end_if_copied
-from parti_sidecar.membership.own_membership import OwnMembership
 from parti_sidecar.metrics.exposition import MemberReading, Sources
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.metrics.scrapes import Scrapes
@@ -34,10 +34,10 @@ from parti_sidecar.process.open_files import (
     connections_for,
     http_connections_for,
     raise_limit,
-    strangers_for,
+    unauthenticated_for,
 )
 from parti_sidecar.process.supervisor import Supervisor
-from parti_sidecar.tls.listeners import Doors
+from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.traffic.survey import Survey
 
@@ -51,7 +51,7 @@ class SidecarDriver(Host, SidecarView, Protocol):
     observers: list[Observer]
 
     @property
-    def membership(self) -> OwnMembership:
+    def membership(self) -> LocalMembership:
         """Its way into the cluster and out again."""
         ...
 
@@ -86,9 +86,9 @@ class Sidecar:
         if config.worker_url:
             files -= min(config.worker_concurrency, files // 2)
         self._connections = connections_for(
-            files, config.client_streams_max, behind_doors=tls is not None
+            files, config.client_streams_max, proxied=tls is not None
         )
-        self._strangers_max = strangers_for(files)
+        self._unauthenticated_max = unauthenticated_for(files)
         callers_max = http_connections_for(files, self._connections)
         self._http = HttpServer(callers_max, config.payload_bytes_max)
         self._data_paths = DataPaths(KvCalls(driver), UnarySends(driver), self._http.local.held_max)
@@ -120,7 +120,7 @@ class Sidecar:
                 workers_refused_because=_workers_refused_because(config),
                 advertise_stream_port=config.advertise_stream_port,
                 connections=self._connections,
-                doors=self._new_doors(),
+                tls_listeners=self._new_tls_listeners(),
                 survey=self._survey,
             ),
             self._meters.rpc,
@@ -176,11 +176,14 @@ class Sidecar:
         bridge = Bridge(self._config, self._driver, self._meters.worker_requests)
         self._bridge = self._supervisor.spawn(bridge.run(), "HTTP worker")
 
-    def _new_doors(self) -> Doors | None:
+    def _new_tls_listeners(self) -> TlsListeners | None:
         if self._tls is None:
             return None
-        return Doors(
-            self._tls, self._config.data_dir / SOCKETS, self._meters.doors, self._strangers_max
+        return TlsListeners(
+            self._tls,
+            self._config.data_dir / SOCKETS,
+            self._meters.tls_listeners,
+            self._unauthenticated_max,
         )
 
     def _add_routes(self, server: HttpServer) -> None:
@@ -192,7 +195,7 @@ class Sidecar:
             loop=self._meters.loop,
             http=server,
             worker_requests=self._meters.worker_requests,
-            doors=self._meters.doors,
+            tls_listeners=self._meters.tls_listeners,
             tls=self._tls,
             spans=self._meters.spans,
         )

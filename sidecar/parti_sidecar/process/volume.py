@@ -20,13 +20,13 @@ STORE_PART = 8  # twice, while a snapshot takes the place of another
 _log = logging.getLogger(__name__)
 
 
-def fitted(config: SidecarConfig) -> SidecarConfig:
+def fit_to_volume(config: SidecarConfig) -> SidecarConfig:
     """The settings, less what the volume of `data_dir` has no room for."""
     volume = os.statvfs(config.data_dir)
-    return fitted_to(config, volume.f_blocks * volume.f_frsize)
+    return fit_to_size(config, volume.f_blocks * volume.f_frsize)
 
 
-def fitted_to(config: SidecarConfig, volume_bytes: int) -> SidecarConfig:
+def fit_to_size(config: SidecarConfig, volume_bytes: int) -> SidecarConfig:
     """The same for a volume of this size."""
     if not volume_bytes:  # ramfs, tmpfs without a limit and some FUSE file systems report none
         return config

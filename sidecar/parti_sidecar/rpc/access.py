@@ -51,7 +51,7 @@ _TARGET_CHARACTERS_MAX: Final = 300
 
 _log = logging.getLogger(__name__)
 
-WhoCalls = Callable[[grpc.aio.ServicerContext], Caller]
+CallerLookup = Callable[[grpc.aio.ServicerContext], Caller]
 
 
 class NotAllowedError(PartiError):

@@ -22,7 +22,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from parti_common.logs import event
 from parti_shard.errors import Executed, Failure, PartiError, Reason
-from parti_sidecar.rpc.access import NotAllowedError, WhoCalls, audit, check_access
+from parti_sidecar.rpc.access import CallerLookup, NotAllowedError, audit, check_access
 from parti_sidecar.rpc.grpc_streams import decoded_or_stand_in, require_decoded
 from parti_sidecar.rpc.large_requests import Reader
 from parti_sidecar.rpc.meter import RpcMeter
@@ -43,7 +43,7 @@ class RpcGuard:
         self._running: set[asyncio.Task[Any]] = set()
 
     def service(
-        self, descriptor: ServiceDescriptor, target: object, who: WhoCalls | None = None
+        self, descriptor: ServiceDescriptor, target: object, who: CallerLookup | None = None
     ) -> grpc.GenericRpcHandler:
         """Serve each method of a service by the method of `target` of the same name.
 
@@ -68,7 +68,7 @@ class RpcGuard:
             await asyncio.wait(late, timeout=limit_ms / 1000)
 
     def _method_handler(
-        self, service: str, method: MethodDescriptor, target: object, who: WhoCalls | None
+        self, service: str, method: MethodDescriptor, target: object, who: CallerLookup | None
     ) -> grpc.RpcMethodHandler:
         inner: Handler = getattr(target, snake_case(method.name))
         rpc = f"{service}.{method.name}"
@@ -95,7 +95,7 @@ class RpcGuard:
             response_serializer=GetMessageClass(method.output_type).SerializeToString,
         )
 
-    def _guarded(self, rpc: str, inner: Handler, who: WhoCalls | None) -> Handler:
+    def _guarded(self, rpc: str, inner: Handler, who: CallerLookup | None) -> Handler:
         async def guarded(context: grpc.aio.ServicerContext, *arguments: object) -> object:
             task = asyncio.current_task()
             assert task is not None

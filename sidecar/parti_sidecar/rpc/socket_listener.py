@@ -60,7 +60,7 @@ class InboundStream(Protocol):
         ...
 
 
-class Introduction(Protocol):
+class ParsedHello(Protocol):
     """What a stream said first."""
 
     @property
@@ -73,13 +73,13 @@ class Introduction(Protocol):
         ...
 
 
-class Reception(Protocol):
+class StreamAcceptor(Protocol):
     """Decides who is accepted, and for what."""
 
     unnamed: str  # in the meter: a stream that has not said what it is
     side: Side
 
-    def introduced(self, hello: bytes) -> Introduction:
+    def parse_hello(self, hello: bytes) -> ParsedHello:
         """Read a hello. Raises MalformedFrameError."""
         ...
 
@@ -87,8 +87,8 @@ class Reception(Protocol):
 class StreamListener:
     """The sockets that streams are dialled at, and all streams that came in there."""
 
-    def __init__(self, reception: Reception, meter: RpcMeter, streams_max: int) -> None:
-        self.reception = reception
+    def __init__(self, acceptor: StreamAcceptor, meter: RpcMeter, streams_max: int) -> None:
+        self.acceptor = acceptor
         self.meter = meter
         self._streams_max = streams_max
         self._servers: list[asyncio.Server] = []
@@ -130,7 +130,7 @@ class StreamListener:
             refuse(Reason.OVERLOADED, text)
 
     def _make(self) -> FrameStream:
-        return FrameStream(AcceptedStream(self), self.reception.side, bytes_max=HELLO_BYTES_MAX)
+        return FrameStream(AcceptedStream(self), self.acceptor.side, bytes_max=HELLO_BYTES_MAX)
 
 
 class AcceptedStream:
@@ -141,7 +141,7 @@ class AcceptedStream:
         self._meter = listener.meter
         self._stream: FrameStream | None = None
         self._inbound: InboundStream | None = None
-        self._rpc = listener.reception.unnamed
+        self._rpc = listener.acceptor.unnamed
         self._begun = 0.0
         self._late: asyncio.TimerHandle | None = None
 
@@ -151,11 +151,11 @@ class AcceptedStream:
         loop = asyncio.get_running_loop()
         self._late = loop.call_later(FIRST_FRAME_MS / 1000, self._too_late)
 
-    def said(self, kind: FrameKind, body: bytes) -> None:
+    def control_received(self, kind: FrameKind, body: bytes) -> None:
         if kind is FrameKind.HELLO and self._inbound is None:
-            introduction = self._listener.reception.introduced(body)
-            self._begin(introduction.rpc)
-            self._accept(introduction)
+            parsed_hello = self._listener.acceptor.parse_hello(body)
+            self._begin(parsed_hello.rpc)
+            self._accept(parsed_hello)
         elif kind is FrameKind.DONE and self._inbound is not None:
             self._inbound.done()
         else:
@@ -192,13 +192,13 @@ class AcceptedStream:
         self._rpc = rpc
         self._begun = self._meter.begin(rpc)
 
-    def _accept(self, introduction: Introduction) -> None:
+    def _accept(self, parsed_hello: ParsedHello) -> None:
         stream = self._stream
         assert stream is not None
-        inbound = introduction.accept(stream)
+        inbound = parsed_hello.accept(stream)
         self._disarm()
         stream.accept_frames_of(MESSAGE_BYTES_MAX)
-        stream.say(FrameKind.ACCEPTED, inbound.greeting())
+        stream.send_frame(FrameKind.ACCEPTED, inbound.greeting())
         self._inbound = inbound
         stream.wake()  # what came up meanwhile
 

@@ -18,13 +18,13 @@ from pathlib import Path
 from parti_raft.types import NO_MEMBER, MemberId
 from parti_sidecar.storage.base import CorruptState, Identity, StorageError
 from parti_sidecar.storage.database import DATABASE_NAME, create_database
-from parti_sidecar.storage.files import StepHook, os_errors, sync_dir, sync_way
+from parti_sidecar.storage.files import StepHook, os_errors, sync_dir, sync_parents
 from parti_sidecar.storage.lock import LOCK_NAME
 from parti_sidecar.storage.snapshots import SnapshotFiles
 from parti_sidecar.storage.witness import WITNESS_NAME, create_witness
 
 _CREATING_NAME = "creating.db"
-_OURS = (DATABASE_NAME, WITNESS_NAME, "snapshot")  # how the names of a member's files begin
+_MEMBER_FILES = (DATABASE_NAME, WITNESS_NAME, "snapshot")  # how the names of a member's files begin
 _NOT_OURS = frozenset({LOCK_NAME, "lost+found"})  # the latter is in the root of ext volumes
 
 
@@ -40,7 +40,7 @@ def ensure_member(data_dir: Path, new_member_id: MemberId, step_hook: StepHook) 
         else:
             _refuse_unless_blank(data_dir)
         identity = Identity(cluster_id="", member_id=new_member_id)
-        sync_way(data_dir)
+        sync_parents(data_dir)
         creating = data_dir / _CREATING_NAME
         create_database(creating, identity, step_hook)
         sync_dir(data_dir)
@@ -65,7 +65,7 @@ def give_up(data_dir: Path, step_hook: StepHook) -> None:
 
 def _refuse_unless_blank(data_dir: Path) -> None:
     found = sorted(path.name for path in data_dir.iterdir() if path.name not in _NOT_OURS)
-    if found and not any(name.startswith(_OURS) for name in found):
+    if found and not any(name.startswith(_MEMBER_FILES) for name in found):
         text = f"data directory {data_dir} holds other files, such as {found[0]}"
         raise StorageError(f"{text}: name an empty one")
     if found:

@@ -44,7 +44,7 @@ def sync_dir(directory: Path) -> None:
         os.close(descriptor)
 
 
-def sync_way(directory: Path) -> None:
+def sync_parents(directory: Path) -> None:
     """Make the names that lead to the directory durable, up to the root of its volume."""
     directory = directory.resolve()
     while not directory.is_mount():
@@ -54,7 +54,7 @@ def sync_way(directory: Path) -> None:
             sync_dir(directory)
 
 
-def sync_found(directory: Path) -> None:
+def sync_existing_files(directory: Path) -> None:
     """Make durable what is in the directory: a killed process may have left it to the kernel only.
 
     What has been read from here is promised to others. So it is read from the disk itself: pages

@@ -32,7 +32,7 @@ from parti_sidecar.storage.base import (
 )
 from parti_sidecar.storage.data_dir import ensure_member, give_up
 from parti_sidecar.storage.database import DATABASE_NAME, Database
-from parti_sidecar.storage.files import StepHook, no_step, os_errors, sync_found
+from parti_sidecar.storage.files import StepHook, no_step, os_errors, sync_existing_files
 from parti_sidecar.storage.limits import (
     FREE_SPACE_FLOOR_BYTES,
     FREE_SPACE_FLOOR_PART,
@@ -92,7 +92,7 @@ class SqliteStorage:
             self._lock = DataDirLock(data_dir)
         try:
             with os_errors("syncing what is in the data directory"):
-                sync_found(data_dir)
+                sync_existing_files(data_dir)
             ensure_member(data_dir, new_member_id, step_hook)
             self._open()
         except BaseException:

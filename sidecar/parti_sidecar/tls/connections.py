@@ -17,31 +17,31 @@ from parti_sidecar.tls.reloading import Tls
 PLAIN_CHAIN: Final[frozenset[bytes]] = frozenset()
 
 
-class Guests:
+class AcceptedConnections:
     """Those of one door. A connection that ends is forgotten with its socket."""
 
     def __init__(self) -> None:
         self._chains: WeakKeyDictionary[socket.socket, frozenset[bytes]] = WeakKeyDictionary()
 
-    def add(self, guest: socket.socket, chain: frozenset[bytes]) -> None:
+    def add(self, sock: socket.socket, chain: frozenset[bytes]) -> None:
         """Keep in mind through which certificates it is trusted; PLAIN_CHAIN: it showed none."""
-        self._chains[guest] = chain
+        self._chains[sock] = chain
 
     @property
     def plain(self) -> int:
         """How many are here without TLS."""
         return sum(chain is PLAIN_CHAIN for chain in self._chains.values())
 
-    def show_out(self, tls: Tls) -> int:
+    def close_rejected(self, tls: Tls) -> int:
         """End the connections that would not be let in now; gives their number."""
         anchors = tls.credentials.anchors
-        unwanted = [
-            guest
-            for guest, chain in self._chains.items()
-            if not (tls.takes_plain if chain is PLAIN_CHAIN else chain & anchors)
+        rejected = [
+            sock
+            for sock, chain in self._chains.items()
+            if not (tls.accepts_plain if chain is PLAIN_CHAIN else chain & anchors)
         ]
-        for guest in unwanted:
-            del self._chains[guest]
+        for sock in rejected:
+            del self._chains[sock]
             with suppress(OSError):  # it has ended just now
-                guest.shutdown(socket.SHUT_RDWR)
-        return len(unwanted)
+                sock.shutdown(socket.SHUT_RDWR)
+        return len(rejected)

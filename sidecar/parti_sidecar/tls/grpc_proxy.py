@@ -22,10 +22,10 @@ from parti_common.streams.sockets import UNWRITTEN_BYTES_HIGH, UNWRITTEN_BYTES_L
 LINGER_S: Final = 10.0  # what was written before the end may take so long to arrive
 
 _NAMED: Final = "unix-abstract:"  # how gRPC tells the name of an end
-_STRANGER: Final = Caller("", None)
+_UNKNOWN_CALLER: Final = Caller("", None)
 
 
-class GrpcDoor:
+class GrpcProxy:
     """Belongs to one server; `path` is where that has to listen. `callers`: by connection."""
 
     def __init__(self, directory: Path, name: str, callers: dict[str, Caller]) -> None:
@@ -45,24 +45,24 @@ class GrpcDoor:
         """Carry a connection to the server."""
         name = f"parti/{os.getpid()}/{id(self):x}/{next(self._numbers)}"
         self._callers[name] = caller
-        return _Outside(self.path, name, self._callers)
+        return _ClientRelay(self.path, name, self._callers)
 
 
 def caller_of_call(callers: dict[str, Caller], context: grpc.aio.ServicerContext) -> Caller:
     """Tell who makes a call; whoever found the socket itself has no role."""
-    return callers.get(str(context.peer()).removeprefix(_NAMED), _STRANGER)
+    return callers.get(str(context.peer()).removeprefix(_NAMED), _UNKNOWN_CALLER)
 
 
-class _End(asyncio.Protocol):
+class _Relay(asyncio.Protocol):
     """One of two connections of which each gets what the other receives."""
 
     def __init__(self) -> None:
         self.transport: asyncio.Transport | None = None
-        self.other: _End | None = None
+        self.other: _Relay | None = None
         self._early: list[bytes] = []  # until the other one is there
         self._late: asyncio.TimerHandle | None = None
 
-    def join(self, other: _End) -> None:
+    def join(self, other: _Relay) -> None:
         """From now on the other one gets what comes here."""
         self.other = other
         for data in self._early:
@@ -103,7 +103,7 @@ class _End(asyncio.Protocol):
             self._late = loop.call_later(LINGER_S, self.transport.abort)
 
 
-class _Outside(_End):
+class _ClientRelay(_Relay):
     """The caller's connection; the one to the server is made when it is there."""
 
     def __init__(self, path: str, name: str, callers: dict[str, Caller]) -> None:
@@ -126,7 +126,7 @@ class _Outside(_End):
     async def _connect(self) -> None:
         loop = asyncio.get_running_loop()
         inner = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        inside = _End()
+        inside = _Relay()
         inside.join(self)  # the server speaks first
         assert self.transport is not None
         self.transport.pause_reading()

@@ -1,7 +1,7 @@
 """One listener for TLS and plain callers alike, in front of a service.
 
 The first byte of a connection tells which it is. Modes, reloads, names and counters are in this one
-place, for streams and for gRPC, which stands behind it on a unix socket (`GrpcDoor`).
+place, for streams and for gRPC, which stands behind it on a unix socket (`GrpcProxy`).
 
 A handshake takes a millisecond or more of the event loop, and after an outage everybody comes at
 once: so one begins in each turn of the loop, and leases are renewed in between.
@@ -18,16 +18,16 @@ from collections.abc import Callable
 from typing import Final, cast
 
 from parti_common.net.credentials import Caller, Role, caller_of, chain_of
-from parti_sidecar.tls.connections import PLAIN_CHAIN, Guests
-from parti_sidecar.tls.rejection_log import Complaints
+from parti_sidecar.tls.connections import PLAIN_CHAIN, AcceptedConnections
+from parti_sidecar.tls.rejection_log import RejectionLog
 from parti_sidecar.tls.reloading import Tls
-from parti_sidecar.tls.stats import DoorStats
+from parti_sidecar.tls.stats import ListenerStats
 
 TLS_HANDSHAKE: Final = (
     b"\x16"  # the first byte of every TLS connection; no other protocol here has it
 )
 HANDSHAKE_S: Final = 5.0  # a stranger has so long, from connecting to the end of the handshake
-STRANGERS_MAX: Final = 1_024  # connections that have not said who they are
+UNAUTHENTICATED_MAX: Final = 1_024  # connections that have not said who they are
 ACCEPT_AGAIN_S: Final = 1.0  # after the process had no file left for another connection
 
 PLAIN: Final = Caller("plain", Role.OPERATOR)  # as everybody is without TLS
@@ -35,159 +35,161 @@ PLAIN: Final = Caller("plain", Role.OPERATOR)  # as everybody is without TLS
 Admit = Callable[[Caller], asyncio.Protocol]
 
 
-class FrontDoor:
+class TlsListener:
     """Accepts connections at a listening socket; `admit` gives the protocol for a known caller."""
 
     def __init__(
         self,
         listening: socket.socket,
         tls: Tls,
-        stats: DoorStats,
+        stats: ListenerStats,
         admit: Admit,
-        least: Role = Role.READER,
+        min_role: Role = Role.READER,
         *,
-        strangers_max: int = STRANGERS_MAX,
+        unauthenticated_max: int = UNAUTHENTICATED_MAX,
     ) -> None:
-        self._strangers_max = strangers_max
-        self._least = least  # who has a lower role does not get in at all
+        self._unauthenticated_max = unauthenticated_max
+        self._min_role = min_role  # who has a lower role does not get in at all
         self._listening = listening
         self._tls = tls
         self._stats = stats
         self._admit = admit
         self._loop = asyncio.get_running_loop()
-        self._strangers: dict[socket.socket, asyncio.TimerHandle] = {}
+        self._pending: dict[socket.socket, asyncio.TimerHandle] = {}
         self._hellos: deque[socket.socket] = deque()  # strangers that wait for their handshake
-        self._meeting: set[asyncio.Task[None]] = set()
-        self._complaints = Complaints()
-        self._rest: asyncio.TimerHandle | None = None
-        self.guests = Guests()
-        self.for_members = least >= Role.MEMBER
+        self._handshakes: set[asyncio.Task[None]] = set()
+        self._rejections = RejectionLog()
+        self._accept_retry: asyncio.TimerHandle | None = None
+        self.connections = AcceptedConnections()
+        self.for_members = min_role >= Role.MEMBER
         listening.setblocking(False)
         self._loop.add_reader(listening, self._accept)
 
     async def stop(self) -> None:
         """Accept nobody more, and send those away who have not come in yet."""
-        if self._rest is not None:
-            self._rest.cancel()
+        if self._accept_retry is not None:
+            self._accept_retry.cancel()
         self._loop.remove_reader(self._listening)
         self._listening.close()
-        for stranger in list(self._strangers):
-            self._send_away(stranger, "")
-        for task in self._meeting:
+        for sock in list(self._pending):
+            self._close_pending(sock, "")
+        for task in self._handshakes:
             task.cancel()
-        await asyncio.gather(*self._meeting, return_exceptions=True)
+        await asyncio.gather(*self._handshakes, return_exceptions=True)
 
     def _accept(self) -> None:
         try:
-            stranger, _ = self._listening.accept()
+            sock, _ = self._listening.accept()
         except (BlockingIOError, ConnectionAbortedError):
             return
         except OSError as error:  # out of files: the socket would call again at once, for ever
             self._loop.remove_reader(self._listening)
-            self._rest = self._loop.call_later(
+            self._accept_retry = self._loop.call_later(
                 ACCEPT_AGAIN_S, self._loop.add_reader, self._listening, self._accept
             )
             self._refuse("", "files", str(error))
             return
-        stranger.setblocking(False)
-        late = self._loop.call_later(HANDSHAKE_S, self._send_away, stranger, "silent")
-        self._strangers[stranger] = late
-        self._loop.add_reader(stranger, self._look_at, stranger)
-        if len(self._strangers) + len(self._meeting) > self._strangers_max:
+        sock.setblocking(False)
+        late = self._loop.call_later(HANDSHAKE_S, self._close_pending, sock, "silent")
+        self._pending[sock] = late
+        self._loop.add_reader(sock, self._peek, sock)
+        if len(self._pending) + len(self._handshakes) > self._unauthenticated_max:
             # The one that has been silent longest goes, so that idle ones shut no member out.
-            spoken = set(self._hellos)
-            self._send_away(next(each for each in self._strangers if each not in spoken), "crowded")
+            has_sent_hello = set(self._hellos)
+            self._close_pending(
+                next(each for each in self._pending if each not in has_sent_hello), "crowded"
+            )
 
-    def _look_at(self, stranger: socket.socket) -> None:
+    def _peek(self, sock: socket.socket) -> None:
         """The first byte is there, or the end."""
         try:
-            first = stranger.recv(1, socket.MSG_PEEK)
+            first = sock.recv(1, socket.MSG_PEEK)
         except BlockingIOError:
             return
         except OSError:
             first = b""
         if not first:
-            self._send_away(stranger, "")
-        elif first != TLS_HANDSHAKE and not self._tls.takes_plain:
-            self._send_away(stranger, "plain")
+            self._close_pending(sock, "")
+        elif first != TLS_HANDSHAKE and not self._tls.accepts_plain:
+            self._close_pending(sock, "plain")
         elif first != TLS_HANDSHAKE:
-            self._let_in(stranger, encrypted=False)
+            self._start_handshake(sock, encrypted=False)
         else:
-            self._loop.remove_reader(stranger)
-            self._strangers[stranger].cancel()
-            late = self._loop.call_later(HANDSHAKE_S, self._send_away, stranger, "crowded")
-            self._strangers[stranger] = late
-            self._hellos.append(stranger)
+            self._loop.remove_reader(sock)
+            self._pending[sock].cancel()
+            late = self._loop.call_later(HANDSHAKE_S, self._close_pending, sock, "crowded")
+            self._pending[sock] = late
+            self._hellos.append(sock)
             if len(self._hellos) == 1:
                 self._loop.call_soon(self._next_hello)
 
     def _next_hello(self) -> None:
-        stranger = self._hellos.popleft()
+        sock = self._hellos.popleft()
         if self._hellos:
             self._loop.call_soon(self._next_hello)
-        if stranger in self._strangers and _has_left(stranger):
-            self._send_away(stranger, "")
-        elif stranger in self._strangers:
-            self._let_in(stranger, encrypted=True)
+        if sock in self._pending and _peer_has_closed(sock):
+            self._close_pending(sock, "")
+        elif sock in self._pending:
+            self._start_handshake(sock, encrypted=True)
 
-    def _let_in(self, stranger: socket.socket, *, encrypted: bool) -> None:
-        self._loop.remove_reader(stranger)
-        self._strangers.pop(stranger).cancel()
-        task = self._loop.create_task(self._meet(stranger, encrypted=encrypted))
-        self._meeting.add(task)
-        task.add_done_callback(self._meeting.discard)
+    def _start_handshake(self, sock: socket.socket, *, encrypted: bool) -> None:
+        self._loop.remove_reader(sock)
+        self._pending.pop(sock).cancel()
+        task = self._loop.create_task(self._handshake(sock, encrypted=encrypted))
+        self._handshakes.add(task)
+        task.add_done_callback(self._handshakes.discard)
 
-    async def _meet(self, stranger: socket.socket, *, encrypted: bool) -> None:
-        address = _address_of(stranger)
+    async def _handshake(self, sock: socket.socket, *, encrypted: bool) -> None:
+        address = _address_of(sock)
         credentials = self._tls.credentials
-        guest = _Guest(self._admit, credentials.cluster, self._least, encrypted=encrypted)
+        check = _RoleCheck(self._admit, credentials.cluster, self._min_role, encrypted=encrypted)
         try:
             if encrypted:
                 await self._loop.connect_accepted_socket(
-                    lambda: guest,
-                    stranger,
+                    lambda: check,
+                    sock,
                     ssl=credentials.server,
                     ssl_handshake_timeout=HANDSHAKE_S,
                 )
             else:
-                await self._loop.connect_accepted_socket(lambda: guest, stranger)
+                await self._loop.connect_accepted_socket(lambda: check, sock)
         except (OSError, TimeoutError) as error:  # ssl.SSLError is an OSError
-            stranger.close()
+            sock.close()
             self._refuse(address, "handshake", _cause(error))
             return
-        if guest.refused:
-            text = f"{guest.refused} is no {self._least.name.lower()} of {credentials.cluster}"
+        if check.refused:
+            text = f"{check.refused} is no {self._min_role.name.lower()} of {credentials.cluster}"
             self._refuse(address, "role", text)
         else:
-            self.guests.add(stranger, guest.chain)
+            self.connections.add(sock, check.chain)
             self._stats.admitted["tls" if encrypted else "plain"] += 1
 
-    def _send_away(self, stranger: socket.socket, reason: str) -> None:
-        self._loop.remove_reader(stranger)
-        self._strangers.pop(stranger).cancel()
-        address = _address_of(stranger)
-        stranger.close()
+    def _close_pending(self, sock: socket.socket, reason: str) -> None:
+        self._loop.remove_reader(sock)
+        self._pending.pop(sock).cancel()
+        address = _address_of(sock)
+        sock.close()
         if reason:
-            self._refuse(address, reason, _WORDS.get(reason, reason))
+            self._refuse(address, reason, _REFUSAL_TEXTS.get(reason, reason))
 
     def _refuse(self, address: str, reason: str, text: str) -> None:
         self._stats.refused[reason] += 1
-        self._complaints.say(address, reason, text)
+        self._rejections.log(address, reason, text)
 
 
-_WORDS: Final = {
+_REFUSAL_TEXTS: Final = {
     "plain": "it speaks without TLS, which this cluster requires",
     "silent": f"it said nothing for {HANDSHAKE_S:g} s",
     "crowded": "too many connections have not said yet who they are",
 }
 
 
-class _Guest(asyncio.Protocol):
+class _RoleCheck(asyncio.Protocol):
     """Stands in until the caller is known, and hands the connection over."""
 
-    def __init__(self, admit: Admit, cluster: str, least: Role, *, encrypted: bool) -> None:
+    def __init__(self, admit: Admit, cluster: str, min_role: Role, *, encrypted: bool) -> None:
         self._admit = admit
-        self._least = least
+        self._min_role = min_role
         self._cluster = cluster
         self._encrypted = encrypted
         self.refused = ""
@@ -200,7 +202,7 @@ class _Guest(asyncio.Protocol):
             connection = transport.get_extra_info("ssl_object")
             caller = caller_of(connection.getpeercert(), self._cluster)
             self.chain = chain_of(connection)
-            if caller.role is None or caller.role < self._least:
+            if caller.role is None or caller.role < self._min_role:
                 self.refused = caller.name or "a certificate without a name"
                 transport.abort()
                 return
@@ -209,12 +211,12 @@ class _Guest(asyncio.Protocol):
         protocol.connection_made(transport)
 
 
-def _has_left(stranger: socket.socket) -> bool:
+def _peer_has_closed(sock: socket.socket) -> bool:
     """Whether he has given up meanwhile; only Linux tells."""
-    left = getattr(select, "POLLRDHUP", 0)
-    asking = select.poll()
-    asking.register(stranger, left)
-    return bool(asking.poll(0))
+    hang_up = getattr(select, "POLLRDHUP", 0)
+    poller = select.poll()
+    poller.register(sock, hang_up)
+    return bool(poller.poll(0))
 
 
 def _cause(error: Exception) -> str:
@@ -225,9 +227,9 @@ def _cause(error: Exception) -> str:
     return str(error) or type(error).__name__
 
 
-def _address_of(stranger: socket.socket) -> str:
+def _address_of(sock: socket.socket) -> str:
     """Without the port, which is another one each time."""
     try:
-        return str(stranger.getpeername()[0])
+        return str(sock.getpeername()[0])
     except (OSError, IndexError):
         return ""

@@ -13,28 +13,32 @@ from parti_common.logs import event
 from parti_common.net.credentials import Caller, Role
 from parti_common.net.grpc_transport import BindError, join_address, split_address
 from parti_common.net.listening_sockets import listening_socket
-from parti_sidecar.tls.grpc_proxy import GrpcDoor, caller_of_call
-from parti_sidecar.tls.listener import STRANGERS_MAX, Admit, FrontDoor
+from parti_sidecar.tls.grpc_proxy import GrpcProxy, caller_of_call
+from parti_sidecar.tls.listener import UNAUTHENTICATED_MAX, Admit, TlsListener
 from parti_sidecar.tls.reloading import Tls
-from parti_sidecar.tls.stats import DoorStats
+from parti_sidecar.tls.stats import ListenerStats
 
-OUTLIVES_S: Final = 60.0  # members replace their streams in that time
+GRACE_PERIOD_S: Final = 60.0  # members replace their streams in that time
 
 _log = logging.getLogger(__name__)
 
 
-class Doors:
+class TlsListeners:
     """`directory` is for sockets between this process and itself; nobody else may read it."""
 
     def __init__(
-        self, tls: Tls, directory: Path, stats: DoorStats, strangers_max: int = STRANGERS_MAX
+        self,
+        tls: Tls,
+        directory: Path,
+        stats: ListenerStats,
+        unauthenticated_max: int = UNAUTHENTICATED_MAX,
     ) -> None:
-        self._strangers_max = strangers_max
+        self._unauthenticated_max = unauthenticated_max
         self.tls = tls
         self._directory = directory
         self._stats = stats
-        self._fronts: list[FrontDoor] = []
-        self._behind: list[GrpcDoor] = []
+        self._listeners: list[TlsListener] = []
+        self._proxies: list[GrpcProxy] = []
         self._callers: dict[str, Caller] = {}
         self._checks: list[asyncio.TimerHandle] = []
         tls.watchers.append(self._changed)
@@ -43,27 +47,34 @@ class Doors:
     @property
     def plain_members(self) -> int:
         """Connections of members, and of whoever says he is one, without TLS."""
-        return sum(front.guests.plain for front in self._fronts if front.for_members)
+        return sum(
+            listener.connections.plain for listener in self._listeners if listener.for_members
+        )
 
-    def behind(self, name: str) -> GrpcDoor:
+    def new_proxy(self, name: str) -> GrpcProxy:
         """Make the place where a gRPC server listens."""
-        self._behind.append(GrpcDoor(self._directory, name, self._callers))
-        return self._behind[-1]
+        self._proxies.append(GrpcProxy(self._directory, name, self._callers))
+        return self._proxies[-1]
 
     def caller_of(self, context: grpc.aio.ServicerContext) -> Caller:
         """Tell who makes a call."""
         return caller_of_call(self._callers, context)
 
-    def open(self, address: str, admit: Admit, least: Role) -> str:
+    def open(self, address: str, admit: Admit, min_role: Role) -> str:
         """Listen; gives the address with the port that was bound. Raises BindError."""
         host, port = split_address(address)
         try:
             listening = listening_socket(host, port)
         except OSError as error:
             raise BindError(address, error.strerror or str(error)) from error
-        self._fronts.append(
-            FrontDoor(
-                listening, self.tls, self._stats, admit, least, strangers_max=self._strangers_max
+        self._listeners.append(
+            TlsListener(
+                listening,
+                self.tls,
+                self._stats,
+                admit,
+                min_role,
+                unauthenticated_max=self._unauthenticated_max,
             )
         )
         return join_address(host, listening.getsockname()[1])
@@ -74,23 +85,23 @@ class Doors:
             self.tls.watchers.remove(self._changed)
         for check in self._checks:
             check.cancel()
-        await asyncio.gather(*(front.stop() for front in self._fronts))
-        self._fronts.clear()
+        await asyncio.gather(*(listener.stop() for listener in self._listeners))
+        self._listeners.clear()
 
     def release(self) -> None:
         """After the servers have ended."""
-        for behind in self._behind:
-            behind.close()
-        self._behind.clear()
+        for proxy in self._proxies:
+            proxy.close()
+        self._proxies.clear()
 
     def _changed(self) -> None:
         """Who would not get in any more goes, after the time to dial anew."""
         loop = asyncio.get_running_loop()
         self._checks = [check for check in self._checks if check.when() > loop.time()]
-        self._checks.append(loop.call_later(OUTLIVES_S, self._show_out))
+        self._checks.append(loop.call_later(GRACE_PERIOD_S, self._close_rejected))
 
-    def _show_out(self) -> None:
-        gone = sum(front.guests.show_out(self.tls) for front in self._fronts)
+    def _close_rejected(self) -> None:
+        gone = sum(listener.connections.close_rejected(self.tls) for listener in self._listeners)
         if gone:
             self._stats.refused["outdated"] += gone
             text = "connections ended that would not be let in any more"

@@ -14,19 +14,21 @@ DIFFERENT_MAX: Final = 256  # in that time; the rest is only counted
 _log = logging.getLogger(__name__)
 
 
-class Complaints:
+class RejectionLog:
     """One line for each caller and cause, and another one when it still goes on later."""
 
     def __init__(self) -> None:
-        self._said: dict[tuple[str, str], float] = {}
+        self._logged_at: dict[tuple[str, str], float] = {}
 
-    def say(self, address: str, reason: str, text: str) -> None:
+    def log(self, address: str, reason: str, text: str) -> None:
         """Write it down unless that was done a moment ago."""
         now = time.monotonic()
-        self._said = {what: at for what, at in self._said.items() if at + AGAIN_AFTER_S > now}
-        if (address, text) in self._said or len(self._said) >= DIFFERENT_MAX:
+        self._logged_at = {
+            what: at for what, at in self._logged_at.items() if at + AGAIN_AFTER_S > now
+        }
+        if (address, text) in self._logged_at or len(self._logged_at) >= DIFFERENT_MAX:
             return
-        self._said[address, text] = now
+        self._logged_at[address, text] = now
         event(
             _log,
             "connection refused",

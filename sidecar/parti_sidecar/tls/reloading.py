@@ -24,7 +24,7 @@ from parti_common.logs import event
 from parti_common.net.credentials import Credentials, CredentialsError, load_credentials
 
 MODE_FILE: Final = "mode"
-LOOK_EVERY_S: Final = 2.0
+POLL_EVERY_S: Final = 2.0
 
 _log = logging.getLogger(__name__)
 
@@ -48,9 +48,9 @@ class Tls:
         self.reloads = 0
         self.reloads_failed = 0
         self.watchers: list[Callable[[], None]] = []  # called after each change
-        self._seen = _signs(directory)
+        self._seen = _file_stamps(directory)
         self._complaint = ""
-        self._told_of: Credentials | None = None  # that they have run out
+        self._expiry_logged_for: Credentials | None = None  # that they have run out
 
     @property
     def complaint(self) -> str:
@@ -58,7 +58,7 @@ class Tls:
         return self._complaint
 
     @property
-    def takes_plain(self) -> bool:
+    def accepts_plain(self) -> bool:
         """Whether callers who do not say who they are get in."""
         return self.mode is not TlsMode.REQUIRE
 
@@ -70,14 +70,14 @@ class Tls:
     async def run(self) -> None:
         """Look after the folder for ever; a task for the supervisor."""
         while True:
-            await asyncio.sleep(LOOK_EVERY_S)
-            self.look()
+            await asyncio.sleep(POLL_EVERY_S)
+            self.reload_if_changed()
 
-    def look(self) -> None:
+    def reload_if_changed(self) -> None:
         """Take what is new in the folder."""
-        self._tell_of_end()
-        signs = _signs(self.directory)
-        if signs == self._seen:
+        self._log_expiry()
+        stamps = _file_stamps(self.directory)
+        if stamps == self._seen:
             return
         try:
             credentials, mode = load_credentials(self.directory), _mode(self.directory)
@@ -92,17 +92,20 @@ class Tls:
                     why=str(error),
                 )
             return
-        self._seen, self._complaint = signs, ""
+        self._seen, self._complaint = stamps, ""
         self.credentials, self.mode = credentials, mode
         self.reloads += 1
         days = round((credentials.expires_unix_s - time.time()) / 86_400)
         event(_log, "TLS files read anew", mode=mode.value, days_left=days)
-        for tell in list(self.watchers):
-            tell()
+        for notify in list(self.watchers):
+            notify()
 
-    def _tell_of_end(self) -> None:
-        if time.time() > self.credentials.expires_unix_s and self._told_of is not self.credentials:
-            self._told_of = self.credentials
+    def _log_expiry(self) -> None:
+        if (
+            time.time() > self.credentials.expires_unix_s
+            and self._expiry_logged_for is not self.credentials
+        ):
+            self._expiry_logged_for = self.credentials
             text = "the certificate of this member has run out: others refuse new connections"
             event(_log, text, level=logging.ERROR, directory=str(self.directory))
 
@@ -121,7 +124,7 @@ def _mode(directory: Path) -> TlsMode:
         raise CredentialsError(f"{directory / MODE_FILE}: {text!r} is none of {known}") from None
 
 
-def _signs(directory: Path) -> tuple[tuple[str, int, int, int], ...]:
+def _file_stamps(directory: Path) -> tuple[tuple[str, int, int, int], ...]:
     """What tells that a file is another one; Kubernetes replaces them all by one link."""
     found = []
     for path in sorted(directory.iterdir()) if directory.is_dir() else ():

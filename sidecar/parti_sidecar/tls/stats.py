@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
-# Why a caller was refused; `front_door` has the words.
+# Why a caller was refused; `tls_listener` has the words.
 REFUSALS: Final = ("handshake", "role", "plain", "silent", "crowded", "files", "outdated")
 
 
-class DoorStats:
+class ListenerStats:
     """Counters of all doors of a process."""
 
     def __init__(self) -> None:

@@ -13,7 +13,7 @@ from parti import _limits as limits
 from parti import kv
 from parti._kv.sessions import Session
 from tests.parti.kv_world import Sidecar, sidecar
-from tests.parti_sidecar.driver_world import until
+from tests.parti_sidecar.driver_harness import until
 
 
 @pytest.fixture

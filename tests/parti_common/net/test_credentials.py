@@ -6,7 +6,7 @@ from pathlib import Path
 import grpc.aio
 import pytest
 
-from parti_common.net.credentials import CredentialsError, Role, judged, load_credentials
+from parti_common.net.credentials import CredentialsError, Role, caller_from_names, load_credentials
 from tests.support.certificates import CLUSTER, authority, folder
 
 
@@ -71,7 +71,7 @@ def test_half_a_certificate_is_refused(tmp_path: Path) -> None:
     ],
 )
 def test_names_give_a_role(dns: list[str], uris: list[str], role: Role | None) -> None:
-    assert judged(dns, uris, CLUSTER).role is role
+    assert caller_from_names(dns, uris, CLUSTER).role is role
 
 
 @pytest.mark.parametrize("file", ["tls.crt", "tls.key", "ca.crt"])

@@ -14,7 +14,7 @@ from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.status import INTERNAL_TEXT
-from tests.parti_common.streams.stream_world import User, listening, on_uvloop, pair, raw_stream
+from tests.parti_common.streams.stream_harness import User, listening, on_uvloop, pair, raw_stream
 from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.raw_streams import DATA, END, PING, PONG, RawStream, frame
 
@@ -91,7 +91,7 @@ async def test_nothing_is_taken_while_the_other_side_does_not_read() -> None:
 
 @on_uvloop
 async def test_a_side_that_takes_nothing_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(frame_stream, "LOOK_EVERY_MS", 10)
+    monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
     monkeypatch.setattr(frame_stream, "WRITE_STALL_MS", 50)
     async with pair() as (one, two):
         assert two.stream is not None
@@ -107,7 +107,7 @@ async def test_a_side_that_takes_nothing_is_given_up(monkeypatch: pytest.MonkeyP
 async def test_silence_is_asked_about_and_an_answer_is_enough(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(frame_stream, "LOOK_EVERY_MS", 10)
+    monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
     monkeypatch.setattr(frame_stream, "PING_AFTER_MS", 50)
     async with raw_stream() as (user, raw):
         for _ in range(3):
@@ -119,7 +119,7 @@ async def test_silence_is_asked_about_and_an_answer_is_enough(
 @on_uvloop
 async def test_a_silent_side_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """As a frozen process: its kernel confirms, it says nothing."""
-    monkeypatch.setattr(frame_stream, "LOOK_EVERY_MS", 10)
+    monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
     monkeypatch.setattr(frame_stream, "PING_AFTER_MS", 50)
     async with raw_stream(side=replace(TO_MEMBERS, answer_ms=30)) as (user, _):
         await until(lambda: user.error, "the end")
@@ -131,10 +131,10 @@ async def test_a_silent_side_is_given_up(monkeypatch: pytest.MonkeyPatch) -> Non
 async def test_a_side_that_must_give_signs_is_asked_and_given_up_earlier(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(frame_stream, "LOOK_EVERY_MS", 10)
+    monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
     async with raw_stream() as (user, raw):
         assert user.stream is not None
-        user.stream.expect_signs(60)
+        user.stream.set_silence_timeout(60)
         assert await raw.read() == (PING, b"")
         await until(lambda: user.error, "the end")
         assert "nothing was heard for 60 ms" in user.failure.message
@@ -143,7 +143,7 @@ async def test_a_side_that_must_give_signs_is_asked_and_given_up_earlier(
 @on_uvloop
 async def test_looks_are_not_caught_up_after_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     """The process itself stood still: the answer may be there and not be read yet."""
-    monkeypatch.setattr(frame_stream, "LOOK_EVERY_MS", 1)
+    monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 1)
     monkeypatch.setattr(frame_stream, "PING_AFTER_MS", 1_000_000)
     async with raw_stream() as (user, raw):
         assert user.stream is not None
@@ -239,7 +239,7 @@ async def test_nothing_is_heard_after_the_end() -> None:
         await raw.send(frame(DATA, b"late"))
         assert (await raw.ends_with()).message == "replaced"
         user.send(b"too late")
-        user.stream.say(FrameKind.ACCEPTED)
+        user.stream.send_frame(FrameKind.ACCEPTED)
         user.stream.end(PartiError(Failure(Reason.CONFLICT, Executed.UNKNOWN, "once more")))
         assert not user.bodies
 

@@ -13,7 +13,7 @@ import uvloop
 from parti_common.streams import frame_stream
 from parti_shard.errors import Failure, PartiError, Reason
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
-from tests.parti_common.streams.stream_world import on_uvloop, raw_stream
+from tests.parti_common.streams.stream_harness import on_uvloop, raw_stream
 from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.raw_streams import DATA, END, frame
 
@@ -38,8 +38,8 @@ def test_a_held_stream_takes_nothing_in_until_it_goes_on(
                 await asyncio.sleep(0)
                 await asyncio.sleep(0)
                 assert len(user.bodies) == number
-                stream.go_on()
-                stream.go_on()
+                stream.resume()
+                stream.resume()
                 await until(lambda: len(user.bodies) > number or number == 100)  # noqa: B023
             await sending
 
@@ -48,24 +48,24 @@ def test_a_held_stream_takes_nothing_in_until_it_goes_on(
 
 @on_uvloop
 async def test_who_is_not_listened_to_is_not_silent(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(frame_stream, "LOOK_EVERY_MS", 1)
+    monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 1)
     monkeypatch.setattr(frame_stream, "PING_AFTER_MS", 5)
     async with raw_stream(side=replace(TO_MEMBERS, answer_ms=5)) as (user, raw):
         assert user.stream is not None
         user.stream.hold()
         await raw.send(frame(DATA, b"x"))
         looks = 0
-        look = user.stream._look_for_silence
+        look = user.stream._check_silence
 
         def count() -> None:
             nonlocal looks
             looks += 1
             look()
 
-        monkeypatch.setattr(user.stream, "_look_for_silence", count)
+        monkeypatch.setattr(user.stream, "_check_silence", count)
         await until(lambda: looks > 50, "the looks")
         assert user.error is None
-        user.stream.go_on()
+        user.stream.resume()
         await until(lambda: user.bodies, "the frame")
 
 

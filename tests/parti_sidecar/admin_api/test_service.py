@@ -18,9 +18,9 @@ from parti_shard.state_machine.commands import DescribeMember, Intent, Pin, SetI
 from parti_shard.state_machine.policy import Policy, Strategy
 from parti_sidecar.admin_api.requests import policy_from, policy_message
 from parti_sidecar.admin_api.service import AdminService
-from parti_sidecar.tls.listeners import Doors
+from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.tls.reloading import Tls
-from parti_sidecar.tls.stats import DoorStats
+from parti_sidecar.tls.stats import ListenerStats
 from tests.parti_sidecar.admin_api.real_member import PARTITIONS, real_member
 from tests.parti_sidecar.api_clients import Client
 from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost, Node
@@ -221,17 +221,17 @@ async def test_facts_of_a_member_reach_the_leaders_log(client: Client, leader: F
 async def test_a_status_tells_which_certificate_serves(leader: FakeHost, tmp_path: Path) -> None:
     """The operator goes on with a migration or another CA when all members say so."""
     files = folder(tmp_path / "tls", authority(), mode="prefer")
-    doors = Doors(Tls(files), tmp_path, DoorStats())
+    tls_listeners = TlsListeners(Tls(files), tmp_path, ListenerStats())
     unused: Any = None
     request = admin_pb2.GetStatusRequest()
-    service = AdminService(leader, unused, unused, "", doors)
+    service = AdminService(leader, unused, unused, "", tls_listeners)
     said = (await service.get_status(request, unused)).tls
     assert (said.mode, said.complaint, said.plain_connections) == ("prefer", "", 0)
     assert said.certificate_sha256 == sha256((files / "tls.crt").read_bytes()).hexdigest()
     assert said.trusted_sha256 == sha256((files / "ca.crt").read_bytes()).hexdigest()
-    assert said.expires_unix_ms == doors.tls.credentials.expires_unix_s * 1_000
+    assert said.expires_unix_ms == tls_listeners.tls.credentials.expires_unix_s * 1_000
     (files / "tls.key").write_text("half")
-    doors.tls.look()
+    tls_listeners.tls.reload_if_changed()
     assert "do not fit" in (await service.get_status(request, unused)).tls.complaint
     plain = await AdminService(leader, unused, unused, "").get_status(request, unused)
     assert not plain.HasField("tls")

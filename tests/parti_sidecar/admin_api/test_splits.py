@@ -7,7 +7,7 @@ import pytest
 from parti_shard.errors import PartiError
 from parti_sidecar.admin_api import splits
 from tests.parti_shard.state_machine.test_splits import regrant, splitting
-from tests.parti_sidecar.driver_world import drivers, until
+from tests.parti_sidecar.driver_harness import drivers, until
 
 
 def test_a_second_split_is_told_how_far_the_first_has_come() -> None:

@@ -14,7 +14,7 @@ from tests.parti_sidecar.app_api.test_stream_transports import KV, NAMES, SEND
 from tests.parti_sidecar.app_api.test_stream_transports import _address as address
 from tests.parti_sidecar.app_api.test_stream_transports import _data as data
 from tests.parti_sidecar.app_api.test_stream_transports import _hello as hello
-from tests.parti_sidecar.driver_world import drivers
+from tests.parti_sidecar.driver_harness import drivers
 from tests.parti_sidecar.fake_host import ANY_PORTS
 from tests.parti_sidecar.raw_streams import RawStream
 

@@ -24,7 +24,7 @@ from parti_sidecar.rpc import socket_listener
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.status import INTERNAL_TEXT
 from tests.parti_sidecar.api_clients import Client, EchoWorker, until
-from tests.parti_sidecar.driver_world import drivers
+from tests.parti_sidecar.driver_harness import drivers
 from tests.parti_sidecar.fake_host import ANY_PORTS, CLUSTER, FakeCluster, FakeHost, Node
 from tests.parti_sidecar.raw_streams import (
     ACCEPTED,
@@ -161,7 +161,7 @@ async def test_what_is_malformed_ends_its_stream_and_serving_goes_on(
 async def test_a_frozen_worker_is_given_up_after_the_time_of_its_setting(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(frame_stream, "LOOK_EVERY_MS", 10)
+    monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
     cluster = FakeCluster(limits=RouterLimits(worker_silence_ms=80))
     await cluster.start()
     node = cluster.nodes[0]

@@ -21,9 +21,9 @@ from parti_shard.state_machine.policy import Policy
 from parti_sidecar.host import outcomes as outcomes_module
 from parti_sidecar.host.host import PeerHandshake
 from parti_sidecar.membership import leader_transfer
-from tests.parti_sidecar.driver_world import (
+from tests.parti_sidecar.driver_harness import (
     DirectLinks,
-    DriverWorld,
+    DriverHarness,
     applicant,
     drivers,
     refusal,
@@ -36,7 +36,7 @@ SHORT_S = 0.2
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverWorld]:
+async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     async with drivers(monkeypatch) as found:
         yield found
 
@@ -44,7 +44,7 @@ async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverWorld]:
 # --- beginnings
 
 
-async def test_without_being_told_it_waits_and_says_so(world: DriverWorld) -> None:
+async def test_without_being_told_it_waits_and_says_so(world: DriverHarness) -> None:
     run = await world.start(1)
     driver = run.driver
     assert driver.member is None
@@ -62,7 +62,7 @@ async def test_without_being_told_it_waits_and_says_so(world: DriverWorld) -> No
     )
 
 
-async def test_a_founder_serves_and_goes_on_after_a_restart(world: DriverWorld) -> None:
+async def test_a_founder_serves_and_goes_on_after_a_restart(world: DriverHarness) -> None:
     run = await world.start(1, bootstrap=True, lease_ttl_ms=500)
     await until(lambda: not run.driver.ready_missing())
     cluster_id, session = run.driver.membership.cluster_id, run.member.session.session
@@ -79,7 +79,7 @@ async def test_a_founder_serves_and_goes_on_after_a_restart(world: DriverWorld) 
 # --- what peers say
 
 
-async def test_handshakes_are_judged(world: DriverWorld) -> None:
+async def test_handshakes_are_judged(world: DriverHarness) -> None:
     run = await world.start(1)
     good = PeerHandshake(PROTOCOL_VERSION, "c", MemberId(2), ME, "127.0.0.1:6002")
     waiting = run.driver.check_handshake(good)
@@ -112,7 +112,7 @@ async def test_handshakes_are_judged(world: DriverWorld) -> None:
     ],
 )
 async def test_only_the_senders_snapshot_for_this_member_is_taken(
-    world: DriverWorld, message: bytes, words: str
+    world: DriverHarness, message: bytes, words: str
 ) -> None:
     run = await world.found()
     term = run.member.replica.raw.term
@@ -123,7 +123,7 @@ async def test_only_the_senders_snapshot_for_this_member_is_taken(
 
 
 async def test_a_malformed_frame_is_the_peers_fault_and_a_bug_is_ours(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await world.found()
     with pytest.raises(MalformedFrameError):
@@ -138,7 +138,7 @@ async def test_a_malformed_frame_is_the_peers_fault_and_a_bug_is_ours(
     assert str(await run.failed()) == "a bug"
 
 
-async def test_a_snapshot_that_no_table_is_ends_the_process(world: DriverWorld) -> None:
+async def test_a_snapshot_that_no_table_is_ends_the_process(world: DriverHarness) -> None:
     await world.found()
     run = world.make(2, join=("127.0.0.1:6001",))
     world.cut = {run.driver.me}
@@ -153,7 +153,7 @@ async def test_a_snapshot_that_no_table_is_ends_the_process(world: DriverWorld) 
 # --- operations
 
 
-async def test_a_command_is_committed_and_a_refusal_of_the_table_told(world: DriverWorld) -> None:
+async def test_a_command_is_committed_and_a_refusal_of_the_table_told(world: DriverHarness) -> None:
     run = await world.found()
     assert await run.driver.propose(SetIntent(ME, Intent.CORDON)) == 0
     assert run.member.table.members[ME].intent is Intent.CORDON
@@ -162,7 +162,7 @@ async def test_a_command_is_committed_and_a_refusal_of_the_table_told(world: Dri
 
 
 async def test_an_outcome_that_does_not_come_is_unknown(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await world.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
@@ -172,7 +172,7 @@ async def test_an_outcome_that_does_not_come_is_unknown(
     assert await refusal(asked) == (Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN)
 
 
-async def test_only_the_leader_takes_orders(world: DriverWorld) -> None:
+async def test_only_the_leader_takes_orders(world: DriverHarness) -> None:
     await world.found(2)
     other = world.runs[MemberId(2)].driver
     no_leader = (Reason.NO_LEADER, Executed.NO)
@@ -181,7 +181,7 @@ async def test_only_the_leader_takes_orders(world: DriverWorld) -> None:
     assert await refusal(other.membership.transfer_leader(NO_MEMBER)) == no_leader
 
 
-async def test_applicants_are_taken_in_once_and_strangers_refused(world: DriverWorld) -> None:
+async def test_applicants_are_taken_in_once_and_strangers_refused(world: DriverHarness) -> None:
     run = await world.found()
     admission = await run.driver.membership.admit(applicant(5, cluster_id=""))
     assert admission.cluster_id == "c"
@@ -199,7 +199,7 @@ async def test_applicants_are_taken_in_once_and_strangers_refused(world: DriverW
     assert set(run.member.table.members) == {1, 5}
 
 
-async def test_who_was_removed_is_not_taken_in_anew_under_its_old_id(world: DriverWorld) -> None:
+async def test_who_was_removed_is_not_taken_in_anew_under_its_old_id(world: DriverHarness) -> None:
     run = await world.found()
     returning = msgspec.structs.replace(applicant(5), returning=True)
     assert await refusal(run.driver.membership.admit(returning)) == (
@@ -210,7 +210,7 @@ async def test_who_was_removed_is_not_taken_in_anew_under_its_old_id(world: Driv
 
 
 async def test_only_the_newest_table_tells_that_somebody_was_removed(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A new leader may not have applied yet that the old one took him in."""
     run = await world.found()
@@ -229,7 +229,7 @@ async def test_only_the_newest_table_tells_that_somebody_was_removed(
 
 
 async def test_a_namesake_takes_the_place_of_a_member_without_a_session_only(
-    world: DriverWorld,
+    world: DriverHarness,
 ) -> None:
     run = await world.found()
     await until(lambda: bool(run.member.session.session))
@@ -242,7 +242,7 @@ async def test_a_namesake_takes_the_place_of_a_member_without_a_session_only(
 
 
 async def test_leadership_is_handed_over_when_asked(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await world.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
@@ -256,7 +256,7 @@ async def test_leadership_is_handed_over_when_asked(
 
 
 async def test_leadership_that_nobody_took_is_offered_again(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await world.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
@@ -276,7 +276,7 @@ async def test_leadership_that_nobody_took_is_offered_again(
 
 
 async def test_leadership_goes_to_voters_only_and_a_leader_has_it_already(
-    world: DriverWorld,
+    world: DriverHarness,
 ) -> None:
     run = await world.found(2)
     conflict = (Reason.CONFLICT, Executed.NO)
@@ -288,7 +288,7 @@ async def test_leadership_goes_to_voters_only_and_a_leader_has_it_already(
         assert await run.driver.membership.transfer_leader(ME) == ME
 
 
-async def test_watchers_hear_of_changes_until_they_leave(world: DriverWorld) -> None:
+async def test_watchers_hear_of_changes_until_they_leave(world: DriverHarness) -> None:
     run = await world.start(1)
     heard: list[int] = []
     leave = run.driver.on_table_changed(lambda partitions: heard.append(len(partitions)))

@@ -17,7 +17,7 @@ from parti_sidecar.driver.driver import Driver
 from parti_sidecar.membership import drain, leader_transfer
 from parti_sidecar.membership.removal import RemovedError
 from parti_sidecar.storage.base import WriteFailed
-from tests.parti_sidecar.driver_world import DirectLinks, DriverWorld, drivers, until
+from tests.parti_sidecar.driver_harness import DirectLinks, DriverHarness, drivers, until
 
 ME = MemberId(1)
 TTL_MS = LeaseTimes().ttl_ms
@@ -25,13 +25,13 @@ SHORT_S = 0.2
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverWorld]:
+async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     async with drivers(monkeypatch) as found:
         yield found
 
 
 async def test_a_drained_member_hands_over_leadership_and_closes_its_session(
-    world: DriverWorld,
+    world: DriverHarness,
 ) -> None:
     run = await world.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
@@ -52,7 +52,7 @@ async def test_a_drained_member_hands_over_leadership_and_closes_its_session(
     assert Cause.CLOSED not in causes  # nothing was left when the session was closed
 
 
-async def test_without_heirs_a_drain_ends_all_the_same(world: DriverWorld) -> None:
+async def test_without_heirs_a_drain_ends_all_the_same(world: DriverHarness) -> None:
     run = await world.found(2)
     assert run.member.replica.conf_state.voters == (ME,)
     async with asyncio.timeout(5):
@@ -62,7 +62,7 @@ async def test_without_heirs_a_drain_ends_all_the_same(world: DriverWorld) -> No
 
 
 async def test_a_drain_goes_on_when_nobody_takes_over_leadership(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await world.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
@@ -75,7 +75,7 @@ async def test_a_drain_goes_on_when_nobody_takes_over_leadership(
 
 
 async def test_the_last_one_of_a_cluster_that_stops_waits_for_nobody(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Not while its lease lasts, nor while an election may be under way."""
     monkeypatch.setattr(drain, "STRANDED_MS", 600)
@@ -97,7 +97,7 @@ async def test_the_last_one_of_a_cluster_that_stops_waits_for_nobody(
     assert run.driver.leader() == NO_MEMBER
 
 
-async def test_who_prepares_to_stop_gives_everything_away_and_goes_on(world: DriverWorld) -> None:
+async def test_who_prepares_to_stop_gives_everything_away_and_goes_on(world: DriverHarness) -> None:
     run = await world.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
     for each in world.runs.values():
@@ -124,7 +124,7 @@ async def test_who_prepares_to_stop_gives_everything_away_and_goes_on(world: Dri
 
 
 async def test_a_preparation_that_nobody_waits_for_goes_on(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await world.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
@@ -140,7 +140,7 @@ async def test_a_preparation_that_nobody_waits_for_goes_on(
     await until(lambda: run.member.drained)
 
 
-async def test_with_nobody_to_take_over_nothing_is_waited_for(world: DriverWorld) -> None:
+async def test_with_nobody_to_take_over_nothing_is_waited_for(world: DriverHarness) -> None:
     waiting = await world.start(9)
     await waiting.driver.membership.prepare_to_stop()
     run = await world.found()
@@ -152,7 +152,7 @@ async def test_with_nobody_to_take_over_nothing_is_waited_for(world: DriverWorld
     assert run.member.drained
 
 
-async def test_a_failing_disk_ends_the_process_with_the_reason(world: DriverWorld) -> None:
+async def test_a_failing_disk_ends_the_process_with_the_reason(world: DriverHarness) -> None:
     run = await world.found()
     world.disks[ME].fail_sync = WriteFailed("input/output error")
     asked = asyncio.ensure_future(run.driver.propose(SetIntent(ME, Intent.CORDON)))
@@ -165,7 +165,7 @@ async def test_a_failing_disk_ends_the_process_with_the_reason(world: DriverWorl
     assert run.member.table.members[ME].intent is Intent.NONE
 
 
-async def test_a_removed_member_ends_and_the_others_forget_it(world: DriverWorld) -> None:
+async def test_a_removed_member_ends_and_the_others_forget_it(world: DriverHarness) -> None:
     run = await world.found(2)
     second = world.runs[MemberId(2)]
     await run.driver.propose(SetIntent(MemberId(2), Intent.REMOVE))
@@ -177,7 +177,7 @@ async def test_a_removed_member_ends_and_the_others_forget_it(world: DriverWorld
     assert run.failure is None
 
 
-async def test_after_the_stop_nothing_is_sent_and_links_end_last(world: DriverWorld) -> None:
+async def test_after_the_stop_nothing_is_sent_and_links_end_last(world: DriverHarness) -> None:
     run = await world.found(2)
     links = cast("DirectLinks", run.driver.links)
     await run.driver.stop()
@@ -192,14 +192,14 @@ async def test_after_the_stop_nothing_is_sent_and_links_end_last(world: DriverWo
     assert run.failure is None
 
 
-async def test_ids_of_streams_and_workers_are_never_used_twice(world: DriverWorld) -> None:
+async def test_ids_of_streams_and_workers_are_never_used_twice(world: DriverHarness) -> None:
     driver: Driver = (await world.start(1)).driver
     assert [driver.new_stream_id() for _ in range(3)] == [1, 2, 3]
     assert [driver.new_worker_id() for _ in range(3)] == [1, 2, 3]
 
 
 async def test_a_disk_that_hangs_at_the_end_leaves_the_loop_free(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A second signal has to be heard."""
     run, go = await world.found(), threading.Event()

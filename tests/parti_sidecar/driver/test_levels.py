@@ -14,14 +14,14 @@ from parti_shard.limits import PROTOCOL_VERSION
 from parti_sidecar.admin_api.levels import level_reply, raise_ordered
 from parti_sidecar.host.host import PeerHandshake
 from parti_sidecar.storage.memory import MemoryStorage
-from tests.parti_sidecar.driver_world import DriverWorld, Run, applicant, drivers, until
+from tests.parti_sidecar.driver_harness import DriverHarness, Run, applicant, drivers, until
 
 ME, TWO = MemberId(1), MemberId(2)
 WORDS = "this cluster is at level 2: run parti 0.2 or later here"
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverWorld]:
+async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     async with drivers(monkeypatch) as found:
         yield found
 
@@ -30,13 +30,13 @@ def hello(to: MemberId, sender: MemberId, level: int) -> PeerHandshake:
     return PeerHandshake(PROTOCOL_VERSION, "c", sender, to, "", level=level)
 
 
-def all_say(world: DriverWorld, level: int) -> None:
+def all_say(world: DriverHarness, level: int) -> None:
     for me, driver in world.running.items():
         for other in world.running.keys() - {me}:
             driver.peer_heard(hello(me, other, level))
 
 
-async def raised(world: DriverWorld) -> Run:
+async def raised(world: DriverHarness) -> Run:
     run = await world.found(2)
     all_say(world, 2)
     await run.driver.propose(raise_ordered(run.member))
@@ -44,19 +44,19 @@ async def raised(world: DriverWorld) -> Run:
     return run
 
 
-async def test_the_level_rises_by_itself_when_all_can(world: DriverWorld) -> None:
+async def test_the_level_rises_by_itself_when_all_can(world: DriverHarness) -> None:
     run = await world.start(1, bootstrap=True, cluster_id="c", level_after_ms=0)
     await until(lambda: run.member.table.level == 2)
 
 
-async def test_the_disk_of_every_member_says_the_level_at_once(world: DriverWorld) -> None:
+async def test_the_disk_of_every_member_says_the_level_at_once(world: DriverHarness) -> None:
     await raised(world)
     for member, run in world.runs.items():
         await run.driver.stop()
         assert MemoryStorage(world.disks[member], member).load().identity.level == 2
 
 
-async def test_who_cannot_follow_is_refused_in_words(world: DriverWorld) -> None:
+async def test_who_cannot_follow_is_refused_in_words(world: DriverHarness) -> None:
     run = await raised(world)
     assert run.driver.check_handshake(hello(ME, TWO, 2)) is None
     refused = run.driver.check_handshake(hello(ME, TWO, 1))
@@ -70,7 +70,7 @@ async def test_who_cannot_follow_is_refused_in_words(world: DriverWorld) -> None
     run.driver.peer_answered(TWO, 2)
 
 
-async def test_an_order_to_rise_names_who_cannot_follow(world: DriverWorld) -> None:
+async def test_an_order_to_rise_names_who_cannot_follow(world: DriverHarness) -> None:
     run = await world.found(2)
     with pytest.raises(PartiError, match="m2 has not said yet which level it can") as refused:
         raise_ordered(run.member)
@@ -82,7 +82,7 @@ async def test_an_order_to_rise_names_who_cannot_follow(world: DriverWorld) -> N
     assert raise_ordered(run.member).level == 2
 
 
-async def test_a_follower_goes_on_counting_from_what_its_leader_says(world: DriverWorld) -> None:
+async def test_a_follower_goes_on_counting_from_what_its_leader_says(world: DriverHarness) -> None:
     run = await world.found(2)
     other = world.runs[TWO]
     assert other.driver.able_for_ms() == 0, "only a leader knows"
@@ -93,7 +93,7 @@ async def test_a_follower_goes_on_counting_from_what_its_leader_says(world: Driv
     assert other.member.leadership.raising.able_for_ms(other.driver.now_ms()) >= 70_000
 
 
-async def test_what_is_shown_of_the_level(world: DriverWorld) -> None:
+async def test_what_is_shown_of_the_level(world: DriverHarness) -> None:
     run = await world.found()
     reply = level_reply(run.member, [], run.driver.now_ms())
     assert (reply.level, reply.next_level) == (1, 2)

@@ -12,7 +12,7 @@ from parti_sidecar.config.connections import Connections
 from parti_sidecar.http_api import batches, connection
 from parti_sidecar.http_api.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX, HttpServer
 from parti_sidecar.process.open_files import connections_for, http_connections_for
-from tests.parti_sidecar.driver_world import until
+from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import running
 
 POST = b"POST /v1/send?key=a HTTP/1.1\r\nHost: localhost\r\n"

@@ -9,7 +9,7 @@ from parti_shard.errors import Executed, Reason
 from parti_shard.state_machine.commands import Raise, Split
 from parti_sidecar.app_api.unary_sends import Outcome
 from parti_sidecar.config.settings import WorkerOrder
-from tests.parti_sidecar.driver_world import until
+from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import failure_of, running
 
 

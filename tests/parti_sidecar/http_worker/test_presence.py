@@ -14,7 +14,7 @@ from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_worker import bridge
 from parti_sidecar.http_worker.answers import Answer, Verdict
 from parti_sidecar.http_worker.attachment import FINISH_MS
-from tests.parti_sidecar.driver_world import until
+from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import failure_of, running
 
 SILENT, WELL = Answer(Verdict.TIMED_OUT, 0, b""), Answer(Verdict.OK, 200, b"")

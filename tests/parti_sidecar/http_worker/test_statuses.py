@@ -12,7 +12,7 @@ from parti_shard.errors import Executed, Reason
 from parti_sidecar.app_api.unary_sends import Outcome
 from parti_sidecar.http_worker.answers import retry_after_ms
 from parti_sidecar.http_worker.connection import Connection
-from tests.parti_sidecar.driver_world import until
+from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import failure_of, running
 
 UNKNOWN = (Reason.WORKER_LOST, Executed.UNKNOWN)

@@ -18,7 +18,7 @@ from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.status import failure_of
 from tests.parti_sidecar.api_clients import Client
-from tests.parti_sidecar.driver_world import drivers, until
+from tests.parti_sidecar.driver_harness import drivers, until
 from tests.parti_sidecar.fake_host import ANY_PORTS
 
 NO_CONDITION = 2**64 - 1
@@ -293,7 +293,7 @@ async def test_watchers_are_bounded(bench: Bench, monkeypatch: pytest.MonkeyPatc
         await second.read()
     assert raised.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
     first.cancel()
-    await until(lambda: not bench.driver.store_news._watchers)
+    await until(lambda: not bench.driver.store_watchers._watchers)
 
 
 # --- locks ------------------------------------------------------------------------------------
@@ -364,7 +364,7 @@ async def test_a_lock_is_watched(bench: Bench) -> None:
     await bench.client.open("KV.CloseSession", kv_pb2.KvCloseSessionRequest(session=session))
     assert await call.read() == kv_pb2.KvLockState()
     call.cancel()
-    await until(lambda: not bench.driver.store_news._lock_watchers)
+    await until(lambda: not bench.driver.store_watchers._lock_watchers)
 
 
 async def test_a_lock_without_a_name_is_not_watched(bench: Bench) -> None:

@@ -20,7 +20,7 @@ from parti_sidecar.membership.forced_quorum import (
     NewQuorumOrderedError,
     Order,
     OrderRefusedError,
-    carry_out,
+    execute_order,
     next_order,
     read_order,
     remove_order,
@@ -30,19 +30,19 @@ from parti_sidecar.membership.removal import RemovedError
 from parti_sidecar.peer_api.handshake import LocalPeer, judge
 from parti_sidecar.storage.base import Identity, WriteFailed
 from parti_sidecar.storage.memory import MemoryDisk, MemoryStorage
-from tests.parti_sidecar.driver_world import DriverWorld, Run, drivers, until
+from tests.parti_sidecar.driver_harness import DriverHarness, Run, drivers, until
 
 ONE, TWO, THREE = MemberId(1), MemberId(2), MemberId(3)
 FIRST = Order("c", 1)
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverWorld]:
+async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     async with drivers(monkeypatch) as found:
         yield found
 
 
-async def three_voters(world: DriverWorld) -> Run:
+async def three_voters(world: DriverHarness) -> Run:
     run = await world.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
     for each in world.runs.values():
@@ -51,15 +51,15 @@ async def three_voters(world: DriverWorld) -> Run:
     return run
 
 
-def force(world: DriverWorld, member: MemberId = ONE, order: Order = FIRST) -> None:
+def force(world: DriverHarness, member: MemberId = ONE, order: Order = FIRST) -> None:
     storage = MemoryStorage(world.disks[member], member)
     try:
-        carry_out(storage, storage.load(), order)
+        execute_order(storage, storage.load(), order)
     finally:
         storage.close()
 
 
-async def begin_again(world: DriverWorld, member: int = 1) -> Run:
+async def begin_again(world: DriverHarness, member: int = 1) -> Run:
     run = await world.start(member)
     await until(lambda: run.member.is_leader and not run.driver.ready_missing())
     run.member.router.attach_worker(WorkerId(1), "w", 10, 10, run.driver.now_ms())
@@ -70,7 +70,7 @@ async def begin_again(world: DriverWorld, member: int = 1) -> Run:
 
 
 async def test_the_survivor_goes_on_alone_with_everything_that_was_committed(
-    world: DriverWorld,
+    world: DriverHarness,
 ) -> None:
     run = await three_voters(world)
     await run.driver.propose(SetIntent(TWO, Intent.CORDON))
@@ -104,7 +104,7 @@ def is_in_tail(run: Run, intent: SetIntent) -> bool:
     )
 
 
-async def test_the_tail_that_nobody_else_may_have_is_kept(world: DriverWorld) -> None:
+async def test_the_tail_that_nobody_else_may_have_is_kept(world: DriverHarness) -> None:
     run = await three_voters(world)
     world.cut = {TWO, THREE}
     drain = SetIntent(TWO, Intent.DRAIN)
@@ -117,7 +117,7 @@ async def test_the_tail_that_nobody_else_may_have_is_kept(world: DriverWorld) ->
     assert run.member.table.members[TWO].intent is Intent.DRAIN
 
 
-async def test_a_learner_may_be_the_survivor(world: DriverWorld) -> None:
+async def test_a_learner_may_be_the_survivor(world: DriverHarness) -> None:
     run = await world.found(2)
     assert run.member.replica.conf_state.learners == (TWO,)
     await world.stop_all()
@@ -126,7 +126,7 @@ async def test_a_learner_may_be_the_survivor(world: DriverWorld) -> None:
     await until(lambda: set(run.member.table.members) == {TWO})
 
 
-async def test_new_members_of_the_new_incarnation_vote_again(world: DriverWorld) -> None:
+async def test_new_members_of_the_new_incarnation_vote_again(world: DriverHarness) -> None:
     await three_voters(world)
     await world.stop_all()
     force(world)
@@ -151,7 +151,7 @@ class DiesWriting(MemoryStorage):
 
 
 async def test_a_death_half_way_leaves_a_member_that_speaks_with_nobody(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await three_voters(world)
     await world.stop_all()
@@ -159,24 +159,24 @@ async def test_a_death_half_way_leaves_a_member_that_speaks_with_nobody(
     stored = storage.load()
     monkeypatch.setattr(storage, "__class__", DiesWriting)
     with pytest.raises(WriteFailed):
-        carry_out(storage, stored, FIRST)
+        execute_order(storage, stored, FIRST)
     world.disks[ONE].crash()
     storage = MemoryStorage(world.disks[ONE], ONE)
     stored = storage.load()
     assert stored.identity == Identity("c", ONE, incarnation=1)
-    carry_out(storage, stored, FIRST)
+    execute_order(storage, stored, FIRST)
     storage.close()
     run = await begin_again(world)
     assert (run.driver.membership.incarnation, run.member.replica.conf_state.voters) == (1, (ONE,))
 
 
-async def test_an_order_that_was_carried_out_long_ago_does_nothing(world: DriverWorld) -> None:
+async def test_an_order_that_was_carried_out_long_ago_does_nothing(world: DriverHarness) -> None:
     await world.found()
     await world.stop_all()
     force(world, order=Order("c", 2))
     storage = MemoryStorage(world.disks[ONE], ONE)
     before = storage.load()
-    carry_out(storage, before, FIRST)
+    execute_order(storage, before, FIRST)
     storage.close()
     assert MemoryStorage(world.disks[ONE], ONE).load() == before
 
@@ -204,9 +204,9 @@ def test_a_member_that_is_none_cannot_survive() -> None:
     named = Identity("c", ONE)
     storage.set_identity(named)
     with pytest.raises(OrderRefusedError, match="none of its cluster"):
-        carry_out(storage, replace(stored, identity=named), FIRST)
+        execute_order(storage, replace(stored, identity=named), FIRST)
     with pytest.raises(OrderRefusedError, match="for another member"):
-        carry_out(storage, stored, FIRST)
+        execute_order(storage, stored, FIRST)
     assert storage.load().identity == named
     storage.close()
 
@@ -224,7 +224,7 @@ def test_an_order_survives_until_it_is_removed(tmp_path: Path) -> None:
 
 
 async def test_a_running_member_obeys_only_when_its_quorum_is_lost(
-    world: DriverWorld, tmp_path: Path
+    world: DriverHarness, tmp_path: Path
 ) -> None:
     await world.found()
     for member in (2, 3):
@@ -249,7 +249,7 @@ async def test_a_running_member_obeys_only_when_its_quorum_is_lost(
     assert read_order(tmp_path) == FIRST
 
 
-async def test_a_member_without_a_cluster_has_no_quorum_to_lose(world: DriverWorld) -> None:
+async def test_a_member_without_a_cluster_has_no_quorum_to_lose(world: DriverHarness) -> None:
     run = await world.start(1)
     with pytest.raises(PartiError) as caught:
         run.driver.membership.force_new_quorum("c", 0)
@@ -283,7 +283,7 @@ def test_members_of_different_incarnations_do_not_speak(
 
 
 async def test_who_is_left_behind_is_out_only_when_its_quorum_is_dead(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await three_voters(world)
     run = world.runs[TWO]

@@ -117,8 +117,8 @@ async def test_who_is_still_known_to_one_leader_hears_no_refusal(
 ) -> None:
     script = play(Reason.UNKNOWN_MEMBER, ADMITTED, Reason.UNKNOWN_MEMBER, NOBODY)
     asking = joiner("a", "b")
-    assert await asking.tell_address() == {}
-    assert await asking.tell_address() == {"a": no(Reason.UNKNOWN_MEMBER), "b": NOBODY}
+    assert await asking.announce_address() == {}
+    assert await asking.announce_address() == {"a": no(Reason.UNKNOWN_MEMBER), "b": NOBODY}
     assert script.asked == ["a", "b", "a", "b"]
 
 
@@ -191,7 +191,7 @@ async def test_a_name_without_an_address_is_logged_once(caplog: pytest.LogCaptur
     asking = joiner("misspelt", misspelt=())
     with caplog.at_level(logging.INFO):
         for _round in range(2):
-            assert await asking.tell_address() == {}
+            assert await asking.announce_address() == {}
     (told,) = caplog.records
     assert told.message == "cannot join yet, trying again"
     assert "misspelt" in str(vars(told))
@@ -203,8 +203,8 @@ async def test_a_name_without_an_address_is_logged_once(caplog: pytest.LogCaptur
 async def test_who_stands_back_asks_no_more(play: Callable[..., Script]) -> None:
     script = play(NO_CLUSTER, NOBODY, Reason.WRONG_CLUSTER)
     asked = joiner("a", "b", "c")
-    await asked.stand_back()
-    await asked.stand_back()
+    await asked.stop_for_bootstrap()
+    await asked.stop_for_bootstrap()
     assert await asked.admission() is None
     assert script.asked == ["a", "b", "c"]
 
@@ -226,7 +226,7 @@ async def test_nobody_stands_back_beside_a_cluster(
     play(NO_CLUSTER, answer, ADMITTED)
     asked = joiner("a", "b")
     with pytest.raises(PartiError, match="b may be of a cluster already"):
-        await asked.stand_back()
+        await asked.stop_for_bootstrap()
     assert await asked.admission() is ADMITTED
 
 
@@ -239,17 +239,17 @@ async def test_nobody_stands_back_before_all_names_are_looked_up(
     resolver.looking_up = "slow"
     asked = Joiner(["a", "slow"], REQUEST, resolver)
     with pytest.raises(PartiError, match="slow is still being looked up"):
-        await asked.stand_back()
-    assert not asked.may_found
+        await asked.stop_for_bootstrap()
+    assert not asked.may_bootstrap
     resolver.looking_up = ""
-    await asked.stand_back()
+    await asked.stop_for_bootstrap()
 
 
 async def test_a_yes_to_the_last_question_is_not_lost(play: Callable[..., Script]) -> None:
     play(ADMITTED)
     asked = joiner("a")
     with pytest.raises(PartiError, match="was taken into cluster c"):
-        await asked.stand_back()
+        await asked.stop_for_bootstrap()
     assert await asked.admission() is ADMITTED
 
 
@@ -325,7 +325,7 @@ async def test_a_member_about_to_found_does_not_say_that_it_has_no_cluster(
 ) -> None:
     node = Node(FakeHost(me=MemberId(1), table=None))
     founder = joiner("a")
-    founder.may_found = True
+    founder.may_bootstrap = True
 
     async def admit(_applicant: Applicant) -> Admission:
         refuse_without_cluster(founder, MemberId(8))

@@ -14,22 +14,22 @@ from parti_shard.member.member import Member
 from parti_shard.state_machine.commands import Intent, SetIntent
 from parti_sidecar.membership import forced_quorum, rejoin
 from parti_sidecar.membership.join import Joiner
-from parti_sidecar.membership.rejoin import find_back
+from parti_sidecar.membership.rejoin import rediscover_leader
 from parti_sidecar.membership.removal import RemovedError
-from tests.parti_sidecar.driver_world import DriverWorld, drivers, until
+from tests.parti_sidecar.driver_harness import DriverHarness, drivers, until
 
 TWO = MemberId(2)
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverWorld]:
+async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     monkeypatch.setattr(rejoin, "ALONE_S", 0.01)
     async with drivers(monkeypatch) as found:
         yield found
 
 
 async def test_a_leader_that_knows_an_old_address_only_is_told_the_new_one(
-    world: DriverWorld,
+    world: DriverHarness,
 ) -> None:
     first = await world.found(2)
     await world.stop(2)
@@ -42,7 +42,7 @@ async def test_a_leader_that_knows_an_old_address_only_is_told_the_new_one(
 
 
 async def test_who_was_removed_and_hears_it_from_nobody_it_knew_ends(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first = await world.found(2)
     await world.stop(2)
@@ -62,7 +62,7 @@ class Asker:
         self.asked = 0
         self.closed = False
 
-    async def tell_address(self) -> dict[str, Failure]:
+    async def announce_address(self) -> dict[str, Failure]:
         self.asked += 1
         return {
             "here:1": Failure(Reason.NO_LEADER, Executed.NO, "this member does not lead"),
@@ -100,7 +100,7 @@ async def test_nobody_is_asked_while_there_is_a_leader(monkeypatch: pytest.Monke
     monkeypatch.setattr(rejoin, "quorum_seen", quorum_seen)
     monkeypatch.setattr(rejoin, "ALONE_S", 0)
     host, asker = Lonely(), Asker()
-    task = asyncio.create_task(find_back(host, cast("Member", None), cast("Joiner", asker)))
+    task = asyncio.create_task(rediscover_leader(host, cast("Member", None), cast("Joiner", asker)))
     async with asyncio.timeout(10):
         await done.wait()
     task.cancel()

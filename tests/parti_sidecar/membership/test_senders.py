@@ -16,11 +16,11 @@ from parti_sidecar.config.kinds import LABEL, BadValueError
 from parti_sidecar.config.settings import Role
 from parti_sidecar.host.host import Applicant
 from parti_sidecar.membership import admission, initial_state
-from tests.parti_sidecar.driver_world import DriverWorld, applicant, drivers, until
+from tests.parti_sidecar.driver_harness import DriverHarness, applicant, drivers, until
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverWorld]:
+async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     async with drivers(monkeypatch) as found:
         yield found
 
@@ -34,14 +34,14 @@ def test_nobody_can_be_given_the_name_of_a_sender() -> None:
         LABEL.parse(sender_name("web"))
 
 
-async def test_a_sender_cannot_be_told_to_begin_a_cluster(world: DriverWorld) -> None:
+async def test_a_sender_cannot_be_told_to_begin_a_cluster(world: DriverHarness) -> None:
     run = await world.start(1, role=Role.SENDER)
     with pytest.raises(PartiError, match="cannot begin a cluster"):
         await run.driver.membership.bootstrap("c", 4, Policy(), 2_000)
 
 
 async def test_senders_beyond_the_limit_stay_out_and_other_members_do_not(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(admission, "SENDERS_MAX", 1)
     membership = (await world.found()).driver.membership
@@ -52,7 +52,7 @@ async def test_senders_beyond_the_limit_stay_out_and_other_members_do_not(
 
 
 async def test_senders_wait_until_no_member_is_left_that_would_give_them_a_vote(
-    world: DriverWorld,
+    world: DriverHarness,
 ) -> None:
     run = await world.found(2)
     run.member.leadership.raising.heard(MemberId(2), 1)
@@ -62,7 +62,7 @@ async def test_senders_wait_until_no_member_is_left_that_would_give_them_a_vote(
     await run.driver.membership.admit(sender(5))
 
 
-async def test_a_sender_does_not_let_the_last_member_be_removed(world: DriverWorld) -> None:
+async def test_a_sender_does_not_let_the_last_member_be_removed(world: DriverHarness) -> None:
     run = await world.found()
     await run.driver.membership.admit(sender(5))
     _check_others_stay(MemberId(5), run.member.table)
@@ -70,7 +70,7 @@ async def test_a_sender_does_not_let_the_last_member_be_removed(world: DriverWor
         _check_others_stay(run.member.me, run.member.table)
 
 
-async def test_a_sender_that_is_away_does_not_hold_the_level_back(world: DriverWorld) -> None:
+async def test_a_sender_that_is_away_does_not_hold_the_level_back(world: DriverHarness) -> None:
     run = await world.found()
     await run.driver.membership.admit(sender(5))
     await run.driver.membership.admit(applicant(6))
@@ -78,7 +78,7 @@ async def test_a_sender_that_is_away_does_not_hold_the_level_back(world: DriverW
 
 
 async def test_a_new_leader_knows_by_the_table_whether_an_absent_member_is_old(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await world.found()
 

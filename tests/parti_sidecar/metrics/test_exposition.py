@@ -149,8 +149,8 @@ def test_names_follow_the_rules() -> None:
 async def test_certificates_and_refused_callers_are_counted(tmp_path: Path) -> None:
     tls = Tls(folder(tmp_path, authority()))
     seen = replace(sources(None), tls=tls)
-    seen.doors.refused["role"] = 3
-    seen.doors.count_plain = lambda: 2
+    seen.tls_listeners.refused["role"] = 3
+    seen.tls_listeners.count_plain = lambda: 2
     families = await scraped(seen)
     end = tls.credentials.expires_unix_s
     assert value(families, "parti_tls_certificate_expires_timestamp_seconds") == end
@@ -159,7 +159,7 @@ async def test_certificates_and_refused_callers_are_counted(tmp_path: Path) -> N
     assert value(families, "parti_connections_refused_total", reason="role") == 3
     assert value(families, "parti_connections_refused_total", reason="handshake") == 0
     (tmp_path / "tls.key").write_text("")
-    tls.look()
+    tls.reload_if_changed()
     families = await scraped(seen)
     assert value(families, "parti_tls_files_refused") == 1
     assert value(families, "parti_tls_reloads_failed_total") == 1

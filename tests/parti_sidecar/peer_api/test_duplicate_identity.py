@@ -9,7 +9,7 @@ import pytest
 from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import MemberId
 from parti_sidecar.peer_api import duplicate_identity as doubles
-from parti_sidecar.peer_api.duplicate_identity import Doubles
+from parti_sidecar.peer_api.duplicate_identity import DuplicateDetector
 from parti_sidecar.peer_api.handshake import this_run
 from tests.parti_sidecar.fake_host import FakeCluster
 
@@ -27,11 +27,11 @@ async def cluster() -> AsyncIterator[FakeCluster]:
 
 
 @pytest.fixture
-def judge(cluster: FakeCluster) -> Doubles:
-    return Doubles(cluster.nodes[0].host)
+def judge(cluster: FakeCluster) -> DuplicateDetector:
+    return DuplicateDetector(cluster.nodes[0].host)
 
 
-async def refused(judge: Doubles, run: int, member: MemberId = TWO) -> bool:
+async def refused(judge: DuplicateDetector, run: int, member: MemberId = TWO) -> bool:
     try:
         await judge.refuse(member, ELSEWHERE, run)
     except PartiError as error:
@@ -39,33 +39,37 @@ async def refused(judge: Doubles, run: int, member: MemberId = TWO) -> bool:
     return False
 
 
-async def test_a_second_process_is_refused_while_the_first_one_lives(judge: Doubles) -> None:
+async def test_a_second_process_is_refused_while_the_first_one_lives(
+    judge: DuplicateDetector,
+) -> None:
     assert await refused(judge, COPY)
 
 
-async def test_the_same_process_may_be_known_by_another_address(judge: Doubles) -> None:
+async def test_the_same_process_may_be_known_by_another_address(judge: DuplicateDetector) -> None:
     assert not await refused(judge, this_run())
 
 
-async def test_a_program_that_does_not_say_its_run_is_believed(judge: Doubles) -> None:
+async def test_a_program_that_does_not_say_its_run_is_believed(judge: DuplicateDetector) -> None:
     assert not await refused(judge, 0)
 
 
-async def test_a_member_that_moved_is_believed(cluster: FakeCluster, judge: Doubles) -> None:
+async def test_a_member_that_moved_is_believed(
+    cluster: FakeCluster, judge: DuplicateDetector
+) -> None:
     await cluster.nodes[1].stop()
     assert not await refused(judge, COPY)
 
 
 async def test_a_copy_does_not_slip_in_while_the_member_is_started_again(
-    cluster: FakeCluster, judge: Doubles, monkeypatch: pytest.MonkeyPatch
+    cluster: FakeCluster, judge: DuplicateDetector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert await refused(judge, COPY)
     await cluster.nodes[1].stop()
     assert await refused(judge, COPY)
     assert not await refused(judge, COPY + 1), "the member itself, at another address"
-    monkeypatch.setattr(doubles, "HELD_FREE_S", 0)
+    monkeypatch.setattr(doubles, "RESERVED_S", 0)
     assert not await refused(judge, COPY)
 
 
-async def test_nobody_else_is_this_member(cluster: FakeCluster, judge: Doubles) -> None:
+async def test_nobody_else_is_this_member(cluster: FakeCluster, judge: DuplicateDetector) -> None:
     assert await refused(judge, COPY, cluster.nodes[0].host.me)

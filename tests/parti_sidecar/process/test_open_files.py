@@ -16,14 +16,14 @@ def test_where_many_files_may_be_open_as_many_connect_as_set() -> None:
     assert connections_for(65_536, 2_000).client_streams == 2_000
 
 
-@pytest.mark.parametrize("doors", [False, True])
+@pytest.mark.parametrize("tls_listeners", [False, True])
 @pytest.mark.parametrize("files", [256, 512, 1_024, 4_096])
 def test_all_who_may_connect_leave_files_for_the_disk_and_other_members(
-    files: int, *, doors: bool, caplog: pytest.LogCaptureFixture
+    files: int, *, tls_listeners: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     with caplog.at_level(logging.WARNING):
-        found = connections_for(files, 1_024, behind_doors=doors)
-    inner = 2 * (found.peer_calls + found.admin_calls) if doors else 0
+        found = connections_for(files, 1_024, proxied=tls_listeners)
+    inner = 2 * (found.peer_calls + found.admin_calls) if tls_listeners else 0
     assert sum(msgspec.structs.astuple(found)) + inner <= files - min(FILES_RESERVED, files // 2)
     assert found.client_streams > files // 6
     assert "raise the hard limit" in caplog.text or found.client_streams == 1_024

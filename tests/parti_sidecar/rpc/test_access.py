@@ -19,9 +19,9 @@ from parti_proto import admin_pb2, peer_pb2
 from parti_sidecar.rpc.access import CALLER_KEY, HOP_KEY, ROLES, needed_role
 from parti_sidecar.rpc.guard import RpcGuard, snake_case
 from parti_sidecar.rpc.meter import RpcMeter
-from parti_sidecar.tls.listeners import Doors
+from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.tls.reloading import Tls
-from parti_sidecar.tls.stats import DoorStats
+from parti_sidecar.tls.stats import ListenerStats
 from tests.parti_sidecar.api_clients import until
 from tests.support.certificates import authority, folder
 
@@ -82,16 +82,18 @@ class Desk:
 @pytest.fixture
 async def desk(tmp_path: Path, connections_end: None, patient_dials: None) -> AsyncIterator[Desk]:
     ca = authority()
-    doors = Doors(Tls(folder(tmp_path / "server", ca)), tmp_path / "sockets", DoorStats())
-    server, door = make_server(), doors.behind("admin")
+    tls_listeners = TlsListeners(
+        Tls(folder(tmp_path / "server", ca)), tmp_path / "sockets", ListenerStats()
+    )
+    server, door = make_server(), tls_listeners.new_proxy("admin")
     guard = RpcGuard(RpcMeter())
-    server.add_generic_rpc_handlers((guard.service(ADMIN, Everything(), doors.caller_of),))
+    server.add_generic_rpc_handlers((guard.service(ADMIN, Everything(), tls_listeners.caller_of),))
     server.add_insecure_port(f"unix:{door.path}")
     await server.start()
-    yield Desk(doors.open("127.0.0.1:0", door.admit, Role.READER), ca, tmp_path)
-    await doors.close()
+    yield Desk(tls_listeners.open("127.0.0.1:0", door.admit, Role.READER), ca, tmp_path)
+    await tls_listeners.close()
     await server.stop(0)
-    doors.release()
+    tls_listeners.release()
 
 
 async def test_each_role_makes_its_calls_and_no_others(desk: Desk) -> None:

@@ -132,14 +132,14 @@ async def test_a_malformed_beginning_is_refused(
 
 
 @pytest.mark.parametrize(
-    "stranger",
+    "garbage",
     [b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02\x00\x01\x00", b"PRI * HTTP/2.0\r\n\r\n"],
     ids=["http", "tls", "http2"],
 )
 async def test_a_stranger_is_refused_by_the_length_it_seems_to_say(
-    node: Node, stream: RawStream, stranger: bytes
+    node: Node, stream: RawStream, garbage: bytes
 ) -> None:
-    await stream.send(stranger)
+    await stream.send(garbage)
     assert (await stream.ends_with()).reason is Reason.PAYLOAD_TOO_LARGE
     assert node.meter.errors["Peer.Stream", "PAYLOAD_TOO_LARGE"] == 1
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from parti_raft.types import MemberId
-from parti_sidecar.storage.files import sync_found
+from parti_sidecar.storage.files import sync_existing_files
 from parti_sidecar.storage.sqlite import SqliteStorage
 from tests.parti_sidecar.storage.helpers import reload
 from tests.parti_sidecar.storage.test_crash import scenario
@@ -107,7 +107,7 @@ def test_what_is_found_is_read_from_the_disk_and_not_from_pages_that_never_reach
     inode = (tmp_path / "member.db").stat().st_ino
     monkeypatch.setattr(os, "posix_fadvise", forget)
     monkeypatch.setattr(os, "fdatasync", sync)
-    sync_found(tmp_path)
+    sync_existing_files(tmp_path)
     assert done == [("synced", inode), ("forgotten", inode)]
 
 

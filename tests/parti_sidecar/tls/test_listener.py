@@ -23,12 +23,12 @@ import pytest
 from parti_common.net.credentials import Role, load_credentials
 from parti_common.net.grpc_transport import Purpose, make_server, open_channel
 from parti_operator.pki.certificates import KeyPair, issue
-from parti_sidecar.tls import listener as front_door
-from parti_sidecar.tls.listener import FrontDoor
-from parti_sidecar.tls.listeners import Doors
+from parti_sidecar.tls import listener as tls_listener
+from parti_sidecar.tls.listener import TlsListener
+from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.tls.reloading import Tls
-from parti_sidecar.tls.stats import DoorStats
-from tests.parti_common.streams.stream_world import on_uvloop
+from parti_sidecar.tls.stats import ListenerStats
+from tests.parti_common.streams.stream_harness import on_uvloop
 from tests.parti_sidecar.api_clients import until
 from tests.support.certificates import CLUSTER, authority, folder, servers_only
 
@@ -39,7 +39,7 @@ HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes((0, 0, 0, 4, 0, 0, 0
 class House:
     """A gRPC server behind a front door. It answers with the name and role of the caller."""
 
-    def __init__(self, address: str, ca: KeyPair, tls: Tls, stats: DoorStats) -> None:
+    def __init__(self, address: str, ca: KeyPair, tls: Tls, stats: ListenerStats) -> None:
         self.address = address
         self.ca = ca
         self.tls = tls
@@ -59,19 +59,21 @@ Open = Callable[..., AbstractAsyncContextManager[House]]
 async def opened(
     place: Path,
     *,
-    least: Role = Role.READER,
+    min_role: Role = Role.READER,
     calls_max: int = 100,
-    strangers_max: int = front_door.STRANGERS_MAX,
+    unauthenticated_max: int = tls_listener.UNAUTHENTICATED_MAX,
     **files: Any,
 ) -> AsyncIterator[House]:
     ca = authority()
     tls = Tls(folder(place / "server", ca, **files))
     server = make_server(connections_max=calls_max)
-    doors = Doors(tls, place / "sockets", stats := DoorStats(), strangers_max)
-    door = doors.behind("test")
+    tls_listeners = TlsListeners(
+        tls, place / "sockets", stats := ListenerStats(), unauthenticated_max
+    )
+    door = tls_listeners.new_proxy("test")
 
     async def who(request: bytes, context: grpc.aio.ServicerContext) -> bytes:
-        caller = doors.caller_of(context)
+        caller = tls_listeners.caller_of(context)
         role = caller.role.name if caller.role is not None else "nobody"
         return f"{caller.name} {role} {len(request)}".encode()
 
@@ -81,13 +83,13 @@ async def opened(
     )
     server.add_insecure_port(f"unix:{door.path}")
     await server.start()
-    address = doors.open("127.0.0.1:0", door.admit, least)
+    address = tls_listeners.open("127.0.0.1:0", door.admit, min_role)
     try:
         yield House(address, ca, tls, stats)
     finally:
-        await doors.close()
+        await tls_listeners.close()
         await server.stop(0)
-        doors.release()
+        tls_listeners.release()
 
 
 @pytest.fixture
@@ -148,7 +150,7 @@ async def test_a_certificate_is_refused_with_the_cause(
 ) -> None:
     """At the ports for members."""
     refusal = REFUSALS[case]
-    async with house(least=Role.MEMBER) as here, asyncio.timeout(10):
+    async with house(min_role=Role.MEMBER) as here, asyncio.timeout(10):
         shown = refusal.made(here.ca)
         (tmp_path / "both.pem").write_bytes(shown.certificate + shown.key)
         context = ssl.create_default_context(cadata=here.ca.certificate.decode())
@@ -199,11 +201,11 @@ async def test_files_are_read_anew(house: Open, tmp_path: Path) -> None:
         new = authority("new")
         both = here.ca.certificate + new.certificate
         folder(there, here.ca, trusted=both)
-        here.tls.look()
+        here.tls.reload_if_changed()
         assert (here.tls.reloads, here.tls.reloads_failed) == (1, 0)
         assert "MEMBER" in await here.ask(folder(tmp_path / "member", new, trusted=both))
         (there / "mode").write_text("\ufeffAccept\r\n", "utf-8")
-        here.tls.look()
+        here.tls.reload_if_changed()
         assert await here.ask(None) == "plain OPERATOR 0"
 
 
@@ -222,13 +224,13 @@ async def test_files_that_cannot_serve_are_left(house: Open, tmp_path: Path, cas
     async with house() as here:
         member = folder(tmp_path / "member", here.ca)
         BAD[case](here.tls.directory)
-        here.tls.look()
-        here.tls.look()
+        here.tls.reload_if_changed()
+        here.tls.reload_if_changed()
         assert (here.tls.reloads, here.tls.reloads_failed) == (0, 1)
         assert str(here.tls.directory) in here.tls.complaint
         assert "MEMBER" in await here.ask(member), "the old certificate goes on serving"
         folder(here.tls.directory, here.ca, mode="prefer")
-        here.tls.look()
+        here.tls.reload_if_changed()
         assert (here.tls.reloads, here.tls.complaint) == (1, "")
 
 
@@ -258,7 +260,7 @@ async def test_who_says_nothing_makes_room_for_a_member(
     house: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("parti_sidecar.tls.listener.HANDSHAKE_S", 600)
-    async with house(strangers_max=1) as here:
+    async with house(unauthenticated_max=1) as here:
         host, _, port = here.address.rpartition(":")
         with socket.create_connection((host, int(port))):
             assert "MEMBER" in await here.ask(folder(tmp_path / "member", here.ca))
@@ -281,32 +283,32 @@ async def test_the_loop_of_the_process_serves_both_kinds() -> None:
 async def test_who_would_not_get_in_now_goes_after_a_while(
     house: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stricter: str
 ) -> None:
-    monkeypatch.setattr("parti_sidecar.tls.listeners.OUTLIVES_S", 0.05)
+    monkeypatch.setattr("parti_sidecar.tls.listeners.GRACE_PERIOD_S", 0.05)
     async with house(mode="prefer") as here, asyncio.timeout(10):
         new, there = authority("new"), here.tls.directory
         both = here.ca.certificate + new.certificate
         folder(there, here.ca, trusted=both)
-        here.tls.look()
+        here.tls.reload_if_changed()
         old = load_credentials(folder(tmp_path / "old", here.ca, trusted=both)).client
         fresh = load_credentials(folder(tmp_path / "fresh", new, trusted=both)).client
         host, _, port = here.address.rpartition(":")
-        guests = {
+        connections = {
             "plain": await asyncio.open_connection(host, int(port)),
             "old": await _dial(here.address, old, CLUSTER),
             "fresh": await _dial(here.address, fresh, CLUSTER),
         }
-        guests["plain"][1].write(HTTP2_PREFACE)
-        for reader, _writer in guests.values():
+        connections["plain"][1].write(HTTP2_PREFACE)
+        for reader, _writer in connections.values():
             await reader.readexactly(9)  # the server's settings: it is inside
         if stricter == "mode":
             (there / "mode").unlink()
         else:
             folder(there, new)
-        here.tls.look()
-        unwanted = guests.pop("plain" if stricter == "mode" else "old")
+        here.tls.reload_if_changed()
+        unwanted = connections.pop("plain" if stricter == "mode" else "old")
         await unwanted[0].read()
         assert here.stats.refused["outdated"] == 1
-        for reader, writer in (*guests.values(), unwanted):
+        for reader, writer in (*connections.values(), unwanted):
             assert reader is unwanted[0] or not reader.at_eof()
             writer.close()
 
@@ -329,7 +331,7 @@ async def test_a_process_without_files_rests_and_accepts_again(
             patch.setattr(socket.socket, "accept", _no_files)
             await until(lambda: here.stats.refused["files"], "an accept that failed")
             await asyncio.sleep(0.1)
-            rests = (time.monotonic() - began) / front_door.ACCEPT_AGAIN_S
+            rests = (time.monotonic() - began) / tls_listener.ACCEPT_AGAIN_S
             assert here.stats.refused["files"] <= 1 + rests, "it does not spin"
         assert "MEMBER" in await asking
         assert "MEMBER" in await here.ask(member)
@@ -346,14 +348,14 @@ async def test_after_an_outage_one_handshake_begins_in_each_turn_of_the_loop() -
         turn += 1
         loop.call_soon(count)
 
-    def let_in(door: FrontDoor, stranger: socket.socket, *, encrypted: bool) -> None:
+    def let_in(door: TlsListener, sock: socket.socket, *, encrypted: bool) -> None:
         turns.append(turn)
-        really(door, stranger, encrypted=encrypted)
+        really(door, sock, encrypted=encrypted)
 
-    really = FrontDoor._let_in
+    really = TlsListener._start_handshake
     with TemporaryDirectory() as place, pytest.MonkeyPatch.context() as patch:
-        patch.setattr(FrontDoor, "_let_in", let_in)
-        patch.setattr(front_door, "HANDSHAKE_S", 60.0)
+        patch.setattr(TlsListener, "_start_handshake", let_in)
+        patch.setattr(tls_listener, "HANDSHAKE_S", 60.0)
         async with opened(Path(place)) as here, asyncio.timeout(60):
             context = load_credentials(folder(Path(place) / "member", here.ca)).client
             count()

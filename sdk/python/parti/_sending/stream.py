@@ -148,7 +148,9 @@ class Link(StreamKeeper):
         if frame.draining and not self._draining:
             self._draining = True
             assert self.stream is not None
-            self.stream.say(FrameKind.DONE)  # the sidecar ends the stream when all is answered
+            self.stream.send_frame(
+                FrameKind.DONE
+            )  # the sidecar ends the stream when all is answered
         elif self.pending.queued:
             self.wake()
 

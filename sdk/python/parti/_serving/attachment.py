@@ -107,7 +107,7 @@ class Attachment:
         if self._handed_over() and not self._done:
             assert self._stream is not None
             self._done = True
-            self._stream.say(FrameKind.DONE)  # the sidecar ends the stream
+            self._stream.send_frame(FrameKind.DONE)  # the sidecar ends the stream
             self._late = asyncio.get_running_loop().call_later(
                 limits.CLOSE_MS_MAX / 1000, self._stream.close
             )

@@ -17,7 +17,7 @@ def _of(read: Callable[[Tls], Value]) -> Callable[[Readings], Iterable[Sample]]:
 
 
 def _refused(readings: Readings) -> Iterable[Sample]:
-    refused = readings.sources.doors.refused
+    refused = readings.sources.tls_listeners.refused
     return [((reason,), refused[reason]) for reason in REFUSALS]
 
 
@@ -50,7 +50,7 @@ TLS_METRICS = (
         "parti_tls_plain_connections",
         MetricKind.GAUGE,
         "Connections of other members without TLS, at a sidecar that has certificates.",
-        lambda readings: [((), readings.sources.doors.count_plain())],
+        lambda readings: [((), readings.sources.tls_listeners.count_plain())],
     ),
     MetricDefinition(
         "parti_connections_refused_total",

@@ -20,7 +20,7 @@ TOLD_MAX = 100  # in a status; the newest
 Errors = dict[PartitionId, str]
 
 
-def fill_troubles(status: admin_pb2.Status, member: Member) -> None:
+def fill_assign_failures(status: admin_pb2.Status, member: Member) -> None:
     """Add what the application here could not take."""
     for partition, trouble in list(member.router.troubles().items())[:TOLD_MAX]:
         status.troubles.add(partition=partition, failures=trouble.failures, error=trouble.error)

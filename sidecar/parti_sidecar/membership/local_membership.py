@@ -38,7 +38,7 @@ from parti_sidecar.membership.forced_quorum import (
 )
 from parti_sidecar.membership.join import Joiner, joiner_of, refuse_without_cluster
 from parti_sidecar.membership.leader_transfer import transfer_leader
-from parti_sidecar.membership.rejoin import find_back
+from parti_sidecar.membership.rejoin import rediscover_leader
 from parti_sidecar.membership.removal import REMOVED, RemovedError
 from parti_sidecar.membership.resolver import Resolver
 from parti_sidecar.peer_api.handshake import LocalPeer
@@ -49,7 +49,7 @@ Result = TypeVar("Result")
 _log = logging.getLogger(__name__)
 
 
-class MembersHost(AdmittingHost, LeavingHost, Protocol):
+class MembershipHost(AdmittingHost, LeavingHost, Protocol):
     """What it takes of the driver."""
 
     config: SidecarConfig
@@ -64,12 +64,12 @@ class MembersHost(AdmittingHost, LeavingHost, Protocol):
     def spawn(self, coro: Coroutine[Any, Any, Result], name: str) -> asyncio.Task[Result]: ...
 
 
-class OwnMembership:
+class LocalMembership:
     """See the module's docstring."""
 
     def __init__(
         self,
-        host: MembersHost,
+        host: MembershipHost,
         storage: Storage,
         stored: StoredState,
         outcomes: Outcomes,
@@ -151,7 +151,7 @@ class OwnMembership:
         if config.role is Role.SENDER:
             refuse(Reason.CONFLICT, "a sender has no vote, and cannot begin a cluster")
         if self._joiner is not None and not self.cluster_id:
-            await self._joiner.stand_back()
+            await self._joiner.stop_for_bootstrap()
         if self.cluster_id:
             member = self._host.member
             known = member.table.partitions if member is not None else 0
@@ -201,7 +201,7 @@ class OwnMembership:
         self._admissions = Admissions(host, local)
         self._leaving = Leaving(host, member, self._outcomes)
         if self._config.join:
-            finding = find_back(self, member, self._new_joiner())
+            finding = rediscover_leader(self, member, self._new_joiner())
             self._host.spawn(finding, "finding the leader")
         return member
 

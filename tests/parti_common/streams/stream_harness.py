@@ -51,7 +51,7 @@ class User:
     def connected(self, stream: FrameStream) -> None:
         self.stream = stream
 
-    def said(self, kind: FrameKind, body: bytes) -> None:
+    def control_received(self, kind: FrameKind, body: bytes) -> None:
         self.first.append((kind, body))
 
     def received(self, body: bytes) -> None:

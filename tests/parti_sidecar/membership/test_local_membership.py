@@ -16,8 +16,8 @@ from parti_sidecar.membership import join, rejoin
 from parti_sidecar.process.supervisor import TaskFailedError
 from parti_sidecar.storage.base import Identity, WriteFailed
 from parti_sidecar.storage.memory import MemoryStorage
-from tests.parti_sidecar.driver_world import (
-    DriverWorld,
+from tests.parti_sidecar.driver_harness import (
+    DriverHarness,
     applicant,
     applicant_of,
     drivers,
@@ -31,12 +31,12 @@ SHORT_S = 0.2
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverWorld]:
+async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     async with drivers(monkeypatch) as found:
         yield found
 
 
-async def test_bootstrap_happens_once_and_may_be_said_twice(world: DriverWorld) -> None:
+async def test_bootstrap_happens_once_and_may_be_said_twice(world: DriverHarness) -> None:
     run = await world.start(1)
     bootstrap = run.driver.membership.bootstrap
     assert await bootstrap("c", 4, Policy(), TTL_MS) == "c"
@@ -49,7 +49,7 @@ async def test_bootstrap_happens_once_and_may_be_said_twice(world: DriverWorld) 
     assert refused.value.failure.reason is Reason.CONFLICT
 
 
-async def test_bootstrap_is_refused_against_the_settings(world: DriverWorld) -> None:
+async def test_bootstrap_is_refused_against_the_settings(world: DriverHarness) -> None:
     named = await world.start(1, cluster_id="mine")
     assert (await refusal(named.driver.membership.bootstrap("c", 4, Policy(), TTL_MS)))[0] is (
         Reason.WRONG_CLUSTER
@@ -57,7 +57,7 @@ async def test_bootstrap_is_refused_against_the_settings(world: DriverWorld) -> 
     assert named.driver.membership.cluster_id == ""
 
 
-async def test_a_joining_member_may_be_told_to_found_the_cluster(world: DriverWorld) -> None:
+async def test_a_joining_member_may_be_told_to_found_the_cluster(world: DriverHarness) -> None:
     run = await world.start(2, join=("127.0.0.1:1",))
     assert await run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS) == "c"
     assert await run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS) == "c"
@@ -65,7 +65,7 @@ async def test_a_joining_member_may_be_told_to_found_the_cluster(world: DriverWo
 
 
 async def test_a_joining_member_founds_nothing_beside_a_cluster(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answers = [Failure(Reason.NO_LEADER, Executed.NO, "no leader now")]
 
@@ -83,7 +83,7 @@ async def test_a_joining_member_founds_nothing_beside_a_cluster(
 
 
 async def test_a_member_that_is_taken_in_while_it_is_told_to_found_stays_a_joiner(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The leader has committed it: a founding now would make two clusters of one name."""
     asked, answer = asyncio.Event(), asyncio.Event()
@@ -108,7 +108,7 @@ async def test_a_member_that_is_taken_in_while_it_is_told_to_found_stays_a_joine
 
 
 async def test_two_members_that_are_told_to_found_at_once_do_not_found_two_clusters(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def ask(address: str, request: object, _credentials: object) -> Admission:
         try:
@@ -130,7 +130,7 @@ async def test_two_members_that_are_told_to_found_at_once_do_not_found_two_clust
 
 
 async def test_a_founder_that_asks_itself_under_another_name_founds(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def ask(_address: str, request: object, _credentials: object) -> Admission:
         return await world.running[ME].membership.admit(applicant_of(request))
@@ -147,7 +147,7 @@ class DiesNamed(MemoryStorage):
         raise WriteFailed("the power failed")
 
 
-async def half_founded(world: DriverWorld, monkeypatch: pytest.MonkeyPatch) -> None:
+async def half_founded(world: DriverHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     run = world.make(1, bootstrap=True)
     monkeypatch.setattr(run.storage, "__class__", DiesNamed)
     with pytest.raises(WriteFailed):
@@ -157,7 +157,7 @@ async def half_founded(world: DriverWorld, monkeypatch: pytest.MonkeyPatch) -> N
 
 
 async def test_a_disk_that_fails_while_a_cluster_is_founded_ends_the_process(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Who was told to found asks no more to be taken in: it would wait for ever."""
     run = await world.start(2, join=("127.0.0.1:1",))
@@ -168,7 +168,7 @@ async def test_a_disk_that_fails_while_a_cluster_is_founded_ends_the_process(
 
 
 async def test_a_founding_that_was_cut_short_can_be_done_again(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await half_founded(world, monkeypatch)
     run = await world.start(1, bootstrap=True, cluster_id="second")
@@ -177,7 +177,7 @@ async def test_a_founding_that_was_cut_short_can_be_done_again(
 
 
 async def test_after_a_founding_that_was_cut_short_no_other_cluster_is_joined(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its table says that it alone is the cluster: the next start would make it a leader."""
     await half_founded(world, monkeypatch)
@@ -189,7 +189,7 @@ async def test_after_a_founding_that_was_cut_short_no_other_cluster_is_joined(
     assert run.storage.read_snapshot().index == 1
 
 
-async def test_members_join_vote_and_share(world: DriverWorld) -> None:
+async def test_members_join_vote_and_share(world: DriverHarness) -> None:
     first = await world.found(2, 3)
     await until(lambda: len(first.member.replica.conf_state.voters) == 3)
     joiner = world.runs[MemberId(3)].driver
@@ -201,7 +201,7 @@ async def test_members_join_vote_and_share(world: DriverWorld) -> None:
 
 
 async def test_who_was_let_in_and_ended_before_it_knew_anybody_tells_its_new_address(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Nobody can reach it at the old one, and without a table it has nobody to speak to."""
     monkeypatch.setattr(rejoin, "ALONE_S", 0.01)
@@ -215,7 +215,7 @@ async def test_who_was_let_in_and_ended_before_it_knew_anybody_tells_its_new_add
 
 
 async def test_a_join_that_never_can_be_ends_the_process(
-    world: DriverWorld, monkeypatch: pytest.MonkeyPatch
+    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def wrong(*_: object) -> None:
         refuse(Reason.WRONG_CLUSTER, "this is cluster x")

@@ -51,7 +51,7 @@ async def until(condition: Callable[[], object]) -> None:
 class DirectLinks:
     """What `PeerLinks` is to a driver."""
 
-    world: DriverWorld
+    world: DriverHarness
     me: MemberId
     forgotten: list[MemberId] = field(default_factory=list)
     heard_of: list[MemberId] = field(default_factory=list)
@@ -122,7 +122,7 @@ class Run:
         return self.failure
 
 
-class DriverWorld:
+class DriverHarness:
     """Drivers by member; disks outlive them."""
 
     def __init__(self) -> None:
@@ -199,9 +199,9 @@ def applicant_of(request: Any) -> Applicant:
 
 
 @asynccontextmanager
-async def drivers(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverWorld]:
+async def drivers(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     """A world that is cleaned up, also after a failure."""
-    world = DriverWorld()
+    world = DriverHarness()
     monkeypatch.setattr(
         driver_module, "PeerLinks", lambda host, _router, _local: DirectLinks(world, host.me)
     )
