@@ -50,8 +50,8 @@ FEEDS: Final = (
     Mutant(
         "records-in-lanes-of-their-own",
         "a record runs beside a direct message of its key",
-        "parti/_serving/assignments.py",
-        "Tenure.lane_name",
+        "parti/_serving/owned_partition.py",
+        "OwnedPartition.lane_name",
         "return None",
         "return 0",
         (_FEEDS + "messages_and_records_of_a_key_never_overlap",),

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from parti import Client, Message, Reason, UnknownOutcome, Worker
-from parti._serving.assignments import Concurrency
+from parti._serving.assignment_state import Concurrency
 from parti.testing import FakeSidecar
 
 

@@ -20,8 +20,9 @@ from parti._items.runs import ItemFunction
 from parti._runtime.loop import run_with_best_loop, running_loop
 from parti._runtime.signals import on_stop_signals
 from parti._runtime.threads import gevent_monkey, thread_pool
-from parti._serving import partition_tasks as companions
-from parti._serving.assignments import Concurrency, Ownership
+from parti._serving import partition_tasks
+from parti._serving.assignment_state import SERVING, Concurrency
+from parti._serving.assignments import Ownership
 from parti._serving.attachment import Attachment
 from parti._serving.handler import Callback, Handler, async_callback
 from parti._serving.lineage import Lineage, LineageCallback, async_on_assigned, takes_lineage
@@ -127,7 +128,7 @@ class Worker:
         )
         if sources:
             feeds = Feeds(sources, concurrency, partition_credits)
-            self._ownership.companions.append(feeds)
+            self._ownership.partition_tasks.append(feeds)
             self._ownership.check_key = feeds.check_key
         self._follows_splits = on_assigned is None or takes_lineage(on_assigned)
         self._attachment: Attachment | None = None
@@ -142,7 +143,7 @@ class Worker:
         if self._attachment is None:
             return {}
         owned = self._attachment.assignments.by_partition.values()
-        return {one.partition: one.epoch for one in owned if one.accepting}
+        return {one.partition: one.epoch for one in owned if one.state is SERVING}
 
     @property
     def partition_count(self) -> int:
@@ -270,7 +271,9 @@ class Worker:
     def _start(self) -> asyncio.Task[None]:
         if self._started:
             raise RuntimeError("a worker runs once")
-        if self._handler is _no_handler and set(map(type, self._ownership.companions)) != {Each}:
+        if self._handler is _no_handler and set(map(type, self._ownership.partition_tasks)) != {
+            Each
+        }:
             raise TypeError("a worker needs a handler, unless it only runs items (`each`)")
         check_threads()
         self._started = True
@@ -285,11 +288,11 @@ class Worker:
 
     async def _serve(self) -> None:
         ownership = self._ownership
-        async with companions.opened(ownership.companions, self.address, self._stopping):
+        async with partition_tasks.opened(ownership.partition_tasks, self.address, self._stopping):
             try:
                 await self._stay_attached()
             finally:
-                if ownership.companions:  # they wind up with what they have opened
+                if ownership.partition_tasks:  # they wind up with what they have opened
                     await ownership.wait_released(limits.CLOSE_MS_MAX / 1000)
 
     async def _stay_attached(self) -> None:

@@ -17,9 +17,10 @@ from parti._items.runs import ItemFunction, Job
 from parti._items.shares import Share
 from parti._kv.client import Kv
 from parti._kv.values import Entry
-from parti._serving.assignments import Ownership, Tenure
+from parti._serving.assignments import Ownership
 from parti._serving.handler import is_async
 from parti._serving.lanes import Runners
+from parti._serving.owned_partition import OwnedPartition
 from parti._transport import calls as transport
 from parti._values import boottime_ms
 from parti_common.formats.items import prefix_of
@@ -32,13 +33,15 @@ def register(ownership: Ownership, set_name: str, function: ItemFunction) -> Non
     check_function(function, "function for items")
     if not is_async(function):
         raise TypeError("the function for items must be `async def`: a thread cannot be cancelled")
-    if any(isinstance(one, Each) and one.job.set_name == set_name for one in ownership.companions):
+    if any(
+        isinstance(one, Each) and one.job.set_name == set_name for one in ownership.partition_tasks
+    ):
         raise ValueError(f"this worker has a function for the items of {set_name} already")
-    ownership.companions.append(Each(Job(set_name, function, ownership.counts)))
+    ownership.partition_tasks.append(Each(Job(set_name, function, ownership.counts)))
 
 
 class Each:
-    """A `Companion`. It holds what the partitions have in common: names, reads and the lease."""
+    """The `PartitionTask` of one set. All partitions share its names, reads and lease timer."""
 
     _kv: Kv  # from `opened` on
 
@@ -65,12 +68,12 @@ class Each:
             self._cancel_tasks()
             await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    async def accompany(self, tenure: Tenure) -> None:
+    async def run_in(self, owned: OwnedPartition) -> None:
         """Run the items of one partition."""
-        if tenure.runners is not self._runners:
-            self._attached(tenure.runners)
-        place = tenure.lineage.partitions, tenure.partition
-        share = self._shares[place] = Share(self.job, tenure, self._names.at(place, self._shares))
+        if owned.runners is not self._runners:
+            self._attached(owned.runners)
+        place = owned.lineage.partitions, owned.partition
+        share = self._shares[place] = Share(self.job, owned, self._names.at(place, self._shares))
         try:
             await share.serve(self._read)
         finally:

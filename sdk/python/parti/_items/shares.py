@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from parti import _limits as limits
 from parti._items.runs import Item, Job, Run
 from parti._kv.values import Entry
-from parti._serving.assignments import Tenure
+from parti._serving.owned_partition import OwnedPartition
 from parti_common.formats.items import read_item
 
 Read = Callable[[Sequence[bytes]], Awaitable[list[Entry | None]]]
@@ -24,9 +24,9 @@ Read = Callable[[Sequence[bytes]], Awaitable[list[Entry | None]]]
 class Share:
     """See the module's docstring."""
 
-    def __init__(self, job: Job, tenure: Tenure, names: set[bytes]) -> None:
+    def __init__(self, job: Job, owned: OwnedPartition, names: set[bytes]) -> None:
         self._job = job
-        self._tenure = tenure
+        self._tenure = owned
         self._unsure = names
         self._wake = asyncio.Event()
         self._runs: dict[bytes, Run] = {}

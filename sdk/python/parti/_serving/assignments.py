@@ -17,136 +17,27 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Literal
+from typing import Any
 
 from google.protobuf.message import DecodeError
 
 from parti import _limits as limits
 from parti._errors import Executed, NotExecuted, Reason, UnknownOutcome
+from parti._serving.assignment_state import SERVING, Assignment, Concurrency, Lane, State
 from parti._serving.handler import AsyncCallback
-from parti._serving.lanes import Lane, OnOutcome, Runners, text_of
+from parti._serving.lanes import Runners, text_of
 from parti._serving.lineage import AsyncOnAssigned, Lineage, lineage_of
 from parti._serving.outbox import Outbox
-from parti._serving.partition_tasks import Companion
-from parti._values import EpochEnd, Message, WorkerCounts, boottime_ms
+from parti._serving.owned_partition import OwnedPartition
+from parti._serving.partition_tasks import PartitionTask
+from parti._values import Message, WorkerCounts, boottime_ms
 from parti_common.formats import chains
 from parti_proto import app_pb2
 
 logger = logging.getLogger("parti.worker")
 
-Concurrency = Literal["partition", "key", "free"]
 # Given a message and the number of partitions: why it must not run here, if it must not.
 KeyCheck = Callable[[Message, int], NotExecuted | None]
-
-
-class Assignment:
-    """One epoch of one partition at this worker."""
-
-    __slots__ = (
-        "accepting",
-        "companions",
-        "cut",
-        "end",
-        "ending",
-        "epoch",
-        "error",
-        "gone",
-        "idle",
-        "lanes",
-        "lineage",
-        "open_count",
-        "outbox",
-        "partition",
-        "predecessor",
-        "released",
-        "starting",
-        "taken",
-    )
-
-    def __init__(self, lineage: Lineage, epoch: int, outbox: Outbox) -> None:
-        self.partition = lineage.partition
-        self.lineage = lineage
-        self.epoch = epoch
-        self.outbox = outbox
-        self.lanes: dict[bytes | int | None, Lane] = {}  # those with messages
-        self.open_count = 0  # delivered and not answered
-        self.taken = False  # on_assigned has returned
-        self.accepting = False  # Started was said, nothing has ended it
-        self.ending = False
-        self.end = EpochEnd()  # the same, as handlers see it
-        self.cut = False
-        self.released = False
-        self.error = ""  # what on_assigned raised
-        self.starting: asyncio.Task[None] | None = None  # waits, or on_assigned runs
-        self.companions: tuple[asyncio.Task[None], ...] = ()
-        self.predecessor: Assignment | None = None
-        self.idle: asyncio.Future[None] | None = None
-        self.gone: asyncio.Future[None] | None = None
-
-    def chain(self) -> str:
-        """What waits as long as a callback runs (`Waiting`)."""
-        return chains.link_of(self.partition)
-
-    def check_idle(self) -> None:
-        """Notice that the last open message was answered."""
-        if self.idle is not None and self.open_count == 0 and not self.idle.done():
-            self.idle.set_result(None)
-
-    async def wait_idle(self) -> None:
-        """Wait until every delivered message is answered."""
-        if self.open_count:
-            self.idle = asyncio.get_running_loop().create_future()
-            await self.idle
-
-    async def wait_released(self) -> None:
-        """Wait until nothing of this epoch runs or will run."""
-        if self.released:
-            return
-        if self.gone is None:
-            self.gone = asyncio.get_running_loop().create_future()
-        await asyncio.wait({self.gone})
-
-
-class Tenure:
-    """What a companion sees of one epoch of one partition."""
-
-    def __init__(self, assignment: Assignment, runners: Runners, concurrency: Concurrency) -> None:
-        self.partition = assignment.partition
-        self.epoch = assignment.epoch
-        self.lineage = assignment.lineage
-        self.assignment = assignment
-        self.runners = runners
-        self._concurrency = concurrency
-
-    def may_run(self) -> bool:
-        """Whether work may begin now: the lease lives, and this epoch is not ending."""
-        return not self.assignment.ending and boottime_ms() < self.runners.lease_until_ms
-
-    async def leased(self) -> None:
-        """Wait until work may begin; the end of the epoch cancels the companion that waits."""
-        while not self.may_run():
-            await self.runners.prolonged.wait()
-
-    def lane_name(self, message: Message) -> bytes | int | None:
-        """Messages with the same one run one after the other."""
-        if self._concurrency == "partition":
-            return None
-        return message.key if self._concurrency == "key" else message.id
-
-    def offer(self, message: Message, on_outcome: OnOutcome) -> bool:
-        """Run a message with an id of `Runners.offer_ids` among the delivered; False: too late."""
-        assignment, name = self.assignment, self.lane_name(message)
-        if assignment.ending:
-            return False
-        if (lane := assignment.lanes.get(name)) is None:
-            lane = assignment.lanes[name] = Lane(assignment, name)
-        self.runners.offered[message.id] = on_outcome
-        assignment.open_count += 1
-        lane.queue.append(message)
-        if not lane.scheduled:
-            self.runners.schedule(lane)
-            self.runners.wake()
-        return True
 
 
 class Ownership:
@@ -157,7 +48,7 @@ class Ownership:
     ) -> None:
         self.on_assigned = on_assigned
         self.on_revoked = on_revoked
-        self.companions: list[Companion] = []
+        self.partition_tasks: list[PartitionTask] = []
         self.check_key: KeyCheck | None = None
         self.unreleased: dict[int, Assignment] = {}  # the newest of each partition
         self.tasks: set[asyncio.Task[None]] = set()
@@ -268,7 +159,7 @@ class Assignments:
         for position, (message_id, partition, epoch, key, payload, timeout_ms) in enumerate(items):
             assignment = by_partition.get(partition)
             self._delivered_count += 1
-            if assignment is None or assignment.epoch != epoch or not assignment.accepting:
+            if assignment is None or assignment.epoch != epoch or assignment.state is not SERVING:
                 self._refuse(message_id, Reason.STALE_EPOCH, "this epoch is not served here")
                 continue
             if self._delivered_count - self._outbox.results_count > self._credits_max:
@@ -338,38 +229,39 @@ class Assignments:
             self._end(assignment, cut=False)
 
     def _accept(self, assignment: Assignment) -> None:
-        assignment.taken = True
+        assignment.assigned = True
         if not assignment.ending:
-            assignment.accepting = True
+            assignment.enter(SERVING)
             self._outbox.start(assignment.partition, assignment.epoch)
-            assignment.companions = tuple(
+            assignment.partition_tasks = tuple(
                 self._spawn(
-                    companion.accompany(Tenure(assignment, self._runners, self._concurrency))
+                    task.run_in(OwnedPartition(assignment, self._runners, self._concurrency))
                 )
-                for companion in self._ownership.companions
+                for task in self._ownership.partition_tasks
             )
 
     def _end(self, assignment: Assignment, *, cut: bool) -> None:
         """Stop accepting and, if cut, running; release when nothing runs any more."""
-        assignment.accepting = False
+        was_ending = assignment.ending
         if cut and not assignment.cut:
-            assignment.cut = True
+            assignment.enter(State.CUT_OFF)
             if assignment.starting is not None:
                 assignment.starting.cancel()
             for lane in assignment.lanes.values():
                 if lane.runner is not None:
                     lane.runner.cancel()
-        if assignment.ending:
+        if was_ending:
             return
-        assignment.ending = True
+        if not cut:
+            assignment.enter(State.DRAINING)
         assignment.end.begin()
         self._runners.end_pauses(assignment)
         self._runners.ending.add((assignment.partition, assignment.epoch))
         self._runners.look_again()
-        for companion in assignment.companions:
-            companion.cancel()
+        for task in assignment.partition_tasks:
+            task.cancel()
         quiet = assignment.open_count == 0 and assignment.starting is None
-        if quiet and not assignment.companions and self._ownership.on_revoked is None:
+        if quiet and not assignment.partition_tasks and self._ownership.on_revoked is None:
             self._release(assignment)
         else:
             self._spawn(self._finish(assignment))
@@ -379,10 +271,10 @@ class Assignments:
             await asyncio.wait({assignment.starting})
         if assignment.predecessor is not None:
             await assignment.predecessor.wait_released()
-        if assignment.companions:
-            await asyncio.wait(assignment.companions)
+        if assignment.partition_tasks:
+            await asyncio.wait(assignment.partition_tasks)
         await assignment.wait_idle()
-        if assignment.taken:
+        if assignment.assigned:
             await self._call_back(self._ownership.on_revoked, assignment, "on_revoked")
         self._release(assignment)
 
@@ -390,7 +282,7 @@ class Assignments:
         assert assignment.open_count == 0
         partition = assignment.partition
         self._outbox.release(partition, assignment.epoch, assignment.error)
-        assignment.released = True
+        assignment.enter(State.RELEASED)
         self._runners.ending.discard((partition, assignment.epoch))
         assignment.predecessor = None
         for owned in (self.by_partition, self._ownership.unreleased):
@@ -418,7 +310,7 @@ class Assignments:
             if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
                 raise  # it is ours, not the callback's own doing
             self._ownership.counts.callback_failures += 1
-            if not assignment.taken:
+            if not assignment.assigned:
                 assignment.error = text_of(error)
             logger.exception(
                 "%s failed for partition %d, epoch %d",

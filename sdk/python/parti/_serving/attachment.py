@@ -15,7 +15,8 @@ from parti._errors import (
     WorkerReplaced,
     error_from_detail,
 )
-from parti._serving.assignments import Assignments, Concurrency, Ownership
+from parti._serving.assignment_state import Concurrency
+from parti._serving.assignments import Assignments, Ownership
 from parti._serving.handler import Handler
 from parti._serving.lanes import Runners
 from parti._serving.outbox import Outbox

@@ -24,12 +24,13 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from parti import _limits as limits
 from parti._context.call_chain import CALLER, Callers
 from parti._context.tracing import join_trace
 from parti._errors import Executed, Reason
+from parti._serving.assignment_state import SERVING, Assignment, Lane
 from parti._serving.handler import (
     GiveBack,
     Handler,
@@ -39,10 +40,6 @@ from parti._serving.handler import (
     payload_of,
 )
 from parti._values import LEASE_CLOCK, Message, WorkerCounts, boottime_ms
-from parti_common.formats import chains
-
-if TYPE_CHECKING:
-    from parti._serving.assignments import Assignment
 
 logger = logging.getLogger("parti.worker")
 
@@ -72,28 +69,6 @@ class Crash:
     async def wait(self) -> None:
         """Raise the bug, when there is one."""
         await self._error
-
-
-class Lane:
-    """Messages that run one after the other."""
-
-    __slots__ = ("assignment", "message", "name", "queue", "runner", "scheduled")
-
-    def __init__(self, assignment: Assignment, name: bytes | int | None) -> None:
-        self.assignment = assignment
-        self.name = name  # None: of the partition; a key; the number of a single message
-        self.queue: deque[Message] = deque()
-        self.scheduled = False  # ready, or being run
-        self.runner: asyncio.Task[None] | None = None
-        self.message: Message | None = None  # that is being handled
-
-    def chain(self) -> str:
-        """What waits as long as the handler runs (`Waiting`)."""
-        assert self.message is not None
-        before = self.message.chain
-        if isinstance(self.name, int):
-            return before
-        return chains.joined(before, chains.link_of(self.assignment.partition, self.name))
 
 
 class Runners:
@@ -212,7 +187,7 @@ class Runners:
                 await self._run_offered(lane, message)
                 continue
             deadline_ms = message.deadline_ms
-            if assignment.ending or (deadline_ms and now_ms >= deadline_ms):
+            if assignment.state is not SERVING or (deadline_ms and now_ms >= deadline_ms):
                 self._refuse(assignment, message)
                 continue
             try:
@@ -234,7 +209,7 @@ class Runners:
             else:
                 self._finish(assignment, message, result)
             assignment.open_count -= 1
-            if assignment.ending:
+            if assignment.state is not SERVING:
                 assignment.check_idle()
         _leave(lane)
 

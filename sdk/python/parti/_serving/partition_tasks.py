@@ -1,6 +1,6 @@
 """Companions: what runs beside the messages of a partition for as long as it is owned here.
 
-on_assigned -> `accompany` begins -> Revoke: it is cancelled -> it ends -> on_revoked -> Released
+on_assigned -> `run_in` begins -> Revoke: it is cancelled -> it ends -> on_revoked -> Released
 """
 
 from __future__ import annotations
@@ -8,15 +8,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from parti._client import Client
-
-if TYPE_CHECKING:
-    from parti._serving.assignments import Tenure
+from parti._serving.owned_partition import OwnedPartition
 
 
-class Companion(Protocol):
+class PartitionTask(Protocol):
     """A part of the worker that has work of its own in each owned partition."""
 
     def opened(self, client: Client) -> contextlib.AbstractAsyncContextManager[None]:
@@ -26,7 +24,7 @@ class Companion(Protocol):
         """
         ...
 
-    async def accompany(self, tenure: Tenure) -> None:
+    async def run_in(self, owned: OwnedPartition) -> None:
         """Run in a task of its own, which is cancelled once: when the epoch begins to end.
 
         What it raises ends the worker.
@@ -36,15 +34,15 @@ class Companion(Protocol):
 
 @contextlib.asynccontextmanager
 async def opened(
-    companions: Sequence[Companion], address: str, stopping: asyncio.Event
+    partition_tasks: Sequence[PartitionTask], address: str, stopping: asyncio.Event
 ) -> AsyncIterator[None]:
     """Open them all around one client, or as many as there was time for until `stopping`."""
     async with contextlib.AsyncExitStack() as stack:
-        if companions:
+        if partition_tasks:
             client = await stack.enter_async_context(Client(address))
             async with _until(stopping):
-                for companion in companions:
-                    await stack.enter_async_context(companion.opened(client))
+                for task in partition_tasks:
+                    await stack.enter_async_context(task.opened(client))
         yield
 
 

@@ -13,8 +13,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from parti._serving.assignments import Tenure
 from parti._serving.handler import GiveBack
+from parti._serving.owned_partition import OwnedPartition
 from parti._transport.calls import Backoff
 from parti.feeds import _failures as failures
 from parti.feeds import _limits as limits
@@ -49,7 +49,7 @@ class Shared:
 
 class Reading:
     def __init__(
-        self, shared: Shared, tenure: Tenure, slot: Slot, first: Checkpoint, revision: int
+        self, shared: Shared, tenure: OwnedPartition, slot: Slot, first: Checkpoint, revision: int
     ) -> None:
         self._feed = shared.feed
         self._source = shared.feed.source

@@ -14,7 +14,8 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from parti._arguments import listed
 from parti._client import Client
 from parti._errors import NotExecuted
-from parti._serving.assignments import Concurrency, Tenure
+from parti._serving.assignment_state import Concurrency
+from parti._serving.owned_partition import OwnedPartition
 from parti._transport.calls import Backoff
 from parti._values import Message
 from parti.feeds import _key_routing as meeting
@@ -80,7 +81,7 @@ class _Connection:
 
 
 class Feeds:
-    """All feeds of a worker (`Companion`)."""
+    """All feeds of a worker (`PartitionTask`)."""
 
     def __init__(
         self, sources: Iterable[Source | Feed], concurrency: Concurrency, records_max: int
@@ -139,7 +140,7 @@ class Feeds:
             stack.push_async_callback(tasks.end, [self._committing])
             yield
 
-    async def accompany(self, tenure: Tenure) -> None:
+    async def run_in(self, tenure: OwnedPartition) -> None:
         assert self._committing is not None
         followers = [_Follower(shared, connection, tenure) for shared, connection in self._open]
         running = [asyncio.create_task(one.run(), name="parti-feed") for one in followers]
@@ -157,7 +158,7 @@ class Feeds:
 class _Follower:
     """Reads one feed in one partition, and anew whenever somebody else has set its position."""
 
-    def __init__(self, shared: Shared, connection: _Connection, tenure: Tenure) -> None:
+    def __init__(self, shared: Shared, connection: _Connection, tenure: OwnedPartition) -> None:
         self.reading: Reading | None = None
         self._shared = shared
         self._connection = connection

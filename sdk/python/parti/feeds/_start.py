@@ -14,19 +14,19 @@ from msgspec.structs import replace
 from parti._arguments import kind_of
 from parti._errors import PartiError
 from parti._kv.client import Kv
-from parti._serving.assignments import Tenure
+from parti._serving.owned_partition import OwnedPartition
 from parti.feeds._feed import Feed
 from parti.feeds._source import Source, SourceError
 from parti.feeds._tasks import apart
 from parti_common.formats.checkpoints import Checkpoint, Slot, checkpoint_of
 
 
-def slots_of(feed: Feed, tenure: Tenure) -> list[Slot]:
+def slots_of(feed: Feed, tenure: OwnedPartition) -> list[Slot]:
     """The partition's own, then those of its ancestors, the nearest first."""
     return [Slot(feed.name, n, tenure.partition % n) for n in reversed(tenure.lineage.counts)]
 
 
-async def first_checkpoint(feed: Feed, tenure: Tenure, kv: Kv) -> tuple[Checkpoint, int]:
+async def first_checkpoint(feed: Feed, tenure: OwnedPartition, kv: Kv) -> tuple[Checkpoint, int]:
     """What this epoch begins with, and the revision of the slot's key that it follows from."""
     source, epoch = feed.source, tenure.epoch
     stored, revision = await _stored(slots_of(feed, tenure), kv)
@@ -41,7 +41,7 @@ async def first_checkpoint(feed: Feed, tenure: Tenure, kv: Kv) -> tuple[Checkpoi
     return replace(first, source_partitions=source.partitions), revision
 
 
-async def position_in_database(feed: Feed, tenure: Tenure) -> str:
+async def position_in_database(feed: Feed, tenure: OwnedPartition) -> str:
     """Raises the fences too, up to the first slot with a position: its owner did the rest."""
     if feed.positions is None:
         return ""

@@ -13,8 +13,8 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from parti._serving.assignments import Tenure
 from parti._serving.handler import NotStartedError
+from parti._serving.owned_partition import OwnedPartition
 from parti.feeds import _limits as limits
 from parti.feeds._feed import FeedMessage
 
@@ -41,7 +41,7 @@ class Window:
 
     def __init__(
         self,
-        tenure: Tenure,
+        tenure: OwnedPartition,
         records_max: int,
         on_advance: Callable[[], None],
         on_failure: Callable[[FeedMessage, BaseException], None],

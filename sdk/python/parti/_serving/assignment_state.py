@@ -1,0 +1,140 @@
+"""The state of one epoch of one partition at a worker, and the lanes that queue its messages."""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+from collections import deque
+from typing import Final, Literal
+
+from parti._serving.lineage import Lineage
+from parti._serving.outbox import Outbox
+from parti._values import EpochEnd, Message
+from parti_common.formats import chains
+
+Concurrency = Literal["partition", "key", "free"]
+
+
+class State(enum.Enum):
+    """The life cycle of an assignment. `_TRANSITIONS` lists the legal changes."""
+
+    STARTING = "starting"  # waiting for the previous epoch and for `on_assigned`
+    SERVING = "serving"  # `Started` was sent; messages are accepted
+    DRAINING = "draining"  # revoked: running handlers finish, nothing new starts
+    CUT_OFF = "cut off"  # running handlers are cancelled
+    RELEASED = "released"  # nothing runs any more; `Released` was sent
+
+
+SERVING: Final = State.SERVING  # compared for every message; a member lookup on an enum is slow
+_TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
+    State.STARTING: (State.SERVING, State.DRAINING, State.CUT_OFF),
+    State.SERVING: (State.DRAINING, State.CUT_OFF),
+    State.DRAINING: (State.CUT_OFF, State.RELEASED),
+    State.CUT_OFF: (State.RELEASED,),
+    State.RELEASED: (),
+}
+
+
+class Assignment:
+    """One epoch of one partition at this worker."""
+
+    __slots__ = (
+        "assigned",
+        "end",
+        "epoch",
+        "error",
+        "gone",
+        "idle",
+        "lanes",
+        "lineage",
+        "open_count",
+        "outbox",
+        "partition",
+        "partition_tasks",
+        "predecessor",
+        "starting",
+        "state",
+    )
+
+    def __init__(self, lineage: Lineage, epoch: int, outbox: Outbox) -> None:
+        self.partition = lineage.partition
+        self.lineage = lineage
+        self.epoch = epoch
+        self.outbox = outbox
+        self.state = State.STARTING
+        self.end = EpochEnd()  # `ending`, as handlers see it
+        self.lanes: dict[bytes | int | None, Lane] = {}  # only lanes that hold messages
+        self.open_count = 0  # messages delivered and not answered
+        # `on_assigned` has returned, so `on_revoked` is due. A thread may return in any state.
+        self.assigned = False
+        self.error = ""  # the error that `on_assigned` raised
+        self.starting: asyncio.Task[None] | None = None  # awaits the predecessor and `on_assigned`
+        self.partition_tasks: tuple[asyncio.Task[None], ...] = ()
+        self.predecessor: Assignment | None = None
+        self.idle: asyncio.Future[None] | None = None
+        self.gone: asyncio.Future[None] | None = None
+
+    @property
+    def ending(self) -> bool:
+        """Whether the epoch was revoked, cut off or released: no more work may start."""
+        return self.state is not SERVING and self.state is not State.STARTING
+
+    @property
+    def cut(self) -> bool:
+        """Whether the epoch was cut off, so that its running handlers are being cancelled."""
+        return self.state is State.CUT_OFF
+
+    @property
+    def released(self) -> bool:
+        """Whether all work of the epoch has finished and the sidecar was notified."""
+        return self.state is State.RELEASED
+
+    def enter(self, state: State) -> None:
+        """Change the state. An illegal transition is a bug and raises AssertionError."""
+        assert state in _TRANSITIONS[self.state], f"{self.state} cannot become {state}"
+        self.state = state
+
+    def chain(self) -> str:
+        """Return the call chain of a callback, which blocks the whole partition."""
+        return chains.link_of(self.partition)
+
+    def check_idle(self) -> None:
+        """Wake `wait_idle` if the last open message was answered."""
+        if self.idle is not None and self.open_count == 0 and not self.idle.done():
+            self.idle.set_result(None)
+
+    async def wait_idle(self) -> None:
+        """Wait until every delivered message is answered."""
+        if self.open_count:
+            self.idle = asyncio.get_running_loop().create_future()
+            await self.idle
+
+    async def wait_released(self) -> None:
+        """Wait until nothing of this epoch runs or will run."""
+        if self.released:
+            return
+        if self.gone is None:
+            self.gone = asyncio.get_running_loop().create_future()
+        await asyncio.wait({self.gone})
+
+
+class Lane:
+    """A queue of messages that run one after the other."""
+
+    __slots__ = ("assignment", "message", "name", "queue", "runner", "scheduled")
+
+    def __init__(self, assignment: Assignment, name: bytes | int | None) -> None:
+        self.assignment = assignment
+        self.name = name  # None for the whole partition, a key, or the id of a single message
+        self.queue: deque[Message] = deque()
+        self.scheduled = False  # waiting for a runner, or running
+        self.runner: asyncio.Task[None] | None = None
+        self.message: Message | None = None  # the message that is being handled
+
+    def chain(self) -> str:
+        """Return the call chain of the running handler: the message's chain plus this lane."""
+        assert self.message is not None
+        before = self.message.chain
+        if isinstance(self.name, int):
+            return before
+        return chains.joined(before, chains.link_of(self.assignment.partition, self.name))
