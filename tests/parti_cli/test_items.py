@@ -42,10 +42,25 @@ async def run(fake: FakeSidecar, line: str, stdin: str | bytes | None = None) ->
         "name\tweight\nMüller, Inc.\t1200\n007\t1\n007\t1",
         '[{"Name": "Müller, Inc.", "weight": 1200},\n "007"]',
         '{"name": "Müller, Inc.", "weight": 1200}\n\n{"name": "007", "data": null}',
+        "- name: Müller, Inc.\n  weight: 1200\n- 007",
+        "#tenants\n---\n- {name: 'Müller, Inc.', weight: 1 200}\n---\n- name: 007\n  weight:\n",
+        "tenants: # all\n\u00a0\u00a0- Name: Müller, Inc.\n    weight: 1200\n  - 007 # Bond",
+        "tenants:\n- <<: {weight: 1200, name: x}\n  name: Müller, Inc.\n- '007'",
     ],
 )
 def test_the_same_items_however_they_were_saved(text: str) -> None:
     assert read_items(text) == [ItemSpec("Müller, Inc.", 1200), ItemSpec("007")]
+
+
+def test_yaml_keeps_text_that_looks_like_another_type() -> None:
+    text = "- NO\n- 1.10\n- name: 12:30\n  data: {land: NO, zip: 0123, day: 2026-01-02, n: [1e3]}"
+    data = {"land": "NO", "zip": "0123", "day": "2026-01-02", "n": [1000.0]}
+    assert read_items(text) == [ItemSpec("NO"), ItemSpec("1.10"), ItemSpec("12:30", 1, data)]
+
+
+def test_names_that_only_resemble_markup_are_kept() -> None:
+    names = ["-5", "1. FC Basel", "Re: hello", "db:5432", "a = b", "<none>", "*.example"]
+    assert [item.name for item in read_items("\n".join([*names, '"- x"']))] == [*names, "- x"]
 
 
 def test_a_header_below_a_comment_is_no_item() -> None:
@@ -94,7 +109,22 @@ def test_a_name_on_each_line() -> None:
         ('{"name": "a", "name": "b"}', "line 1: 'name' is given twice"),
         ('[{"name": "a", "Name": "b"}]', "entry 1: 'name' is given twice"),
         ('name;data\na;{"x": 1, "x": 2}', "line 2: the data: 'x' is given twice"),
-        ("tenants:\n  - name: a\n    weight: 2", "line 2 seems to be YAML"),
+        ("a:\n  - x\nb:\n  - y", "line 1 begins YAML that is not a list"),
+        ("acme:\n  weight: 2", "not a list"),
+        ("---\nacme\nglobex", "not a list"),
+        ("- name: a\n  name: b", "line 2: 'name' is given twice"),
+        ("- name: a\n  wieght: 2", "line 1: 'wieght' is none of"),
+        ("- a\n- [b, c]", "line 2: expected a single value"),
+        ("- a\n-\n", "line 2: "),
+        ("- a\nb", "invalid YAML"),
+        ("- name: a\n  data: !!python/name:os.getpid", "invalid YAML"),
+        ("acme: 5\nglobex: 3", "line 1 seems to be a YAML mapping"),
+        ("Tenants\n- acme", "line 2 seems to be a bulleted list"),
+        ("* acme\n* globex", "bulleted list"),
+        ("1. acme\n2. globex", "numbered list"),
+        ("## Tenants\nacme", "Markdown"),
+        ("<tenants>\n<name>acme</name>\n</tenants>", "line 2 seems to be XML"),
+        ('tenants = [\n"acme"\n]', "TOML"),
         ("[[]]", r"entry 1: \[\] is not a name"),
     ],
 )

@@ -16,13 +16,14 @@ from parti_cli import output
 from parti_cli.commands.show import phase_name
 from parti_cli.connection import AppConnection
 from parti_cli.errors import CliError, UsageError
-from parti_cli.params.item_files import read_items, read_json
+from parti_cli.params.item_files import read_items
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, app_options
 from parti_cli.params.paths import HomePath
 from parti_common.formats import items as stored
 from parti_common.formats.items import ItemSpec
 from parti_common.text.files import decode_text
+from parti_common.text.records import read_json
 from parti_common.text.user_input import trimmed
 from parti_proto import app_pb2, kv_pb2
 
@@ -45,7 +46,7 @@ def items() -> None:
     """Add, remove and find named items, each of which runs at one owner.
 
     A FILE holds a name on each line; or a table (CSV, TSV) whose header has name, and may have
-    weight and data; or JSON, as a list or one object on each line.
+    weight and data; or a YAML list; or JSON, as a list or one object on each line.
     """
 
 
@@ -181,8 +182,6 @@ def _given(
 def _read(file: str, weight: int, data: Any) -> list[ItemSpec]:
     try:
         content = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
-        if content.startswith(b"PK\x03\x04"):
-            raise UsageError(f"{file} is a workbook or an archive: save the list as CSV")
         return read_items(decode_text(content), weight, data, output.note)
     except OSError as error:
         raise UsageError(f"cannot read {file}: {error.strerror}") from None

@@ -9,7 +9,7 @@ from parti_cli.connection import AdminConnection
 from parti_cli.errors import UsageError
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, admin_options, as_label
-from parti_common.text.quantities import MILLISECONDS, UnclearNumberError, read_quantity
+from parti_common.text.quantities import MILLISECONDS, AmbiguousNumberError, read_number
 from parti_common.text.user_input import bare
 from parti_proto import admin_pb2
 
@@ -102,7 +102,7 @@ def _assign(changed: admin_pb2.Policy, assignment: str) -> None:
     before = getattr(changed, name)
     try:
         setattr(changed, name, _value(name, before, text))
-    except UnclearNumberError as error:
+    except AmbiguousNumberError as error:
         raise UsageError(f"{name} {error}") from None
     except (KeyError, ValueError):
         kind = "on or off" if isinstance(before, bool) else "a number that is not negative"
@@ -114,7 +114,7 @@ def _value(name: str, before: object, text: str) -> object:
         return _WORDS[text.lower()]
     if isinstance(before, str):
         return text.lower()
-    number = read_quantity(text, MILLISECONDS if name.endswith("_ms") else {})
-    if number is None or number != int(number):
+    number = read_number(text, int, MILLISECONDS if name.endswith("_ms") else {})
+    if number is None:
         raise ValueError(text)
-    return int(number)
+    return number

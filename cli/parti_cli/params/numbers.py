@@ -9,8 +9,7 @@ from typing import Any
 
 import click
 
-from parti_common.text.quantities import SECONDS, UnclearNumberError, read_quantity
-from parti_common.text.user_input import bare
+from parti_common.text.quantities import SECONDS, AmbiguousNumberError, read_number
 
 __all__ = ["Seconds", "Whole"]
 
@@ -36,24 +35,17 @@ class Seconds(click.FloatRange):
 
 def _as_number(
     kind: click.IntRange | click.FloatRange,
-    plain: type[int | float],
+    plain: type[Any],
     value: Any,
     units: Mapping[str, int | Decimal],
     param: click.Parameter | None,
     ctx: click.Context | None,
 ) -> Any:
-    """What click itself would not read; what it would is left to it."""
+    """Parse text as a number; return anything else unchanged, for click to report."""
     if not isinstance(value, str):
         return value
-    value = bare(value)
     try:
-        return plain(value)
-    except ValueError:
-        pass
-    try:
-        number = read_quantity(value, units)
-    except UnclearNumberError as error:
+        number = read_number(value, plain, units)
+    except AmbiguousNumberError as error:
         kind.fail(str(error), param, ctx)
-    if number is None or (plain is int and number % 1):
-        return value
-    return plain(number)
+    return value if number is None else number

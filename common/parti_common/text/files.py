@@ -16,6 +16,7 @@ _MARKS = (
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
+_WORKBOOKS = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")  # signatures of .xlsx or .zip, and of .xls
 
 
 class NotTextError(ValueError):
@@ -36,6 +37,8 @@ def read_text(path: Path) -> str:
 
 def decode_text(data: bytes) -> str:
     """The same of a file's bytes. Raises NotTextError."""
+    if data.startswith(_WORKBOOKS):
+        raise NotTextError("this is a workbook or an archive: save it as CSV or plain text")
     encoding = next((name for mark, name in _MARKS if data.startswith(mark)), _unmarked(data))
     try:
         text = data.decode(encoding)

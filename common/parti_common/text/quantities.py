@@ -1,6 +1,8 @@
-"""Numbers as people write them: `5 s`, `1.5 GiB`, `10 000`, `0,5`.
+"""Parse numbers with units and regional separators: `5 s`, `1.5 GiB`, `10 000`, `0,5`.
 
-What may mean two numbers is refused: `1,000` is a thousand to some and one to others.
+One rule holds for flags, settings and files. A Python literal of the expected type means what it
+means in Python, so `1.500` is 1.5 where a fraction is expected. In any other text, a single `.` or
+`,` before exactly three digits is refused, because it may separate thousands or decimals.
 """
 
 from __future__ import annotations
@@ -8,8 +10,13 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Mapping
+from contextlib import suppress
 from decimal import Decimal
-from typing import Final
+from typing import Final, TypeVar
+
+from parti_common.text.user_input import bare
+
+_Number = TypeVar("_Number", int, float)
 
 MILLISECONDS: Final[Mapping[str, int | Decimal]] = {
     "ms": 1,
@@ -31,18 +38,34 @@ _QUANTITY = re.compile(r"([+-]?)(\d(?:[\d .,'_]*\d)?)\s*([a-z]*)")
 _GROUPED = re.compile(r"[1-9]\d{0,2}(?:([ ,.'])\d{3})(?:\1\d{3})*")
 _POINT_AND_GROUPS = re.compile(r"(\d{1,3}(?:,\d{3})+)\.(\d+)|(\d{1,3}(?:\.\d{3})+),(\d+)")
 _SIMPLE = re.compile(r"(\d+)(?:[.,](\d+))?")
-# Nobody puts a thousand like this: 0,500 is a half.
+# A leading zero rules out thousands: 0,500 is a half.
 _AMBIGUOUS = re.compile(r"[1-9]\d{0,2}[.,]\d{3}")
-_SAME = str.maketrans({"\u2212": "-", "\u2019": "'"})  # what typesetting makes of them
+_TO_ASCII = str.maketrans({"\u2212": "-", "\u2019": "'"})  # typeset minus and apostrophe
 
 
-class UnclearNumberError(ValueError):
-    """The words say what is wrong, and follow "<setting> "."""
+class AmbiguousNumberError(ValueError):
+    """The text could mean two numbers. The message is meant to follow the setting's name."""
 
 
-def read_quantity(text: str, units: Mapping[str, int | Decimal]) -> Decimal | None:
-    """The number, in the unit whose factor is 1; None if it is none. Raises UnclearNumberError."""
-    plain = unicodedata.normalize("NFKC", text).translate(_SAME).strip().lower()
+def read_number(
+    text: str, kind: type[_Number], units: Mapping[str, int | Decimal] | None = None
+) -> _Number | None:
+    """Parse an int or a float, converted to the unit whose factor in `units` is 1.
+
+    Return None if the text is not a number of that kind. Raises AmbiguousNumberError.
+    """
+    text = bare(text)
+    with suppress(ValueError):
+        prefixed = text.lower().lstrip("+").startswith(("0x", "0b"))
+        return kind(int(text, 0) if prefixed else text)
+    number = _quantity(text, units or {})
+    if number is None or (kind is int and number != int(number)):
+        return None
+    return kind(number)
+
+
+def _quantity(text: str, units: Mapping[str, int | Decimal]) -> Decimal | None:
+    plain = unicodedata.normalize("NFKC", text).translate(_TO_ASCII).strip().lower()
     found = _QUANTITY.fullmatch(plain)
     if found is None or (found[3] and found[3] not in units):
         return None
@@ -56,7 +79,9 @@ def _number(digits: str, text: str) -> Decimal | None:
     if _AMBIGUOUS.fullmatch(digits):
         whole = re.sub(r"\D", "", digits)
         small = digits.replace(",", ".").rstrip("0").rstrip(".")
-        raise UnclearNumberError(f"may mean {whole} or {small}, as it is written: {text!r}")
+        raise AmbiguousNumberError(
+            f"may mean {whole} or {small}: write one of these instead of {text!r}"
+        )
     if _GROUPED.fullmatch(digits):
         return Decimal(re.sub(r"\D", "", digits))
     both = _POINT_AND_GROUPS.fullmatch(digits)

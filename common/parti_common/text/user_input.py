@@ -21,6 +21,10 @@ _QUOTES: Final = frozenset(
     )
 )
 _DASHES: Final = re.compile("^[-\u2010-\u2015\u2212]{1,2}(?=[a-z])")
+_TYPESET_FLAG: Final = re.compile("[\u2010-\u2015\u2212]+[a-z]")
+_INDENT: Final = re.compile(r"^(?:[^\S\n]|-(?=[^\S\n]))+", re.MULTILINE)
+_AFTER_NAME: Final = re.compile(r"^( *(?:- +)*[\w-]+)[^\S\n]*:[^\S\n]+", re.MULTILINE)
+_ODD_SPACE: Final = re.compile(r"[^\S\n ]")
 _INVISIBLE: Final = "\ufeff\u200b"  # editors and web pages leave these at the ends
 
 
@@ -45,3 +49,19 @@ def typed_flags(arguments: Iterable[str], known: Collection[str]) -> list[str]:
         flag = _DASHES.sub("--", argument, count=1)
         typed.append(flag if flag.partition("=")[0] in known else argument)
     return typed
+
+
+def has_typeset_dash(argument: str) -> bool:
+    """Return whether the argument looks like a flag whose hyphens became a typographic dash."""
+    return _TYPESET_FLAG.match(argument) is not None
+
+
+def with_plain_spaces(yaml_text: str) -> str:
+    """Replace tabs and non-breaking spaces in YAML's indentation and after its keys by spaces.
+
+    Word and browsers insert them. Values are left unchanged.
+    """
+    if not _ODD_SPACE.search(yaml_text):
+        return yaml_text
+    indented = _INDENT.sub(lambda found: re.sub(r"\s", " ", found[0]), yaml_text)
+    return _AFTER_NAME.sub(r"\1: ", indented)

@@ -16,7 +16,7 @@ from enum import StrEnum
 from typing import Final, NoReturn, TypeVar
 
 from parti_common.logs import LogFormat, LogLevel
-from parti_common.text.quantities import SECONDS, UnclearNumberError, read_quantity
+from parti_common.text.quantities import SECONDS, AmbiguousNumberError, read_number
 from parti_common.text.user_input import bare, typed_flags
 from parti_common.version import VERSION
 
@@ -179,12 +179,12 @@ def _name(given: Mapping[str, str], name: str) -> str:
 def _number(given: Mapping[str, str], name: str, low: int, high: int) -> int:
     text = given[name]
     try:
-        number = read_quantity(text, SECONDS if name.endswith("_seconds") else {})
-    except UnclearNumberError as error:
+        number = read_number(text, int, SECONDS if name.endswith("_seconds") else {})
+    except AmbiguousNumberError as error:
         raise ConfigError(f"{name}: {error}") from None
-    if number is None or number != int(number) or not low <= number <= high:
+    if number is None or not low <= number <= high:
         raise ConfigError(f"{name}: must be a number from {low} to {high}, not {text!r}")
-    return int(number)
+    return number
 
 
 def _texts(given: Mapping[str, str], name: str) -> Mapping[str, str]:

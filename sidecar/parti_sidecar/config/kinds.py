@@ -16,7 +16,7 @@ from typing import Protocol
 
 import msgspec
 
-from parti_common.text.quantities import BYTES, MILLISECONDS, UnclearNumberError, read_quantity
+from parti_common.text.quantities import BYTES, MILLISECONDS, AmbiguousNumberError, read_number
 from parti_common.text.user_input import bare
 
 PORT_MAX = 65_535  # gRPC wraps a larger port silently
@@ -59,18 +59,13 @@ class Number(msgspec.Struct, frozen=True):
         return value
 
     def _read(self, raw: object) -> int:
-        text = str(raw)
         try:
-            return int(text, 0 if text.lower().lstrip("+").startswith(("0x", "0b")) else 10)
-        except ValueError:
-            pass
-        try:
-            number = read_quantity(text, _UNITS.get(self.label, {}))
-        except UnclearNumberError as error:
+            number = read_number(str(raw), int, _UNITS.get(self.label, {}))
+        except AmbiguousNumberError as error:
             raise BadValueError(str(error)) from None
-        if number is None or number != int(number):
+        if number is None:
             raise BadValueError(f"must be a whole number, not {raw!r}")
-        return int(number)
+        return number
 
     def show(self, value: object) -> object:
         return value

@@ -7,17 +7,14 @@ made of them; where that was another name, `formerly` has it.
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 
 import msgspec
 import yaml
 from msgspec.structs import replace
 
-# Of a line's beginning and of what follows a name: Word and browsers put other spaces there.
-_INDENT = re.compile(r"^(?:[^\S\n]|-(?=[^\S\n]))+", re.MULTILINE)
-_AFTER_NAME = re.compile(r"^( *(?:- +)*[\w-]+)[^\S\n]*:[^\S\n]+", re.MULTILINE)
-_ODD_SPACE = re.compile(r"[^\S\n ]")
+from parti_common.text.user_input import with_plain_spaces
+
 _INTEGER = "tag:yaml.org,2002:int"
 _NOTHING = "tag:yaml.org,2002:null"
 
@@ -37,10 +34,7 @@ class Written(msgspec.Struct, frozen=True):
 
 def read_settings(text: str) -> dict[str, Written]:
     """What the file says, by name. Raises SettingsFileError."""
-    if _ODD_SPACE.search(text):
-        text = _INDENT.sub(lambda found: re.sub(r"\s", " ", found[0]), text)
-        text = _AFTER_NAME.sub(r"\1: ", text)
-    loader = _loader(text)
+    loader = _loader(with_plain_spaces(text))
     try:
         node = loader.get_single_node()
         if node is None or node.tag == _NOTHING:  # nothing but comments, perhaps below `---`

@@ -11,8 +11,8 @@ from parti_common.text.quantities import (
     BYTES,
     MILLISECONDS,
     SECONDS,
-    UnclearNumberError,
-    read_quantity,
+    AmbiguousNumberError,
+    read_number,
 )
 
 
@@ -21,6 +21,9 @@ from parti_common.text.quantities import (
     [
         ("1500", {}, 1500),
         ("032", {}, 32),
+        ("0x10", {}, 16),
+        ("\u201c7\u201d", {}, 7),
+        ("1.500", SECONDS, 1.5),
         (" 10\u00a0000 ", {}, 10_000),
         ("10'000", {}, 10_000),
         ("10\u2019000", {}, 10_000),
@@ -30,28 +33,28 @@ from parti_common.text.quantities import (
         ("\u22125", {}, -5),
         ("5 s", MILLISECONDS, 5_000),
         ("1,5\u202fs", MILLISECONDS, 1_500),
-        ("1.234,5 ms", MILLISECONDS, Decimal("1234.5")),
-        ("1,234.5 ms", MILLISECONDS, Decimal("1234.5")),
-        ("0,500", SECONDS, Decimal("0.5")),
-        ("500ms", SECONDS, Decimal("0.5")),
+        ("1.234,5 ms", MILLISECONDS, 1234.5),
+        ("1,234.5 ms", MILLISECONDS, 1234.5),
+        ("0,500", SECONDS, 0.5),
+        ("500ms", SECONDS, 0.5),
         ("2 Min", SECONDS, 120),
         ("1 GiB", BYTES, 1 << 30),
         ("64KiB", BYTES, 65_536),
         ("1.5 MB", BYTES, 1_500_000),
     ],
 )
-def test_a_number_is_read(
-    text: str, units: Mapping[str, int | Decimal], number: int | Decimal
-) -> None:
-    assert read_quantity(text, units) == number
+def test_a_number_is_read(text: str, units: Mapping[str, int | Decimal], number: float) -> None:
+    assert read_number(text, type(number), units) == number
 
 
-@pytest.mark.parametrize("text", ["", "s", "soon", "5 apples", "1 2", "1.2.3", "1e3", "5 s", "--5"])
+@pytest.mark.parametrize(
+    "text", ["", "s", "soon", "5 apples", "1 2", "1.2.3", "1e3", "1.5", "5 s", "--5"]
+)
 def test_what_is_no_number_is_none(text: str) -> None:
-    assert read_quantity(text, {}) is None
+    assert read_number(text, int) is None
 
 
 @pytest.mark.parametrize("text", ["1,000", "1.000", "12,500 s"])
 def test_what_may_be_two_numbers_is_refused(text: str) -> None:
-    with pytest.raises(UnclearNumberError, match=r"may mean 1\d*0 or 1"):
-        read_quantity(text, SECONDS)
+    with pytest.raises(AmbiguousNumberError, match=r"may mean 1\d*0 or 1"):
+        read_number(text, int, SECONDS)

@@ -1,0 +1,97 @@
+"""Read a YAML list of names or records without YAML 1.1's implicit types.
+
+Names and weights stay text, so `007` and `NO` are not read as 7 and false. Within `data`, only
+what JSON also writes as a number, boolean or null gets that type.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any, Final
+
+import yaml
+
+from parti_common.text.user_input import with_plain_spaces
+
+_TAG: Final = "tag:yaml.org,2002:"
+_IMPLICIT_TYPES: Final = {
+    "null": r"~|null|Null|NULL|",
+    "bool": r"true|True|TRUE|false|False|FALSE",
+    "int": r"-?(?:0|[1-9][0-9]*)",
+    "float": r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?",
+    "merge": r"<<",
+}
+_COMMENT_OR_BLANK: Final = re.compile(r"^\s*(?:#.*)?\n", re.MULTILINE)
+# A directive, a document marker, a list entry, or a key with a nested block.
+_START: Final = re.compile(r"%YAML|---\s|\s*-\s|[^\n:]+:(?:\s+#.*)?[^\S\n]*\n(?:\s|-\s)")
+
+
+class _Loader(yaml.SafeLoader):
+    """A loader that resolves only the types of JSON and refuses duplicate keys."""
+
+    yaml_implicit_resolvers = {  # noqa: RUF012 - PyYAML's class attribute
+        None: [(_TAG + name, re.compile(f"(?:{form})$")) for name, form in _IMPLICIT_TYPES.items()]
+    }
+
+    def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
+        node = super().compose_mapping_node(anchor)
+        seen = set()
+        for key, _ in node.value:
+            if (name := _text(key)) in seen:
+                raise ValueError(f"{_where(key)}: {name!r} is given twice")
+            seen.add(name)
+        return node
+
+
+def is_yaml(text: str) -> bool:
+    """Return whether the text, apart from comments, begins like a YAML list or document."""
+    return _START.match(_COMMENT_OR_BLANK.sub("", text + "\n")) is not None
+
+
+def read_yaml_records(text: str) -> Iterator[tuple[str, Any]]:
+    """Yield each entry's line with its name or its dict of fields. Raises ValueError."""
+    try:
+        loader = _Loader(with_plain_spaces(text))
+        while loader.check_node():  # type: ignore[no-untyped-call]
+            for entry in _entries(loader.get_node()):
+                yield _where(entry), _record(loader, entry)
+    except (yaml.YAMLError, RecursionError) as error:
+        raise ValueError(f"invalid YAML: {' '.join(str(error).split())}") from None
+
+
+def _entries(document: yaml.Node | None) -> list[yaml.Node]:
+    """Return the entries of a document that is a list, or a single key that holds a list."""
+    if document is None or document.tag == _TAG + "null":
+        return []
+    inner = document
+    if isinstance(document, yaml.MappingNode) and len(document.value) == 1:
+        inner = document.value[0][1]
+    if not isinstance(inner, yaml.SequenceNode):
+        raise ValueError(  # noqa: TRY004 - the file's content is wrong, not an argument's type
+            f"{_where(document)} begins YAML that is not a list: write `- NAME` for each entry, "
+            "below at most one key"
+        )
+    return list(inner.value)
+
+
+def _record(loader: _Loader, entry: yaml.Node) -> Any:
+    if not isinstance(entry, yaml.MappingNode):
+        return _text(entry)
+    loader.flatten_mapping(entry)
+    fields = {}
+    for key, value in entry.value:
+        name = _text(key)
+        typed = name.lower() == "data" or (name.lower() != "name" and value.tag == _TAG + "null")
+        fields[name] = loader.construct_object(value, deep=True) if typed else _text(value)
+    return fields
+
+
+def _text(node: yaml.Node) -> str:
+    if not isinstance(node, yaml.ScalarNode):
+        raise ValueError(f"{_where(node)}: expected a single value, not a {node.id}")  # type: ignore[attr-defined]  # noqa: TRY004
+    return str(node.value)
+
+
+def _where(node: yaml.Node) -> str:
+    return f"line {node.start_mark.line + 1}"
