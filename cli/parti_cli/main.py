@@ -7,7 +7,6 @@ completion answer at once.
 from __future__ import annotations
 
 import importlib
-import re
 import sys
 from typing import Any
 
@@ -15,6 +14,7 @@ import click
 
 from parti_cli import output
 from parti_cli.errors import CliError, ExitCode
+from parti_common.text.user_input import has_typeset_dash
 
 __all__ = ["main", "root"]
 
@@ -53,9 +53,21 @@ _COMMANDS = {
     "bootstrap": ("policy", "bootstrap", "Make a fresh member the first of a new cluster."),
     "dev": ("dev", "dev", "A local cluster of real processes, for development."),
 }
+_UNIX_ONLY = ("dev", "lock")  # they need process groups and signals
 
 
-_DASH = re.compile("[\u2010-\u2015\u2212]+[a-z]")  # text may begin so, therefore only a hint
+def _wsl_hint(name: str) -> click.Command:
+    """Return a command that accepts any arguments and fails with a pointer to WSL."""
+
+    @click.command(name, context_settings={"ignore_unknown_options": True}, add_help_option=False)
+    @click.argument("arguments", nargs=-1)
+    def refuse(**_arguments: object) -> None:
+        raise CliError(
+            f"`parti {name}` needs Linux or macOS",
+            hint="On Windows, run it inside WSL 2, which `wsl --install` sets up.",
+        )
+
+    return refuse
 
 
 class LazyGroup(click.Group):
@@ -69,6 +81,8 @@ class LazyGroup(click.Group):
         """Import the command; None lets click report a wrong name."""
         if cmd_name not in _COMMANDS:
             return None
+        if sys.platform == "win32" and cmd_name in _UNIX_ONLY:
+            return _wsl_hint(cmd_name)
         module, attribute, _ = _COMMANDS[cmd_name]
         command = getattr(importlib.import_module(f"parti_cli.commands.{module}"), attribute)
         assert isinstance(command, click.Command), "the table names commands"
@@ -124,7 +138,7 @@ def main() -> None:
     try:
         root(prog_name="parti", windows_expand_args=False)
     except SystemExit as ended:
-        dashes = [argument for argument in sys.argv[1:] if _DASH.match(argument)]
+        dashes = [argument for argument in sys.argv[1:] if has_typeset_dash(argument)]
         if ended.code == ExitCode.USAGE and dashes:
             click.echo(
                 f"{dashes[0]} begins with a dash of Word or a web page, not with hyphens", err=True

@@ -260,7 +260,7 @@ DISKS: Final = (
         "a snapshot gets its name before its contents are on disk",
         "parti_sidecar/storage/files.py",
         "write_synced",
-        "os.fdatasync(descriptor)",
+        "sync_data(descriptor)",
         "os.fstat(descriptor)",
         (_DISK_GUARDS + "contents_are_synced_before_the_name_and_the_name_before_the_record",),
         bugs=(37,),

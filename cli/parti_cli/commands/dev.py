@@ -20,6 +20,7 @@ from parti_cli.dev.cluster import START_TIMEOUT_S, STOP_TIMEOUT_S, DevCluster, P
 from parti_cli.dev.launching import application_environment, log_tail
 from parti_cli.dev.logs import PARTS, check_members, show_logs
 from parti_cli.dev.processes import is_paused, is_running
+from parti_cli.dev.settings import extra_stop_s, sidecar_flags
 from parti_cli.dev.state import DEFAULT_DIRECTORY, MemberState, nearest_directory
 from parti_cli.errors import CliError, DevClusterError, ExitCode
 from parti_cli.lock.exec_child import become
@@ -182,7 +183,7 @@ def up(  # noqa: PLR0913 - one for each option
             partitions=partitions,
             worker=command,
             http_path=f"/{http_path.removeprefix('/')}" if http_path else "",
-            sidecar_arguments=[word for each in settings for word in _as_flag(each)],
+            sidecar_arguments=sidecar_flags(settings),
             reload=reload,
             base_port=base_port,
             tls=tls,
@@ -246,7 +247,7 @@ def remove(cluster: DevCluster, member: str) -> None:
     """Drain MEMBER, take it out of the cluster, end it and delete its data."""
     with _tells_how_far(cluster):
         _note_missing_quorum(cluster, member)
-        cluster.remove(member)
+        cluster.remove(member, STOP_TIMEOUT_S + extra_stop_s(cluster.files))
     click.echo(f"{member} is gone")
 
 
@@ -266,7 +267,11 @@ def kill(cluster: DevCluster, member: str, part: str | None) -> None:
 @_part_option
 @_in_directory
 def pause(cluster: DevCluster, member: str, part: str | None) -> None:
-    """Freeze MEMBER (SIGSTOP)."""
+    """Freeze MEMBER (SIGSTOP).
+
+    A worker frozen alone keeps its partitions, as at a breakpoint. To see them move, start the
+    cluster with --set worker_silence_ms=5s.
+    """
     cluster.pause(member, _part(part))
     back = cluster.files.command("resume", member)
     click.echo(f"{_named(member, part)} is frozen; `{back}` lets it go on")
@@ -289,7 +294,7 @@ def stop(cluster: DevCluster, member: str) -> None:
     """End MEMBER gracefully: it hands its partitions over first."""
     with _tells_how_far(cluster):
         _note_missing_quorum(cluster, member)
-        cluster.stop_gracefully(member, STOP_TIMEOUT_S)
+        cluster.stop_gracefully(member, STOP_TIMEOUT_S + extra_stop_s(cluster.files))
     back = cluster.files.command("restart", member)
     click.echo(f"{member} has ended; `{back}` brings it back")
 
@@ -305,7 +310,8 @@ def restart(cluster: DevCluster, member: str | None, *, lose_disk: bool) -> None
     with _tells_how_far(cluster):
         if member is not None:
             _note_missing_quorum(cluster, member)
-            cluster.restart(member, lose_disk=lose_disk)
+            timeout_s = START_TIMEOUT_S + extra_stop_s(cluster.files)
+            cluster.restart(member, lose_disk=lose_disk, timeout_s=timeout_s)
         else:
             cluster.start_ended(timeout_s=START_TIMEOUT_S)
         ended = cluster.workers_ended([member] if member else [])
@@ -397,13 +403,6 @@ def run(cluster: DevCluster, member: str | None, command: tuple[str, ...]) -> No
         become(command, environment)
     except OSError as error:
         raise CliError(f"cannot run {command[0]}: {error.strerror}") from None
-
-
-def _as_flag(setting: str) -> list[str]:
-    """The sidecar judges name and value."""
-    name, equals, value = setting.partition("=")
-    flag = "--" + name.strip().lstrip("-").lower().replace("_", "-")
-    return [flag, value] if equals else [flag]
 
 
 def _tells_how_far(cluster: DevCluster) -> AbstractContextManager[None]:

@@ -100,7 +100,7 @@ def send_signal(process: Process, number: signal.Signals) -> bool:
         return False
     try:
         os.killpg(process.pid, number)
-    except ProcessLookupError:
+    except (ProcessLookupError, PermissionError):  # macOS reports EPERM for a group of zombies
         return False
     return True
 
@@ -166,6 +166,7 @@ def _state(pid: int) -> str:
 def _ps(pid: int, column: str) -> str:
     answer = subprocess.run(
         ["ps", "-o", f"{column}=", "-p", str(pid)],
+        env=os.environ | {"LC_ALL": "C", "TZ": "UTC"},  # start times are compared as text
         capture_output=True,
         text=True,
         check=False,

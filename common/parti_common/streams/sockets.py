@@ -36,5 +36,6 @@ def tune(transport: asyncio.Transport, unconfirmed_ms: int) -> None:
     if connection.family == socket.AF_UNIX:
         return
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    if unconfirmed_ms:  # beware: a peer that does not read for so long is given up, too
+    # Linux only. The timeout also disconnects a peer that does not read for this long.
+    if unconfirmed_ms and hasattr(socket, "TCP_USER_TIMEOUT"):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, unconfirmed_ms)

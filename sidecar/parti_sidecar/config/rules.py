@@ -8,13 +8,13 @@ Nothing is clamped or corrected here: whoever wrote a contradiction must choose.
 from __future__ import annotations
 
 import ipaddress
+import sys
 from collections.abc import Callable, Collection
 from itertools import combinations
 from pathlib import Path
 
 import msgspec
 
-from parti_shard.limits import CoordinatorTimes
 from parti_shard.senders import SENDER_NAME_BYTES_MAX
 from parti_sidecar.config.kinds import split_address
 from parti_sidecar.config.settings import Mode, Role, SidecarConfig
@@ -141,15 +141,11 @@ def _sender_name_fits(config: SidecarConfig) -> str | None:
     return None
 
 
-def _handover_ends_before_the_move(config: SidecarConfig) -> str | None:
-    # Only of a new cluster the deadline is known here; later it is a policy that people set.
-    limit_ms = CoordinatorTimes().move_deadline_ms
-    if not config.bootstrap or config.handover_ms < limit_ms:
-        return None
-    return (
-        f"handover_ms ({config.handover_ms}) must be below the move deadline of a new cluster "
-        f"({limit_ms}): the leader would end the session of a member whose worker is slow"
-    )
+def _tls_runs_on_linux(config: SidecarConfig) -> str | None:
+    # The TLS proxy identifies callers to the gRPC server by abstract unix socket names.
+    if config.tls_dir and sys.platform != "linux":
+        return f"tls_dir needs Linux, but this is {sys.platform}: omit it, or use a container"
+    return None
 
 
 def _overtime_has_mode(config: SidecarConfig) -> str | None:
@@ -192,7 +188,7 @@ RULES: tuple[Rule, ...] = (
     Rule(frozenset({"bootstrap", "join"}), _bootstrap_or_join),
     Rule(frozenset({"role", "join"}), _sender_joins),
     Rule(frozenset({"role", "name"}), _sender_name_fits),
-    Rule(frozenset({"bootstrap", "handover_ms"}), _handover_ends_before_the_move),
+    Rule(frozenset({"tls_dir"}), _tls_runs_on_linux),
     Rule(frozenset({"mode", "available_for_ms"}), _overtime_has_mode),
     Rule(frozenset({"worker_url", "role"}), _router_has_no_worker),
     Rule(frozenset({"voters_max"}), _voters_are_odd),

@@ -25,6 +25,7 @@ from parti_shard.limits import (
     LEASE_TTL_MS_MIN,
     LEVEL_AFTER_MS,
     PARTITIONS_MAX,
+    CoordinatorTimes,
     LeaseTimes,
     RouterLimits,
 )
@@ -59,6 +60,7 @@ _COUNT_MAX = 1 << 20
 _BYTES_MAX = 1 << 32
 # A message of this size still fits into one gRPC frame.
 PAYLOAD_BYTES_LIMIT = 2 << 20
+MOVE_DEADLINE_MARGIN_MS = 5_000  # for the release to reach the leader after the handover
 WORKER_SILENCE_MS_MIN = 2_000  # looked at every second
 
 
@@ -365,6 +367,12 @@ class SidecarConfig:
         if self.page_controls is PageControls.AUTO:
             return not self.tls_dir
         return self.page_controls is PageControls.ON
+
+    @property
+    def move_deadline_ms(self) -> int:
+        """The move deadline of a cluster that this member bootstraps; it outlasts a handover."""
+        wanted_ms = self.handover_ms + MOVE_DEADLINE_MARGIN_MS
+        return max(CoordinatorTimes().move_deadline_ms, wanted_ms)
 
     @property
     def heartbeat_ticks(self) -> int:

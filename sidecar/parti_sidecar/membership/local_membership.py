@@ -130,7 +130,7 @@ class LocalMembership:
         elif self.cluster_id:
             self._begin(initial_state.resumed(self._storage, self._stored))
         elif config.bootstrap:
-            policy = Policy(voters_max=config.voters_max)
+            policy = Policy(voters_max=config.voters_max, move_deadline_ms=config.move_deadline_ms)
             cluster_id = config.cluster_id or secrets.token_hex(8)
             await self.bootstrap(cluster_id, config.partitions, policy, config.lease_ttl_ms)
         elif config.join:

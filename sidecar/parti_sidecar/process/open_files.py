@@ -16,6 +16,7 @@ from parti_sidecar.http_api.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX
 from parti_sidecar.tls.listener import UNAUTHENTICATED_MAX
 
 FILES_WANTED = 65_536
+MACOS_OPEN_MAX = 10_240
 # Disk, logs, the loop, gRPC's threads, the HTTP port, and links to about 20 other members.
 FILES_RESERVED = 256
 # Of a call through a front door: the caller's connection, and both ends of the inner one.
@@ -32,7 +33,11 @@ def raise_limit() -> int:
         return FILES_WANTED
     wanted = FILES_WANTED if hard == resource.RLIM_INFINITY else min(FILES_WANTED, hard)
     if soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+        except ValueError:  # macOS reports no hard limit, but enforces one
+            wanted = max(soft, min(wanted, MACOS_OPEN_MAX))
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
     return max(soft, wanted)
 
 

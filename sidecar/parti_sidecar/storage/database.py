@@ -23,7 +23,7 @@ from parti_sidecar.storage.base import (
     StorageError,
     WriteFailed,
 )
-from parti_sidecar.storage.files import StepHook
+from parti_sidecar.storage.files import StepHook, sync_data
 from parti_sidecar.storage.limits import COMPACT_ROWS_MAX, PAGE_BYTES
 from parti_sidecar.storage.records import LogState, RecordKind, encode_identity, encode_log_state
 from parti_sidecar.storage.rows import Row
@@ -36,6 +36,7 @@ _PRAGMAS: tuple[tuple[str, str | int, str | int], ...] = (
     ("locking_mode", "EXCLUSIVE", "exclusive"),
     ("journal_mode", "WAL", "wal"),
     ("synchronous", "FULL", 2),
+    ("fullfsync", "ON", 1),  # only macOS needs it: see `sync_data`
     ("wal_autocheckpoint", 0, 0),
     ("secure_delete", "OFF", 0),
     ("temp_store", "MEMORY", 2),
@@ -80,7 +81,7 @@ def create_database(path: Path, identity: Identity, step_hook: StepHook) -> None
         database.close()
     descriptor = os.open(path, os.O_RDWR)
     try:
-        os.fdatasync(descriptor)
+        sync_data(descriptor)
     finally:
         os.close(descriptor)
 

@@ -7,6 +7,7 @@ In service it does nothing; the crash tests end the process or raise an error th
 from __future__ import annotations
 
 import errno
+import fcntl
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -33,6 +34,22 @@ def os_errors(doing: str, but_not: type[OSError] | None = None) -> Iterator[None
             raise
         kind = DiskFull if error.errno in _NO_ROOM else WriteFailed
         raise kind(f"{doing}: {error}") from error
+
+
+def sync_data(descriptor: int) -> None:
+    """Make the contents of an open file durable.
+
+    macOS has no `fdatasync`, and its `fsync` leaves the data in the drive's cache.
+    """
+    if not hasattr(fcntl, "F_FULLFSYNC"):
+        getattr(os, "fdatasync", os.fsync)(descriptor)
+        return
+    try:
+        fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+        os.fsync(descriptor)  # a network file system offers nothing stronger
 
 
 def sync_dir(directory: Path) -> None:
@@ -71,8 +88,9 @@ def sync_existing_files(directory: Path) -> None:
 def _sync_and_forget(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     try:
-        os.fdatasync(descriptor)
-        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+        sync_data(descriptor)
+        if hasattr(os, "posix_fadvise"):  # macOS cannot drop cached pages
+            os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
     finally:
         os.close(descriptor)
 
@@ -82,7 +100,7 @@ def write_synced(path: Path, data: bytes) -> None:
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     try:
         write_at(descriptor, data, 0)
-        os.fdatasync(descriptor)
+        sync_data(descriptor)
     finally:
         os.close(descriptor)
 

@@ -14,7 +14,7 @@ import os
 from pathlib import Path
 
 from parti_sidecar.storage.base import CorruptState, Identity
-from parti_sidecar.storage.files import StepHook, os_errors, write_at, write_synced
+from parti_sidecar.storage.files import StepHook, os_errors, sync_data, write_at, write_synced
 from parti_sidecar.storage.limits import PAGE_BYTES
 from parti_sidecar.storage.records import CLAIM_BYTES, Claim, LogState, decode_claim, encode_claim
 from parti_sidecar.storage.recovery import claim_of
@@ -54,7 +54,7 @@ class Witness:
             self._step_hook("witness-write")
             write_at(self._descriptor, encode_claim(claim), sequence % 2 * PAGE_BYTES)
             self._step_hook("witness-written")
-            os.fdatasync(self._descriptor)
+            sync_data(self._descriptor)
             self._step_hook("witness-synced")
         self.claim = claim
 

@@ -207,13 +207,6 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
         {"bootstrap": True, "join": ("a:1",)},
         "bootstrap and join exclude each other: a cluster is begun or joined",
     ),
-    (
-        {"bootstrap": True, "handover_ms": 15_000},
-        (
-            "handover_ms (15000) must be below the move deadline of a new cluster (15000): "
-            "the leader would end the session of a member whose worker is slow"
-        ),
-    ),
     ({"available_for_ms": 1}, "available_for_ms (1) needs mode available"),
     ({"mode": Mode.AVAILABLE}, "mode available needs available_for_ms above 0"),
     (
@@ -259,10 +252,11 @@ def test_a_contradiction_is_named(changes: dict[str, object], words: str) -> Non
     assert contradictions(replace(base, **changes)) == expected  # type: ignore[arg-type]
 
 
-def test_every_rule_has_a_case() -> None:
+def test_every_rule_has_a_case(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.platform", "darwin")
     broken: set[int] = set()
     clashes: list[dict[str, object]] = [dict.fromkeys(pair, "127.0.0.1:9") for pair in PAIRS]
-    for changes in [*clashes, *(changes for changes, _ in CONTRADICTIONS)]:
+    for changes in [*clashes, {"tls_dir": "tls"}, *(changes for changes, _ in CONTRADICTIONS)]:
         given = {"data_dir": Path("data"), **changes}
         config = SidecarConfig(**given)  # type: ignore[arg-type]
         broken |= {i for i, rule in enumerate(RULES) if rule.check(config) is not None}
