@@ -37,6 +37,7 @@ LEVELS: Final = {
             "the number of partitions can be multiplied",
         ),
     ),
+    3: Level("0.3", ("members may use the formats of version 0.3",)),
 }
 NEWEST_LEVEL: Final = max(LEVELS)
 

@@ -10,6 +10,7 @@ import pytest
 from parti_proto import admin_pb2
 from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import MemberId
+from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_sidecar.admin_api.levels import level_reply, raise_ordered
 from parti_sidecar.host.host import PeerHandshake
@@ -46,7 +47,7 @@ async def raised(world: DriverHarness) -> Run:
 
 async def test_the_level_rises_by_itself_when_all_can(world: DriverHarness) -> None:
     run = await world.start(1, bootstrap=True, cluster_id="c", level_after_ms=0)
-    await until(lambda: run.member.table.level == 2)
+    await until(lambda: run.member.table.level == NEWEST_LEVEL)
 
 
 async def test_the_disk_of_every_member_says_the_level_at_once(world: DriverHarness) -> None:
@@ -99,7 +100,8 @@ async def test_what_is_shown_of_the_level(world: DriverHarness) -> None:
     assert (reply.level, reply.next_level) == (1, 2)
     assert 0 < reply.raised_in_ms <= 3_600_000
     assert reply.brings
-    await run.driver.propose(raise_ordered(run.member))
-    assert level_reply(run.member, [], 0) == admin_pb2.GetLevelReply(level=2)
-    with pytest.raises(PartiError, match="level 2 is the newest that the leader's program knows"):
+    for _ in range(NEWEST_LEVEL - 1):
+        await run.driver.propose(raise_ordered(run.member))
+    assert level_reply(run.member, [], 0) == admin_pb2.GetLevelReply(level=NEWEST_LEVEL)
+    with pytest.raises(PartiError, match=f"level {NEWEST_LEVEL} is the newest"):
         raise_ordered(run.member)
