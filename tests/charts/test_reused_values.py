@@ -11,9 +11,11 @@ import pytest
 import yaml
 
 from parti_operator.process.config import load_config
-from tests.released.programs import BASELINE, REQUIRED, missing_history, released_tree
+from tests.released.programs import RELEASES, REQUIRED, missing_history, released_tree
 from tests.support.optional import cannot
 from tools.render_manifests import CHART, NAMESPACE, RELEASE
+
+pytestmark = pytest.mark.external
 
 
 def rendered(chart: Path, **values: Any) -> list[dict[str, Any]]:
@@ -23,14 +25,15 @@ def rendered(chart: Path, **values: Any) -> list[dict[str, Any]]:
     return [each for text in texts for each in yaml.safe_load_all(text) if each]
 
 
-@pytest.fixture(scope="module")
-def chart(tmp_path_factory: pytest.TempPathFactory) -> Path:
+@pytest.fixture(scope="module", params=RELEASES)
+def chart(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Helm takes the former values in the place of the new chart's."""
-    if reason := missing_history(BASELINE):
+    commit = RELEASES[request.param]
+    if reason := missing_history(commit):
         cannot(reason, demanded_by=REQUIRED)
     folder = tmp_path_factory.mktemp("charts") / "parti"
     shutil.copytree(CHART, folder)
-    with released_tree() as source:
+    with released_tree(commit) as source:
         shutil.copy(source / "charts" / "parti" / "values.yaml", folder / "values.yaml")
     return folder
 

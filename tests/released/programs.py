@@ -4,7 +4,7 @@
     subprocess.run([*old.cli, "members", "--addr", address])
 
 Each release has an environment of its own with the requirements it was pinned to, in the user's
-cache folder. It is made once: by `make verify`, where it may take its time, or by the first test.
+cache folder. It is built once, by `make test-deps` or by the first test.
 Where the history is not there (a shallow clone, an unpacked archive) the test is skipped and says
 so; `PARTI_RELEASED_REQUIRED=1` makes that a failure.
 
@@ -36,7 +36,7 @@ import pytest
 from parti_cli.dev.launching import SIDECAR_COMMAND
 from parti_common.version import VERSION
 from tests.kube.testbed.layout import cache_folder
-from tests.support.optional import cannot
+from tests.support.optional import cannot, require_external
 
 ROOT: Final = Path(__file__).parents[2]
 REQUIRED: Final = "PARTI_RELEASED_REQUIRED"
@@ -83,6 +83,7 @@ TODAY: Final = Programs(
 @cache
 def released(commit: str = BASELINE) -> Programs:
     """The programs of a released commit; the test is skipped where they cannot be made."""
+    require_external("a released version")
     if reason := missing_history(commit):
         cannot(reason, demanded_by=REQUIRED)
     home = _cache_folder() / f"{commit[:12]}-{sys.implementation.cache_tag}"

@@ -32,6 +32,13 @@ DONE: Final = (
     ("member", "set", "m1", "--zone", "attic"),
     ("move", "3", "m1"),
 )
+DONE_SINCE_0_2: Final = (
+    ("level", "raise"),
+    ("items", "add", "tenants", "acme", "--weight", "5", "--data", '{"plan": "gold"}'),
+    ("items", "add", "tenants", "Zoë & Co"),
+)
+ASKED_SINCE_0_2: Final = {"items": ("items", "list", "tenants")}
+FED: Final = 5  # records that were handled in each partition
 ASKED: Final = {
     "store": ("kv", "list"),
     "policy": ("policy", "get"),
@@ -47,6 +54,12 @@ def say(programs: Programs, addresses: dict[str, str], *words: str) -> str:
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"parti {' '.join(words)}: {done.stderr}"
     return done.stdout
+
+
+def feed(programs: Programs, addresses: dict[str, str], last: int) -> list[list[int]]:
+    """Run a worker that reads a feed up to `last`; return the positions handled per partition."""
+    command = programs.with_sdk("tests.released.feeding", str(PARTITIONS), str(last))
+    return json.loads(subprocess.check_output(command, env=addresses, timeout=90))
 
 
 async def record(programs: Programs, archive: Path) -> None:
@@ -71,7 +84,14 @@ def use(world: World, programs: Programs) -> dict[str, str]:
     addresses = {"PARTI_ADDRESS": places.app, "PARTI_ADMIN": places.admin}
     for words in DONE:
         say(programs, addresses, *words)
-    return {name: say(programs, addresses, *words, "-o", "json") for name, words in ASKED.items()}
+    asked = ASKED
+    if programs.version != "0.1.0":
+        asked = ASKED | ASKED_SINCE_0_2
+        for words in DONE_SINCE_0_2:
+            say(programs, addresses, *words)
+        world.cluster.kill("m1", Part.WORKER)
+        feed(programs, addresses, FED)
+    return {name: say(programs, addresses, *words, "-o", "json") for name, words in asked.items()}
 
 
 if __name__ == "__main__":

@@ -9,18 +9,21 @@ import pytest
 
 import parti
 from parti_cli.dev.launching import import_path_environment
-from tests.released.programs import BASELINE, REQUIRED, TODAY, missing_history, released
+from tests.released.programs import BASELINE, RELEASES, REQUIRED, TODAY, missing_history, released
 
 
-def test_a_released_program_runs_its_own_modules() -> None:
-    old = released(BASELINE)
+@pytest.mark.external
+@pytest.mark.parametrize("version", RELEASES)
+def test_a_released_program_runs_its_own_modules(version: str) -> None:
+    old = released(RELEASES[version])
     environment = import_path_environment()  # as local clusters give it to their sidecars
     command = [*old.sidecar, "--version"]
     said = subprocess.run(command, env=environment, capture_output=True, text=True, check=True)
-    assert old.version == "0.1.0"
+    assert old.version.removesuffix(".dev0") == version
     assert old.version in said.stdout
 
 
+@pytest.mark.external
 def test_an_application_imports_the_sdk_that_it_is_given() -> None:
     old = released(BASELINE)
     today = Path(parti.__file__).parents[1]  # the checkout, or its compiled copy
@@ -30,6 +33,7 @@ def test_an_application_imports_the_sdk_that_it_is_given() -> None:
         assert f"Origin: {home}/" in said
 
 
+@pytest.mark.external
 def test_a_missing_history_is_said_and_can_be_demanded(monkeypatch: pytest.MonkeyPatch) -> None:
     unknown = "0" * 40
     assert "no commit 0000000" in missing_history(unknown)

@@ -17,30 +17,32 @@ from parti_kv.store import KvStore
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange, encode_conf_change
 from parti_raft.replica.entry_batch import pack_commands
 from parti_raft.types import ConfState, EntryType, LogIndex, MemberId
-from parti_shard.levels import FIRST_LEVEL
 from parti_shard.state_machine.cluster_machine import ClusterMachine
 from parti_shard.state_machine.command_codec import encode_batch, encode_member
-from parti_shard.state_machine.commands import NewMember, Require
+from parti_shard.state_machine.commands import NewMember, Raise, Require
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
 from tests.parti_kv import random_commands as of_the_store
 from tests.parti_shard.state_machine import random_commands as of_the_table
 from tests.released.applying import Log, digests
-from tests.released.programs import released
+from tests.released.programs import RELEASES, released
 
 ENTRIES = 1_000
 PARTITIONS = 8
 
 
-@pytest.mark.parametrize("seed", range(3))
-def test_a_released_state_machine_agrees_with_todays(seed: int) -> None:
-    log = random_log(Random(seed))
+@pytest.mark.external
+@pytest.mark.parametrize(("version", "level"), [("0.1.0", 1), ("0.2.0", 1), ("0.2.0", 2)])
+@pytest.mark.parametrize("seed", range(2))
+def test_a_released_state_machine_agrees_with_todays(seed: int, version: str, level: int) -> None:
+    log = random_log(Random(seed), level)
     then = subprocess.run(
-        released().with_sdk("tests.released.applying"),
+        released(RELEASES[version]).with_sdk("tests.released.applying"),
         input=pickle.dumps(tuple(log)),
         capture_output=True,
-        check=True,
+        check=False,
     )
+    assert then.returncode == 0, then.stderr.decode()
     theirs, ours = then.stdout.decode().split("\n"), list(digests(log))
     assert len(theirs) == len(ours) == ENTRIES
     assert sum(before != after for before, after in pairwise(ours)) > ENTRIES // 2
@@ -48,14 +50,18 @@ def test_a_released_state_machine_agrees_with_todays(seed: int) -> None:
     assert wrong is None, f"entry {wrong} of seed {seed} makes another state: {log.entries[wrong]}"
 
 
-def random_log(rng: Random) -> Log:
+def random_log(rng: Random, level: int) -> Log:
     """Drawn beside a machine that applies it, so that most commands find what they ask for."""
     table, store = Table.initial("c", PARTITIONS, Policy(), member(1)), KvStore()
     table.advance(LogIndex(1))
     machine = ClusterMachine(table, store, 0)
     log = Log(table.snapshot(), [])
     for index in map(LogIndex, range(2, ENTRIES + 2)):
-        if rng.random() < 0.03:
+        if table.level < level and index > ENTRIES // 10:
+            commands = [encode_batch(0, [Raise(table.level + 1)], table.level)]
+            machine.apply(index, commands)
+            kind, data = EntryType.NORMAL, pack_commands(commands)
+        elif rng.random() < 0.03:
             change = configuration(rng, table)
             machine.configured(index, change, ConfState())
             kind, data = encode_conf_change(change)
@@ -67,6 +73,7 @@ def random_log(rng: Random) -> Log:
             machine.apply(index, commands)
             kind, data = EntryType.NORMAL, pack_commands(commands) if commands else b""
         log.entries.append((kind, data))
+    assert table.level == level
     return log
 
 
@@ -74,11 +81,11 @@ def table_commands(rng: Random, table: Table, _: KvStore) -> bytes:
     required = rng.choice((table.config_index, table.applied_index))
     first = [Require(required)] if rng.random() < 0.2 else []
     drawn = (of_the_table.random_command(rng, table) for _ in range(rng.randint(1, 3)))
-    return encode_batch(rng.randrange(1 << 40), [*first, *drawn], FIRST_LEVEL)
+    return encode_batch(rng.randrange(1 << 40), [*first, *drawn], table.level)
 
 
 def store_command(rng: Random, _: Table, store: KvStore) -> bytes:
-    return encode_command(of_the_store.random_command(rng, store), FIRST_LEVEL)
+    return encode_command(of_the_store.random_command(rng, store), store.level)
 
 
 def configuration(rng: Random, table: Table) -> ConfChangeV2:
@@ -88,7 +95,7 @@ def configuration(rng: Random, table: Table) -> ConfChangeV2:
     if known is not None and not known.session and rng.random() < 0.5:
         return ConfChangeV2(changes=(SingleChange(ChangeType.REMOVE, number),))
     kind = rng.choice((ChangeType.ADD_VOTER, ChangeType.ADD_LEARNER))
-    context = b"" if known else encode_member(member(number), FIRST_LEVEL)
+    context = b"" if known else encode_member(member(number), table.level)
     return ConfChangeV2(changes=(SingleChange(kind, number),), context=context)
 
 

@@ -20,7 +20,11 @@ MODULES: Final = (
     "parti.entities",
     "parti.entities.stores",
     "parti.entities.testing",
+    "parti.feeds",
+    "parti.kafka",
     "parti.kv",
+    "parti.nats",
+    "parti.redis",
     "parti.testing",
 )
 _OWN: Final = "parti"
@@ -91,7 +95,8 @@ def _argument(name: str, given: Parameter) -> Iterator[str]:
     for kind in _alternatives(_written(given.annotation)):
         yield f"{name} takes {kind}"
     if given.default is not Parameter.empty:
-        yield f"{name} is {given.default!r} if absent"
+        default = "a function" if inspect.isfunction(given.default) else repr(given.default)
+        yield f"{name} is {default} if absent"
 
 
 def _written(annotation: Any) -> str:

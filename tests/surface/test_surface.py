@@ -66,6 +66,7 @@ def test_every_released_line_still_holds(version: str, today: list[str]) -> None
     assert [line for line in EXCUSED if line in released and line not in gone] == []
 
 
+@pytest.mark.external
 @pytest.mark.parametrize("version", RELEASES)
 def test_the_kept_lines_are_those_of_the_release(version: str) -> None:
     """Nobody takes one out by hand."""

@@ -14,17 +14,20 @@ from parti_cli.dev.launching import import_path_environment
 from tests.process.history import Outcome
 from tests.process.load import Load, settled
 from tests.process.world import running_world
-from tests.released.programs import TODAY, Programs, released
+from tests.released.programs import RELEASES, TODAY, Programs, released
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.external]
 
-old_sidecars_or_new = pytest.mark.parametrize("sidecars", ["released", "today"])
+old_sidecars_or_new = pytest.mark.parametrize(
+    "sidecars", [f"{way} {version}" for version in RELEASES for way in ("of", "used by")]
+)
 
 
 def sides(sidecars: str) -> tuple[Programs, Programs]:
     """Who runs as sidecars, and whose SDK, CLI and operator use them."""
-    old = released()
-    return (old, TODAY) if sidecars == "released" else (TODAY, old)
+    way, _, version = sidecars.rpartition(" ")
+    old = released(RELEASES[version])
+    return (old, TODAY) if way == "of" else (TODAY, old)
 
 
 @old_sidecars_or_new

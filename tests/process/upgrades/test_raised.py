@@ -15,7 +15,7 @@ from tests.process.pods import WAIT_S, Pod, join_flags, pods, running_pods, wait
 from tests.process.world import eventually
 from tests.released.programs import released
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(120)]
 
 WORDS = "this cluster is at level 2: run parti 0.2 or later here"
 DISK_WORDS = "data has format version 3, this program reads up to 2; run the newer program"

@@ -11,27 +11,31 @@ from pathlib import Path
 import pytest
 
 from parti_proto import admin_pb2
+from parti_shard.levels import FIRST_LEVEL
 from tests.process.history import Outcome
 from tests.process.sending import load_from
 from tests.process.world import World, eventually, running_world
-from tests.released.programs import TODAY, Programs, released
+from tests.released.programs import RELEASES, TODAY, Programs, released
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(120)]
 
 MEMBERS = ("m3", "m2", "m1")
 
 
+@pytest.mark.parametrize(("version", "level"), [("0.1.0", 1), ("0.2.0", 2)])
 async def test_a_released_cluster_rolls_forth_and_back_and_forth(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    version: str, level: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Its applications and their SDK stay those of the release."""
-    old = released()
+    old = released(RELEASES[version])
     async with running_world(tmp_path, 3, programs=old, sdk=old) as world:
         addresses = {name: world.cluster.addresses(name).app for name in MEMBERS}
         async with load_from(old, addresses, tmp_path) as sent:
+            if level > FIRST_LEVEL:
+                await raise_level(world, level)
             for programs in (TODAY, old, TODAY):
                 await roll(world, programs)
-            await raise_level(world)
+            await raise_level(world, level + 1)
         verdict = world.judge(sent)
         assert set(verdict.outcomes) == {Outcome.ACKNOWLEDGED}, f"\n{verdict}"
         assert verdict.changes_of_epoch > len(MEMBERS) * 3
@@ -42,16 +46,16 @@ async def test_a_released_cluster_rolls_forth_and_back_and_forth(
             )
 
 
-async def raise_level(world: World) -> None:
-    """By order: nobody waits here for as long as people may want to go back."""
+async def raise_level(world: World, level: int) -> None:
+    """Raise the cluster to `level` now, without the waiting time that allows a rollback."""
     with world.cluster.admin("m1") as admin:
         await asyncio.to_thread(admin.call, admin.stub.RaiseLevel, admin_pb2.RaiseLevelRequest())
     for name in MEMBERS:
 
         async def raised(name: str = name) -> bool:
-            return (await world.status(name)).level == 2
+            return (await world.status(name)).level == level
 
-        await eventually(raised, f"{name} is at level 2")
+        await eventually(raised, f"{name} is at level {level}")
 
 
 async def roll(world: World, programs: Programs) -> None:

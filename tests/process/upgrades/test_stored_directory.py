@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from pathlib import Path
 from typing import Any
@@ -11,7 +12,7 @@ import pytest
 from tests.process.pods import pods
 from tests.released.archives import STORED, unpack
 from tests.released.programs import TODAY
-from tests.released.record_directory import ASKED, say
+from tests.released.record_directory import ASKED, ASKED_SINCE_0_2, FED, PARTITIONS, feed, say
 
 pytestmark = pytest.mark.process
 
@@ -34,6 +35,26 @@ async def test_a_stored_directory_opens_whole(archive: Path, tmp_path: Path) -> 
     assert epochs(now["partitions"]) == epochs(
         then["partitions"]
     )  # nobody serves: none was granted
+
+
+async def test_items_and_feed_positions_of_0_2_are_kept(tmp_path: Path) -> None:
+    async with pods(tmp_path, "m1") as (pod,):
+        unpack(STORED / "member-0.2.0.tar.xz", tmp_path)
+        (tmp_path / "data").rename(pod.data)
+        pod.start()
+        await pod.wait_state("ready")
+        addresses = {"PARTI_ADDRESS": pod.app, "PARTI_ADMIN": pod.admin}
+        listed = say(TODAY, addresses, *ASKED_SINCE_0_2["items"], "-o", "json")
+        handled = await asyncio.to_thread(feed, TODAY, addresses, FED + 2)
+    then = json.loads((tmp_path / "said.json").read_text())["items"]
+    assert items(listed) == items(then)
+    assert len(items(then)) == 2
+    assert handled == [[FED + 1, FED + 2]] * PARTITIONS
+
+
+def items(listed: str) -> list[tuple[object, ...]]:
+    rows = map(json.loads, listed.splitlines())
+    return [(row["name"], row["weight"], row["data"], row["partition"]) for row in rows]
 
 
 def epochs(said: str) -> dict[int, int]:
