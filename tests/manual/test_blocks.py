@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import subprocess
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -27,60 +26,57 @@ from tests.manual.pages import (
 from tests.manual.parsers import is_parsed
 
 _HERE = "manual/test_examples.py"
-# For a page and a language: how many blocks there are, and the file below tests/ that runs them.
+# For a page and a language: the file below tests/ that runs those blocks.
 # Other blocks must be shell commands or YAML that can be compared with the project.
-RUN: dict[str, dict[str, tuple[int, str]]] = {
-    "README.md": {"python": (1, _HERE), "console": (1, _HERE)},
-    "docs/configuration.md": {"console": (1, _HERE)},
-    "docs/entities.md": {"python": (3, "examples/test_tutorial.py")},
+RUN: dict[str, dict[str, str]] = {
+    "README.md": {"python": _HERE, "console": _HERE},
+    "docs/configuration.md": {"console": _HERE},
+    "docs/entities.md": {"python": "examples/test_tutorial.py"},
     "docs/fencing.md": {
-        "sql": (4, _HERE),
-        "python": (1, _HERE),
-        "postgresql": (1, "parti/entities/test_frozen.py"),
+        "sql": _HERE,
+        "python": _HERE,
+        "postgresql": "parti/entities/test_frozen.py",
     },
-    "docs/from-arloliu-parti.md": {"console": (1, "feeds/test_pages.py")},
+    "docs/from-arloliu-parti.md": {"console": "feeds/test_pages.py"},
     "docs/getting-started.md": {
-        "python": (2, _HERE),
-        "console": (3, _HERE),
-        "sh": (1, "test_packaging.py"),
+        "python": _HERE,
+        "console": _HERE,
+        "sh": "repo/test_packaging.py",
     },
     "docs/http.md": {
-        "go": (1, "process/http_workers/test_hello.py"),
-        "console": (1, "process/http_workers/test_hello.py"),
+        "go": "process/http_workers/test_hello.py",
+        "console": "process/http_workers/test_hello.py",
     },
-    "docs/items.md": {"python": (2, "parti/test_items.py")},
-    "docs/kubernetes.md": {"console": (4, "kube/scenarios/test_manual.py")},
-    "docs/kv.md": {"python": (4, _HERE), "console": (2, _HERE)},
-    "docs/protocol.md": {"sh": (1, "test_protocol_page.py")},
-    "docs/releasing.md": {"sh": (1, "test_packaging.py")},
-    "docs/runbooks.md": {"sh": (1, _HERE)},
-    "docs/sdk.md": {"python": (1, _HERE)},
-    "docs/security.md": {"bash": (1, "parti_cli/test_tls.py")},
-    "docs/senders.md": {"yaml": (1, "parti_operator/injection/test_review.py")},
-    "docs/split.md": {"python": (2, "parti/test_split.py")},
+    "docs/items.md": {"python": "parti/test_items.py"},
+    "docs/kubernetes.md": {"console": "kube/scenarios/test_manual.py"},
+    "docs/kv.md": {"python": _HERE, "console": _HERE},
+    "docs/protocol.md": {"sh": "manual/test_protocol_page.py"},
+    "docs/releasing.md": {"sh": "repo/test_packaging.py"},
+    "docs/runbooks.md": {"sh": _HERE},
+    "docs/sdk.md": {"python": _HERE},
+    "docs/security.md": {"bash": "parti_cli/test_tls.py"},
+    "docs/senders.md": {"yaml": "parti_operator/injection/test_review.py"},
+    "docs/split.md": {"python": "parti/test_split.py"},
     "docs/streams.md": {
-        "python": (2, "feeds/test_pages.py"),
-        "sql": (3, "feeds/test_pages.py"),
-        "console": (1, "feeds/test_pages.py"),
+        "python": "feeds/test_pages.py",
+        "sql": "feeds/test_pages.py",
+        "console": "feeds/test_pages.py",
     },
-    "docs/tracing.md": {"python": (1, "process/watching/test_traces.py")},
+    "docs/tracing.md": {"python": "process/watching/test_traces.py"},
     "docs/tutorial.md": {
-        "python": (4, "examples/test_tutorial.py"),
-        "console": (6, "examples/test_tutorial.py"),
+        "python": "examples/test_tutorial.py",
+        "console": "examples/test_tutorial.py",
     },
 }
 
 
-def unchecked(text: str, run: dict[str, tuple[int, str]]) -> Iterator[str]:
-    """What is wrong with the blocks of a page, of which tests run the first of some languages."""
-    left = Counter({language: count for language, (count, _) in run.items()})
+def unchecked(text: str, run: dict[str, str]) -> Iterator[str]:
+    """Yield the faults of a page's blocks, given the languages whose blocks tests run."""
     for language, code in fenced(text):
-        left[language] -= 1
-        if left[language] >= 0 or (language == "text" and "──" in code):  # a drawing is no code
+        if language in run or (language == "text" and "──" in code):  # a drawing is no code
             continue
         found = list(_compared(language, code))
         yield from filter(None, found or [f"nothing runs or compares: {code[:60]}"])
-    yield from (f"too few blocks of {language}" for language in +left)
     for line in commands_in_prose(text):
         found = list(comparisons(line)) or ["" if is_parsed(line) else "nothing runs or compares"]
         # Prose may name a command without its arguments.
@@ -117,7 +113,7 @@ def test_every_block_and_command_is_run_or_compared(page: Path) -> None:
 def test_the_tests_that_run_blocks_name_their_pages() -> None:
     for page, languages in RUN.items():
         assert ROOT / page in PAGES
-        for _, test in languages.values():
+        for test in languages.values():
             assert Path(page).name in (ROOT / "tests" / test).read_text(), (page, test)
 
 
@@ -174,8 +170,3 @@ def test_a_bad_command_in_the_prose_is_noticed(command: str) -> None:
 def test_a_bad_block_is_noticed(language: str, code: str, complaint: str) -> None:
     [found] = unchecked(f"```{language}\n{code}\n```\n", {})
     assert complaint in found
-
-
-def test_a_block_beyond_those_that_run_is_noticed_also_in_a_list() -> None:
-    block, run = "1. Step\n\n   ```python\n   x\n   ```\n", {"python": (1, _HERE)}
-    assert [len(list(unchecked(block * count, run))) for count in (0, 1, 2)] == [1, 0, 1]

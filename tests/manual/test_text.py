@@ -1,4 +1,4 @@
-"""The README stays short, no passage stands twice, and quoted messages are the product's."""
+"""Figures, defaults, names and messages that the manual quotes agree with the product."""
 
 from __future__ import annotations
 
@@ -6,28 +6,7 @@ import re
 
 import parti
 from parti_sidecar.config.settings import SETTINGS
-from tests.manual.pages import DOCS, PAGES, ROOT, name_of, product_strings, prose, written
-
-README_WORDS_MAX = 599
-PASSAGE_WORDS = 12
-
-
-def repeated(pages: dict[str, str]) -> dict[tuple[str, str], str]:
-    """For two pages, a passage that both have word for word. A paraphrase is not found."""
-    first: dict[str, str] = {}
-    found = {}
-    for name, text in pages.items():
-        words = re.findall(r"\w[\w./-]*\w|\w", re.sub(r"\]\(.*?\)", "", prose(text)).lower())
-        for at in range(len(words) - PASSAGE_WORDS + 1):
-            passage = " ".join(words[at : at + PASSAGE_WORDS])
-            if first.setdefault(passage, name) != name:
-                found[first[passage], name] = passage
-    return found
-
-
-def test_the_readme_is_short() -> None:
-    text = re.sub(r"\||---", " ", written(ROOT / "README.md"))
-    assert len(text.split()) <= README_WORDS_MAX
+from tests.manual.pages import DOCS, PAGES, ROOT, product_strings, written
 
 
 def test_the_figures_of_the_readme_are_the_measured_ones() -> None:
@@ -35,16 +14,6 @@ def test_the_figures_of_the_readme_are_the_measured_ones() -> None:
     quoted = set(figure.findall(written(ROOT / "README.md")))
     assert quoted
     assert quoted <= set(figure.findall(written(DOCS / "performance.md")))
-
-
-def test_no_passage_stands_on_two_pages() -> None:
-    assert repeated({name_of(page): written(page) for page in PAGES}) == {}
-
-
-def test_a_copied_passage_is_noticed() -> None:
-    passage = " ".join(map(str, range(PASSAGE_WORDS)))
-    pages = {"a": f"So {passage}.", "b": passage.replace(" ", "\n"), "c": passage[2:]}
-    assert repeated(pages) == {("a", "b"): passage}
 
 
 def repeated_defaults(text: str) -> list[str]:

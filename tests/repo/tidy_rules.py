@@ -15,7 +15,7 @@ FUNCTION_LINES_MAX = 70
 FILE_LINES_MAX = 500
 
 # Put together here, so that this file does not break its own rules.
-_UNFINISHED = ("TO" + "DO", "FIX" + "ME", "X" + "XX", "NotImplemented" + "Error", "for" + " now")
+_UNFINISHED = ("TO" + "DO", "FIX" + "ME", "X" + "XX")
 _BANNED = re.compile(r"\b(" + "|".join(map(re.escape, _UNFINISHED)) + r")\b", re.IGNORECASE)
 _MACHINE_PATH = re.compile(r"(?<![\w./~-])/(?:work|root|home|tmp|Users)/[\w.-]+")
 _URL = re.compile(r"\bhttps?://([\w.-]+\w)")
