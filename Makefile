@@ -7,17 +7,17 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 UV := VIRTUAL_ENV=$(VENV) $(BIN)/uv --quiet pip
 STAMP := $(VENV)/.installed
 
-# Some machines forbid Python to keep what it has compiled. Each of the many processes that the tests
-# start would then compile parti anew, which takes longer than the rest of its start.
+# Without cached bytecode, each of the many processes that the tests start would compile parti again,
+# which takes longer than the rest of its start.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs test verify unit quick pure process kube scenarios testbed kube-up kube-down dependencies compiled test-compiled dist bench format proto clean
+.PHONY: help setup demo docs test test-all test-deps verify unit quick pure process external kube scenarios testbed kube-up kube-down mutants dependencies compiled test-compiled dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
 
-setup: $(STAMP) ## Make the virtual environment with everything in it
+setup: $(STAMP) ## Create the virtual environment; the other targets do this themselves
 
 $(STAMP): requirements/dev.txt pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
@@ -37,27 +37,34 @@ docs: $(STAMP) ## Build the manual as a site with search, which needs no network
 	$(BIN)/mkdocs build
 	@echo "To read it: $(BIN)/python -m http.server --bind 127.0.0.1 --directory build/site"
 
-test: verify ## All checks and all tests; those of pure machines beside those that wait much
-	$(BIN)/python tools/beside.py "$(MAKE) pure" "$(MAKE) quick process kube"
+test: verify ## All checks, and the tests that need only the virtual environment
+	$(BIN)/python tools/beside.py "$(MAKE) pure" "$(MAKE) quick process"
 
-verify: $(STAMP) ## Formatting, lint, types, walls between packages, generated code and pages
+test-all: ## `make test`, then the tests with external programs and Kubernetes; installs them, as root
+	$(MAKE) test
+	$(MAKE) external kube
+
+test-deps: $(STAMP) ## Install the brokers, databases, toolchains and released versions that tests use
+	$(BIN)/python -m tests.released.programs
+	$(BIN)/python -m tests.programs
+
+verify: $(STAMP) ## Check formatting, lint, types, import contracts, generated code and pages
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
-	@$(MAKE) --jobs=2 --output-sync --no-print-directory collected types collected-pure generated programs
+	@$(MAKE) --jobs=2 --output-sync --no-print-directory collected types collected-pure generated
 
-# Collecting compiles all tests: once here, not in each worker.
+# Collecting compiles all tests once, so that each worker does not have to.
 COLLECT := $(BIN)/python -m pytest --collect-only -qqq
 SHOWN_IF_WRONG = > $(VENV)/$@ || { cat $(VENV)/$@; false; }
 
-.PHONY: collected collected-pure types generated programs
+.PHONY: collected collected-pure types generated
 collected:
 	$(COLLECT) $(PURE:%=--ignore=%) $(SHOWN_IF_WRONG)
 
 collected-pure:
 	$(COLLECT) $(PURE) $(SHOWN_IF_WRONG)
 
-# What mypy has learnt of a file does for every clone, until the file changes: 6 s instead of 34. Not
-# every user has a home to keep it in.
+# All clones share the cache of mypy, if the user has a writable home.
 MYPY_CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/parti/mypy
 types:
 	@mkdir -p $(MYPY_CACHE) 2> /dev/null || true
@@ -70,56 +77,60 @@ generated:
 	$(BIN)/python -m tools.render_manifests --check
 	@$(BIN)/python -m pytest -q tests/surface -k still_holds $(SHOWN_IF_WRONG)
 
-# Tests would make them as well, but have a time limit.
-programs:
-	$(BIN)/python -m tests.released.programs
-	$(BIN)/python -m tests.programs
+unit: quick pure process external ## All tests except those on Kubernetes
 
-unit: quick pure process ## All tests but those on Kubernetes
-
-# A worker that has nothing left takes from the others: the simulated clusters, which take longest, are
-# the last files, and would all be one worker's.
+# An idle worker takes tests from the others. Otherwise one worker would get all simulated clusters,
+# which are the slowest tests and the last files.
 SHARED := --dist worksteal
 
-# Values in, effects out, time injected: alone, as whole clusters, and with bugs that must be found.
+# State machines with injected time: alone, as whole clusters, and with mutants.
 PURE := tests/parti_raft tests/parti_shard tests/parti_kv tests/parti_operator/plan tests/conformance \
   tests/lincheck tests/parti_operator/test_loop.py tests/parti_operator/test_many_clusters.py tests/sim \
   tests/mutants
-# By name: pytest would read all other tests, too, to find that they are not marked.
+# Selected by file, because pytest would otherwise import every test to read its markers.
 PROCESS = $(shell grep -rl --include='test_*.py' 'pytest\.mark\.process' tests | sort)
 
-quick: $(STAMP) ## All tests but those below; many wait, so there is one more than processors
-	$(BIN)/python -m pytest -n 3 $(SHARED) -m "not process" --ignore=tests/kube $(PURE:%=--ignore=%)
+# With this variable, a test fails if it uses an external program without the marker.
+quick pure process: export PARTI_VENV_ONLY := 1
 
-pure: $(STAMP) ## Pure machines, simulated clusters: no real time, so other work only slows them down
-	$(BIN)/python -m pytest -n 2 $(SHARED) -m "not process and not kube" --timeout 600 $(PURE)
+quick: $(STAMP) ## Tests within one process; many wait, so there is one more worker than processors
+	$(BIN)/python -m pytest -n 3 $(SHARED) -m "not process and not external" --ignore=tests/kube $(PURE:%=--ignore=%)
 
-process: $(STAMP) ## Tests of real processes: they measure time, so nothing of equal rank beside them
-	$(BIN)/python -m pytest -n 2 -m process $(PROCESS)
+pure: $(STAMP) ## State machines and simulated clusters, in virtual time
+	$(BIN)/python -m pytest -n 2 $(SHARED) -m "not process and not kube and not external" --timeout 600 $(PURE)
 
-# Leaves watches and proxies of the nodes silent for a minute: by `make scenarios`, not before others.
+process: $(STAMP) ## Tests with real sidecar processes; they need an otherwise idle machine
+	$(BIN)/python -m pytest -n 2 -m "process and not external" $(PROCESS)
+
+external: test-deps ## Tests with brokers, PostgreSQL, a browser, other languages or released versions
+	$(BIN)/python -m pytest -n 2 $(SHARED) -m external --ignore=tests/kube
+
+# The nodes' watches and proxies stall for a minute after this test, so only `make scenarios` runs it.
 OUTAGE := tests/kube/scenarios/test_outage.py
-# Some wait minutes for the kubelets to bring other certificates into pods: by `make scenarios`, too.
+# Some tests wait minutes until kubelets update mounted certificates. `make scenarios` runs those.
 KUBE_MARKS ?= not slow_on_kube
-# Of the tool alone; all that it can do, the scenarios have it do.
+# Tests of the testbed itself. The scenarios already use all its features.
 TESTBED := tests/kube/test_testbed.py
 
-# Kubernetes' programs may keep four times the garbage: there is memory, and no processor time to waste.
+# Less frequent garbage collection in Kubernetes' programs trades memory for processor time.
 kube scenarios testbed: export GOGC := 400
-kube: $(STAMP) ## The tests that need Kubernetes: a cluster of three nodes on this machine, as root
+kube: test-deps ## Tests on a Kubernetes of three nodes, created on this machine, as root
 	$(BIN)/python -m pytest tests/kube --ignore=$(OUTAGE) -m "$(KUBE_MARKS)" --ignore=$(TESTBED)
 
-scenarios: $(STAMP) ## Only parti under load, one trouble after the other, an outage of the API server too
+scenarios: test-deps ## All fault scenarios on that Kubernetes, including the slow ones
 	$(BIN)/python -m pytest tests/kube/scenarios
 
-testbed: $(STAMP) ## The tests of that Kubernetes itself: for who changes tests/kube/testbed
+testbed: $(STAMP) ## Tests of that Kubernetes itself; run them after changing tests/kube/testbed
 	$(BIN)/python -m pytest $(TESTBED)
 
-kube-up: $(STAMP) ## A Kubernetes of three nodes on this machine, to work with by hand, as root
+kube-up: $(STAMP) ## Start a Kubernetes of three nodes for manual work, as root
 	$(BIN)/python -m tests.kube.by_hand up
 
-kube-down: ## Remove what kube-up made
+kube-down: ## Remove the cluster of kube-up
 	$(BIN)/python -m tests.kube.by_hand down
+
+mutants: test-deps ## Check that the tests detect every mutant
+	$(BIN)/python -m tests.mutants
 
 dependencies: $(STAMP) ## Try parti with the oldest and the newest packages that it allows
 	$(BIN)/python tools/dependency_range.py
@@ -129,9 +140,8 @@ compiled: $(STAMP) ## A copy of the packages in build/compiled, with the busiest
 	$(BIN)/python tools/compile_modules.py $(COMPILED)
 	$(BIN)/python -m compileall -q $(COMPILED)/parti*/
 
-# Sabotages change source files, which compiled modules do not read.
+# Mutants change source files, which compiled modules do not read.
 test-compiled: compiled ## `make unit`, with the simulator's seeds, on compiled modules
-	$(MAKE) programs
 	PYTHONPATH=$(COMPILED) \
 	  PYTEST_ADDOPTS="-p tests.compiled -o pythonpath=. --deselect tests/mutants" $(MAKE) unit
 
@@ -146,8 +156,8 @@ format: $(STAMP) ## Format and fix what can be fixed
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
-proto: $(STAMP) ## Generate the protobuf code anew
+proto: $(STAMP) ## Generate the protobuf code
 	$(BIN)/python tools/generate_protos.py
 
-clean: ## Remove what the targets above made
+clean: ## Remove everything that the targets above created
 	rm -rf $(VENV) build dist .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache bench-results chaos-results

@@ -15,8 +15,19 @@ settings.register_profile("explore", suppress_health_check=[HealthCheck.too_slow
 settings.register_profile("parti", settings.get_profile("explore"), derandomize=True, database=None)
 settings.load_profile("parti")
 
+EXTERNAL_NAMES = {"browser", "collector", "postgres", "pyright"}
 CLOSED_WITHIN_S = 20.0
 LATE_S = 2.0  # behind its deadline, a message must have its answer from the sidecar
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Mark as external the tests that name an external program as a fixture or a parameter."""
+    for item in items:
+        parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+        names = {*item.fixturenames, *(value for value in parameters if isinstance(value, str))}
+        if names & EXTERNAL_NAMES:
+            item.add_marker(pytest.mark.external)
 
 
 def pytest_collection_finish() -> None:

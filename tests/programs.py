@@ -2,8 +2,8 @@
 
     subprocess.Popen([program("redis-server"), "--port", port])
 
-`make verify` installs what is missing, for tests have a time limit. Where a program cannot be had
-its tests are skipped and say why; `PARTI_PROGRAMS_REQUIRED=1` makes that a failure.
+`make test-deps` installs the missing ones, outside the tests' time limits. If that fails,
+a program's tests are skipped and say why; `PARTI_PROGRAMS_REQUIRED=1` makes that a failure.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from tests.kube.testbed.commands import TestbedError, run, say
 from tests.kube.testbed.host import apt_get
 from tests.kube.testbed.layout import cache_folder
 from tests.support import go_client, http_programs
-from tests.support.optional import cannot
+from tests.support.optional import cannot, require_external
 
 REQUIRED: Final = "PARTI_PROGRAMS_REQUIRED"
 BUILD_S: Final = 1_200.0
@@ -145,6 +145,7 @@ BENCH_ONLY: Final = {
 @cache
 def program(name: str) -> Path:
     """Where a program is; the test is skipped where it cannot be had."""
+    require_external(name)
     try:
         return (PROGRAMS | BENCH_ONLY)[name].get(name)
     except (TestbedError, OSError) as error:

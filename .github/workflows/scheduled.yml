@@ -28,11 +28,31 @@ jobs:
           go-version: stable
           cache-dependency-path: tests/**/go.sum
       - name: Install the servers that need root
-        run: sudo apt-get update && sudo apt-get install --yes postgresql redis-server socat
+        run: sudo apt-get update && sudo apt-get install --yes postgresql pgbouncer redis-server socat
       - run: make test-compiled
         env:
           PARTI_PROGRAMS_REQUIRED: "1"
           PARTI_RELEASED_REQUIRED: "1"
+
+  mutants:
+    if: github.event_name == 'workflow_dispatch' || github.event.schedule == '47 4 * * 1'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache-dependency-path: tests/**/go.sum
+      - name: Install the servers that need root
+        run: sudo apt-get update && sudo apt-get install --yes postgresql pgbouncer redis-server socat
+      - run: make mutants
 
   dependencies:
     if: github.event_name == 'workflow_dispatch' || github.event.schedule == '47 4 * * 1'

@@ -37,6 +37,7 @@ def start(stack: ExitStack, *arguments: str, **options: Any) -> None:
 
 
 @pytest.mark.process
+@pytest.mark.external
 async def test_the_cart_answers_http_and_saves_in_postgresql() -> None:
     async with FakeSidecar() as sidecar, aiohttp.ClientSession() as http:
         with running_postgres() as postgres, ExitStack() as stack:

@@ -32,6 +32,7 @@ def test_a_first_session_prints_what_it_shows(page: str, tmp_path: Path) -> None
 
 @pytest.mark.process
 @pytest.mark.timeout(300)
+@pytest.mark.external
 def test_the_commands_of_the_store(tmp_path: Path) -> None:
     program("curl")
     with DevCluster(tmp_path / ".parti" / "dev"):
@@ -46,6 +47,7 @@ def test_wrong_settings_are_named_as_shown(tmp_path: Path) -> None:
     assert not difference(pasted, type_in(tmp_path, pasted.command, exit_code=2))
 
 
+@pytest.mark.external
 def test_the_runbook_reads_the_expiry_of_a_certificate(tmp_path: Path) -> None:
     [pipeline] = blocks(DOCS / "runbooks.md", "sh")
     fetch, _, decode = pipeline.partition("|")

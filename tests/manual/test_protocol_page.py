@@ -63,6 +63,7 @@ def test_a_missing_detail_never_reads_as_not_executed() -> None:
 
 
 @pytest.mark.process
+@pytest.mark.external
 def test_the_client_in_go_gets_replies_from_a_real_sidecar(tmp_path: Path) -> None:
     with echoing(tmp_path, 1) as address:
         sent = send(address, "-for=100ms", "-callers=64")

@@ -44,6 +44,7 @@ async def page(site: Path) -> AsyncIterator[Page]:
         await browser.close()
 
 
+@pytest.mark.external
 async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
     requests: list[str] = []
     errors: list[str] = []

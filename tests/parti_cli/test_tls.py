@@ -93,6 +93,7 @@ def test_without_openssl_it_says_what_to_install(
         make_certificate(tmp_path / "tls")
 
 
+@pytest.mark.external
 def test_the_lines_of_the_page_make_certificates(tmp_path: Path) -> None:
     page = (Path(__file__).parents[2] / "docs" / "security.md").read_text()
     lines = page.partition("```bash\n")[2].partition("```")[0]

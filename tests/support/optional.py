@@ -9,10 +9,16 @@ from typing import NoReturn
 import pytest
 
 
+def require_external(what: str) -> None:
+    """Fail a test that uses `what` under `make test`, which must run with Python alone."""
+    if os.environ.get("PARTI_VENV_ONLY") == "1":
+        pytest.fail(f"this test uses {what}: mark it with pytest.mark.external", pytrace=False)
+
+
 def cannot(
     reason: str, *, demanded_by: str, environment: Mapping[str, str] = os.environ
 ) -> NoReturn:
-    """Skip, with one line that says why; fail where a variable is 1, as CI sets it."""
+    """Skip the test with `reason`, or fail it if the variable `demanded_by` is 1, as in CI."""
     if environment.get(demanded_by) == "1":
         pytest.fail(f"{demanded_by}=1, and {reason}", pytrace=False)
     pytest.skip(reason)

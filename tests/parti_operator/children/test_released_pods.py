@@ -88,5 +88,6 @@ def test_what_people_ask_for_is_known_again_by_every_later_release(sample: str) 
     assert asked_hash(cluster) == ASKED[sample]
 
 
+@pytest.mark.external
 def test_the_file_is_what_the_released_operator_makes() -> None:
     assert released_pods.made_by_released() == RELEASED

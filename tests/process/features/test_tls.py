@@ -98,6 +98,7 @@ def with_mode(mode: str) -> Callable[[Path], object]:
     return lambda files: (files / "mode").write_text(mode)
 
 
+@pytest.mark.external
 async def test_a_released_cluster_gets_certificates_and_gives_them_up_under_load(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -84,6 +84,7 @@ async def replace_pod(world: World, name: str) -> None:
     await asyncio.to_thread(world.cluster.restart, name)
 
 
+@pytest.mark.external
 async def test_numbered_messages_through_rolling_update_drain_and_kill(tmp_path: Path) -> None:
     ledger = tmp_path / "ledger"
     server = [program("http-ledger"), ledger]
@@ -107,6 +108,7 @@ async def test_numbered_messages_through_rolling_update_drain_and_kill(tmp_path:
     print(f"{len(traffic.answers)} messages, {len(traffic.failed)} unknown at the kill")  # noqa: T201
 
 
+@pytest.mark.external
 async def test_a_server_killed_in_a_request_and_back_in_time_keeps_its_partitions(
     tmp_path: Path,
 ) -> None:
@@ -131,6 +133,7 @@ async def test_a_server_killed_in_a_request_and_back_in_time_keeps_its_partition
         assert await world.owned("m2", "m1") == owned
 
 
+@pytest.mark.external
 async def test_the_partitions_of_a_frozen_server_move(tmp_path: Path) -> None:
     server = [program("http-ledger"), tmp_path / "ledger"]
     quick = ("--worker-timeout-ms", "1s", "--worker-grace-ms", "200")
@@ -141,6 +144,7 @@ async def test_the_partitions_of_a_frozen_server_move(tmp_path: Path) -> None:
         await world.wait_spread(1, PARTITIONS)
 
 
+@pytest.mark.external
 async def test_probes_are_answered_while_512_messages_wait(tmp_path: Path) -> None:
     server = [program("http-ledger"), tmp_path / "ledger"]
 
@@ -166,6 +170,7 @@ async def test_probes_are_answered_while_512_messages_wait(tmp_path: Path) -> No
             assert {each.readline() for each in answers} == {b"HTTP/1.1 200 OK\r\n"}
 
 
+@pytest.mark.external
 async def test_the_sdk_sends_to_a_server_but_cannot_replace_it(tmp_path: Path) -> None:
     async with serving(tmp_path, 1, [program("hello-go")]) as world:
         async with parti.Client(world.cluster.addresses("m1").app) as client:

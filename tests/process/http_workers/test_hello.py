@@ -15,7 +15,7 @@ from tests.process.http_workers.servers import send, serving
 from tests.programs import program
 from tests.support.http_programs import ROOT
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.external, pytest.mark.process]
 
 EXAMPLES = ROOT / "examples/http"
 SOURCES = {

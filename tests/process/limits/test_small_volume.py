@@ -29,6 +29,7 @@ def _may_mount() -> bool:
 
 
 pytestmark = [
+    pytest.mark.external,
     pytest.mark.process,
     pytest.mark.timeout(180),
     pytest.mark.skipif(not _may_mount(), reason="needs the right to mount a file system"),

@@ -12,7 +12,7 @@ import parti
 from parti_cli.dev.cluster import DevCluster
 from tests.released.programs import TODAY
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
+pytestmark = [pytest.mark.external, pytest.mark.process, pytest.mark.timeout(60)]
 
 OTHER_CLOCK = ("unshare", "--time", "--kill-child", "--boottime")
 

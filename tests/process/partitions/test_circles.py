@@ -14,7 +14,9 @@ from tests.released.programs import TODAY, released
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
-@pytest.mark.parametrize("released_sidecars", [False, True])
+@pytest.mark.parametrize(
+    "released_sidecars", [False, pytest.param(True, marks=pytest.mark.external)]
+)
 async def test_a_circle_of_members_fails_at_once(
     tmp_path: Path, *, released_sidecars: bool
 ) -> None:

@@ -41,6 +41,7 @@ async def refusal(world: World, *words: str) -> str:
     return " ".join(answer.stderr.split())
 
 
+@pytest.mark.external
 async def test_released_workers_stop_a_split_until_it_is_forced(tmp_path: Path) -> None:
     old, flags = released(), [f"--lease-ttl-ms={LONG_LEASE_MS}", "--partitions=64"]
     async with running_world(tmp_path, 2, arguments=flags, sdk=old) as world:

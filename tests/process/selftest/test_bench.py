@@ -49,6 +49,7 @@ def test_a_short_round_has_all_its_figures(tmp_path: Path) -> None:
         assert name in printed, "the table lacks it"
 
 
+@pytest.mark.external
 def test_nats_and_growth_are_measured(tmp_path: Path) -> None:
     program("nats-server")
     program("nats_go")

@@ -30,7 +30,7 @@ from tests.manual.pages import ROOT, blocks
 from tests.process.watching.collector import Collector, running_collector
 from tests.process.world import WAIT_S, eventually
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.external, pytest.mark.process]
 
 SENDER = "b2" * 8
 STAGES = [("parti.send", "m1"), ("parti.receive", "m2"), ("parti.deliver", "m2")]
