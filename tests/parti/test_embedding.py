@@ -204,6 +204,22 @@ async def test_plain_handlers_run_where_gevent_has_spared_the_threads(tmp_path: 
     assert printed.splitlines() == ["0 1", "plain", "plain", "plain", "0 1"]
 
 
+GEVENT_WITHOUT_A_NAME = """
+from gevent import monkey; monkey.patch_all()
+import parti
+from grpc._cython import cygrpc
+del cygrpc.threading
+try:
+    parti.SyncClient().__enter__()
+except RuntimeError as error:
+    print(error)
+"""
+
+
+async def test_gevent_support_names_a_missing_attribute_of_grpc(address: str) -> None:
+    assert "grpcio has no attribute 'threading'" in await run(GEVENT_WITHOUT_A_NAME, address)
+
+
 EVENTLET = """
 import sys, types, parti
 sys.modules["eventlet.patcher"] = types.SimpleNamespace(is_monkey_patched=lambda name: True)

@@ -19,7 +19,7 @@ from parti._items.each import Each, register
 from parti._items.runs import ItemFunction
 from parti._runtime.loop import run_with_best_loop, running_loop
 from parti._runtime.signals import on_stop_signals
-from parti._runtime.threads import gevent_monkey, thread_pool
+from parti._runtime.threads import thread_pool, threads_are_greenlets
 from parti._serving import partition_tasks
 from parti._serving.assignment_state import SERVING, Concurrency
 from parti._serving.assignments import Ownership
@@ -377,7 +377,7 @@ def check_place() -> None:
 
 def check_threads() -> None:
     """Raise RuntimeError where plain handlers would get no threads."""
-    if gevent_monkey() is not None:
+    if threads_are_greenlets():
         raise RuntimeError(
             "gevent has replaced the threads that handlers need: run the worker in a process of "
             "its own, without gevent.monkey"

@@ -11,11 +11,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import random
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
 
 from parti_common.logs import event
+from parti_common.net.backoff import Backoff, Schedule
 from parti_common.net.credentials import Credentials
 from parti_common.streams.errors import BadFrameError
 from parti_common.streams.frame_stream import FrameStream
@@ -66,24 +66,11 @@ class LinkStats:
     snapshots_failed: int = 0
 
 
-class Backoff:
-    """How long to wait before the next attempt."""
-
-    def __init__(self) -> None:
-        self._failures = 0
-
-    def reset(self) -> None:
-        """Start over: the link was steady."""
-        self._failures = 0
-
-    def next_ms(self, *, refused: bool) -> float:
-        """Wait twice as long as before, up to a limit."""
-        first, last = (
-            (REFUSED_FIRST_MS, REFUSED_LAST_MS) if refused else (RETRY_FIRST_MS, RETRY_LAST_MS)
-        )
-        wait_ms: int = min(first << min(self._failures, 16), last)
-        self._failures += 1
-        return wait_ms * random.uniform(0.8, 1.2)  # noqa: S311  # no secret
+def retry_schedule(*, refused: bool) -> Schedule:
+    """Return the pauses between attempts; they are longer after the peer refused the handshake."""
+    if refused:
+        return Schedule(REFUSED_FIRST_MS, REFUSED_LAST_MS, (0.8, 1.2))
+    return Schedule(RETRY_FIRST_MS, RETRY_LAST_MS, (0.8, 1.2))
 
 
 class MemberLink(ABC):
@@ -192,7 +179,7 @@ class MemberLink(ABC):
                 self.host.membership.left_behind(f"{self.member:016x}")
             if (loop.time() - started) * 1000 > STEADY_AFTER_MS + HANDSHAKE_MS:
                 self._backoff.reset()
-            await self._pause(self._backoff.next_ms(refused=refused) / 1000)
+            await self._pause(self._backoff.next_s(retry_schedule(refused=refused)))
 
     async def _renew(self, stream: FrameStream, after_s: float) -> None:
         """End a stream between two messages.

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import Future
 from contextlib import asynccontextmanager
-from types import SimpleNamespace
 
 import pytest
 
@@ -52,26 +50,9 @@ async def direct(client: Client, message: Message) -> None:
     await client.send(partition=message.partition)
 
 
-async def gathered(client: Client, message: Message) -> None:
-    await asyncio.gather(*(client.send(partition=each) for each in (1, message.partition)))
-
-
-async def grouped(client: Client, message: Message) -> None:
-    async with asyncio.TaskGroup() as group:
-        group.create_task(gathered(client, message))
-
-
-async def timed(client: Client, message: Message) -> None:
-    await asyncio.wait_for(client.send(partition=message.partition), 20)
-
-
-async def waited(client: Client, message: Message) -> None:
-    (done,), _ = await asyncio.wait({asyncio.create_task(direct(client, message))})
-    done.result()
-
-
-async def shielded(client: Client, message: Message) -> None:
-    await asyncio.shield(direct(client, message))
+async def bounded(client: Client, message: Message) -> None:
+    async with asyncio.timeout(20):
+        await direct(client, message)
 
 
 async def many(client: Client, message: Message) -> None:
@@ -82,7 +63,7 @@ async def many(client: Client, message: Message) -> None:
         raise outcome
 
 
-@pytest.mark.parametrize("way", [direct, gathered, grouped, timed, waited, shielded, many])
+@pytest.mark.parametrize("way", [direct, bounded, many])
 @pytest.mark.parametrize("said_by", ["sidecar", "worker"])
 async def test_a_message_that_would_wait_for_itself_fails_at_once(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch, way: Handle, said_by: str
@@ -93,8 +74,16 @@ async def test_a_message_that_would_wait_for_itself_fails_at_once(
     async with serving(sidecar, way) as client:
         with pytest.raises(PartiError) as caught:
             await client.send(partition=0, payload="go", timeout=AT_ONCE_S)
-    said = str(caught.value)
-    assert "would wait for itself" in said or "sub-exception" in said
+    assert "would wait for itself" in str(caught.value)
+
+
+async def test_a_self_send_from_an_awaited_child_task_times_out(sidecar: FakeSidecar) -> None:
+    async def handle(client: Client, message: Message) -> None:
+        await asyncio.gather(client.send(partition=message.partition, timeout=0.1))
+
+    async with serving(sidecar, handle) as client:
+        with pytest.raises(HandlerFailed, match="DEADLINE_EXCEEDED"):
+            await client.send(partition=0, payload="go")
 
 
 async def test_the_refusal_says_that_it_did_not_run_and_what_to_do(sidecar: FakeSidecar) -> None:
@@ -211,20 +200,6 @@ async def test_the_application_sees_only_its_own_headers(sidecar: FakeSidecar) -
     assert seen == [{}, {"a": "b"}]
 
 
-async def test_a_thread_that_the_handler_awaits_is_told(
-    sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("parti._runtime.threads.TURN_S_MAX", 30, raising=False)
-    with SyncClient(sidecar.address) as inner:
-
-        async def handle(_client: Client, message: Message) -> None:
-            await asyncio.to_thread(inner.send, partition=message.partition, timeout=10)
-
-        async with serving(sidecar, handle) as client:
-            with pytest.raises(HandlerFailed, match="would wait for itself"):
-                await client.send(partition=0, payload="go")
-
-
 async def test_a_thread_that_nobody_awaits_may_send(
     sidecar: FakeSidecar, eventually: Eventually
 ) -> None:
@@ -251,29 +226,6 @@ async def test_an_async_handler_with_a_blocking_client_is_told(sidecar: FakeSide
 
     with SyncClient(sidecar.address) as inner, pytest.raises(HandlerFailed, match="for itself"):
         await asyncio.to_thread(asyncio.run, program(inner))
-
-
-async def test_a_plain_handler_that_waits_for_the_loop_s_send_is_told(
-    sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The loop begins the send while the thread is still handing it over."""
-    loop, looked = asyncio.get_running_loop(), threading.Event()
-    clock = SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: looked.set())
-    monkeypatch.setattr("parti._context.thread_calls.time", clock)
-    wake = loop.call_soon_threadsafe
-
-    def wake_slowly(*arguments: object, **options: object) -> None:
-        wake(*arguments, **options)
-        looked.wait(AT_ONCE_S)
-
-    def handle(message: Message) -> None:
-        if message.payload:
-            monkeypatch.setattr(loop, "call_soon_threadsafe", wake_slowly)
-            asyncio.run_coroutine_threadsafe(client.send(partition=0), loop).result(20)
-
-    async with Client(sidecar.address) as client, Worker(handle, sidecar.address):
-        with pytest.raises(HandlerFailed, match="for itself"):
-            await client.send(partition=0, payload="go")
 
 
 async def test_background_sends_of_a_plain_handler_run_in_order(sidecar: FakeSidecar) -> None:

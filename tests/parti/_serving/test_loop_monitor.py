@@ -39,7 +39,7 @@ async def test_a_handler_that_blocks_the_loop_is_shown(
         await eventually(lambda: "the event loop was blocked for " in afterwards())
     (during,) = shown()
     assert during.startswith("the event loop is blocked, in\n")
-    assert "time.sleep(0.6)" in during
+    assert __file__ in during
 
 
 async def test_the_watch_can_be_switched_off() -> None:

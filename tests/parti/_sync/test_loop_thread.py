@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, Iterator
 
 import pytest
 
-from parti._runtime.threads import Alarm
+from parti._runtime.threads import OneShotEvent
 from parti._sync.loop_thread import LoopThread
 
 WAIT_S = 10.0
@@ -44,7 +44,7 @@ def test_a_call_ends_when_the_handler_of_a_signal_raises(
         raise TimeLimitError
 
     with monkeypatch.context() as patches:
-        patches.setattr(Alarm, "wait", interrupted)
+        patches.setattr(OneShotEvent, "wait", interrupted)
         with pytest.raises(TimeLimitError):
             loop.call(work())
     assert ended.wait(WAIT_S)

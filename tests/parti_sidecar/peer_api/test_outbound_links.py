@@ -11,6 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from parti_common.logs import HumanFormatter
+from parti_common.net.backoff import Backoff
 from parti_common.net.credentials import Credentials
 from parti_common.net.listening_sockets import stop_listening
 from parti_proto import app_pb2, peer_pb2
@@ -19,7 +20,6 @@ from parti_shard.ids import MemberId
 from parti_shard.member.router import Router
 from parti_sidecar.peer_api import dialling, link, raft_link
 from parti_sidecar.peer_api.handshake import LocalPeer
-from parti_sidecar.peer_api.link import Backoff
 from parti_sidecar.peer_api.outbound_links import PeerLinks
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
 from tests.parti_sidecar.api_clients import Client, EchoWorker, until
@@ -172,12 +172,12 @@ async def test_a_peer_that_accepts_and_says_nothing_is_given_up(
 
 def test_the_waits_grow_up_to_their_limit() -> None:
     backoff = Backoff()
-    waits = [backoff.next_ms(refused=False) for _ in range(20)]
+    waits = [backoff.next_s(link.retry_schedule(refused=False)) * 1000 for _ in range(20)]
     assert waits[0] <= link.RETRY_FIRST_MS * 1.2
     assert link.RETRY_LAST_MS * 0.8 <= waits[-1] <= link.RETRY_LAST_MS * 1.2
     backoff.reset()
-    assert backoff.next_ms(refused=False) <= link.RETRY_FIRST_MS * 1.2
-    assert Backoff().next_ms(refused=True) >= link.REFUSED_FIRST_MS * 0.8
+    assert backoff.next_s(link.retry_schedule(refused=False)) * 1000 <= link.RETRY_FIRST_MS * 1.2
+    assert Backoff().next_s(link.retry_schedule(refused=True)) * 1000 >= link.REFUSED_FIRST_MS * 0.8
 
 
 @pytest.fixture

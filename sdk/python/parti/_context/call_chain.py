@@ -1,36 +1,38 @@
-"""The chain of a call: what a handler sends says who waits for the reply.
+"""The call chain: a header that names the partitions and keys that wait for a message's reply.
 
-`CALLER` is set while the application's functions run, and goes with their tasks. A reply that the
-handler does not await keeps nothing waiting: what is sent in the background has no chain. The same
-holds for the threads of `asyncio.to_thread`. Other threads do not inherit `CALLER`.
+The sidecar and the worker refuse a message that is addressed to a link of its own chain, because it
+would deadlock. A message has a chain only if the handler's own task or thread sends it. Any other
+task or thread may run in the background, so its messages are accepted; if the handler does wait for
+one of them, that message times out.
 """
 
 from __future__ import annotations
 
 import asyncio
-import functools
+import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, Final, Protocol
+from typing import Any, Protocol
 
 from parti._context.tracing import with_trace
 from parti._runtime.loop import running_loop
-from parti._runtime.threads import running_job
 from parti_common.formats import chains
 from parti_proto import app_pb2
 
-LOOKED_AT_MAX: Final = 1_000  # tasks and futures between a message and its handler
-
-# Gives the chain for a message that is sent now: empty when no handler awaits the reply.
+# Returns the chain for a message that is sent now: empty outside a handler's own task or thread.
 CALLER: ContextVar[Callable[[], str] | None] = ContextVar("parti-caller", default=None)
 
 
-def with_chain(headers: bytes, bytes_max: int) -> bytes:
-    """Add chain and trace to the serialized headers of a message that is sent now, if they fit."""
+def current_chain() -> str:
+    """Return the chain for a message that the running task or thread sends now."""
     caller = CALLER.get()
-    chain = caller() if caller is not None else ""
+    return "" if caller is None else caller()
+
+
+def with_chain(headers: bytes, bytes_max: int) -> bytes:
+    """Add the current chain and trace to serialized headers, as far as `bytes_max` allows."""
+    chain = current_chain()
     if chain:
         longer = headers + app_pb2.Headers(values={chains.HEADER: chain}).SerializeToString()
         headers = longer if len(longer) <= bytes_max else headers
@@ -38,15 +40,15 @@ def with_chain(headers: bytes, bytes_max: int) -> bytes:
 
 
 class Waiting(Protocol):
-    """What waits as long as one of the application's functions runs."""
+    """A lane or an assignment, which is blocked while a handler or callback runs."""
 
     def chain(self) -> str:
-        """Name it, behind all that wait for it."""
+        """Return the chain that ends with this lane or partition."""
         ...
 
 
 class Callers:
-    """The application's functions that run now, by their tasks, with what they keep waiting."""
+    """Maps each task that runs a handler or callback to the lane or assignment that it blocks."""
 
     def __init__(self) -> None:
         self.running: dict[asyncio.Task[Any], Waiting] = {}
@@ -54,7 +56,7 @@ class Callers:
 
     @contextmanager
     def calling(self, waiting: Waiting) -> Iterator[None]:
-        """The running task calls one of the application's functions."""
+        """Register the current task as blocking `waiting` for the duration of the block."""
         task = asyncio.current_task()
         assert task is not None
         self.running[task] = waiting
@@ -65,50 +67,27 @@ class Callers:
             del self.running[task]
 
     def chain(self) -> str:
-        """See `CALLER`."""
+        """Return the chain of the current task; empty unless it runs a handler or callback."""
         waiting = self.waiting()
         return "" if waiting is None else waiting.chain()
 
     def waiting(self) -> Waiting | None:
-        """Whoever waits for the running task or thread, however many tasks are between."""
-        loop = self._loop
-        first: Any = asyncio.current_task(loop) if running_loop() is loop else running_job(loop)
-        for one in behind(first):
-            if (waiting := self.running.get(one)) is not None:
-                return waiting
-        return None
+        """Return the lane or assignment that the current task blocks, if any."""
+        task = asyncio.current_task(self._loop) if running_loop() is self._loop else None
+        return None if task is None else self.running.get(task)
 
 
-def behind(first: Any) -> Iterator[Any]:
-    """A task or future, and all that hear of its end, directly or not."""
-    open_: list[Any] = [first]
-    seen: set[int] = set()
-    while open_ and len(seen) < LOOKED_AT_MAX:
-        one = open_.pop()
-        if one is not None and id(one) not in seen:
-            seen.add(id(one))
-            yield one
-            open_.extend(_woken_by(one))
+class ThreadCaller:
+    """Holds the chain of a plain function. Create it in the thread that runs the function."""
 
+    def __init__(self, chain: str) -> None:
+        self._chain = chain
+        self._thread = threading.get_ident()
 
-def _woken_by(future: Any) -> Iterator[Any]:
-    """The tasks and futures that hear of its end: asyncio has no public way to ask."""
-    callbacks = [pair[0] for pair in getattr(future, "_callbacks", None) or ()]
-    callbacks.extend(getattr(future, "_done_callbacks", ()))  # of a thread's future
-    for callback in callbacks:
-        for found in _bound_to(callback):
-            if asyncio.isfuture(found) or isinstance(found, Future):
-                yield found
-            else:  # a TaskGroup
-                yield getattr(found, "_parent_task", None)
+    def chain(self) -> str:
+        """Return the chain in the function's own thread, and "" in any other."""
+        return self._chain if self._thread == threading.get_ident() else ""
 
-
-def _bound_to(callback: Any) -> Iterator[Any]:
-    yield getattr(callback, "__self__", None)
-    if isinstance(callback, functools.partial):
-        yield from callback.args
-    for cell in getattr(callback, "__closure__", None) or ():
-        try:
-            yield cell.cell_contents
-        except ValueError:  # not bound yet
-            continue
+    def end(self) -> None:
+        """Clear the chain: the function has returned, but copies of its context may live on."""
+        self._chain = ""

@@ -13,8 +13,7 @@ from datetime import timedelta
 from typing import Any, TypeVar, cast
 
 from parti._arguments import seconds
-from parti._context.call_chain import CALLER
-from parti._context.thread_calls import PlainCall
+from parti._context.call_chain import CALLER, ThreadCaller, current_chain
 from parti._values import Message
 
 HandlerResult = bytes | str | None
@@ -132,9 +131,7 @@ async def _in_thread(threads: Executor, function: Callable[[], T], *, cancellabl
     Unless it is `cancellable`, its outcome counts all the same, once it has begun: what a
     callback took has to be given back.
     """
-    caller = CALLER.get()
-    chain = caller() if caller is not None else ""
-    job = threads.submit(contextvars.copy_context().run, _call, function, chain)
+    job = threads.submit(contextvars.copy_context().run, _call, function, current_chain())
     running = asyncio.wrap_future(job)
     try:
         return await asyncio.shield(running)
@@ -152,11 +149,11 @@ async def _in_thread(threads: Executor, function: Callable[[], T], *, cancellabl
 
 def _call(function: Callable[[], T], chain: str) -> T:
     """Call a plain function; a future takes no StopIteration, so it fails as in a coroutine."""
-    call = PlainCall(chain)
-    CALLER.set(call)
+    caller = ThreadCaller(chain)
+    CALLER.set(caller.chain)
     try:
         return function()
     except StopIteration as error:
         raise RuntimeError("the function raised StopIteration") from error
     finally:
-        call.chain = ""  # tasks that it has started live on
+        caller.end()

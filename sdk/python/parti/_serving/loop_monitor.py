@@ -10,12 +10,14 @@ afterwards how long it was.
 from __future__ import annotations
 
 import asyncio
+import faulthandler
 import logging
-import sys
+import os
+import re
+import tempfile
 import threading
 import time
-import traceback
-from typing import Final
+from typing import IO, Final
 
 from parti._limits import WAIT_MS_MAX
 
@@ -95,6 +97,21 @@ class LoopWatch:
 
 
 def stack_of(thread: int) -> str:
-    """Return where a thread is, the innermost call last."""
-    frame = sys._current_frames().get(thread)  # noqa: SLF001 - made for this
-    return "".join(traceback.format_stack(frame)[-FRAMES_SHOWN:]).rstrip() if frame else "?"
+    """Return a thread's innermost calls from the interpreter's traceback dump, or "?"."""
+    try:
+        with _scratch_file() as dump:
+            faulthandler.dump_traceback(dump, all_threads=True)
+            dump.seek(0)
+            sections = dump.read().decode(errors="replace").replace("\r", "").split("\n\n")
+    except OSError:
+        return "?"
+    heading = re.compile(rf"Thread 0x0*{thread:x}\b")
+    stack = next((each for each in sections if heading.match(each)), "?")
+    return "\n".join(stack.splitlines()[: 1 + FRAMES_SHOWN])
+
+
+def _scratch_file() -> IO[bytes]:
+    """Open an anonymous file; in memory where possible, as containers are often read-only."""
+    if hasattr(os, "memfd_create"):
+        return os.fdopen(os.memfd_create("parti-stack"), "w+b")
+    return tempfile.TemporaryFile()

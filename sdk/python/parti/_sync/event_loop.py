@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import _socket
 import asyncio
-import selectors
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeVar
 
 from parti._runtime.loop import loop_factory
-from parti._runtime.threads import gevent_at_all
+from parti._runtime.threads import gevent_is_active
 
 T = TypeVar("T")
 
@@ -20,8 +18,10 @@ def new_loop() -> asyncio.AbstractEventLoop:
     factory = loop_factory()
     if factory is not asyncio.new_event_loop:  # uvloop has threads and sockets of its own
         return factory()
-    if (monkey := gevent_at_all()) is not None:
-        return _LoopBesideGevent(monkey.get_original("select", "poll"))
+    if gevent_is_active():
+        from parti._runtime.gevent_support import NativeEventLoop  # noqa: PLC0415 - needs gevent
+
+        return NativeEventLoop()
     loop = factory()
     loop.set_default_executor(_Lookups(thread_name_prefix="parti-lookup"))
     return loop
@@ -37,23 +37,3 @@ class _Lookups(ThreadPoolExecutor):
             done: Future[T] = Future()
             done.set_result(fn(*args, **kwargs))
             return done
-
-
-class _LoopBesideGevent(asyncio.SelectorEventLoop):
-    """Waits in the kernel: gevent's selector and pools need a hub, and none runs in its thread."""
-
-    def __init__(self, poll: Callable[[], object]) -> None:
-        native = type("Selector", (selectors.PollSelector,), {"_selector_cls": poll})
-        super().__init__(native())
-
-    async def getaddrinfo(
-        self,
-        host: Any,
-        port: Any,
-        *,
-        family: int = 0,
-        type: int = 0,  # noqa: A002 - asyncio's name for it
-        **more: int,
-    ) -> Any:
-        """Resolve it here. The only name is the sidecar's, without which nothing can be sent."""
-        return _socket.getaddrinfo(host, port, family, type, **more)

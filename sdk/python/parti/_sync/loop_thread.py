@@ -9,10 +9,10 @@ import threading
 from collections.abc import AsyncGenerator, Coroutine, Iterator
 from typing import Any, Generic, TypeVar
 
-from parti._context.call_chain import CALLER
+from parti._context.call_chain import CALLER, current_chain
 from parti._runtime.forks import FORKED
 from parti._runtime.loop import running_loop
-from parti._runtime.threads import make_alarm, start_thread
+from parti._runtime.threads import make_one_shot_event, start_thread
 from parti._sync.event_loop import new_loop
 
 T = TypeVar("T")
@@ -28,14 +28,14 @@ class Job(Generic[T]):
     ) -> None:
         self._loop = loop
         self._work = work
-        self._alarm = make_alarm()
+        self._done = make_one_shot_event()
         self._task: asyncio.Task[T] | None = None
         loop.call_soon_threadsafe(self._begin, chain)
 
     def wait(self) -> T:
         """Give what comes of it. Left early, by the handler of a signal say, it is cancelled."""
         try:
-            self._alarm.wait()
+            self._done.wait()
         except BaseException:
             with contextlib.suppress(RuntimeError):  # the loop is closed: all has ended
                 self._loop.call_soon_threadsafe(self._cancel)
@@ -55,7 +55,7 @@ class Job(Generic[T]):
     def _ended(self, task: asyncio.Task[T]) -> None:
         if not task.cancelled():
             task.exception()  # seen: nobody may wait for it any more
-        self._alarm.ring()
+        self._done.set()
 
 
 class LoopThread:
@@ -90,8 +90,7 @@ class LoopThread:
         if self.is_caller:
             work.close()
             raise RuntimeError("a SyncClient cannot be called from its own background thread")
-        caller = CALLER.get()  # only this thread can tell who waits for it
-        chain = "" if caller is None else caller()
+        chain = current_chain()  # must be read in the calling thread
         with self._entering:
             if self._stopped:
                 work.close()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import random
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -25,6 +24,8 @@ from parti._errors import (
 from parti._runtime import forks as _forks
 from parti._runtime.threads import native_threads_for_grpc
 from parti_common.net.addresses import THIS_MACHINE, BadAddressError, read_address
+from parti_common.net.backoff import LOCAL_RETRY
+from parti_common.net.backoff import Backoff as Backoff  # noqa: PLC0414 - re-exported
 from parti_common.net.error_details import error_detail
 from parti_proto import app_pb2
 
@@ -39,9 +40,9 @@ CHANNEL_OPTIONS: Final[tuple[tuple[str, int], ...]] = (
     ("grpc.keepalive_timeout_ms", 3_000),
     ("grpc.http2.ping_timeout_ms", 3_000),
     ("grpc.http2.max_pings_without_data", 0),
-    ("grpc.initial_reconnect_backoff_ms", limits.BACKOFF_MS),
+    ("grpc.initial_reconnect_backoff_ms", LOCAL_RETRY.first_ms),
     ("grpc.min_reconnect_backoff_ms", 500),
-    ("grpc.max_reconnect_backoff_ms", limits.BACKOFF_MS_MAX),
+    ("grpc.max_reconnect_backoff_ms", LOCAL_RETRY.longest_ms),
     ("grpc.enable_http_proxy", 0),
     ("grpc.use_local_subchannel_pool", 1),
 )
@@ -178,19 +179,3 @@ def lasting(error: PartiError) -> bool:
     """Tell whether trying again cannot help: the sidecar refuses us for what we are."""
     passing = error.reason.passing or error.reason is Reason.DEADLINE_EXCEEDED
     return error.executed is Executed.NO and not passing
-
-
-class Backoff:
-    """Jittered pauses between attempts: doubled at each failure, reset by a success."""
-
-    def __init__(self) -> None:
-        self.failures = 0
-
-    def reset(self) -> None:
-        self.failures = 0
-
-    def next_s(self) -> float:
-        """Return the next pause in seconds, between a half and the whole of its step."""
-        step_ms = min(limits.BACKOFF_MS_MAX, limits.BACKOFF_MS << min(self.failures, 16))
-        self.failures += 1
-        return step_ms * random.uniform(0.5, 1.0) / 1000  # noqa: S311 - jitter, not a secret
