@@ -1,9 +1,9 @@
-"""Runs a command beside another one that must not notice.
+"""Runs two commands at once, one of them at the lowest priority.
 
-`python tools/beside.py BACKGROUND FOREGROUND`, each a command line. The background runs in a
-session of its own that is last in line for the processors, and what it prints is shown when the
-foreground has ended. Both run to their ends, and both must succeed: the exit code is the
-foreground's, or the background's if that was 0. Whatever stops this program stops both.
+`python tools/beside.py BACKGROUND FOREGROUND`, each a command line. The background command runs in
+its own session, and its output is shown after the foreground command has exited. Both run to
+completion. The exit code is the foreground's, or the background's if that was 0. A signal that
+stops this program stops both.
 """
 
 from __future__ import annotations
@@ -20,36 +20,38 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
-LAST_IN_LINE = 19
+LOWEST_PRIORITY = 19
 END_S = 5.0
 POLL_S = 0.1
 
 
 def main(background: str, foreground: str) -> int:
-    """Run both; the foreground's output comes first."""
-    stops: list[int] = []  # noted only: an exception could come between a start and its handle
+    """Run both commands and return the exit code. The foreground's output comes first."""
+    # Signals are only recorded: an exception between starting a process and storing its handle
+    # would leak the process.
+    stops: list[int] = []
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda number, _: stops.append(number))
-    with tempfile.TemporaryFile() as said, _started(background, said) as behind:
+    with tempfile.TemporaryFile() as output, _started(background, output) as behind:
         first = _run(foreground, stops)
         _wait(behind, stops)
         if stops:
             return 128 + stops[0]
-        said.seek(0)
+        output.seek(0)
         print(f"\n{'=' * 20} beside it: {background}", flush=True)
-        sys.stdout.buffer.write(said.read())
+        sys.stdout.buffer.write(output.read())
     second = behind.returncode
     print(f"beside: `{foreground}` ended with {first}, `{background}` with {second}", flush=True)
     return first or second
 
 
 @contextmanager
-def _started(command: str, said: IO[bytes]) -> Iterator[subprocess.Popen[bytes]]:
-    """The background, which ends with the block at the latest."""
+def _started(command: str, output: IO[bytes]) -> Iterator[subprocess.Popen[bytes]]:
+    """Start the background command, and stop it at the end of the block."""
     process = subprocess.Popen(
         shlex.split(command),
         stdin=subprocess.DEVNULL,
-        stdout=said,
+        stdout=output,
         stderr=subprocess.STDOUT,
         start_new_session=True,
     )
@@ -61,18 +63,18 @@ def _started(command: str, said: IO[bytes]) -> Iterator[subprocess.Popen[bytes]]
 
 
 def _yield_to_others(leader: int) -> None:
-    """Put a session behind all others.
+    """Give a session the lowest CPU priority.
 
-    With autogroups, Linux shares the processors among sessions, whatever niceness their processes
-    have: that counts only inside one. So the session needs it, too.
+    With autogroups, Linux divides CPU time among sessions, and a process's niceness counts only
+    within its session. So the autogroup needs the niceness too.
     """
-    os.setpriority(os.PRIO_PGRP, leader, LAST_IN_LINE)
-    with suppress(OSError):  # a kernel without them
-        Path(f"/proc/{leader}/autogroup").write_text(str(LAST_IN_LINE), encoding="ascii")
+    os.setpriority(os.PRIO_PGRP, leader, LOWEST_PRIORITY)
+    with suppress(OSError):  # the kernel has no autogroups
+        Path(f"/proc/{leader}/autogroup").write_text(str(LOWEST_PRIORITY), encoding="ascii")
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
-    """Nothing of its session outlives it: whoever does not end when asked to is killed."""
+    """Terminate all processes of the session, and kill those that remain after `END_S`."""
     with suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGTERM)
         with suppress(subprocess.TimeoutExpired):
@@ -85,12 +87,12 @@ def _run(command: str, stops: Sequence[int]) -> int:
     with subprocess.Popen(shlex.split(command)) as process:
         _wait(process, stops)
         if stops and stops[0] != signal.SIGINT:
-            process.terminate()  # of an interrupt the terminal has told it, too
+            process.terminate()  # the terminal has already sent it SIGINT
         return process.wait()  # it may have to clean up
 
 
 def _wait(process: subprocess.Popen[bytes], stops: Sequence[int]) -> None:
-    """Until it has ended, or this program is to stop."""
+    """Wait until the process has exited or this program has received a signal."""
     while process.poll() is None and not stops:
         time.sleep(POLL_S)
 

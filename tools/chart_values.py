@@ -21,22 +21,22 @@ _COMMENT = re.compile(r"\s*# -- (.+)")
 
 @dataclass(frozen=True, slots=True)
 class Value:
-    """One value that people may set."""
+    """One configurable value of the chart."""
 
-    path: str  # image.tag
+    path: str  # such as image.tag
     default: Any
-    about: str  # empty: nobody has described it
+    about: str  # empty if the value has no comment
 
 
 def described(text: str) -> list[Value]:
-    """All values of a `values.yaml`, in its order."""
+    """Return all values of a `values.yaml`, in its order."""
     root = yaml.compose(text, Loader=yaml.SafeLoader)
     assert isinstance(root, yaml.MappingNode)
     return list(_below("", root, yaml.safe_load(text), text.splitlines()))
 
 
 def with_table(readme: str, values: list[Value]) -> str:
-    """A README whose table of values is made anew."""
+    """Return the README with its table of values regenerated."""
     before, _, rest = readme.partition(BEGIN)
     _, _, after = rest.partition(END)
     rows = "".join(

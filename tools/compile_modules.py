@@ -22,12 +22,12 @@ WORK = ".mypyc"  # within the folder: C code, object files and finished librarie
 
 
 def settings() -> dict[str, Any]:
-    """The `tool` table of pyproject.toml."""
+    """Return the `tool` table of pyproject.toml."""
     return dict(tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"])
 
 
 def libraries() -> dict[str, list[str]]:
-    """The modules of each shared library, by the package that it is named after."""
+    """Return the modules of each shared library, keyed by the library's name."""
     return dict(settings()["parti"]["compiled"])
 
 
@@ -42,7 +42,7 @@ def copy_packages(folder: Path) -> None:
 
 
 def build_library(folder: Path, package: str) -> None:
-    """Compile one library into the folder. mypyc ends the process if it cannot."""
+    """Compile one library into the folder. mypyc exits the process on failure."""
     from mypyc.build import mypycify  # noqa: PLC0415 - a plain build has neither
     from setuptools import setup  # noqa: PLC0415
 
@@ -50,13 +50,13 @@ def build_library(folder: Path, package: str) -> None:
     # `make verify` checks the types of the rest, with all the packages that it imports.
     options = ["--config-file=", "--follow-imports=silent", "--ignore-missing-imports"]
     work = f"{WORK}/{package}"
-    options.append(f"--cache-dir={work}/cache")  # builds side by side would lock a common one
+    options.append(f"--cache-dir={work}/cache")  # parallel builds would lock a shared cache
     with contextlib.chdir(folder):
         extensions = mypycify(
             [*options, *sources],
             opt_level="2",
             debug_level="0",
-            strip_asserts=False,  # they guard the guarantees
+            strip_asserts=False,  # assertions protect the guarantees
             group_name=package,
             target_dir=work,
         )

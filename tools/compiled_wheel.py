@@ -17,18 +17,18 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 
 def is_wanted() -> bool:
-    """Whether the environment asks for compiled modules."""
-    said = os.environ.get("PARTI_COMPILE", "").strip().lower()
-    if said not in {"", "0", "false", "1", "true"}:
-        raise ValueError(f"PARTI_COMPILE must be 1 or 0, not {said!r}")
-    return said in {"1", "true"}
+    """Return whether `PARTI_COMPILE` asks for compiled modules."""
+    value = os.environ.get("PARTI_COMPILE", "").strip().lower()
+    if value not in {"", "0", "false", "1", "true"}:
+        raise ValueError(f"PARTI_COMPILE must be 1 or 0, not {value!r}")
+    return value in {"1", "true"}
 
 
 class CompiledWheel(BuildHookInterface):  # type: ignore[type-arg]  # its parameters vary by version
     """Adds the extension modules, and tags the wheel for this Python and platform."""
 
     def dependencies(self) -> list[str]:
-        """What an isolated build has to install besides hatchling."""
+        """Return the packages that an isolated build needs besides hatchling."""
         return list(self.config["compiler"]) if is_wanted() else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:

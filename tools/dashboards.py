@@ -19,7 +19,7 @@ _ACTION: Final = "action, outcome"
 _REQUEST: Final = "verb, resource"
 _CALL: Final = "method, status"
 _CALL_LEGEND: Final = "{{method}} {{status}}"
-# One PartiCluster: the one chosen at the top of the page.
+# Selects the PartiCluster that is chosen at the top of the dashboard.
 _OF: Final = '{namespace="$namespace", parti_dev_cluster="$cluster"}'
 
 
@@ -42,7 +42,7 @@ class Variable:
 
 
 def cluster() -> dict[str, Any]:
-    """One PartiCluster: ownership, messages, consensus, processes."""
+    """Return the dashboard of one PartiCluster: ownership, messages, consensus and processes."""
     choices = (
         Variable("namespace", "label_values(parti_members, namespace)"),
         Variable(
@@ -54,7 +54,7 @@ def cluster() -> dict[str, Any]:
 
 
 def operator() -> dict[str, Any]:
-    """The operator and all clusters that it looks after."""
+    """Return the dashboard of the operator and all its clusters."""
     return _dashboard("parti-operator", "parti: the operator", (), _OPERATOR)
 
 
@@ -63,7 +63,7 @@ def _rate(metric: str, by: str = "pod", of: str = _OF) -> str:
 
 
 def _slowest(metric: str, by: str = "pod", of: str = _OF) -> str:
-    """The 99th percentile."""
+    """Return the query for a histogram's 99th percentile."""
     return f"histogram_quantile(0.99, {_rate(f'{metric}_bucket', f'{by}, le', of)})"
 
 
@@ -118,7 +118,7 @@ _MESSAGES: Final = (
     ),
     Panel(
         "Failed messages",
-        "By reason. What may have run is told as lost owner, worker or connection.",
+        "By reason. Messages that may have run count as lost owner, worker or connection.",
         "reqps",
         ((_rate("parti_messages_failed_total", "reason"), "{{reason}}"),),
     ),
@@ -146,7 +146,7 @@ _MESSAGES: Final = (
     ),
     Panel(
         "Workers",
-        "Application processes that attached, and those that went away without a word.",
+        "Application processes that attached, and those that disconnected without draining.",
         "short",
         (
             (f"sum(increase(parti_workers_attached_total{_OF}[$__rate_interval]))", "attached"),
@@ -206,12 +206,12 @@ _OPERATOR: Final = (
     ),
     Panel(
         "Clusters by phase",
-        "All that the operator looks after.",
+        "All clusters that the operator manages.",
         "short",
         (("sum by (phase) (parti_operator_cluster_phase)", "{{phase}}"),),
     ),
     Panel(
-        "Clusters in trouble",
+        "Unhealthy clusters",
         "Degraded, without a healthy quorum, not ready.",
         "short",
         (
@@ -245,7 +245,7 @@ _OPERATOR: Final = (
     ),
     Panel(
         "Passes",
-        "Looks at a cluster, by how they ended.",
+        "Reconciliations, by outcome.",
         "ops",
         ((_rate("parti_operator_reconciles_total", "outcome", of=""), "{{outcome}}"),),
     ),
@@ -257,7 +257,7 @@ _OPERATOR: Final = (
     ),
     Panel(
         "Waiting clusters",
-        "Due for a pass and waiting for room, and the age of the longest pass.",
+        "Clusters that wait for a free reconciler, and the age of the longest pass.",
         "short",
         (
             ("max(parti_operator_queue_depth_keys)", "waiting"),

@@ -2,7 +2,7 @@
 
 `make dependencies` runs this. Each set gets an environment of its own, which is removed afterwards;
 in it a local cluster starts, a message reaches an application and the store keeps a value, or every
-module of the operator is imported. Warnings are errors there: they tell of the next version.
+module of the operator is imported. Warnings are errors there, as they announce future breaks.
 
 The operator is tried apart, since its packages ask for newer ones of the others.
 """
@@ -47,7 +47,7 @@ class Environment:
         self._programs = folder / "venv" / "bin"
 
     def install(self, wheel: Path, extras: tuple[str, ...], resolution: str) -> None:
-        """The packages that `pyproject.toml` names, then parti itself."""
+        """Install the dependencies that `pyproject.toml` names, then parti itself."""
         self._uv("venv", "--python", sys.executable, str(self.folder / "venv"))
         named = ("-r", str(ROOT / "pyproject.toml"), *(f"--extra={extra}" for extra in extras))
         self._uv("pip", "install", "--only-binary", ":all:", "--resolution", resolution, *named)
@@ -55,7 +55,7 @@ class Environment:
         self._uv("pip", "check")
 
     def run(self, program: str, *arguments: str) -> str:
-        """What a program of this environment prints; its failure is ours."""
+        """Run a program of this environment and return its output. Exits if the program fails."""
         paths = os.pathsep.join((str(self._programs), os.environ["PATH"]))
         done = subprocess.run(
             [str(self._programs / program), *arguments],
@@ -84,8 +84,8 @@ def try_sidecar(environment: Environment) -> None:
     environment.run("parti", "dev", "up", "-n", "2", "--partitions", "8", "--worker", worker)
     try:
         beside = ("dev", "run", "--", "parti")
-        said = environment.run("parti", *beside, "send", "--key", "alice", "hello")
-        assert "visit 1 of alice" in said, said
+        output = environment.run("parti", *beside, "send", "--key", "alice", "hello")
+        assert "visit 1 of alice" in output, output
         environment.run("parti", *beside, "kv", "put", "color", "blue")
         assert environment.run("parti", *beside, "kv", "get", "color") == "blue"
         environment.run("parti", *beside, "lock", "night", "--", "true")
@@ -97,13 +97,13 @@ def try_sidecar(environment: Environment) -> None:
 
 
 def try_operator(environment: Environment) -> None:
-    """Import all of it; what it does needs a Kubernetes."""
+    """Import every module of the operator. Running it would need a Kubernetes."""
     environment.run("python", "-W", "error", "-c", IMPORTS, "parti_operator")
     environment.run("parti-operator", "--version")
 
 
 def main() -> None:
-    """Try each extra with both sets, and say what was in them."""
+    """Try each extra with the oldest and the newest packages, and print their versions."""
     trials = {("sidecar", *CLIENTS): try_sidecar, ("operator",): try_operator}
     with tempfile.TemporaryDirectory() as scratch:
         build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", scratch]

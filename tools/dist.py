@@ -29,44 +29,44 @@ _PINNED = re.compile(r"\S+@sha256:[0-9a-f]{64}")
 
 
 def run(*command: str | Path, **variables: str) -> None:
-    """One step, whose output the person sees."""
+    """Run one build step, with its output visible."""
     subprocess.run(command, cwd=ROOT, env=os.environ | variables, check=True, timeout=STEP_S)
 
 
 def packages(out: Path) -> None:
-    """The source distribution and the wheel for every platform."""
+    """Build the source distribution and the platform-independent wheel."""
     run(sys.executable, "-m", "hatchling", "build", "-d", out, PARTI_COMPILE="0")
 
 
 def compiled(out: Path) -> None:
-    """The wheel for this Python on this machine."""
+    """Build the compiled wheel for this Python and platform."""
     run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", out, PARTI_COMPILE="1")
 
 
 def chart(out: Path) -> None:
-    """The chart, and the same for people without Helm."""
+    """Package the chart, and copy the manifest for users without Helm."""
     with helm_python.Chart.load(CHART) as loaded:
         loaded.save(out)
     shutil.copy(ROOT / "manifests" / "install.yaml", out)
 
 
 def engine() -> list[str]:
-    """The command that builds images."""
+    """Return the command that builds images."""
     return shlex.split(os.environ.get("ENGINE", "")) or ["docker"]
 
 
 def is_buildah() -> bool:
-    """Docker and Podman take the same commands; buildah has its own."""
+    """Return whether the engine is buildah, whose commands differ from Docker's and Podman's."""
     return Path(engine()[0]).name == "buildah"
 
 
 def pinned_base() -> str:
-    """The base image by digest, so that a tag that moves cannot change it within a release."""
+    """Return the base image by digest, so that a moved tag cannot change it within a release."""
     [default] = re.findall(r"^ARG BASE=(\S+)", (ROOT / "Dockerfile").read_text(), re.MULTILINE)
     name = os.environ.get("BASE") or default
     if _PINNED.fullmatch(name):
         return name
-    if not name.startswith("localhost/"):  # Podman and buildah call local images so
+    if not name.startswith("localhost/"):  # the prefix of local images in Podman and buildah
         run(*engine(), "pull", name)  # a stored copy may lack security updates
     if is_buildah():
         inspect = ["inspect", "--type=image", "--format={{.FromImage}}@{{.FromImageDigest}}"]
@@ -74,12 +74,12 @@ def pinned_base() -> str:
         inspect = ["image", "inspect", "--format={{index .RepoDigests 0}}"]
     found = subprocess.check_output([*engine(), *inspect, name], text=True, timeout=STEP_S).strip()
     if not _PINNED.fullmatch(found):
-        sys.exit(f"{engine()[0]} knows no digest of the base image {name}: it says {found!r}")
+        sys.exit(f"{engine()[0]} knows no digest of the base image {name}: it returned {found!r}")
     return re.sub(r":[^:/]+@", "@", found)  # some engines refuse a tag beside a digest
 
 
 def images(out: Path) -> None:
-    """An archive of each image, the lists of their packages, and the digest of their base."""
+    """Build an archive and an SBOM of each image, and write the digest of their base."""
     base = pinned_base()
     (out / "base-image.txt").write_text(f"{base}\n")
     build = [*engine(), "build", f"--build-arg=BASE={base}"]
@@ -101,7 +101,7 @@ PARTS: dict[str, Callable[[Path], None]] = {
 
 
 def write_sums(out: Path) -> None:
-    """In the form that `sha256sum --check` reads."""
+    """Write the checksums of all files, in the format of `sha256sum --check`."""
     lines = []
     for path in sorted(filter(Path.is_file, out.iterdir())):
         with path.open("rb") as file:

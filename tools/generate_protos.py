@@ -53,7 +53,7 @@ def with_local_imports(text: str) -> str:
 
 
 def differences(fresh: Path) -> list[str]:
-    """Names of files that differ between `fresh` and the checked-in folder."""
+    """Return the names of files that differ between `fresh` and the checked-in folder."""
     names = {p.name for p in fresh.iterdir()} | {
         p.name for p in TARGET.iterdir() if p.suffix in {".py", ".pyi"}
     }
@@ -67,12 +67,11 @@ def differences(fresh: Path) -> list[str]:
 
 
 def _without_versions(path: Path) -> str:
-    """Whatever made it: another test holds that its code takes all packages that are allowed."""
+    """Return a file's text without the generator's version, which a separate test checks."""
     return _VERSION.sub("", path.read_text())
 
 
 def main() -> None:
-    """Run the tool."""
     if "--check" not in sys.argv[1:]:
         pinned = re.search(r"^grpcio-tools==(\S+)", PINS.read_text(), re.MULTILINE)
         assert pinned is not None, "the oldest that pyproject.toml allows"

@@ -1,6 +1,6 @@
 """Pin what `pyproject.toml` allows: one file in `requirements/` for each extra.
 
-`python tools/lock_requirements.py` resolves anew and keeps what `requirements/dev.txt` pins
+`python tools/lock_requirements.py` resolves again and keeps what `requirements/dev.txt` pins
 already; `--upgrade` takes the newest of everything. `dev.txt` holds all extras and is what
 `make setup` installs; the images install the files of `sidecar` and `operator`, and `sbom` has the
 tool that lists what is in them.
@@ -29,9 +29,9 @@ TIMEOUT_S = 600
 
 
 def resolve(extras: str, constraints: Path | None) -> list[str]:
-    """The pins of the project with these extras, without the project itself."""
+    """Return the pinned dependencies of the project with these extras."""
     with tempfile.TemporaryDirectory() as scratch:
-        # A constraint with hashes would ask for those of the project itself.
+        # If constraints have hashes, pip demands a hash for the project itself too.
         plain = Path(scratch) / "constraints.txt"
         report = Path(scratch) / "report.json"
         command = [sys.executable, "-m", "pip", "install", "--quiet", "--dry-run"]
@@ -48,9 +48,9 @@ def resolve(extras: str, constraints: Path | None) -> list[str]:
 
 
 def with_hashes(pins: list[str], *, alone: bool = True) -> list[str]:
-    """The same pins, one a line still, with what their files must hash to.
+    """Return the pins with the hashes of their files, one pin a line.
 
-    Not `alone`: with all that they need.
+    With `alone=False`, their dependencies are resolved and included.
     """
     command = [sys.executable, "-m", "uv", "--quiet", "pip", "compile", "-"]
     command += ["--no-deps"] if alone else ["--python-version", "3.11", "--only-binary", ":all:"]

@@ -1,4 +1,4 @@
-"""The README as a package index shows it: there, links to files of the repository lead nowhere.
+"""Makes the README's relative links absolute, so that they work on a package index.
 
 hatchling runs this whenever it builds parti.
 """
@@ -26,10 +26,10 @@ def with_whole_links(text: str, repository: str) -> str:
 
 
 class PackageReadme(MetadataHookInterface):
-    """Gives the field `readme`, which pyproject.toml calls dynamic."""
+    """Provides the dynamic field `readme` of pyproject.toml."""
 
     def update(self, metadata: dict[str, Any]) -> None:
-        """Fill it."""
+        """Set the field `readme`."""
         text = Path(self.root, "README.md").read_text(encoding="utf-8")
         whole = with_whole_links(text, metadata["urls"]["Repository"])
         metadata["readme"] = {"content-type": "text/markdown", "text": whole}

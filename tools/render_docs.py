@@ -1,8 +1,7 @@
 """Write the generated parts of `docs/*.md` from the tables that the program itself uses.
 
-A page holds markers, `<!-- generated: NAME -->` and `<!-- end -->`; what stands between them is
-replaced by the section of that name, everything else is written by people. So a page explains in
-its own words, and its tables cannot differ from the code.
+The text between `<!-- generated: NAME -->` and `<!-- end -->` is replaced by the section of that
+name, so these tables cannot differ from the code. The rest of a page is hand-written.
 
 `python tools/render_docs.py` rewrites the pages; `--check` compares and exits 1 on a difference.
 """
@@ -55,7 +54,7 @@ _VALUE = re.compile(r"REASON_(\w+) = (\d+);(?: *// (.*))?")
 
 
 def table(columns: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
-    """A table in Markdown."""
+    """Render a Markdown table."""
     head = list(columns)
     lines = [head, ["---"] * len(head), *rows]
     return "".join(
@@ -67,7 +66,7 @@ def table(columns: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
 
 
 def settings() -> str:
-    """The sidecar's settings."""
+    """Render the table of the sidecar's settings."""
     rows = (
         (f"`{row.name}`", _values(row), _default(row), _sentence(row.help_text)) for row in SETTINGS
     )
@@ -99,18 +98,18 @@ def _sentence(text: str) -> str:
 
 
 def metrics() -> str:
-    """Every metric of the sidecar's own catalog."""
+    """Render the table of the sidecar's metrics."""
     return _metrics((one.name, str(one.kind), one.labels, one.help_text) for one in CATALOG)
 
 
 def operator_metrics() -> str:
-    """Every metric that the operator makes."""
+    """Render the table of the operator's metrics."""
     catalog = Metrics().catalog
     return _metrics((one.name, one.kind, one.labels, f"{one.text}.") for one in catalog)
 
 
 def alerts() -> str:
-    """The index of the chart's alerts, each with the metrics that it watches."""
+    """Render the index of the chart's alerts, each with the metrics that it watches."""
     groups = yaml.safe_load(ALERTS.read_text(encoding="utf-8"))
     rows = (
         (
@@ -139,12 +138,12 @@ def _metrics(rows: Iterable[tuple[str, str, Iterable[str], str]]) -> str:
 
 
 def commands() -> str:
-    """The help of every command, as `--help` prints it on a wide terminal."""
+    """Render the help of every command, as `--help` prints it on a wide terminal."""
     return "\n".join(_help(names, context) for names, context in _contexts("parti", cli_root))
 
 
 def plugin_commands() -> str:
-    """The help of `kubectl parti`, and of the commands that `parti` has not."""
+    """Render the help of `kubectl parti` and of its commands that `parti` lacks."""
     found = _contexts("kubectl parti", plugin)
     shared = cli_root.list_commands(click.Context(cli_root))
     own = (each for each in found if each[0][-1] not in shared)
@@ -184,7 +183,7 @@ def _help(names: list[str], context: click.Context) -> str:
 
 
 def errors() -> str:
-    """The reasons of `errors.proto` under the sentences that group them there."""
+    """Render the reasons of `errors.proto`, grouped under the comments in that file."""
     found = _ENUM.search(ERRORS_PROTO.read_text(encoding="utf-8"))
     assert found is not None, "errors.proto has no enum Reason"
     groups: list[tuple[str, list[tuple[str, ...]]]] = []
@@ -212,7 +211,7 @@ _EPOCH = Epoch(1)
 
 
 def _table_in(phase: Phase) -> Table:
-    """A table whose one partition stands in `phase`, at epoch 1, with two members in session."""
+    """Return a table with two members in session, whose only partition is in `phase` at epoch 1."""
     made = Table.initial("docs", 1, Policy(), NewMember(_OWNER, "owner", ""))
     made.member_added(LogIndex(1), NewMember(_OTHER, "other", ""))
     way: list[Command] = [
@@ -240,7 +239,7 @@ _COMMANDS: tuple[Command, ...] = (
 
 
 def _transitions() -> Iterator[tuple[Phase, str, str]]:
-    """What the real table does with each command in each phase."""
+    """Yield the result of applying each command to a real table in each phase."""
     for phase in Phase:
         for command in _COMMANDS:
             made = _table_in(phase)
@@ -254,7 +253,7 @@ def _transitions() -> Iterator[tuple[Phase, str, str]]:
 
 
 def partition_life() -> str:
-    """The phases of a partition, as a table."""
+    """Render the table of a partition's phase transitions."""
     results = {(phase, name): result or "no effect" for phase, name, result in _transitions()}
     rows = (
         (f"`{name}`", *(results[phase, name] for phase in Phase))
@@ -267,7 +266,7 @@ def partition_life() -> str:
 
 
 def crd_columns() -> str:
-    """The columns of `kubectl get`."""
+    """Render the table of the columns of `kubectl get`."""
     rows = (
         (
             f"{one['name']} (`-o wide`)" if one.get("priority") else one["name"],
@@ -280,7 +279,7 @@ def crd_columns() -> str:
 
 
 def crd_fields(name: str) -> str:
-    """All fields below `spec` or `status`."""
+    """Render the table of all fields below `spec` or `status`."""
     rows = (
         (f"`{path}`", _crd_type(field), _crd_default(field), field.get("description", ""))
         for path, field in _crd_below("", _crd_schema()["properties"][name])
@@ -291,7 +290,7 @@ def crd_fields(name: str) -> str:
 
 
 def crd_rules() -> str:
-    """The messages of rules that types and bounds cannot express."""
+    """Render the list of the CRD's validation messages."""
     schema = _crd_schema()
     nodes = [schema, *(node for _, node in _crd_below("", schema))]
     rules = (rule for node in nodes for rule in node.get("x-kubernetes-validations", ()))
@@ -356,19 +355,19 @@ SECTIONS: dict[str, Callable[[], str]] = {
 
 
 def rendered(page: str) -> str:
-    """A page with its sections made anew."""
+    """Return a page with its generated sections regenerated."""
     return _SECTION.sub(
         lambda found: f"{found.group(1)}\n{SECTIONS[found.group(2)]()}\n{found.group(3)}", page
     )
 
 
 def section_names(page: str) -> list[str]:
-    """The sections that a page has."""
+    """Return the names of a page's generated sections."""
     return [found.group(2) for found in _SECTION.finditer(page)]
 
 
 def stale(folder: Path) -> list[Path]:
-    """The pages that differ from what they would be, made anew."""
+    """Return the pages whose generated sections are out of date."""
     return [
         path
         for path in sorted(folder.rglob("*.md"))
@@ -377,7 +376,6 @@ def stale(folder: Path) -> list[Path]:
 
 
 def main() -> None:
-    """Run the tool."""
     pages = stale(DOCS)
     if "--check" not in sys.argv[1:]:
         for path in pages:

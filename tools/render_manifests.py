@@ -1,9 +1,9 @@
 """Write the chart's dashboards and table of values, and `manifests/*.yaml` from the chart.
 
-The chart is the one place; the manifests, for people who install without Helm, are rendered from it
-by the real Helm, without the labels and annotations that only Helm reads and without its test pods.
-`crd.yaml` is the CRD alone, `roles.yaml` what people may do with it, `install.yaml` is everything,
-in the namespace `parti-system`, for PartiClusters of all namespaces.
+The chart is the only source. Helm renders the manifests from it for users who install without Helm,
+leaving out test pods and the labels and annotations that only Helm reads. `crd.yaml` holds the CRD,
+and `roles.yaml` the roles for using it. `install.yaml` holds everything: it runs in the namespace
+`parti-system` and manages PartiClusters in all namespaces.
 
 `python -m tools.render_manifests` rewrites the files; `--check` compares and exits 1 on a
 difference.
@@ -36,7 +36,7 @@ Object = dict[str, Any]
 def objects(
     values: Mapping[str, Any], *, release: str = RELEASE, namespace: str = NAMESPACE
 ) -> list[Object]:
-    """What `helm install` would create with these values, in the order of kinds and names."""
+    """Return the objects that `helm install` would create, sorted by kind and name."""
     with helm_python.Chart.load(CHART) as chart:
         rendered = chart.render(dict(values), name=release, namespace=namespace)
     found = [
@@ -50,7 +50,7 @@ def objects(
 
 
 def without_helm(document: Object) -> Object:
-    """The same object without the marks that only Helm reads."""
+    """Return the object without the labels and annotations that only Helm reads."""
     metadata = dict(document["metadata"])
     for field in ("labels", "annotations"):
         kept = {key: value for key, value in metadata.get(field, {}).items() if key not in _OF_HELM}
@@ -61,18 +61,18 @@ def without_helm(document: Object) -> Object:
 
 
 def is_hook(document: Object) -> bool:
-    """Whether Helm creates the object at certain moments only, such as `helm test`."""
+    """Return whether the object is a Helm hook, such as the pod of `helm test`."""
     return _HOOK in document["metadata"].get("annotations", {})
 
 
 def crd() -> list[Object]:
-    """The CRD of PartiCluster."""
+    """Return the CRD of PartiCluster."""
     kind = "CustomResourceDefinition"
     return [without_helm(one) for one in objects({}) if one["kind"] == kind]
 
 
 def roles() -> list[Object]:
-    """What the roles view, edit and admin of Kubernetes shall cover."""
+    """Return the ClusterRoles that extend Kubernetes' roles view, edit and admin."""
     aggregated = "rbac.authorization.k8s.io/aggregate-to-"
     return [
         without_helm(one)
@@ -82,7 +82,7 @@ def roles() -> list[Object]:
 
 
 def install() -> list[Object]:
-    """Everything, its namespace first and the CRD before what it concerns."""
+    """Return all objects of an installation, beginning with the namespace and the CRD."""
     namespace = {
         "apiVersion": "v1",
         "kind": "Namespace",
@@ -97,14 +97,14 @@ def install() -> list[Object]:
 
 
 class _Dumper(yaml.SafeDumper):
-    """Writes everything in full: some readers of manifests know no aliases."""
+    """Writes YAML without aliases, which some readers of manifests do not support."""
 
     def ignore_aliases(self, data: object) -> bool:  # noqa: ARG002 - the name is PyYAML's
         return True
 
 
 def dumped(documents: Iterable[Object]) -> str:
-    """The text of a manifest."""
+    """Serialize objects as a manifest."""
     parts = (
         yaml.dump(one, Dumper=_Dumper, sort_keys=False, width=100, allow_unicode=True)
         for one in documents
@@ -113,18 +113,18 @@ def dumped(documents: Iterable[Object]) -> str:
 
 
 def as_json(dashboard: Object) -> str:
-    """The text of a dashboard."""
+    """Serialize a dashboard."""
     return json.dumps(dashboard, indent=1) + "\n"
 
 
 def readme() -> str:
-    """The chart's README, with its values as they are."""
+    """Return the chart's README with a current table of values."""
     values = (CHART / "values.yaml").read_text(encoding="utf-8")
     page = (CHART / "README.md").read_text(encoding="utf-8")
     return chart_values.with_table(page, chart_values.described(values))
 
 
-# In the order they must be written in: the dashboards are part of what Helm renders.
+# The dashboards must be written first, because Helm renders them into the manifests.
 FILES: dict[str, Callable[[], str]] = {
     "charts/parti/files/dashboards/cluster.json": lambda: as_json(dashboards.cluster()),
     "charts/parti/files/dashboards/operator.json": lambda: as_json(dashboards.operator()),
@@ -136,7 +136,7 @@ FILES: dict[str, Callable[[], str]] = {
 
 
 def stale(root: Path) -> list[str]:
-    """The files that differ from what they would be, made anew."""
+    """Return the generated files that are out of date."""
     return [name for name, make in FILES.items() if _text(root / name) != make()]
 
 
@@ -145,7 +145,6 @@ def _text(path: Path) -> str | None:
 
 
 def main() -> None:
-    """Run the tool."""
     names = stale(ROOT)
     if "--check" not in sys.argv[1:]:
         for name in names:

@@ -19,18 +19,18 @@ ROOT = Path(__file__).resolve().parent.parent
 _OUTSIDE = ("*.md", "charts/*/README.md", "examples/*/README.md")
 _CODE_OR_LINK = re.compile(r"^```.*?^```$|\]\((?![a-z]+:)([^)#\s]+)", re.MULTILINE | re.DOTALL)
 _ENTRY = re.compile(r"\[([^]]+)\]\(([^)]+)\)")
-# Long lists and pages for contributors match many searches and answer few.
+# Long lists and contributors' pages match many searches, so they rank lower.
 _BACKGROUND = ("internals/", "api.md", "cli.md", "CHANGELOG.md", "CONTRIBUTING.md", "ARCHITECTURE")
 _BACKGROUND_BOOST = 0.3
 
 
 def address(path: str) -> str:
-    """Where a file of the repository is in the site."""
+    """Return the site's path for a file of the repository."""
     return "index.md" if path == "README.md" else path.removeprefix("docs/")
 
 
 def navigation(readme: str) -> list[dict[str, list[dict[str, str]]]]:
-    """A section for each row of the table of pages."""
+    """Return the navigation: a section for each row of the README's table of pages."""
     rows = re.findall(
         r"^\|([^|]+)\|( *\[.*)\|$", readme.partition("\n## Manual\n")[2], re.MULTILINE
     )
@@ -41,7 +41,7 @@ def navigation(readme: str) -> list[dict[str, list[dict[str, str]]]]:
 
 
 def on_config(config: MkDocsConfig) -> None:
-    """Take the navigation and the repository's address from where they are kept."""
+    """Read the navigation from the README and the repository's address from pyproject.toml."""
     config.nav = [{"Home": "index.md"}, *navigation(_read("README.md"))]
     project = tomllib.loads(_read("pyproject.toml"))["project"]
     config.extra["repository"] = project["urls"]["Repository"]

@@ -20,7 +20,7 @@ from nats.js.api import ConsumerConfig
 import parti
 
 BATCH = 256
-SEND_S = 5.0  # shorter than a lock lasts: a former reader's messages do not wait to run later
+SEND_S = 5.0  # shorter than the lock's lifetime, so a former reader's messages expire
 PAUSE_S = 0.5
 ACK_WAIT_S = 30.0
 
@@ -28,7 +28,7 @@ logger = logging.getLogger("bridge")
 
 
 async def forward(client: parti.Client, lock: parti.Lock, key: str, records: list[Msg]) -> None:
-    """The records of one key, each only when the one before has run."""
+    """Send the records of one key in order, and acknowledge each after its handler has run."""
     while records and lock.held:
         try:
             await client.send(key=key, payload=records[0].data, timeout=SEND_S, idempotent=True)
@@ -42,7 +42,7 @@ async def forward(client: parti.Client, lock: parti.Lock, key: str, records: lis
 
 
 async def bridge(stream: str) -> None:
-    """Ends with `parti.LockLost` when another reader may have taken over."""
+    """Forward a stream's records. Raises `parti.LockLost` if another reader may have taken over."""
     async with (
         await nats.connect(os.environ.get("NATS_URL", "nats://127.0.0.1:4222")) as connection,
         parti.Client() as client,

@@ -1,4 +1,7 @@
-"""`python -m examples.demo`: run the story, keep the cluster on a terminal, exit 1 on a fault."""
+"""`python -m examples.demo`: run the demo and exit with 1 on a fault.
+
+On a terminal, the cluster keeps running afterwards.
+"""
 
 from __future__ import annotations
 
@@ -27,27 +30,27 @@ _TRY_NEXT = (
 
 
 def main() -> int:
-    """The whole demo."""
+    """Run the demo and return the exit code."""
     narrator = Narrator()
-    logging.getLogger("parti").setLevel(logging.ERROR)  # that a link breaks is part of the story
-    signal.signal(signal.SIGTERM, _leave)
+    logging.getLogger("parti").setLevel(logging.ERROR)  # the demo breaks connections on purpose
+    signal.signal(signal.SIGTERM, _interrupt)
     cluster = DevCluster(_FOLDER)
     try:
-        _make_room(cluster)
+        _clear_folder(cluster)
         with cluster:
-            good = asyncio.run(_tell(cluster, narrator))
+            good = asyncio.run(_run_story(cluster, narrator))
             if sys.stdin.isatty() and sys.stdout.isatty():
-                _stay(narrator)
+                _wait_for_interrupt(narrator)
     except KeyboardInterrupt:
         return 130
-    except CliError as error:  # says itself where to look
-        narrator.verdict(f"the demo could not go on: {error}", good=False)
+    except CliError as error:  # the error already names the log to read
+        narrator.verdict(f"the demo could not continue: {error}", good=False)
         return 1
     except TimeoutError as error:
-        narrator.verdict(f"the demo could not go on: {str(error) or 'too slow'}", good=False)
+        narrator.verdict(f"the demo could not continue: {str(error) or 'too slow'}", good=False)
         good = False
-    except Exception:  # noqa: BLE001 - whatever it is, say it and where to look
-        narrator.verdict("the demo could not go on", good=False)
+    except Exception:  # noqa: BLE001  # - report any failure, with the place of the logs
+        narrator.verdict("the demo could not continue", good=False)
         traceback.print_exc()
         good = False
     if not good:
@@ -55,13 +58,13 @@ def main() -> int:
     return 0 if good else 1
 
 
-async def _tell(cluster: DevCluster, narrator: Narrator) -> bool:
+async def _run_story(cluster: DevCluster, narrator: Narrator) -> bool:
     async with asyncio.timeout(_DEADLINE_S):
         return await Story(cluster, cluster.files.directory, narrator).run()
 
 
-def _make_room(cluster: DevCluster) -> None:
-    """Delete what the last run left; refuse while another one is running."""
+def _clear_folder(cluster: DevCluster) -> None:
+    """Delete the files of the last run. Raises CliError while another demo is running."""
     if cluster.files.exists() and cluster.running():
         raise CliError(
             "another demo is running here",
@@ -70,8 +73,8 @@ def _make_room(cluster: DevCluster) -> None:
     shutil.rmtree(_FOLDER, ignore_errors=True)
 
 
-def _stay(narrator: Narrator) -> None:
-    narrator.step("The cluster goes on until Ctrl-C. In another terminal, try:")
+def _wait_for_interrupt(narrator: Narrator) -> None:
+    narrator.step("The cluster keeps running until Ctrl-C. In another terminal, try:")
     for command in _TRY_NEXT:
         narrator.show(command)
     try:
@@ -80,7 +83,7 @@ def _stay(narrator: Narrator) -> None:
         narrator.say("ending the cluster")
 
 
-def _leave(_number: int, _frame: object) -> None:
+def _interrupt(_number: int, _frame: object) -> None:
     raise KeyboardInterrupt
 
 

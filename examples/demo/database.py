@@ -30,11 +30,11 @@ CREATE TABLE IF NOT EXISTS heartbeats (partition INTEGER PRIMARY KEY, beats INTE
 
 
 class FencedError(Exception):
-    """A later owner has written already: this one has lost the partition."""
+    """An owner with a higher epoch has already written, so this worker has lost the partition."""
 
 
 class Database:
-    """One connection. Not shared between threads."""
+    """A connection to the demo's database. Not shared between threads."""
 
     def __init__(self, path: Path) -> None:
         self._connection = sqlite3.connect(path, timeout=_BUSY_TIMEOUT_S, isolation_level=None)
@@ -43,7 +43,6 @@ class Database:
         self._connection.executescript(_SCHEMA)
 
     def close(self) -> None:
-        """Close the connection."""
         self._connection.close()
 
     def count_event(self, partition: int, epoch: int, event: Event) -> None:
@@ -68,18 +67,18 @@ class Database:
                 )
 
     def usage(self) -> dict[str, Usage]:
-        """What was counted per user."""
+        """Return the counted usage of each user."""
         rows = self._connection.execute("SELECT user, requests, size_bytes, errors FROM usage")
         return {user: Usage(*counts) for user, *counts in rows}
 
     def heartbeats(self) -> int:
-        """How many heartbeats were counted, over all partitions."""
+        """Return the number of counted heartbeats, over all partitions."""
         row = self._connection.execute("SELECT coalesce(sum(beats), 0) FROM heartbeats")
         return int(row.fetchone()[0])
 
     @contextmanager
     def _transaction(self, partition: int, epoch: int) -> Iterator[None]:
-        """All or nothing, and nothing below the fence."""
+        """Run the block in a transaction. Raises FencedError if `epoch` is outdated."""
         self._connection.execute("BEGIN IMMEDIATE")
         try:
             self._raise_fence(partition, epoch)

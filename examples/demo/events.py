@@ -15,7 +15,7 @@ EVENTS_FILE = Path(__file__).with_name("events.log")
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One request of a user, as the access log tells it."""
+    """One request of a user in the access log."""
 
     event_id: int
     at: str
@@ -27,7 +27,7 @@ class Event:
 
 
 class Usage(NamedTuple):
-    """What is counted per user."""
+    """The totals that are counted for a user."""
 
     requests: int
     size_bytes: int
@@ -41,7 +41,7 @@ def parse(line: str) -> Event:
 
 
 def write(event: Event) -> str:
-    """The line of an event."""
+    """Format an event as a line of the log."""
     return (
         f"{event.event_id:06d} {event.at} {event.user} {event.method} {event.path} "
         f"{event.status} {event.size_bytes}"
@@ -49,24 +49,24 @@ def write(event: Event) -> str:
 
 
 def read_lines(path: Path) -> list[str]:
-    """All lines of a log."""
+    """Return all lines of a log."""
     return path.read_text(encoding="ascii").splitlines()
 
 
 def add(usage: Usage, event: Event) -> Usage:
-    """One more event of the same user."""
+    """Return `usage` with one more event counted."""
     return Usage(
         usage.requests + 1, usage.size_bytes + event.size_bytes, usage.errors + is_error(event)
     )
 
 
 def is_error(event: Event) -> bool:
-    """Whether the request failed."""
+    """Return whether the request failed."""
     return event.status >= 400
 
 
 def expected_usage(lines: Iterable[str]) -> dict[str, Usage]:
-    """Count directly, in one process: the yardstick for what the cluster counts."""
+    """Count usage in this process, as the reference for the cluster's result."""
     counted: dict[str, Usage] = {}
     for event in map(parse, lines):
         counted[event.user] = add(counted.get(event.user, Usage(0, 0, 0)), event)

@@ -18,7 +18,7 @@ _STATUS_WEIGHTS = (82, 5, 7, 5, 1)
 
 
 def generate(seed: int = SEED, count: int = EVENTS) -> Iterator[Event]:
-    """A day's traffic: few users are busy, most are not."""
+    """Yield random events in which a few users cause most of the traffic."""
     chance = random.Random(seed)  # noqa: S311 - a reproducible example, no secret
     users = [f"user-{number:03d}" for number in range(USERS)]
     weights = [1 / (rank + 3) for rank in range(USERS)]

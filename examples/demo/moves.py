@@ -1,7 +1,7 @@
-"""Watches the partition table and notes each change of owner, as any application could.
+"""Watches the partition table and records each change of owner, as any application could.
 
-How long a graceful move paused a partition is the time between two events of the table: its owner
-is asked to let go, and the next one is in charge. After a crash nobody is asked.
+The pause of a graceful move is the time between two table events: the revocation and the next
+grant. A crash has no revocation, so its pause is not measured.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ class Move:
     """One partition got a new owner."""
 
     partition: int
-    source: str  # empty: nobody owned it
+    source: str  # empty if the partition had no owner
     target: str
     epoch: int
-    pause_ms: float | None  # None: its owner was not asked, or both events came as one
+    pause_ms: float | None  # None without a revocation, or if both events arrived together
 
 
 class TableWatcher:
-    """The table as one sidecar tells it, and the moves since the last `take_moves`."""
+    """The partition table as one sidecar reports it, and the moves since the last `take_moves`."""
 
     def __init__(self) -> None:
         self._task: asyncio.Task[None] | None = None
@@ -46,39 +46,39 @@ class TableWatcher:
         self._task = asyncio.create_task(self._watch(address))
 
     async def close(self) -> None:
-        """End the watching."""
+        """Stop watching."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait({self._task})
 
     def check_alive(self) -> None:
-        """Raise what ended the watching, if something did."""
+        """Raise the error that stopped the watch, if any."""
         if self._task is not None and self._task.done():
             self._task.result()
 
     def note(self, changed: Iterable[parti.Location], names: Mapping[int, str]) -> None:
-        """Take what has changed in the table."""
+        """Apply a change of the table."""
         self._names |= names
         for location in changed:
             self._note(location)
 
     def counts(self) -> Counter[str]:
-        """How many partitions each member owns."""
+        """Return the number of partitions that each member owns."""
         return Counter(
             owner for partition, owner in self._owners.items() if partition not in self._free
         )
 
     def owned_by(self, member: str) -> list[int]:
-        """The partitions of a member."""
+        """Return the partitions that a member owns."""
         return [partition for partition, owner in self._owners.items() if owner == member]
 
     def take_moves(self) -> list[Move]:
-        """The moves since the last call."""
+        """Return and forget the moves since the last call."""
         moves, self._moves = self._moves, []
         return moves
 
     def is_balanced(self, members: set[str]) -> bool:
-        """Whether exactly these members own everything, in equal shares."""
+        """Return whether exactly these members own all partitions, in equal shares."""
         counts = self.counts()
         return (
             self.partitions > 0
@@ -115,7 +115,7 @@ class TableWatcher:
 
 
 async def wait_until(condition: Callable[[], bool], timeout_s: float, what: str) -> None:
-    """Wait for a condition; TimeoutError says `what` did not come true."""
+    """Wait for a condition. Raises a TimeoutError that names `what`."""
     deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() >= deadline:

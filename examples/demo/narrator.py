@@ -1,4 +1,4 @@
-"""How the demo speaks: coloured on a terminal, plain lines elsewhere."""
+"""The demo's output: coloured on a terminal, plain lines elsewhere."""
 
 from __future__ import annotations
 
@@ -20,30 +20,30 @@ class Narrator:
         self._begun = time.monotonic()
 
     def step(self, title: str) -> None:
-        """A new chapter."""
+        """Print the heading of a step."""
         self._console.print()
         self._console.print(f"== {title}", style="bold cyan")
 
     def say(self, text: str) -> None:
-        """One sentence."""
+        """Print a line with the elapsed time."""
         self._console.print(f"[{time.monotonic() - self._begun:5.1f} s] {text}")
 
     def show(self, text: str) -> None:
-        """A line that belongs to the one above."""
+        """Print an indented detail of the previous line."""
         self._console.print(f"          {text}", style="dim")
 
     def owners(self, counts: Mapping[str, int]) -> None:
-        """Who owns how much."""
+        """Print each member's number of partitions as a bar."""
         total = sum(counts.values())
         for member, count in sorted(counts.items()):
             bar = "#" * max(1, count * _BAR_PARTITIONS_MAX // total)
             self.show(f"{member:<4} {count:>4} partitions {bar}")
 
     def moves(self, moves: Sequence[Move]) -> None:
-        """How many partitions went from whom to whom, and how long each paused."""
+        """Print the moves, grouped by source and target, with their pauses."""
         routes: dict[tuple[str, str], list[Move]] = {}
         for move in moves:
-            routes.setdefault((move.source or "nobody", move.target), []).append(move)
+            routes.setdefault((move.source or "no owner", move.target), []).append(move)
         for (source, target), route in sorted(routes.items()):
             which = " ".join(_move_text(move) for move in route)
             self.show(f"{source} -> {target}: {which}")
@@ -55,7 +55,7 @@ class Narrator:
             )
 
     def verdict(self, text: str, *, good: bool) -> None:
-        """A final judgement."""
+        """Print the result of a final check."""
         mark, style = ("yes", "bold green") if good else ("NO", "bold red")
         self._console.print(f"  {mark:<4} {text}", style=style)
 

@@ -24,25 +24,25 @@ _ERRORS_KEPT_MAX = 5
 
 @dataclass(slots=True)
 class Tally:
-    """What became of the messages."""
+    """Counts of sent and failed messages."""
 
     events: int = 0
     heartbeats: int = 0
     sent_again: int = 0
     failures: int = 0
-    errors: list[str] = field(default_factory=list)  # of the first failures
+    errors: list[str] = field(default_factory=list)  # the texts of the first failures
 
 
 @dataclass(slots=True)
 class Served:
-    """What the heartbeats of a partition tell."""
+    """The epoch and latency that a partition's heartbeats observed."""
 
     epoch: int = 0  # of the latest reply
     first_of_epoch_at: float = 0.0
-    slowest_s: float = 0.0  # since the last look
+    slowest_s: float = 0.0  # since the last `slowest_heartbeat_s`
 
     def note(self, epoch: int, begun: float) -> None:
-        """A heartbeat sent at `begun` was answered just now."""
+        """Record the reply, received now, to a heartbeat that was sent at `begun`."""
         now = time.monotonic()
         self.slowest_s = max(self.slowest_s, now - begun)
         if epoch > self.epoch:
@@ -51,34 +51,34 @@ class Served:
 
 
 class Traffic:
-    """Sends in the background until everything is sent; `heartbeats` go on until `stop`."""
+    """Sends all events in the background, and heartbeats until `finish` is called."""
 
     def __init__(self, lines: Sequence[str], partitions: int) -> None:
         self.tally = Tally()
         self.served = [Served() for _ in range(partitions)]
         self._lines = lines
         self._clients: dict[str, parti.Client] = {}
-        self._turn: deque[str] = deque()
+        self._rotation: deque[str] = deque()
         self._paced = True
         self._beating = True
         self._in_flight: set[asyncio.Task[None]] = set()
         self._tasks: list[asyncio.Task[None]] = []
 
     async def use(self, member: str, address: str) -> None:
-        """From now on also send through this sidecar."""
+        """Add a sidecar to those that messages are sent through."""
         client = parti.Client(address)
         await client.__aenter__()
         await client.ready()
         self._clients[member] = client
-        self._turn.append(member)
+        self._rotation.append(member)
 
     async def leave(self, member: str) -> None:
-        """Send nothing more through this sidecar; what still waits there goes through another."""
-        self._turn.remove(member)
+        """Stop using a sidecar. Its pending messages are sent again through another."""
+        self._rotation.remove(member)
         await self._clients.pop(member).close()
 
     def start(self) -> None:
-        """Begin."""
+        """Start sending."""
         self._tasks = [
             asyncio.create_task(self._send_events()),
             asyncio.create_task(self._send_heartbeats()),
@@ -94,7 +94,7 @@ class Traffic:
             await asyncio.wait(self._in_flight)
 
     async def close(self) -> None:
-        """Stop, finished or not."""
+        """Cancel all sending and close the clients."""
         for task in (*self._tasks, *self._in_flight):
             task.cancel()
         await asyncio.gather(*self._tasks, *self._in_flight, return_exceptions=True)
@@ -102,13 +102,13 @@ class Traffic:
             await self.leave(member)
 
     def check_alive(self) -> None:
-        """Raise what ended the sending, if something did."""
+        """Raise the error that stopped a sending task, if any."""
         for task in self._tasks:
             if task.done():
                 task.result()
 
     def slowest_heartbeat_s(self) -> float:
-        """The longest a heartbeat took since the last look."""
+        """Return the highest heartbeat latency since the last call."""
         slowest = max(served.slowest_s for served in self.served)
         for served in self.served:
             served.slowest_s = 0.0
@@ -161,8 +161,8 @@ class Traffic:
     ) -> parti.Reply | None:
         """Send, and again through another sidecar if the first one is gone."""
         while True:
-            self._turn.rotate()
-            member = self._turn[0]
+            self._rotation.rotate()
+            member = self._rotation[0]
             try:
                 return await send(self._clients[member])
             except parti.PartiError as error:

@@ -20,7 +20,7 @@ _HEARTBEAT = "heartbeat "
 
 
 class Counter:
-    """The handler with what it needs."""
+    """The message handler, with its database and recorder."""
 
     def __init__(self, database: Database, recorder: Recorder) -> None:
         self._database = database

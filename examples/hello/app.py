@@ -6,11 +6,11 @@ from collections import Counter
 
 import parti
 
-visits: dict[int, Counter[bytes]] = {}  # by partition: what this process counts now
+visits: dict[int, Counter[bytes]] = {}  # the visit counts of each partition that this process owns
 
 
 async def on_assigned(partition: int, epoch: int, lineage: parti.Lineage) -> None:
-    # The parameter `lineage` says that this worker is ready for `parti split`.
+    # The parameter `lineage` declares that this worker supports `parti split`.
     print(f"partition {partition} of {lineage.partitions} is mine (epoch {epoch})")
     visits[partition] = Counter()
 

@@ -10,7 +10,7 @@ import pytest
 from examples.demo.events import EVENTS_FILE, Usage, expected_usage, parse, read_lines, write
 from examples.demo.generate import EVENTS, generate
 from examples.demo.moves import TableWatcher
-from examples.demo.recorder import Recorder, Stay, faults, read_stays
+from examples.demo.recorder import HandlerCall, Recorder, faults, read_calls
 from parti import Location, Phase
 
 
@@ -34,42 +34,44 @@ def test_expected_usage_counts_requests_bytes_and_errors() -> None:
     assert expected_usage(lines) == {"a": Usage(2, 40, 0), "b": Usage(1, 20, 1)}
 
 
-def stay(worker: str, epoch: int, enter_ns: int, exit_ns: int, partition: int = 1) -> Stay:
-    return Stay(worker, partition, epoch, enter_ns, exit_ns)
+def call(worker: str, epoch: int, enter_ns: int, exit_ns: int, partition: int = 1) -> HandlerCall:
+    return HandlerCall(worker, partition, epoch, enter_ns, exit_ns)
 
 
 def test_one_after_the_other_with_rising_epochs_is_fine() -> None:
-    assert faults([stay("a", 1, 0, 5), stay("a", 1, 5, 9), stay("b", 2, 9, 12)]) == []
+    assert faults([call("a", 1, 0, 5), call("a", 1, 5, 9), call("b", 2, 9, 12)]) == []
 
 
 def test_two_at_once_in_different_partitions_are_fine() -> None:
-    assert faults([stay("a", 1, 0, 5), stay("b", 1, 1, 4, partition=2)]) == []
+    assert faults([call("a", 1, 0, 5), call("b", 1, 1, 4, partition=2)]) == []
 
 
 @pytest.mark.parametrize(
-    ("stays", "words"),
+    ("calls", "words"),
     [
-        ([stay("a", 1, 0, 5), stay("b", 2, 4, 8)], "entered before a"),
-        ([stay("a", 1, 0, 5), stay("a", 1, 4, 8)], "entered before a"),
-        ([stay("a", 1, 0, 5), stay("b", 1, 6, 8)], "not above epoch 1"),
-        ([stay("a", 2, 0, 5), stay("b", 1, 6, 8)], "not above epoch 2"),
-        ([stay("a", 2, 0, 5), stay("a", 1, 6, 8)], "went back"),
+        ([call("a", 1, 0, 5), call("b", 2, 4, 8)], "entered before a"),
+        ([call("a", 1, 0, 5), call("a", 1, 4, 8)], "entered before a"),
+        ([call("a", 1, 0, 5), call("b", 1, 6, 8)], "not above epoch 1"),
+        ([call("a", 2, 0, 5), call("b", 1, 6, 8)], "not above epoch 2"),
+        ([call("a", 2, 0, 5), call("a", 1, 6, 8)], "went back"),
     ],
 )
-def test_overlap_and_epochs_that_do_not_rise_are_faults(stays: list[Stay], words: str) -> None:
-    (fault,) = faults(stays)
+def test_overlap_and_epochs_that_do_not_rise_are_faults(
+    calls: list[HandlerCall], words: str
+) -> None:
+    (fault,) = faults(calls)
     assert words in fault
 
 
 def test_a_long_stay_is_held_against_all_that_enter_before_it_ends() -> None:
-    stays = [stay("a", 1, 0, 100), stay("b", 2, 10, 20), stay("b", 2, 30, 40)]
-    assert len(faults(stays)) == 2
+    calls = [call("a", 1, 0, 100), call("b", 2, 10, 20), call("b", 2, 30, 40)]
+    assert len(faults(calls)) == 2
 
 
 def test_notes_are_read_back(tmp_path: Path) -> None:
     with closing(Recorder(tmp_path / "m1.notes")) as recorder, recorder.inside(3, 7):
         pass
-    (read,) = read_stays(tmp_path, {})
+    (read,) = read_calls(tmp_path, {})
     assert (read.worker, read.partition, read.epoch) == ("m1", 3, 7)
     assert read.enter_ns <= read.exit_ns
 
@@ -78,9 +80,9 @@ def test_what_a_killed_worker_had_begun_lasted_until_its_death(tmp_path: Path) -
     (tmp_path / "m3.notes").write_text(
         "enter 1 3 7 100\nexit 1 3 7 110\nenter 2 3 7 120\nenter 3 4"
     )
-    assert [item.exit_ns for item in read_stays(tmp_path, {"m3": 500})] == [110, 500]
+    assert [item.exit_ns for item in read_calls(tmp_path, {"m3": 500})] == [110, 500]
     with pytest.raises(ValueError, match="m3 was not killed"):
-        read_stays(tmp_path, {})
+        read_calls(tmp_path, {})
 
 
 def location(owner: int, epoch: int, phase: Phase = Phase.OWNED, partition: int = 0) -> Location:

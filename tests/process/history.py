@@ -25,7 +25,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from examples.demo.recorder import Stay, faults
+from examples.demo.recorder import HandlerCall, faults
 from tests.process.recorder import Execution
 
 FAULTS_SHOWN_MAX = 10
@@ -118,9 +118,11 @@ def _is_inside(execution: Execution, freezes: Iterable[Freeze]) -> bool:
     )
 
 
-def _stay(execution: Execution, end_ns: int) -> Stay:
+def _stay(execution: Execution, end_ns: int) -> HandlerCall:
     exit_ns = end_ns if execution.exit_ns is None else execution.exit_ns
-    return Stay(execution.worker, execution.partition, execution.epoch, execution.enter_ns, exit_ns)
+    return HandlerCall(
+        execution.worker, execution.partition, execution.epoch, execution.enter_ns, exit_ns
+    )
 
 
 def _lies(executions: Iterable[Execution], sent: Iterable[Sent]) -> Iterator[str]:

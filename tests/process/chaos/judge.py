@@ -25,7 +25,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from tests.process.chaos.notes import Stay
+from tests.process.chaos.notes import HandlerCall
 from tests.process.history import Freeze, Outcome
 
 FAULTS_TOLD_MAX: Final = 20
@@ -64,7 +64,7 @@ class Sent(NamedTuple):
 class Window:
     """Everything that happened between two moments of rest."""
 
-    stays: Sequence[Stay]  # in the order of entry
+    stays: Sequence[HandlerCall]  # in the order of entry
     sent: Sequence[Sent]
     now_ns: int
     ended_ns: Mapping[str, int] = field(default_factory=dict)  # of killed workers
@@ -97,8 +97,8 @@ class _Partition:
     epoch: int = 0
     worker: str = ""
     inside_until_ns: int = 0
-    inside: Stay | None = None
-    story: deque[Stay] = field(default_factory=lambda: deque(maxlen=STORY_STAYS))
+    inside: HandlerCall | None = None
+    story: deque[HandlerCall] = field(default_factory=lambda: deque(maxlen=STORY_STAYS))
 
 
 class Judge:
@@ -143,7 +143,7 @@ class Judge:
             if flags[number] & _EXECUTED:
                 self._fault(Fault.LIE, f"{_name(sent.message)}: {sent.reason}")
 
-    def _note_execution(self, stay: Stay) -> None:
+    def _note_execution(self, stay: HandlerCall) -> None:
         self.tally.stays += 1
         flags, number = self._flags(stay.message)
         known = flags[number]
@@ -160,7 +160,7 @@ class Judge:
         elif sent.outcome is Outcome.UNKNOWN and epochs:
             self.tally.unknown_executed += 1
 
-    def _check_owner(self, stay: Stay, exit_ns: int) -> None:
+    def _check_owner(self, stay: HandlerCall, exit_ns: int) -> None:
         known = self._partitions[stay.partition]
         if known.inside is not None and stay.enter_ns < known.inside_until_ns:
             late_ms = (known.inside_until_ns - stay.enter_ns) / 1e6
@@ -175,7 +175,7 @@ class Judge:
             known.inside_until_ns, known.inside = exit_ns, stay
         known.story.append(stay)
 
-    def _check_order(self, stay: Stay) -> None:
+    def _check_order(self, stay: HandlerCall) -> None:
         sender, number = stay.message >> _SENDER_SHIFT, stay.message & _NUMBER_MASK
         if sender not in self.ordered:
             return
@@ -206,7 +206,7 @@ def _name(message: int) -> str:
     return f"{message >> _SENDER_SHIFT}:{message & _NUMBER_MASK}"
 
 
-def _story(stays: Iterable[Stay]) -> str:
+def _story(stays: Iterable[HandlerCall]) -> str:
     return "; ".join(
         f"{_name(stay.message)} in partition {stay.partition} of {stay.worker} under epoch "
         f"{stay.epoch} at {stay.enter_ns / 1e6:.3f}..{stay.exit_ns / 1e6:.3f}"

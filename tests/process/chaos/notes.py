@@ -25,7 +25,7 @@ _NOTE: Final = struct.Struct("<BxHIQQQ")  # kind, partition, stay, epoch, messag
 _PAYLOAD: Final = struct.Struct("<QI")
 
 
-class Stay(NamedTuple):
+class HandlerCall(NamedTuple):
     """One message inside a handler; `exit_ns` is 0 while nothing is known of its end."""
 
     enter_ns: int
@@ -74,7 +74,7 @@ class NoteWriter:
 @dataclass(slots=True)
 class _File:
     offset: int
-    inside: dict[int, Stay]
+    inside: dict[int, HandlerCall]
 
 
 class NoteReader:
@@ -84,18 +84,18 @@ class NoteReader:
         self._folder = folder
         self._files: dict[Path, _File] = {}
 
-    def read(self) -> list[Stay]:
+    def read(self) -> list[HandlerCall]:
         """Stays that have ended since the last call, or are still open, in the order of entry.
 
         A stay that is given as open is not given again.
         """
-        stays: list[Stay] = []
+        stays: list[HandlerCall] = []
         for path in sorted(self._folder.glob(f"*{SUFFIX}")):
             stays += self._read_file(path)
         stays.sort()
         return stays
 
-    def _read_file(self, path: Path) -> Iterator[Stay]:
+    def _read_file(self, path: Path) -> Iterator[HandlerCall]:
         known = self._files.setdefault(path, _File(0, {}))
         with path.open("rb") as notes:
             notes.seek(known.offset)
@@ -105,7 +105,7 @@ class NoteReader:
         worker, inside = path.stem, known.inside
         for kind, partition, number, epoch, message, at_ns in _NOTE.iter_unpack(data[:whole]):
             if kind == _ENTER:
-                inside[number] = Stay(at_ns, partition, epoch, message, 0, worker)
+                inside[number] = HandlerCall(at_ns, partition, epoch, message, 0, worker)
             elif number in inside:
                 yield inside.pop(number)._replace(exit_ns=at_ns)
         yield from inside.values()

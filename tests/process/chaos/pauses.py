@@ -6,14 +6,14 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from tests.process.chaos.notes import Stay
+from tests.process.chaos.notes import HandlerCall
 
 # A pause counts from here on: without trouble a partition waits that long between messages.
 BOUNDS_MS: Final = (200, 500, 1_000, 2_000, 3_000, 5_000, 10_000, 20_000, 60_000)
 
 
 def pauses_ms(
-    stays: Iterable[Stay], partitions: int, begun_ns: int, ended_ns: int
+    stays: Iterable[HandlerCall], partitions: int, begun_ns: int, ended_ns: int
 ) -> list[tuple[int, float]]:
     """Each time that a partition was not entered for `BOUNDS_MS[0]`: the partition, how long.
 

@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from tests.process.chaos.judge import Fault, Judge, Sent, Window, message_of
-from tests.process.chaos.notes import Stay
+from tests.process.chaos.notes import HandlerCall
 from tests.process.history import Freeze, Outcome
 
 NOW_NS = 1_000
 
 
-def stay(number: int, enter_ns: int, exit_ns: int = -1, epoch: int = 1, worker: str = "a") -> Stay:
+def stay(
+    number: int, enter_ns: int, exit_ns: int = -1, epoch: int = 1, worker: str = "a"
+) -> HandlerCall:
     ended_ns = enter_ns + 1 if exit_ns < 0 else exit_ns
-    return Stay(enter_ns, 7, epoch, message_of(3, number), ended_ns, worker)
+    return HandlerCall(enter_ns, 7, epoch, message_of(3, number), ended_ns, worker)
 
 
 def told(
@@ -28,7 +30,7 @@ def told(
     return Sent(message_of(3, number), outcome, epoch if acknowledged else 0, reason, idempotent)
 
 
-def judged(*windows: tuple[Sequence[Stay], Sequence[Sent]], ordered: bool = True) -> Judge:
+def judged(*windows: tuple[Sequence[HandlerCall], Sequence[Sent]], ordered: bool = True) -> Judge:
     judge = Judge()
     if ordered:
         judge.ordered.add(3)
@@ -37,7 +39,9 @@ def judged(*windows: tuple[Sequence[Stay], Sequence[Sent]], ordered: bool = True
     return judge
 
 
-def faults(*windows: tuple[Sequence[Stay], Sequence[Sent]], ordered: bool = True) -> list[Fault]:
+def faults(
+    *windows: tuple[Sequence[HandlerCall], Sequence[Sent]], ordered: bool = True
+) -> list[Fault]:
     return list(judged(*windows, ordered=ordered).tally.faults.elements())
 
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 
-from tests.process.chaos.notes import Stay
+from tests.process.chaos.notes import HandlerCall
 from tests.process.chaos.pauses import histogram, pauses_ms, told
 
 MS = 1_000_000
 
 
-def entered(partition: int, at_ms: int) -> Stay:
-    return Stay(at_ms * MS, partition, 1, 0, at_ms * MS + 1, "a")
+def entered(partition: int, at_ms: int) -> HandlerCall:
+    return HandlerCall(at_ms * MS, partition, 1, 0, at_ms * MS + 1, "a")
 
 
 def test_pauses_between_messages_and_at_both_ends() -> None:
