@@ -71,7 +71,7 @@ class RouterLimits(msgspec.Struct, frozen=True):
     rest_ms_last: int = 10_000
     # After so many in a row others are to take it; the member may be tried again much later.
     failures_before_moving: int = 3
-    trouble_forgotten_ms: int = 600_000
+    failure_retention_ms: int = 600_000
 
 
 class CoordinatorTimes(msgspec.Struct, frozen=True):

@@ -117,7 +117,7 @@ class EmbeddedStore:
 
     def keep_alive(self, tag: Hashable, sessions: tuple[SessionId, ...], now_ms: int) -> None:
         """Renew client sessions."""
-        self._effects.applied.append((tag, self._keeper.heard(sessions, now_ms)))
+        self._effects.applied.append((tag, self._keeper.keep_alive(sessions, now_ms)))
 
     # --- called by the embedding process ----------------------------------------------------------
 

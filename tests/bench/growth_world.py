@@ -77,7 +77,7 @@ class Cluster:
         """Let time pass until it holds; gives the virtual milliseconds."""
         begun_ms = self.now_ms
         while not condition():
-            assert self.now_ms - begun_ms < WAIT_MS_MAX, self.leader.coordinator.story()
+            assert self.now_ms - begun_ms < WAIT_MS_MAX, self.leader.coordinator.event_log()
             self.run(10)
         return self.now_ms - begun_ms
 
@@ -105,7 +105,7 @@ class Cluster:
             released = [(partition, epoch) for partition, epoch, _ in orders.revoke]
             answer = WorkerInput(started=orders.assign, released=released)
             member.router.worker_input(_WORKER, answer, now_ms)
-        node.frames, node.jobs, node.due = [], effects.jobs, member.collect_router_news(now_ms)
+        node.frames, node.jobs, node.due = [], effects.jobs, member.collect_router_reports(now_ms)
         return effects.frames
 
 

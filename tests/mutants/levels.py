@@ -9,14 +9,14 @@ from tests.mutants.mutant import Mutant
 _BYTES: Final = "tests/parti_shard/state_machine/test_levels.py::test_"
 _DISKS: Final = "tests/parti_sidecar/storage/test_levels.py::test_"
 _DRIVERS: Final = "tests/parti_sidecar/driver/test_levels.py::test_"
-_RAISING: Final = "tests/parti_shard/leader/test_raising.py::test_"
+_RAISING: Final = "tests/parti_shard/leader/test_level_upgrade.py::test_"
 
 LEVELS: Final = (
     Mutant(
         "raised-too-soon",
         "an old program ends as soon as it reads the log, and at every start again",
-        "parti_shard/leader/raising.py",
-        "Raising._why_not",
+        "parti_shard/leader/level_upgrade.py",
+        "LevelUpgrade._why_not",
         "if self.is_old(member):",
         "if self.is_old(member) and not self._said:",
         (_RAISING + "an_old_program_holds_the_level_and_begins_the_time_anew",),
@@ -78,8 +78,8 @@ LEVELS: Final = (
     Mutant(
         "raise-counts-anew",
         "a cluster that is deployed daily never rises",
-        "parti_shard/leader/raising.py",
-        "Raising.told_by_leader",
+        "parti_shard/leader/level_upgrade.py",
+        "LevelUpgrade.sync_from_leader",
         "self._able_since_ms = now_ms - able_for_ms",
         "self._able_since_ms = now_ms",
         (_RAISING + "a_new_leader_goes_on_counting",),

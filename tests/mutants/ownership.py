@@ -8,7 +8,7 @@ from typing import Final
 
 from tests.mutants.mutant import Mutant
 
-_TROUBLED: Final = "tests/parti_shard/leader/test_troubled_members.py::test_"
+_TROUBLED: Final = "tests/parti_shard/leader/test_failing_workers.py::test_"
 _COORDINATOR: Final = "tests/parti_shard/leader/test_coordinator.py::test_"
 _GUARDS: Final = "tests/parti_shard/test_guards.py::test_"
 _MEMBERSHIP: Final = "tests/parti_shard/leader/test_voter_rules.py::test_"
@@ -19,7 +19,7 @@ OWNERSHIP: Final = (
     Mutant(
         "unable-application-served-on",
         "more partitions go to a member whose application could not take some",
-        "parti_shard/placement/troubled.py",
+        "parti_shard/placement/failing_workers.py",
         "judge_troubled",
         "if standing is Standing.RECEIVES and count:",
         "if standing is Standing.SHEDS and count:",

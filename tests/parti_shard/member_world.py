@@ -295,7 +295,7 @@ class World:
             for position, item in enumerate(batch.ids):
                 failure = batch.failures.get(position)
                 node.answers[item] = "OK" if failure is None else failure.reason.name
-        return member.collect_router_news(now_ms)
+        return member.collect_router_reports(now_ms)
 
     def _serve(self, node: Node, worker: WorkerId, out: WorkerOutput) -> None:
         given = WorkerInput(started=list(out.assign))

@@ -280,7 +280,7 @@ class World:
         return batch.payloads
 
     def settle(self) -> None:
-        """Trouble ends; workers that hang are replaced."""
+        """AssignmentFailure ends; workers that hang are replaced."""
         self.calm = True
         for node in self.nodes.values():
             self._swap_worker(node)

@@ -20,12 +20,12 @@ class LevelChecks:
 
     def turn_ended(self, process: Process, member: Member, effects: Effects) -> None:
         """Nobody writes above the level, or raises it while somebody says that he cannot follow."""
-        level, raising = member.table.level, member.leadership.raising
+        level, level_upgrade = member.table.level, member.leadership.level_upgrade
         if level == FIRST_LEVEL and effects.level == FIRST_LEVEL:
             frames = [data for frame in effects.frames.values() for data in frame.session]
             assert all(data[1] == FIRST_LEVEL for data in frames), "a frame above the level"
-        until_ms = raising._proposed_until_ms
+        until_ms = level_upgrade._proposed_until_ms
         if until_ms != self._proposed.get(process, 0):
             self._proposed[process] = until_ms
-            said = {each: raising._said.get(each, 0) for each in member.table.members}
+            said = {each: level_upgrade._said.get(each, 0) for each in member.table.members}
             assert min(said.values()) > FIRST_LEVEL, f"raised although somebody cannot: {said}"

@@ -151,9 +151,9 @@ def _stories(world: World) -> Iterable[str]:
             yield (
                 f"  p{partition} owner {table.owner[partition]:x} epoch {table.epoch[partition]}"
                 f" {Phase(table.phase[partition]).name}"
-                f" {member.router.story(PartitionId(partition))[-3:]}"
+                f" {member.router.event_log(PartitionId(partition))[-3:]}"
             )
-        yield from (f"  leader: {line}" for line in member.coordinator.story()[-8:])
+        yield from (f"  leader: {line}" for line in member.coordinator.event_log()[-8:])
 
 
 def _what_is_misplaced(leader: Member, partitions: int) -> str:

@@ -24,7 +24,7 @@ from parti_shard.ids import NO_EPOCH, MemberId, PartitionId, SessionId
 from parti_shard.kv.access import KvAccess, KvReadTag
 from parti_shard.leader.coordinator import Coordinator
 from parti_shard.leader.leadership import Leadership, OwnTag
-from parti_shard.leader.raising import Raising
+from parti_shard.leader.level_upgrade import LevelUpgrade
 from parti_shard.leases import lease
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.origin import dispatch
@@ -325,7 +325,7 @@ SABOTAGES: Final[dict[str, Sabotage]] = {
         store_users=3,
     ),
     "a level that some cannot follow": Sabotage(
-        ((Raising, "holdups", _without_holdups),), RESTARTS, level_after_ms=0
+        ((LevelUpgrade, "blockers", _without_holdups),), RESTARTS, level_after_ms=0
     ),
     "a start syncs nothing": Sabotage(
         ((MemoryDisk, "sync", _found_unsynced),), ("slow disk", "kill", "power cut")

@@ -238,7 +238,7 @@ class KvAccess:
         if not self._term or unknown_yet:  # a follower may have applied more than this leader
             self._send(sender, KvKept(frame.request, Reason.NO_LEADER))
             return
-        alive = self.keeper.heard(frame.sessions, now_ms)
+        alive = self.keeper.keep_alive(frame.sessions, now_ms)
         self._replica.read(KvKeepTag(sender, KvKept(frame.request, Reason.OK, alive)))
 
     def _kept(self, frame: KvKept) -> None:

@@ -42,7 +42,7 @@ class KvKeeper:
         self._heard_ms.clear()
         self._ending.clear()
 
-    def heard(self, sessions: Sequence[SessionId], now_ms: int) -> tuple[bool, ...]:
+    def keep_alive(self, sessions: Sequence[SessionId], now_ms: int) -> tuple[bool, ...]:
         """Clients have kept these alive; says which of them are not over, or about to be."""
         alive = []
         for session in sessions:

@@ -30,14 +30,14 @@ from parti_shard.leader.load_meter import LoadMeter
 from parti_shard.leader.proposals import GRANTS_AT_ONCE, Proposals, cost, entries, moves_at_once
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, judge, may_be_urgent, receivers
+from parti_shard.placement.failing_workers import Wandering, judge_troubled, taken_by_nobody
 from parti_shard.placement.item_weights import ItemWeights
 from parti_shard.placement.planning import Circumstances, Plan, PlannedMove, make_plan, may_split
-from parti_shard.placement.troubled import Wandering, judge_troubled, taken_by_nobody
 from parti_shard.protocol.member_frames import Renew, RenewRefusal
 from parti_shard.state_machine.commands import Cause, Command, ExpireSession, Grant, Release, Revoke
 from parti_shard.state_machine.table import Phase, Table
 
-STORY_LINES_MAX = 256
+EVENT_LOG_LINES_MAX = 256
 QUICK_MOVE_MS = 250
 
 
@@ -79,7 +79,7 @@ class Coordinator:
         self._load = LoadMeter()
         self._items = ItemWeights(KvStore() if store is None else store)
         self.wandering = Wandering()
-        self._story: deque[str] = deque(maxlen=STORY_LINES_MAX)
+        self._event_log: deque[str] = deque(maxlen=EVENT_LOG_LINES_MAX)
         self.stats = CoordinatorStats()
 
     # -- inputs
@@ -216,8 +216,8 @@ class Coordinator:
     def under_way(self, partition: PartitionId) -> Command | None:
         return self._proposals.of(partition)
 
-    def story(self) -> list[str]:
-        return list(self._story)
+    def event_log(self) -> list[str]:
+        return list(self._event_log)
 
     @property
     def leading(self) -> bool:
@@ -490,7 +490,7 @@ class Coordinator:
         return not move.target or move.target in self._receivers
 
     def _tell(self, now_ms: int, line: str) -> None:
-        self._story.append(f"{now_ms} ms: {line}")
+        self._event_log.append(f"{now_ms} ms: {line}")
 
 
 def _said(report: Report) -> Report:

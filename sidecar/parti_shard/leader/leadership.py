@@ -16,7 +16,7 @@ from parti_raft.replica.replica import Replica
 from parti_shard.errors import Failure, MalformedFrameError, Reason
 from parti_shard.ids import LogIndex, MemberId, PartitionId
 from parti_shard.leader.coordinator import Coordinator
-from parti_shard.leader.raising import Raising
+from parti_shard.leader.level_upgrade import LevelUpgrade
 from parti_shard.leader.voters import Voters, VotersTag
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.limits import LeaseTimes
@@ -76,9 +76,9 @@ class Leadership:
         replica: Replica,
         send: Callable[[MemberId, Frame], None],
         wall_unix_ms: Callable[[], int],
-        raising: Raising,
+        level_upgrade: LevelUpgrade,
     ) -> None:
-        self.raising = raising
+        self.level_upgrade = level_upgrade
         self.keeper = LeaseKeeper(LeaseTimes())
         self.coordinator = Coordinator(table, self.keeper, store)
         self.voters = Voters(table, replica)
@@ -176,7 +176,7 @@ class Leadership:
         if not self._attention or not self._in_force():
             return
         self._attention = False
-        for commands in (*self.coordinator.turn(now_ms), *self.raising.turn(now_ms)):
+        for commands in (*self.coordinator.turn(now_ms), *self.level_upgrade.turn(now_ms)):
             tag = BatchTag(tuple(commands))
             self._replica.propose(
                 tag, encode_batch(self._wall_unix_ms(), commands, self._table.level)

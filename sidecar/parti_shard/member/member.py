@@ -38,7 +38,7 @@ from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.kv.access import KvAccess, KvCommandTag, KvRoundTag
 from parti_shard.leader.coordinator import Coordinator
 from parti_shard.leader.leadership import Leadership, OwnTag, RoundTag
-from parti_shard.leader.raising import Raising
+from parti_shard.leader.level_upgrade import LevelUpgrade
 from parti_shard.leases.own_session import OwnSession
 from parti_shard.levels import FIRST_LEVEL
 from parti_shard.member.effects import Effects, Event
@@ -100,9 +100,11 @@ class Member:
         self.session = OwnSession(
             me, settings.profile, nonce, removal_grace_ms=settings.removal_grace_ms
         )
-        raising = Raising(me, self.table, settings.profile.level, settings.level_after_ms)
+        level_upgrade = LevelUpgrade(
+            me, self.table, settings.profile.level, settings.level_after_ms
+        )
         self.leadership = Leadership(
-            self.table, self.store, self.replica, self._send, wall_unix_ms, raising
+            self.table, self.store, self.replica, self._send, wall_unix_ms, level_upgrade
         )
         self.kv = KvAccess(
             me,
@@ -182,7 +184,7 @@ class Member:
         """How long the lease still counts."""
         return max(0, self.session.holder.live_until_ms - now_ms)
 
-    def heard(self, member: MemberId) -> Report | None:
+    def last_report(self, member: MemberId) -> Report | None:
         """What a member said of itself last; only the leader knows."""
         return self.coordinator.report(member)
 
@@ -232,7 +234,7 @@ class Member:
         self.router.stop_admitting(now_ms)
         self.session.close()
 
-    def collect_router_news(self, now_ms: int) -> bool:
+    def collect_router_reports(self, now_ms: int) -> bool:
         """After messages went through the router: whether the leader must hear of something."""
         released = self.router.take_released()
         if released:
@@ -245,7 +247,7 @@ class Member:
     def turn(self, now_ms: int) -> Effects:
         """Work until nothing is left to do without outside help."""
         for _ in range(TURN_ROUNDS_MAX):
-            self.collect_router_news(now_ms)
+            self.collect_router_reports(now_ms)
             self.leadership.act(now_ms)
             moved = self._take(self.replica.turn(), now_ms)
             self._send_due(now_ms)

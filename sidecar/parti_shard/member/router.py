@@ -24,10 +24,10 @@ from parti_shard.messages.batches import (
 from parti_shard.messages.context import Core, RouterStats, TableView
 from parti_shard.messages.outboxes import CLIENT, INBOUND, WORKER, Destination, ResultOutbox
 from parti_shard.origin.origin import Origin
+from parti_shard.owner.assignment_failures import AssignmentFailure
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.intake import Intake
 from parti_shard.owner.owner import Owner
-from parti_shard.owner.troubles import Trouble
 
 __all__ = ["Destination", "Router", "RouterStats"]
 
@@ -250,13 +250,13 @@ class Router:
         """Unlike `worker_ready`, false while partitions wait for a lost worker to return."""
         return self._owner.worker_ready and self._owner.current is not None
 
-    def troubles(self) -> dict[PartitionId, Trouble]:
+    def assignment_failures(self) -> dict[PartitionId, AssignmentFailure]:
         """Partitions that the application here failed to take several times in a row."""
-        return self._owner.troubles.lasting()
+        return self._owner.assignment_failures.lasting()
 
     def report(self, *, load_aware: bool) -> dict[PartitionId, int]:
         """What a renewal tells: the load, and 0 for what the application could not take."""
-        return dict.fromkeys(self.troubles(), 0) | (self.load() if load_aware else {})
+        return dict.fromkeys(self.assignment_failures(), 0) | (self.load() if load_aware else {})
 
     def load(self) -> dict[PartitionId, int]:
         """Messages admitted since the last call, per partition."""
@@ -266,8 +266,8 @@ class Router:
     def stats(self) -> RouterStats:
         return self._core.stats
 
-    def story(self, partition: PartitionId) -> list[str]:
-        return self._core.story(partition)
+    def event_log(self, partition: PartitionId) -> list[str]:
+        return self._core.event_log(partition)
 
     def check_invariants(self, now_ms: int) -> None:
         check_origin(self._origin, self._core, now_ms)

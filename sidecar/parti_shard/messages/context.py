@@ -14,7 +14,7 @@ from parti_shard.messages.outboxes import Destination
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.splits import Splits
 
-STORY_LINES_MAX: Final = 32
+EVENT_LOG_LINES_MAX: Final = 32
 
 
 class MemberView(Protocol):
@@ -115,7 +115,7 @@ class RouterStats:
 class Core:
     """Shared by origin and owner of one router."""
 
-    __slots__ = ("_stories", "dirty", "limits", "me", "stats", "table")
+    __slots__ = ("_event_logs", "dirty", "limits", "me", "stats", "table")
 
     def __init__(self, me: MemberId, table: TableView, limits: RouterLimits) -> None:
         self.me = me
@@ -123,14 +123,14 @@ class Core:
         self.limits = limits
         self.stats = RouterStats()
         self.dirty: dict[Destination, None] = {}  # in the order they got something
-        self._stories: dict[PartitionId, deque[str]] = {}
+        self._event_logs: dict[PartitionId, deque[str]] = {}
 
     def note(self, partition: PartitionId, now_ms: int, text: str) -> None:
         """Remember a rare event of a partition; never called per message."""
-        story = self._stories.get(partition)
-        if story is None:
-            story = self._stories[partition] = deque(maxlen=STORY_LINES_MAX)
-        story.append(f"{now_ms} ms, table {self.table.applied_index}: {text}")
+        event_log = self._event_logs.get(partition)
+        if event_log is None:
+            event_log = self._event_logs[partition] = deque(maxlen=EVENT_LOG_LINES_MAX)
+        event_log.append(f"{now_ms} ms, table {self.table.applied_index}: {text}")
 
-    def story(self, partition: PartitionId) -> list[str]:
-        return list(self._stories.get(partition, ()))
+    def event_log(self, partition: PartitionId) -> list[str]:
+        return list(self._event_logs.get(partition, ()))

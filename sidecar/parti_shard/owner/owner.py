@@ -16,12 +16,12 @@ from parti_shard.errors import MalformedFrameError, Reason
 from parti_shard.ids import Epoch, PartitionId, SessionId, WorkerId
 from parti_shard.messages.batches import WorkerInput, WorkerOutput
 from parti_shard.messages.context import Core
+from parti_shard.owner.assignment_failures import AssignmentFailures
 from parti_shard.owner.attached_worker import Worker
 from parti_shard.owner.delivery import Delivery
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.held_partition import WITH_WORKER, Holding, Stage
 from parti_shard.owner.intake import Intake
-from parti_shard.owner.troubles import Troubles
 from parti_shard.state_machine.table_state import OWNED, REVOKING
 
 
@@ -36,7 +36,7 @@ class Owner:
         self.workers: dict[WorkerId, Worker] = {}  # the attached one and those not told `closed`
         self.current: Worker | None = None
         self.grace_until_ms: int | None = None  # a lost worker may come back until then
-        self.troubles = Troubles(core.limits)
+        self.assignment_failures = AssignmentFailures(core.limits)
         self._resting: dict[PartitionId, Holding] = {}  # the worker is asked again later
         self.released: list[tuple[PartitionId, Epoch]] = []
 
@@ -155,7 +155,7 @@ class Owner:
             old.let_go(Reason.CONFLICT, f"replaced by {name}")
             self._core.dirty[old.destination] = None
         self._release_all(now_ms, Stage.LOST)
-        self.troubles.worker_attached(now_ms, restarted=self.grace_until_ms is not None)
+        self.assignment_failures.worker_attached(now_ms, restarted=self.grace_until_ms is not None)
         self.grace_until_ms = None
         self.current = self.workers[worker_id] = Worker(
             worker_id, name, credits_, partition_credits
@@ -177,7 +177,7 @@ class Owner:
         worker = self.workers.pop(worker_id, None)
         if worker is None or worker is not self.current:
             return
-        self.troubles.worker_lost(worker.loading())
+        self.assignment_failures.worker_lost(worker.loading())
         self._lose(worker, now_ms)
         if worker.closing or self._gate.stopped:
             self._release_all(now_ms, Stage.LOST)
@@ -234,7 +234,7 @@ class Owner:
         else:
             holding.move_to(Stage.STARTED)
             holding.rest_ms = 0
-            self.troubles.taken(partition)
+            self.assignment_failures.taken(partition)
             self._intake.make_ready(holding)
 
     def _released_by(
@@ -252,7 +252,7 @@ class Owner:
         if holding.stage is not Stage.REVOKING:
             self._rest(holding, now_ms)
             if not worker.closing:
-                self.troubles.not_taken(partition, error, now_ms)
+                self.assignment_failures.not_taken(partition, error, now_ms)
         worker.forget(holding)
         self._close_if_drained(worker)
         self._release(holding, now_ms)
@@ -316,7 +316,7 @@ class Owner:
         if self.grace_until_ms is not None and now_ms >= self.grace_until_ms:
             self.grace_until_ms = None
             self._release_all(now_ms, Stage.LOST, Stage.GRANTED)
-        self.troubles.forget(now_ms)
+        self.assignment_failures.forget(now_ms)
         worker = self.current
         if worker is not None:
             self._end_handovers(worker, now_ms)

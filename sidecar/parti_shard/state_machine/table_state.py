@@ -119,7 +119,7 @@ class TableState:
         assert all(self.phase[child] == Phase.FREE for child in splits.unborn), "owned, yet unborn"
         assert all(self.epoch[child] >= first for child, first in splits.born.items())
 
-    def story(self, partition: PartitionId) -> list[str]:
+    def history_lines(self, partition: PartitionId) -> list[str]:
         """Return the last changes of a partition as lines, oldest first."""
         return [
             f"index {c.at_index}: {c.change.label} member {c.member:#x} epoch {c.epoch}"
@@ -129,7 +129,7 @@ class TableState:
 
     def _check_partition(self, partition: PartitionId) -> None:
         def told() -> tuple[PartitionId, list[str]]:
-            return partition, self.story(partition)
+            return partition, self.history_lines(partition)
 
         phase, owner = self.phase[partition], self.owner[partition]
         session, target = self.session[partition], self.target[partition]

@@ -22,7 +22,7 @@ Errors = dict[PartitionId, str]
 
 def fill_assign_failures(status: admin_pb2.Status, member: Member) -> None:
     """Add what the application here could not take."""
-    for partition, trouble in list(member.router.troubles().items())[:TOLD_MAX]:
+    for partition, trouble in list(member.router.assignment_failures().items())[:TOLD_MAX]:
         status.troubles.add(partition=partition, failures=trouble.failures, error=trouble.error)
 
 
@@ -35,7 +35,10 @@ async def errors_at(host: Host, members: Iterable[MemberId]) -> dict[MemberId, E
 
 async def _errors_at(host: Host, member: MemberId) -> Errors:
     if member == host.me and host.member is not None:
-        return {each: trouble.error for each, trouble in host.member.router.troubles().items()}
+        return {
+            each: trouble.error
+            for each, trouble in host.member.router.assignment_failures().items()
+        }
     status = await status_at(host, member)
     if status is None:
         return {}

@@ -144,7 +144,7 @@ def _member_row(
 
 def _fill_heard(row: admin_pb2.Member, host: Host, member: Member) -> None:
     """Add what the leader heard last in the member's renewals."""
-    heard = member.heard(MemberId(row.member_id))
+    heard = member.last_report(MemberId(row.member_id))
     if heard is None:
         row.last_heard_ms = NOT_HEARD
         return

@@ -261,7 +261,7 @@ class AdminService:
     ) -> admin_pb2.GetLevelReply:
         member, now_ms = self._member(), self._host.now_ms()
         if self._calls.leads_here(context):
-            return level_reply(member, member.leadership.raising.holdups(), now_ms)
+            return level_reply(member, member.leadership.level_upgrade.blockers(), now_ms)
         leader = old_leader(member)
         if leader is not None:
             return level_reply(member, [leader], now_ms)
@@ -274,7 +274,7 @@ class AdminService:
         member = self._member()
         if not self._calls.leads_here(context):
             leader = old_leader(member)
-            refuse_if_held(member, member.leadership.raising, [leader] if leader else [])
+            refuse_if_held(member, member.leadership.level_upgrade, [leader] if leader else [])
             reply = admin_pb2.RaiseLevelReply
             return await self._calls.carry(PREFIX + "RaiseLevel", request, reply, context)
         command = raise_ordered(member)

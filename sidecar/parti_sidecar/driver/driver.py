@@ -171,7 +171,7 @@ class Driver:
         if member is None:
             return
         now_ms = self.now_ms()
-        if member.collect_router_news(now_ms):
+        if member.collect_router_reports(now_ms):
             self.touch()
         router = member.router
         if router.stats.parked_messages and now_ms != self._links_wanted_at_ms:
@@ -219,7 +219,9 @@ class Driver:
     def peer_heard(self, handshake: PeerHandshake) -> None:
         """Remember where a peer says it listens; it can be reached again."""
         if self.member is not None:
-            self.member.leadership.raising.heard(handshake.from_member, handshake.level)
+            self.member.leadership.level_upgrade.record_level(
+                handshake.from_member, handshake.level
+            )
         if handshake.from_address:
             self.hint(handshake.from_member, handshake.from_address)
         if self.links is not None:
@@ -232,7 +234,7 @@ class Driver:
     def peer_answered(self, member: MemberId, level: int) -> None:
         """Take note of what a dialled member can; refuse to send it what it cannot read."""
         if self.member is not None:
-            self.member.leadership.raising.heard(member, level)
+            self.member.leadership.level_upgrade.record_level(member, level)
         failure = cannot_follow(level, self._level)
         if failure is not None:
             raise PartiError(failure)
@@ -240,14 +242,14 @@ class Driver:
     def peer_able_for(self, sender: MemberId, able_for_ms: int) -> None:
         """Go on counting from what the leader says, should this member lead next."""
         if self.member is not None and sender == self.member.replica.leader:
-            self.member.leadership.raising.told_by_leader(able_for_ms, self.now_ms())
+            self.member.leadership.level_upgrade.sync_from_leader(able_for_ms, self.now_ms())
 
     def able_for_ms(self) -> int:
         """For how long all have been able to follow to the next level; 0 unless this one leads."""
         member = self.member
         if member is None or not member.is_leader:
             return 0
-        return member.leadership.raising.able_for_ms(self.now_ms())
+        return member.leadership.level_upgrade.able_for_ms(self.now_ms())
 
     def peer_frame(self, sender: MemberId, raft: Sequence[bytes], session: Sequence[bytes]) -> None:
         """Take one frame; it is part of the next turn."""
@@ -371,7 +373,7 @@ class Driver:
     def _forget_member(self, member: MemberId) -> None:
         """End the links; the hint stays, so that the member can still be told that it is out."""
         if self.member is not None:
-            self.member.leadership.raising.forget(member)
+            self.member.leadership.level_upgrade.forget(member)
         if self.links is not None:
             self.links.forget(member)
 

@@ -38,7 +38,7 @@ def _row(member: Member, each: MemberId, record: MemberRecord) -> MemberRow:
         state = record.intent.name.lower()
     elif not record.session:
         state = "no session"
-    elif member.heard(each) is None:  # the leader's page says more
+    elif member.last_report(each) is None:  # the leader's page says more
         state = "has a session"
     else:
         state = "ready" if is_ready(member, each) else "no worker"
@@ -76,7 +76,7 @@ def reading(member: Member, table_meter: TableMeter, watchers: int, now_ms: int)
         partitions_revoking=table.phase.count(Phase.REVOKING),
         members=len(table.members),
         level=table.level,
-        newest_level=member.leadership.raising.newest_level,
+        newest_level=member.leadership.level_upgrade.newest_level,
         partitions_unsplit=len(table.splits.pending),
         member_loads=_loads(member),
         feeds=owned_checkpoints(

@@ -43,6 +43,6 @@ def is_ready(member: Member, each: MemberId) -> bool:
 
     What a member said last stays known after its death: it counts for the session it was said in.
     """
-    heard = member.heard(each)
+    heard = member.last_report(each)
     session = member.table.members[each].session
     return bool(session) and heard is not None and heard.session == session and heard.worker_ready

@@ -100,6 +100,6 @@ def _check_sender_fits(member: Member) -> None:
         return
     for each, record in table.members.items():
         # This leader may never have heard a member that is away; the table has its last version.
-        if member.leadership.raising.is_old(each) or record.version.startswith("0.1."):
+        if member.leadership.level_upgrade.is_old(each) or record.version.startswith("0.1."):
             text = f"{record.name} last ran parti 0.1, which would give a sender a vote"
             refuse(Reason.CONFLICT, f"{text}: upgrade it, or remove it from the cluster")

@@ -341,7 +341,7 @@ def test_a_session_that_is_being_expired_is_not_kept_alive_any_more(world: World
     world.run(2 * SCAN_EVERY_MS)
     late_ms = world.clock(A) + 10 * TTL_MS
     assert session in keeper.take_silent(late_ms)
-    assert keeper.heard([session], late_ms) == (False,)
+    assert keeper.keep_alive([session], late_ms) == (False,)
     assert keeper.take_silent(late_ms + SCAN_EVERY_MS) == []
     assert keeper.take_silent(late_ms + PROPOSE_AGAIN_MS + SCAN_EVERY_MS) == [session]
 

@@ -96,7 +96,7 @@ class Scene:
                     owner = self.table.owner[partition]
                     self.renew(owner, ((partition, self.table.epoch[partition]),))
             commands = self.turn()
-        raise AssertionError(("it does not come to rest", self.coordinator.story()))
+        raise AssertionError(("it does not come to rest", self.coordinator.event_log()))
 
 
 def settled(partitions: int = 4) -> Scene:

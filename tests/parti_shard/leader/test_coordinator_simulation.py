@@ -264,7 +264,7 @@ class World:
                     f"members {admitting} admit partition {partition} at {self.real_ms} ms;"
                     f" replay: World({self.seed}, {self.sabotage}).run()"
                 ),
-                [peer.table.story(partition) for peer in self.peers],  # type: ignore[arg-type]
+                [peer.table.history_lines(partition) for peer in self.peers],  # type: ignore[arg-type]
             )
 
 

@@ -198,7 +198,7 @@ def test_a_deposed_leader_forgets_all_that_only_a_leader_knows(world: World) -> 
     world.wait(lambda: world.leader == B)
     world.run(50)
     assert not deposed.coordinator.leading
-    assert deposed.heard(B) is None
+    assert deposed.last_report(B) is None
     assert deposed.leadership.keeper.last_heard_ms(world.session(B)) is None
     assert world.up(B).coordinator.leading
 

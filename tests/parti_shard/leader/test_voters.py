@@ -234,7 +234,7 @@ def test_a_live_member_that_shall_go_hands_over_leaves_and_knows_it() -> None:
     assert C not in world.up(A).table.members
     assert voters(world) == {A, B, D}
     assert not world.nodes[A].effects.removed
-    assert "expired" not in " ".join(world.up(A).coordinator.story())
+    assert "expired" not in " ".join(world.up(A).coordinator.event_log())
 
 
 def test_a_leader_that_shall_go_hands_leadership_over_first() -> None:

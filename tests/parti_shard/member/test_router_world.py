@@ -17,7 +17,7 @@ def stories(world: World) -> str:
     for member in MEMBERS:
         for partition in range(PARTITIONS):
             lines.append(f"-- member {member}, partition {partition}")
-            lines.extend(world.nodes[member].router.story(PartitionId(partition)))
+            lines.extend(world.nodes[member].router.event_log(PartitionId(partition)))
     return "\n".join(lines)
 
 

@@ -110,7 +110,7 @@ def test_a_worker_that_does_not_hand_over_in_time_is_cut_off() -> None:
     assert bench.router.take_released() == [(0, 1)]
     assert bench.orders().cancel == [(0, 1)]
     assert bench.router.stats.handovers_cut_off == 1
-    assert any("cut off" in line for line in bench.router.story(PartitionId(0)))
+    assert any("cut off" in line for line in bench.router.event_log(PartitionId(0)))
     bench.serve(1)
     bench.arrive(forward(b"x", epoch=1, first=2, partition=1))
     assert bench.delivered() == []  # the credit is still out
@@ -469,7 +469,7 @@ def test_stories_are_bounded() -> None:
     for _ in range(50):
         bench.grant(0, ME)
         bench.grant(0, THIRD)
-    lines = bench.router.story(PartitionId(0))
+    lines = bench.router.event_log(PartitionId(0))
     assert len(lines) == 32
     assert "epoch 99" in lines[-1]
     assert bench.table.applied_index == LogIndex(101)

@@ -89,9 +89,9 @@ async def test_a_follower_goes_on_counting_from_what_its_leader_says(world: Driv
     assert other.driver.able_for_ms() == 0, "only a leader knows"
     assert run.driver.able_for_ms() >= 0
     other.driver.peer_able_for(MemberId(9), 70_000)
-    assert other.member.leadership.raising.able_for_ms(other.driver.now_ms()) < 70_000
+    assert other.member.leadership.level_upgrade.able_for_ms(other.driver.now_ms()) < 70_000
     other.driver.peer_able_for(ME, 70_000)
-    assert other.member.leadership.raising.able_for_ms(other.driver.now_ms()) >= 70_000
+    assert other.member.leadership.level_upgrade.able_for_ms(other.driver.now_ms()) >= 70_000
 
 
 async def test_what_is_shown_of_the_level(world: DriverHarness) -> None:

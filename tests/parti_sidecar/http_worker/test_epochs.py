@@ -111,7 +111,7 @@ async def test_a_partition_that_cannot_be_loaded_is_given_back_with_the_reason()
             assert (request.line, request.headers["parti-epoch"]) == ("PUT /p/0", epoch)
             request.answer(500, b"no database")
             await rig.grant_again()
-        errors = [each.error for each in rig.router.troubles().values()]
+        errors = [each.error for each in rig.router.assignment_failures().values()]
         assert errors == ["PUT: HTTP 500: no database"]
 
 

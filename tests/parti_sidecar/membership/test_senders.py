@@ -55,10 +55,10 @@ async def test_senders_wait_until_no_member_is_left_that_would_give_them_a_vote(
     world: DriverHarness,
 ) -> None:
     run = await world.found(2)
-    run.member.leadership.raising.heard(MemberId(2), 1)
+    run.member.leadership.level_upgrade.record_level(MemberId(2), 1)
     with pytest.raises(PartiError, match="would give a sender a vote"):
         await run.driver.membership.admit(sender(5))
-    run.member.leadership.raising.heard(MemberId(2), 2)
+    run.member.leadership.level_upgrade.record_level(MemberId(2), 2)
     await run.driver.membership.admit(sender(5))
 
 
@@ -74,7 +74,7 @@ async def test_a_sender_that_is_away_does_not_hold_the_level_back(world: DriverH
     run = await world.found()
     await run.driver.membership.admit(sender(5))
     await run.driver.membership.admit(applicant(6))
-    assert [each.member for each in run.member.leadership.raising.holdups()] == [6]
+    assert [each.member for each in run.member.leadership.level_upgrade.blockers()] == [6]
 
 
 async def test_a_new_leader_knows_by_the_table_whether_an_absent_member_is_old(
@@ -88,7 +88,7 @@ async def test_a_new_leader_knows_by_the_table_whether_an_absent_member_is_old(
         await until(lambda: not other.driver.ready_missing())
         await world.stop(2)
         await until(lambda: not run.member.table.members[MemberId(2)].session)
-        run.member.leadership.raising.forget(MemberId(2))  # as a restart of the leader does
+        run.member.leadership.level_upgrade.forget(MemberId(2))  # as a restart of the leader does
 
     await come_and_go("0.1.0")
     with pytest.raises(PartiError, match=r"m2 last ran parti 0\.1"):

@@ -7,7 +7,7 @@ import pytest
 from parti_shard.ids import WorkerId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import WorkerInput
-from parti_shard.owner.troubles import LOST_WHILE_LOADING
+from parti_shard.owner.assignment_failures import LOST_WHILE_LOADING
 from tests.parti_shard.router_fakes import ME, WORKER, Bench, serving
 
 LIMITS = RouterLimits()
@@ -26,9 +26,9 @@ def fails(bench: Bench, times: int, error: str = "no database") -> None:
 def test_what_the_application_failed_to_take_three_times_is_told_with_its_words() -> None:
     bench = serving()
     fails(bench, 2)
-    assert bench.router.troubles() == {}
+    assert bench.router.assignment_failures() == {}
     fails(bench, 1, "still no database")
-    ((partition, trouble),) = bench.router.troubles().items()
+    ((partition, trouble),) = bench.router.assignment_failures().items()
     assert (partition, trouble.failures, trouble.error) == (0, 3, "still no database")
 
 
@@ -42,7 +42,7 @@ def another_process(bench: Bench) -> None:
 
 
 def long_ago(bench: Bench) -> None:
-    bench.tick(LIMITS.trouble_forgotten_ms)
+    bench.tick(LIMITS.failure_retention_ms)
 
 
 @pytest.mark.parametrize("end", [taken, another_process, long_ago])
@@ -51,7 +51,7 @@ def test_a_trouble_ends(end: object) -> None:
     fails(bench, 3)
     assert callable(end)
     end(bench)
-    assert bench.router.troubles() == {}
+    assert bench.router.assignment_failures() == {}
 
 
 def test_a_worker_that_closes_could_take_what_it_gives_back() -> None:
@@ -60,7 +60,7 @@ def test_a_worker_that_closes_could_take_what_it_gives_back() -> None:
     assigned = bench.orders().assign
     bench.says(WorkerInput(closing=True))
     bench.says(WorkerInput(released=assigned))
-    assert bench.router.troubles() == {}
+    assert bench.router.assignment_failures() == {}
 
 
 def restart(bench: Bench, after_ms: int = 100) -> None:
@@ -79,9 +79,9 @@ def dies_loading(bench: Bench, times: int, back_after_ms: int = 100) -> None:
 def test_a_partition_that_kills_three_workers_in_a_row_is_told() -> None:
     bench = serving()
     dies_loading(bench, 2)
-    assert bench.router.troubles() == {}
+    assert bench.router.assignment_failures() == {}
     dies_loading(bench, 1)
-    ((partition, trouble),) = bench.router.troubles().items()
+    ((partition, trouble),) = bench.router.assignment_failures().items()
     assert (partition, trouble.failures, trouble.error) == (0, 3, LOST_WHILE_LOADING)
 
 
@@ -91,7 +91,7 @@ def test_a_crash_loop_ends(end: object) -> None:
     dies_loading(bench, 3)
     assert callable(end)
     end(bench)
-    assert bench.router.troubles() == {}
+    assert bench.router.assignment_failures() == {}
 
 
 def test_a_start_between_crashes_begins_the_count_anew() -> None:
@@ -99,14 +99,14 @@ def test_a_start_between_crashes_begins_the_count_anew() -> None:
     dies_loading(bench, 2)
     taken(bench)
     dies_loading(bench, 2)
-    assert bench.router.troubles() == {}
+    assert bench.router.assignment_failures() == {}
 
 
 def test_a_worker_that_comes_back_after_its_grace_is_not_held_back() -> None:
     """Its partitions have left anyway."""
     bench = serving()
     dies_loading(bench, 3, LIMITS.worker_grace_ms)
-    assert bench.router.troubles() == {}
+    assert bench.router.assignment_failures() == {}
 
 
 def test_a_partition_that_the_worker_was_not_yet_told_of_did_not_kill_it() -> None:
@@ -114,7 +114,7 @@ def test_a_partition_that_the_worker_was_not_yet_told_of_did_not_kill_it() -> No
     for _ in range(3):
         bench.grant(0, ME)
         restart(bench)
-    assert bench.router.troubles() == {}
+    assert bench.router.assignment_failures() == {}
 
 
 def test_workers_that_end_right_after_failing_are_a_crash_loop_too() -> None:
@@ -123,9 +123,9 @@ def test_workers_that_end_right_after_failing_are_a_crash_loop_too() -> None:
     for crashes in range(1, 6):
         fails(bench, 1)
         restart(bench)
-        assert list(bench.router.troubles()) == ([0] if crashes >= 3 else [])
+        assert list(bench.router.assignment_failures()) == ([0] if crashes >= 3 else [])
     restart(bench)
-    assert bench.router.troubles() == {}
+    assert bench.router.assignment_failures() == {}
 
 
 def test_restarting_a_worker_that_was_held_back_always_frees_it() -> None:
@@ -133,4 +133,4 @@ def test_restarting_a_worker_that_was_held_back_always_frees_it() -> None:
     for _ in range(4):
         fails(bench, 3)
         restart(bench)
-        assert bench.router.troubles() == {}
+        assert bench.router.assignment_failures() == {}

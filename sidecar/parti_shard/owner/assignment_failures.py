@@ -23,7 +23,7 @@ ERROR_CHARACTERS_MAX = 1_000
 LOST_WHILE_LOADING = "the worker ended or froze while it loaded the partition"
 
 
-class Trouble(msgspec.Struct, frozen=True):
+class AssignmentFailure(msgspec.Struct, frozen=True):
     """How often in a row a partition was not taken, and why the last time."""
 
     failures: int
@@ -31,12 +31,14 @@ class Trouble(msgspec.Struct, frozen=True):
     until_ms: int  # then it is forgotten
 
 
-class Troubles:
+class AssignmentFailures:
     """See the module's docstring."""
 
     def __init__(self, limits: RouterLimits) -> None:
         self._limits = limits
-        self._known: dict[PartitionId, Trouble] = {}  # the one that failed last comes last
+        self._known: dict[
+            PartitionId, AssignmentFailure
+        ] = {}  # the one that failed last comes last
         self._deaths: dict[PartitionId, int] = {}  # workers in a row that were lost loading it
         self._failures: dict[PartitionId, int] = {}  # in a row, of the newest worker alone
 
@@ -45,8 +47,8 @@ class Troubles:
         self._failures[partition] = self._failures.get(partition, 0) + 1
         before = self._known.pop(partition, None)
         failures = 1 if before is None else before.failures + 1
-        until_ms = now_ms + self._limits.trouble_forgotten_ms
-        self._known[partition] = Trouble(failures, error[:ERROR_CHARACTERS_MAX], until_ms)
+        until_ms = now_ms + self._limits.failure_retention_ms
+        self._known[partition] = AssignmentFailure(failures, error[:ERROR_CHARACTERS_MAX], until_ms)
 
     def taken(self, partition: PartitionId) -> None:
         """It serves this partition."""
@@ -65,9 +67,9 @@ class Troubles:
         if not restarted:
             self._deaths.clear()
         self._failures.clear()
-        until_ms = now_ms + self._limits.trouble_forgotten_ms
+        until_ms = now_ms + self._limits.failure_retention_ms
         self._known = {
-            partition: Trouble(deaths, LOST_WHILE_LOADING, until_ms)
+            partition: AssignmentFailure(deaths, LOST_WHILE_LOADING, until_ms)
             for partition, deaths in self._deaths.items()
             if deaths >= self._limits.failures_before_moving
         }
@@ -80,10 +82,10 @@ class Troubles:
                 return
             del self._known[partition]
 
-    def lasting(self) -> dict[PartitionId, Trouble]:
+    def lasting(self) -> dict[PartitionId, AssignmentFailure]:
         """What the leader has to know, the newest first."""
         enough = self._limits.failures_before_moving
-        found: dict[PartitionId, Trouble] = {}
+        found: dict[PartitionId, AssignmentFailure] = {}
         for partition, trouble in reversed(self._known.items()):
             if trouble.failures >= enough:
                 found[partition] = trouble

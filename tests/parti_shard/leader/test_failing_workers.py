@@ -7,7 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from parti_shard.leader.explain import explain
-from parti_shard.placement.troubled import HAND_ON_MS
+from parti_shard.placement.failing_workers import HAND_ON_MS
 from parti_shard.state_machine.commands import Cause, Command, Grant, SetPolicy
 from tests.parti_shard.leader.test_coordinator import POLICY, Scene, settled
 

@@ -24,14 +24,14 @@ PROPOSAL_DEADLINE_MS = 5_000  # after it, a raise that was not applied is propos
 SAID_MAX = 4_096  # of members that the table does not know yet
 
 
-class Holdup(msgspec.Struct, frozen=True):
+class Blocker(msgspec.Struct, frozen=True):
     """A member without which the level cannot rise, and why."""
 
     member: MemberId
     why: str
 
 
-class Raising:
+class LevelUpgrade:
     """One per member; counts at every one, proposes at the leader."""
 
     def __init__(self, me: MemberId, table: Table, newest_level: int, after_ms: int) -> None:
@@ -49,7 +49,7 @@ class Raising:
         """The level that comes next, whether or not this program can it."""
         return self._table.level + 1
 
-    def heard(self, member: MemberId, level: int) -> None:
+    def record_level(self, member: MemberId, level: int) -> None:
         """A member has said which level it can."""
         if member in self._table.members or len(self._said) < SAID_MAX:
             self._said[member] = level
@@ -58,7 +58,7 @@ class Raising:
         """It was taken out."""
         self._said.pop(member, None)
 
-    def told_by_leader(self, able_for_ms: int, now_ms: int) -> None:
+    def sync_from_leader(self, able_for_ms: int, now_ms: int) -> None:
         """The leader says for how long everybody has been able."""
         self._counts_for = self.next_level
         self._able_since_ms = now_ms - able_for_ms
@@ -68,22 +68,22 @@ class Raising:
         since_ms = self._able_since_ms
         return 0 if since_ms is None else max(0, now_ms - since_ms)
 
-    def waits_ms(self, now_ms: int) -> int:
+    def remaining_wait_ms(self, now_ms: int) -> int:
         """How long the level still waits if everybody stays able."""
         return max(0, self._after_ms - self.able_for_ms(now_ms))
 
-    def holdups(self) -> list[Holdup]:
+    def blockers(self) -> list[Blocker]:
         """Who has to change before the level can rise, by name."""
         members = sorted(self._table.members.items(), key=lambda each: each[1].name)
         found = ((member, self._why_not(member)) for member, _ in members)
-        return [Holdup(member, why) for member, why in found if why]
+        return [Blocker(member, why) for member, why in found if why]
 
     def turn(self, now_ms: int) -> list[list[Command]]:
         """What the leader has to propose now, if anything; call it with every tick."""
         self._look(now_ms)
         if self.newest_level < self.next_level or now_ms < self._proposed_until_ms:
             return []
-        if self.waits_ms(now_ms) or self.holdups():
+        if self.remaining_wait_ms(now_ms) or self.blockers():
             return []
         self._proposed_until_ms = now_ms + PROPOSAL_DEADLINE_MS
         return [[Raise(self.next_level)]]
