@@ -20,7 +20,7 @@ from tests.feeds.relay import chunks, relay
 from tests.feeds.servers import Broker, running
 from tests.feeds.sources import source_of
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.external]
 
 KEYS = [
     *(text.encode() for text in ("a.b", "a b", "Zoë 東京", "*", ">", "50%", "a%2Eb", "\r\n")),

@@ -17,7 +17,7 @@ from tests.feeds.run import Run, under_load
 from tests.feeds.servers import KINDS, Broker
 from tests.process.world import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(400)]
 
 Brokers = Callable[[str], Broker]
 NEVER_OVER_MS = 30_000  # a lease that no busy machine lets lapse

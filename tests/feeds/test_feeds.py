@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 import parti
 from parti._kv.client import Kv
@@ -116,9 +117,7 @@ async def test_a_handler_that_outlasts_its_epoch_runs_again(
     assert (seen.begun, seen.texts) == (["1", "1", "2"], ["1", "2"])
 
 
-async def test_an_owner_whose_commit_is_refused_stops(
-    sidecar: FakeSidecar, caplog: pytest.LogCaptureFixture, seen: Seen
-) -> None:
+async def test_an_owner_whose_commit_is_refused_stops(sidecar: FakeSidecar, seen: Seen) -> None:
     source = Memory()
     theirs = Checkpoint(9, source_partitions=1)
     async with parti.Client(sidecar.address) as client:
@@ -126,10 +125,10 @@ async def test_an_owner_whose_commit_is_refused_stops(
             await stored(sidecar, lambda one: one.epoch)
             await client.kv.put("parti/feeds/log/1/0", theirs.encoded())
             source.add("a", 1)
-            await eventually(lambda: "epoch 9 has taken" in caplog.text, "it has noticed")
+            await stored(sidecar, lambda one: "epoch 9" in one.error)
             source.add("a", 2)
             await client.send(key="a", payload="direct")
-        assert await checkpoints(client) == [theirs]
+        assert [replace(one, error="") for one in await checkpoints(client)] == [theirs]
     assert "2" not in seen.begun
 
 
@@ -248,6 +247,24 @@ async def test_a_key_in_the_wrong_partition_stops_that_partition() -> None:
         await stored(sidecar, lambda one: "another hash" in one.error)
         await seen.wait(1)
     assert seen.texts == ["right"]
+
+
+async def test_freely_placed_keys_run_once_and_in_order_across_a_split() -> None:
+    source, seen, keys = Memory(2), Seen(), "abcdefgh"
+    feed = Feed(source, free_placement=True)
+    async with (
+        FakeSidecar(partitions=2) as sidecar,
+        parti.Worker(seen, sidecar.address, sources=[feed]),
+    ):
+        for number in range(4):
+            for key in keys:
+                source.add(key, number, partition=number % 2)
+            await seen.wait(len(keys) * (number + 1))
+            if number == 1:
+                await sidecar.split(8)
+    assert seen.by_key() == {key: [0, 1, 2, 3] for key in keys}
+    assert all(one.partition % 2 == int(one.payload) % 2 for one in seen.messages)
+    assert feed.separate_keys
 
 
 async def test_a_record_without_a_key_runs_in_one_partition() -> None:

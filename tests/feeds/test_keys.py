@@ -7,7 +7,7 @@ from aiokafka.partitioner import DefaultPartitioner
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from parti.feeds._hashes import murmur2
+from parti.feeds._hashes import murmur2, sarama
 from parti.nats._subjects import Template, is_token, key_of, token_of
 
 PIECES = ["%", "25", "2E", "2e", "FF", "%C3%BC", "ü", "a"]
@@ -27,6 +27,11 @@ def test_keys_and_tokens_correspond_one_to_one(key: bytes, token: str) -> None:
 @given(st.binary(min_size=1))
 def test_murmur2_is_that_of_kafkas_clients(key: bytes) -> None:
     assert murmur2(key) % 999_983 == DefaultPartitioner()(key, range(999_983), [])
+
+
+def test_the_sarama_hash_places_keys_as_sarama_1_45_does() -> None:
+    placed = "".join(str(sarama(b"user-%d" % number) % 6) for number in range(40))
+    assert placed == "1032325454432121052112505034322143430523"
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ from tests.feeds.relay import relay
 from tests.feeds.servers import Nats, three_nats_servers
 from tests.process.world import eventually
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.external]
 
 
 @pytest.fixture(autouse=True)

@@ -46,6 +46,7 @@ async def prepare_as_shown(page: str, nats: Nats) -> None:
     assert await parti_command(f"{line} --server {nats.address}") == printed
 
 
+@pytest.mark.external
 async def test_the_first_worker(nats: Nats) -> None:
     await prepare_as_shown(PAGE.read_text(), nats)
     await nats.publish("orders.alice", "paid")
@@ -53,6 +54,7 @@ async def test_the_first_worker(nats: Nats) -> None:
         assert await worker.stdout.readline() == b"alice paid\n"
 
 
+@pytest.mark.external
 async def test_a_stream_of_arloliu_parti_is_kept(nats: Nats) -> None:
     await nats.call("STREAM.CREATE", "EVENTS", {"name": "EVENTS", "subjects": ["events.>"]})
     await nats.publish("events.3.a", 1)
@@ -71,6 +73,7 @@ async def test_the_source_of_ones_own(
     assert seen.by_key() == {"a": [1, 2]}
 
 
+@pytest.mark.external
 async def test_the_statements_in_postgres() -> None:
     take_over, advance = (
         sql.replace(":slot", "$1").replace(":epoch", "$2").replace(":position", "$3")
@@ -89,6 +92,7 @@ async def test_the_statements_in_postgres() -> None:
             await connection.close()
 
 
+@pytest.mark.external
 async def test_the_bridge_empties_a_work_queue_in_order(nats: Nats, sidecar: FakeSidecar) -> None:
     async def holds(count: int) -> bool:
         return (await nats.call("STREAM.INFO", "JOBS"))["state"]["messages"] == count

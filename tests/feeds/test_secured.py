@@ -25,7 +25,7 @@ from tests.feeds.servers import PASSWORD, USER, Broker, Nats, certificate, runni
 from tests.process.ports import HOST
 from tests.process.world import eventually
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.external]
 
 
 def url_of(scheme: str, broker: Broker, password: str = PASSWORD) -> str:

@@ -15,7 +15,7 @@ from tests.feeds.memory import Seen
 from tests.feeds.relay import relay
 from tests.feeds.servers import Broker
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.external]
 
 
 async def redis_value(reader: asyncio.StreamReader) -> bytes:

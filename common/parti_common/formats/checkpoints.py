@@ -43,6 +43,11 @@ class Checkpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     dead_letters: int = 0
     gaps: int = 0
     error: str = ""  # why it does not advance
+    # Version 0.2 ignores the following fields and drops them when it writes.
+    active: bool = False  # the owner has not made its final commit
+    crashes: int = 0  # recent owners that exited without a final commit
+    suspect: str = ""  # the position of a record that runs alone after such a crash
+    suspect_runs: int = 0  # runs of that record that started and did not return
 
     def encoded(self) -> bytes:
         return msgspec.json.encode(self)

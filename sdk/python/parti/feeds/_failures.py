@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Final
+
+from msgspec.structs import replace
 
 from parti._transport.calls import Backoff
 from parti.feeds._feed import Feed, FeedMessage
 from parti.feeds._retries import described
-from parti.feeds._source import Record
+
+DEAD_LETTER_HEADERS: Final = ("parti-slot", "parti-position", "parti-attempts", "parti-error")
 
 
 async def pause_after(attempt: int) -> None:
@@ -22,12 +26,8 @@ async def put_aside(feed: Feed, message: FeedMessage, error: BaseException) -> N
     if not isinstance(target, str):
         await target(message, error)
         return
-    headers = {
-        **message.headers,
-        "parti-slot": message.slot,
-        "parti-position": message.position,
-        "parti-attempts": str(message.attempt),
-        "parti-error": described(error),
-    }
-    record = Record(message.position, message.key, message.payload, headers)
-    await feed.source.put_aside(target, record)
+    record = message._record  # noqa: SLF001 - the handler may have changed the message
+    assert record is not None
+    details = (message.slot, record.position, str(message.attempt), described(error))
+    headers = {**record.headers, **dict(zip(DEAD_LETTER_HEADERS, details, strict=True))}
+    await feed.source.put_aside(target, replace(record, headers=headers))

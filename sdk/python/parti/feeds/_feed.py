@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime
 from typing import Final, Literal
 
@@ -11,7 +11,7 @@ from parti._arguments import as_text, kind_of, whole
 from parti._serving.handler import is_async
 from parti._values import Message
 from parti.feeds._settings import quoted_name
-from parti.feeds._source import Source
+from parti.feeds._source import Record, Source
 
 NAME_CHARS_MAX: Final = 250
 
@@ -24,6 +24,7 @@ class FeedMessage(Message):
     slot: str = ""  # names this partition of this feed: see `Feed.positions`
     position: str = ""
     attempt: int = 1  # at this owner
+    _record: Record | None = field(default=None, repr=False, compare=False)  # for a dead letter
 
 
 @dataclass(slots=True)
@@ -45,6 +46,8 @@ class Feed:
             reads on; "stop" waits for `parti feeds set-position`.
         separate_keys: its keys name other things than those of direct messages and other feeds.
             Otherwise the worker refuses what would run beside the records of its key.
+        free_placement: publishers may put a key into any partition of the source, such as by
+            round robin. Order then holds per partition of the source. Implies `separate_keys`.
     """
 
     source: Source
@@ -56,6 +59,7 @@ class Feed:
     positions: Callable[[str, int], Awaitable[str | None]] | None = None
     on_gap: Literal["report", "stop"] = "report"
     separate_keys: bool = False
+    free_placement: bool = False
 
     def __post_init__(self) -> None:
         if not isinstance(self.source, Source):
@@ -72,6 +76,7 @@ class Feed:
             raise ValueError(f"on_gap must be report or stop, not {self.on_gap!r}")
         if self.positions is not None and not is_async(self.positions):
             raise TypeError("positions must be an `async def take_over(slot, epoch)`")
+        self.separate_keys = self.separate_keys or self.free_placement
         self._check_start()
         self._check_dead_letters()
 

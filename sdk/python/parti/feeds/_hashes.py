@@ -10,7 +10,7 @@ from typing import Final, Literal
 
 import xxhash
 
-KeyHash = Literal["xxh3", "fnv1a", "murmur2", "crc32"]
+KeyHash = Literal["xxh3", "fnv1a", "murmur2", "crc32", "sarama"]
 
 KEYS_REMEMBERED: Final = 8_192  # hashing in Python costs as much as the rest of a record's way
 _WORD: Final = 0xFFFFFFFF
@@ -24,6 +24,12 @@ def fnv1a(key: bytes) -> int:
     for byte in key:
         value = (value ^ byte) * 0x01000193 & _WORD
     return value
+
+
+def sarama(key: bytes) -> int:
+    """Return the hash of Sarama's default partitioner: FNV-1a as an int32, without the sign."""
+    value = fnv1a(key)
+    return min(value, _WORD + 1 - value)
 
 
 @functools.lru_cache(KEYS_REMEMBERED)
@@ -45,6 +51,7 @@ HASHES: Final[dict[str, Callable[[bytes], int]]] = {
     "fnv1a": fnv1a,
     "murmur2": murmur2,
     "crc32": zlib.crc32,
+    "sarama": sarama,
 }
 
 

@@ -26,3 +26,11 @@ REFUSED_PAUSE_S: Final = 5.0  # after what only a person can mend
 LOG_EVERY_S: Final = 1.0  # troubles of one feed
 CANCEL_AGAIN_S: Final = 0.2
 CANCELS_MAX: Final = 10
+
+# After an owner has crashed, records run one at a time, at the cost of one commit each.
+ISOLATED_AT_FIRST: Final = 16  # records after the first crash
+ISOLATED_MAX: Final = 4_096  # records after a repeated crash
+CRASHES_MAX: Final = 3  # of one record, before it becomes a dead letter
+CRASH_BACKOFF_S: Final = 1.0  # quadruples with every crash
+CRASH_BACKOFF_S_MAX: Final = 900.0
+SUSPECT_WAIT_S_MAX: Final = 30.0  # for another suspect at the same worker to finish

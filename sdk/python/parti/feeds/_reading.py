@@ -20,6 +20,7 @@ from parti.feeds import _failures as failures
 from parti.feeds import _limits as limits
 from parti.feeds import _tasks as tasks
 from parti.feeds._commits import Claim, Commits
+from parti.feeds._crashes import CrashGuard, WorkerCrashedError, backoff_s
 from parti.feeds._feed import Feed, FeedMessage
 from parti.feeds._retries import Troubles, described
 from parti.feeds._source import Gap, Progress, Record, SourceError
@@ -37,6 +38,7 @@ class Shared:
     feed: Feed
     commits: Commits
     records_max: int
+    suspects: asyncio.Lock  # of the whole worker; see `Reading._run_isolated`
     troubles: Troubles = field(default_factory=Troubles)
     began_s: float = field(default_factory=time.monotonic)
 
@@ -56,6 +58,11 @@ class Reading:
         self._commits = shared.commits
         self._troubles = shared.troubles
         self._until_look_s = shared.until_look_s
+        self._suspects = shared.suspects
+        self._guard = CrashGuard(first)
+        self._isolated: FeedMessage | None = None  # the record whose run the guard has counted
+        self._isolated_returned = asyncio.Event()
+        self._taken_since_poll = False
         self._tenure = tenure
         self._slot = slot
         self._slot_name = str(slot)
@@ -65,16 +72,15 @@ class Reading:
         self._failing: dict[int, str] = {}  # by the id of the message
         self._looked_at: deque[str] = deque(maxlen=limits.STUCK_LOOKS)  # first undone records
         self._claim = Claim(slot, revision, self._checkpoint)
-        self._window = Window(tenure, shared.records_max, self._changed, self._failed)
+        self._window = Window(tenure, shared.records_max, self._advanced, self._failed)
         self._window.position = self._window.read_until = first.position
         self._window.handled = first.handled
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
         """Return when somebody else has written the checkpoint; `close` has to follow."""
-        while not await self._commits.now(self._claim, limits.COMMIT_S_MAX):
-            if self._claim.lost.is_set():
-                return
+        if not await self._committed():
+            return
         self._spawn(self._keep_reading())
         self._spawn(self._keep_looking())
         await self._claim.lost.wait()
@@ -85,6 +91,7 @@ class Reading:
         try:
             await tasks.end(self._tasks)
             await self._window.close()
+            self._guard.closed()
             cut = self._tenure.assignment.cut
             timeout_s = limits.CUT_COMMIT_S_MAX if cut else limits.COMMIT_S_MAX
             await self._commits.now(self._claim, timeout_s)
@@ -99,7 +106,7 @@ class Reading:
         # nothing; after a crash they run again.
         ahead = [*window.done_ahead(), *sorted(self._done_before)] if window.closed else []
         return replace(
-            self._notes,
+            self._guard.added_to(self._notes),
             position=window.position,
             handled=window.handled if self._feed.positions else "",
             ahead=tuple(ahead[: 2 * limits.WINDOW_RECORDS_MAX]),
@@ -118,6 +125,20 @@ class Reading:
 
     def _changed(self) -> None:
         self._commits.soon(self._claim)
+
+    def _advanced(self) -> None:
+        if self._isolated is not None and not self._window.holds(self._isolated.id):
+            self._guard.finished(self._isolated.position)
+            self._isolated = None
+            self._isolated_returned.set()
+        self._changed()
+
+    async def _committed(self) -> bool:
+        """Store the checkpoint, retrying as needed. Return False if another writer took it over."""
+        while not await self._commits.now(self._claim, limits.COMMIT_S_MAX):
+            if self._claim.lost.is_set():
+                return False
+        return True
 
     def _note(self, **parts: Any) -> None:
         self._notes = replace(self._notes, **parts)
@@ -146,18 +167,20 @@ class Reading:
             async for item in items:
                 if window.closed:
                     return
-                has_room = self._take(item)
+                message = self._take(item)
                 count += 1
                 if count == 1:
                     backoff.reset()
                     self._note(error="")
-                if not has_room:
+                if message is not None and self._guard.isolating:
+                    await self._run_isolated(message)
+                elif message is not None and not window.add(message):
                     await window.wait_for_room()
                 elif not count % limits.WINDOW_RECORDS_MAX:  # passed over without ever waiting
                     await asyncio.sleep(0)
 
-    def _take(self, item: Record | Progress | Gap) -> bool:
-        """Tell whether there is room for more."""
+    def _take(self, item: Record | Progress | Gap) -> FeedMessage | None:
+        """Return the message for a record that must run; otherwise move the position past it."""
         position = item.position
         if type(position) is not str or len(position) > limits.POSITION_CHARS_MAX:
             raise SourceError(f"a position is text of up to {limits.POSITION_CHARS_MAX} characters")
@@ -165,25 +188,29 @@ class Reading:
             self._done_before.remove(position)
             self._window.add_done(position)
         elif isinstance(item, Record) and self._is_ours(item):
-            return self._window.add(self._message_of(item))
+            self._taken_since_poll = True
+            return self._message_of(item)
         else:
             if isinstance(item, Gap):
                 self._report(item)
             self._window.pass_over(position)
-        return True
+        return None
 
     def _is_ours(self, record: Record) -> bool:
         """Where the cluster has more partitions than the source, several share one of those."""
         if not record.key:
             return self._slot.partition == self._source_partition
         hashed = self._source.hash_of(record.key)
-        if hashed % self._source.partitions != self._source_partition:
+        expected = hashed % self._source.partitions
+        if expected != self._source_partition and not self._feed.free_placement:
             raise SourceError(
                 f"the record at {record.position} is in partition {self._source_partition}, but "
-                f"its key belongs to {hashed % self._source.partitions}: its publisher uses "
-                "another hash or another number of partitions"
+                f"its key belongs to {expected}: its publisher uses another hash or another "
+                "number of partitions. Set key_hash=, or Feed(source, free_placement=True)"
             )
-        return hashed % self._slot.partitions == self._slot.partition
+        # The shift keeps a freely placed key among the partitions that read this source partition.
+        shifted = hashed - expected + self._source_partition
+        return shifted % self._slot.partitions == self._slot.partition
 
     def _message_of(self, record: Record) -> FeedMessage:
         tenure = self._tenure
@@ -192,12 +219,13 @@ class Reading:
             tenure.epoch,
             record.key,
             record.payload,
-            record.headers,
+            dict(record.headers),
             id=next(tenure.runners.offer_ids),
             _end=tenure.assignment.end,
             feed=self._slot.feed,
             slot=self._slot_name,
             position=record.position,
+            _record=record,
         )
 
     def _report(self, gap: Gap) -> None:
@@ -205,6 +233,47 @@ class Reading:
             raise SourceError(f"{gap.text}: `parti feeds set-position` lets it go on")
         logger.error("feed %s: %s", self._slot, gap.text)
         self._note(gaps=self._notes.gaps + 1)
+
+    # -- records after a crash
+
+    async def _run_isolated(self, message: FeedMessage) -> None:
+        """Run one record alone in its partition, after committing that it is about to run.
+
+        Records that were running in an earlier crash also run one at a time in the whole worker.
+        Otherwise a slow record of another partition would be blamed for every crash too.
+        """
+        crashes = self._guard.crashes_of(message.position)
+        if not crashes:
+            await self._run_counted(message)
+            return
+        text = f"{crashes} workers exited while they ran the record at {message.position}"
+        logger.error("feed %s: %s", self._slot, text)
+        if crashes >= limits.CRASHES_MAX and self._feed.dead_letters is not None:
+            message.attempt = crashes
+            await self._tenure.leased()
+            async with tasks.foreign_call():
+                await self._store_dead_letter(message, WorkerCrashedError(text))
+            self._guard.finished(message.position)
+            self._window.pass_over(message.position)
+            return
+        self._note(error=f"{text}: fix the handler, or skip it with `parti feeds set-position`")
+        await asyncio.sleep(backoff_s(crashes))
+        async with tasks.held_if_possible(self._suspects, limits.SUSPECT_WAIT_S_MAX):
+            await self._run_counted(message)
+        self._note(error="")
+
+    async def _run_counted(self, message: FeedMessage) -> None:
+        """Commit the run of a record, start it, and wait until its handler returns or raises."""
+        self._guard.starting(message.position)
+        if not await self._committed():
+            self._window.closed = True  # `run` returns; no later record may start before `close`
+            return
+        self._isolated = message
+        self._isolated_returned.clear()
+        has_room = self._window.add(message)
+        await self._isolated_returned.wait()
+        if not has_room and self._window.holds(message.id):
+            await self._window.wait_for_room()
 
     # -- looking around
 
@@ -214,6 +283,17 @@ class Reading:
             self._looked_at.append(self._window.first_undone)
             await self._commits.look_at(self._claim)
             self._note(lag=await self._lag())
+            self._guard.polled(calm=self._is_calm())
+            self._taken_since_poll = False
+
+    def _is_calm(self) -> bool:
+        """Return whether this owner is past the records that the previous owner may have run."""
+        if self._notes.error:
+            return False
+        if self._guard.isolating:
+            return self._notes.lag == 0 or not self._taken_since_poll
+        first = self._window.first_undone
+        return not first or self._looked_at.count(first) == 1
 
     async def _lag(self) -> int | None:
         undone = self._window.undone_count
@@ -229,6 +309,9 @@ class Reading:
     # -- records that failed
 
     def _failed(self, message: FeedMessage, error: BaseException) -> None:
+        if message is self._isolated:  # its retries must not hold up the records of other keys
+            self._guard.stop_isolating()
+            self._isolated_returned.set()
         self._spawn(self._recover(message, error))
 
     async def _recover(self, message: FeedMessage, error: BaseException) -> None:
@@ -267,9 +350,12 @@ class Reading:
     async def _given_up(self, message: FeedMessage, error: BaseException) -> bool:
         if self._feed.dead_letters is None or message.attempt < self._feed.attempts:
             return False
+        await self._store_dead_letter(message, error)
+        return True
+
+    async def _store_dead_letter(self, message: FeedMessage, error: BaseException) -> None:
         await tasks.apart(failures.put_aside(self._feed, message, error))
         self._note(dead_letters=self._notes.dead_letters + 1)
-        return True
 
     def _note_failure(self, message: FeedMessage, what: str, error: BaseException) -> None:
         self._failing[message.id] = f"the record at {message.position} {what}: {described(error)}"

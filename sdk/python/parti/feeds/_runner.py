@@ -123,6 +123,7 @@ class Feeds:
     @contextlib.asynccontextmanager
     async def opened(self, client: Client) -> AsyncIterator[None]:
         commits = Commits(client.kv, lambda: self._share)
+        suspects = asyncio.Lock()
         connections: dict[int, _Connection] = {}
         async with contextlib.AsyncExitStack() as stack:
             for feed in self._feeds:
@@ -131,7 +132,7 @@ class Feeds:
                         feed.source, self._check_hash
                     )
                     stack.push_async_callback(connection.close)
-                self._open.append((Shared(feed, commits, self._records_max), connection))
+                self._open.append((Shared(feed, commits, self._records_max, suspects), connection))
             count = await _partition_count(client)
             for connection in connections.values():
                 await connection.tried.wait()
@@ -168,7 +169,7 @@ class _Follower:
     async def run(self) -> None:
         connection, kv = self._connection, self._shared.commits.kv
         while not connection.opening.done():
-            await note_error(self._slot, self._tenure.epoch, kv, connection.trouble)
+            await note_error(self._slot, self._tenure, kv, connection.trouble)
             await asyncio.wait({connection.opening}, timeout=limits.LOOK_EVERY_S)
         connection.check(self._slot.partitions)
         while True:
@@ -177,7 +178,7 @@ class _Follower:
             await self.reading.close()
 
     async def _begin(self) -> Reading:
-        shared, slot, epoch = self._shared, self._slot, self._tenure.epoch
+        shared, slot = self._shared, self._slot
         kv = shared.commits.kv
         backoff = Backoff()
         while True:
@@ -186,7 +187,7 @@ class _Follower:
                 async with tasks.foreign_call():
                     first, revision = await first_checkpoint(shared.feed, self._tenure, kv)
             except Exception as error:  # noqa: BLE001 - also the application's and the broker's
-                await note_error(slot, epoch, kv, described(error))
+                await note_error(slot, self._tenure, kv, described(error))
                 await shared.troubles.pause(f"{slot} does not start", error, backoff)
             else:
                 return Reading(shared, self._tenure, slot, first, revision)

@@ -7,7 +7,7 @@ import functools
 import time
 from collections.abc import AsyncGenerator, Mapping
 from datetime import datetime, timedelta
-from typing import Self
+from typing import Any, Self
 
 import msgspec
 import xxhash
@@ -44,6 +44,7 @@ class Record(msgspec.Struct, frozen=True):
     key: bytes
     payload: bytes
     headers: Mapping[str, str] = msgspec.field(default_factory=dict)
+    original: Any = None  # the broker's own form, from which `put_aside` makes an exact copy
 
 
 class Progress(msgspec.Struct, frozen=True):

@@ -15,6 +15,7 @@ from parti._arguments import kind_of
 from parti._errors import PartiError
 from parti._kv.client import Kv
 from parti._serving.owned_partition import OwnedPartition
+from parti.feeds._crashes import inherited
 from parti.feeds._feed import Feed
 from parti.feeds._source import Source, SourceError
 from parti.feeds._tasks import apart
@@ -31,7 +32,8 @@ async def first_checkpoint(feed: Feed, tenure: OwnedPartition, kv: Kv) -> tuple[
     source, epoch = feed.source, tenure.epoch
     stored, revision = await _stored(slots_of(feed, tenure), kv)
     if stored is not None:
-        _check(stored, source, epoch)
+        _check(stored, source, epoch, leased=tenure.may_run())
+        stored = inherited(stored, epoch)
     handled = await position_in_database(feed, tenure)
     first = replace(stored or Checkpoint(epoch), epoch=epoch, handled=handled, lag=None, error="")
     if first.wanted or stored is None or not _holds(stored, feed, handled):
@@ -54,12 +56,18 @@ async def position_in_database(feed: Feed, tenure: OwnedPartition) -> str:
     return ""
 
 
-async def note_error(slot: Slot, epoch: int, kv: Kv, text: str) -> None:
-    """Say in a checkpoint why its partition does not start, unless a later epoch has it."""
+async def note_error(slot: Slot, tenure: OwnedPartition, kv: Kv, text: str) -> None:
+    """Store in the checkpoint why its partition does not start, so that it counts as stalled.
+
+    A former owner leaves the checkpoint of a later epoch alone. While this owner holds the lease no
+    later epoch exists, so a higher stored epoch comes from another cluster and gets the error too.
+    """
     with contextlib.suppress(PartiError):
         entry = await kv.get(slot.key)
         stored = Checkpoint(0) if entry is None else checkpoint_of(entry.value)
-        if stored is not None and stored.epoch <= epoch and stored.error != text:
+        if stored is None or stored.error == text:
+            return
+        if stored.epoch <= tenure.epoch or tenure.may_run():
             noted = replace(stored, error=text, lag=None)
             await kv.cas(slot.key, noted.encoded(), expect=0 if entry is None else entry.revision)
 
@@ -97,9 +105,17 @@ def _holds(stored: Checkpoint, feed: Feed, handled: str) -> bool:
     return not handled and feed.start == "new"
 
 
-def _check(stored: Checkpoint, source: Source, epoch: int) -> None:
+def _check(stored: Checkpoint, source: Source, epoch: int, *, leased: bool) -> None:
+    """Raise SourceError if the owner of `epoch` must not continue from `stored`."""
     if stored.epoch > epoch:
-        raise SourceError(f"epoch {epoch} is over: epoch {stored.epoch} has taken the position")
+        if not leased:
+            raise SourceError(f"epoch {epoch} is over: epoch {stored.epoch} has taken the position")
+        if not stored.wanted:
+            raise SourceError(
+                f"the stored position has epoch {stored.epoch}, but the partition is at epoch "
+                f"{epoch}, as after a copy from another cluster: confirm a position with "
+                "`parti feeds set-position`"
+            )
     if not stored.wanted and stored.source_partitions != source.partitions:
         raise SourceError(
             f"{source.name} had {stored.source_partitions} partitions and has {source.partitions} "

@@ -33,6 +33,16 @@ async def foreign_call() -> AsyncIterator[None]:
         raise ConnectionError("what it waited for was cancelled") from error
 
 
+@contextlib.asynccontextmanager
+async def held_if_possible(lock: asyncio.Lock, timeout_s: float) -> AsyncIterator[None]:
+    """Run the block while holding `lock`, or without it if it stays taken for `timeout_s`."""
+    async with contextlib.AsyncExitStack() as stack:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await stack.enter_async_context(lock)
+        yield
+
+
 def apart(call: Awaitable[T]) -> Awaitable[T]:
     """Give a call a task of its own: if it cancels that task, its caller sees a failed call."""
     return asyncio.ensure_future(call)
