@@ -21,7 +21,7 @@ import pytest
 _PROJECT = tomllib.loads((Path(__file__).parents[1] / "pyproject.toml").read_text())
 MODULES = [name for names in _PROJECT["tool"]["parti"]["compiled"].values() for name in names]
 
-# Tests that take compiled code apart by other means, or cannot be skipped half way.
+# Tests that inspect compiled code by other means, or cannot be skipped once started.
 PLAIN_ONLY = (
     "tests/parti/test_sidecar_streams.py::test_the_end_is_told_and_the_words_of_a_bug_are_not",
     "tests/parti_raft/test_exhaustive.py",  # pickles members

@@ -10,14 +10,14 @@ from collections.abc import AsyncIterator
 import pytest
 from hypothesis import HealthCheck, settings
 
-# How long an example takes says how busy the machine is; tests have time limits of their own.
+# An example's duration depends on the machine's load, and tests have their own time limits.
 settings.register_profile("explore", suppress_health_check=[HealthCheck.too_slow], deadline=None)
 settings.register_profile("parti", settings.get_profile("explore"), derandomize=True, database=None)
 settings.load_profile("parti")
 
 EXTERNAL_NAMES = {"browser", "collector", "postgres", "pyright"}
 CLOSED_WITHIN_S = 20.0
-LATE_S = 2.0  # behind its deadline, a message must have its answer from the sidecar
+LATE_S = 2.0  # how long after a message's deadline the sidecar's answer may arrive
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -56,8 +56,9 @@ async def connections_end() -> AsyncIterator[None]:
 
 @pytest.fixture
 def late_answers_count(monkeypatch: pytest.MonkeyPatch) -> None:
-    """For tests of what the sidecar says of an expired message, also when this machine is busy.
+    """Make clients wait longer for the sidecar's answer to an expired message.
 
-    A client waits only moments for that answer, then calls the outcome unknown.
+    By default a client soon reports an unknown outcome, which would make tests of that answer fail
+    on a busy machine.
     """
     monkeypatch.setattr("parti._sending.pending.GRACE_S", LATE_S)

@@ -68,7 +68,7 @@ class Built:
         home = cache_folder().with_name("programs") / f"{name}-{self.version}"
         home.parent.mkdir(parents=True, exist_ok=True)
         with Path(f"{home}.lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)  # whoever builds it has a deadline
+            fcntl.flock(lock, fcntl.LOCK_EX)  # the holder's build has a deadline
             if not (home / ".whole").exists():
                 say(f"building {name} {self.version}")
                 shutil.rmtree(home, ignore_errors=True)
@@ -110,7 +110,7 @@ def go_folder(source: Path, package: str = ".", name: str = "") -> Built:
 
 
 def kafka_jars(home: Path) -> None:
-    """Apache Kafka is a folder of archives, for the class path of `java`."""
+    """Download Apache Kafka as a folder of jars for the class path of `java`."""
     shutil.copy(Path(__file__).with_name("feeds") / "kafka-pom.xml", home / "pom.xml")
     goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
     maven = str(Packaged("maven").get("mvn"))
@@ -132,7 +132,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "chromium": Packaged("chromium"),
     "collector": go_folder(Path(__file__).with_name("collector")),
 }
-# No test needs these: `make bench` builds them when it first comes to them.
+# Only benchmarks need these. `make bench` builds each on first use.
 BENCH_ONLY: Final = {
     "etcd": go_folder(BENCH / "etcd_go", "go.etcd.io/etcd/server/v3", "etcd"),
     "etcd-benchmark": go_folder(
@@ -144,12 +144,12 @@ BENCH_ONLY: Final = {
 
 @cache
 def program(name: str) -> Path:
-    """Where a program is; the test is skipped where it cannot be had."""
+    """Return a program's path, installing it if needed. Skips the test if that fails."""
     require_external(name)
     try:
         return (PROGRAMS | BENCH_ONLY)[name].get(name)
     except (TestbedError, OSError) as error:
-        cannot(f"{name} cannot be had: {error}", demanded_by=REQUIRED)
+        cannot(f"{name} is not available: {error}", demanded_by=REQUIRED)
 
 
 if __name__ == "__main__":

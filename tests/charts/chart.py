@@ -1,4 +1,4 @@
-"""Rendering the chart: settings that the tests of this folder render it with."""
+"""Helpers that render the chart, and the sets of values that the tests use."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ MATRIX: Mapping[str, Mapping[str, Any]] = {
 
 
 def rendered(values: Mapping[str, Any]) -> list[Object]:
-    """What the chart makes of the values; only to be read, since many tests get the same."""
+    """Render the chart. Do not modify the result: it is cached for many tests."""
     return _rendered(json.dumps(values))
 
 

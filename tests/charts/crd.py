@@ -1,4 +1,4 @@
-"""The CRD's schema, and walks over it: what the tests of this folder share."""
+"""Access to the CRD's schema, shared by the tests of this folder."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ def definition() -> Schema:
 
 
 def version() -> Schema:
-    """Its only version."""
+    """Return the CRD's only version."""
     [one] = definition()["spec"]["versions"]
     found: Schema = one
     return found
 
 
 def schema() -> Schema:
-    """What a resource must look like."""
+    """Return the OpenAPI schema of a PartiCluster."""
     found: Schema = version()["schema"]["openAPIV3Schema"]
     return found
 
 
 def nodes(node: Schema, path: str = "") -> Iterator[tuple[str, Schema]]:
-    """Every part of a schema with its path, itself first."""
+    """Yield a schema and all its subschemas, each with its path."""
     yield path, node
     for name, inner in node.get("properties", {}).items():
         yield from nodes(inner, f"{path}.{name}" if path else name)
@@ -46,7 +46,7 @@ def nodes(node: Schema, path: str = "") -> Iterator[tuple[str, Schema]]:
 
 
 def rules(node: Schema) -> list[Mapping[str, str]]:
-    """The CEL rules of one part."""
+    """Return the CEL rules of one subschema."""
     found: list[Mapping[str, str]] = node.get("x-kubernetes-validations", [])
     return found
 
@@ -54,7 +54,7 @@ def rules(node: Schema) -> list[Mapping[str, str]]:
 def unknown_fields(value: object, node: Schema, path: str = "") -> list[str]:
     """Fields that the API server would drop."""
     if isinstance(value, list):
-        items = node.get("items", node)  # what is not described is kept whole
+        items = node.get("items", node)  # a value without a schema is preserved whole
         return [
             field
             for at, item in enumerate(value)

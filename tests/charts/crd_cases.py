@@ -1,7 +1,7 @@
-"""What the API server must take and what it must refuse, with the words of the refusal.
+"""Resources that the API server must accept or refuse, with the expected error texts.
 
-One table for two tests: here bounds and types are checked against the schema as JSON, and the rest
-only for having a case at all; on a real API server (tests/kube) every line is tried.
+The tests of this folder check bounds and types against the JSON schema, and that each CEL rule has
+a case. The tests in tests/kube try every case on a real API server.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any
 
-# The spec's fields by path, such as "storage.size"; None takes the field away.
+# Changes of the spec's fields by path, such as "storage.size". None removes the field.
 Changes = Mapping[str, Any]
 
 _CONTAINER: Mapping[str, Any] = {"name": "app", "image": "example/orders:1"}
@@ -21,7 +21,7 @@ _WEIGHTLESS = "strategy balanced or weighted-consistent-hash, because the others
 
 @dataclass(frozen=True, slots=True)
 class Creation:
-    """A resource that is created; `refusal` is a part of the answer, empty if it is taken."""
+    """A resource to create. `refusal` is part of the expected error, or empty if it is accepted."""
 
     title: str
     changes: Changes
@@ -32,7 +32,7 @@ class Creation:
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """A change of a resource that was taken; only rules see both the old and the new one."""
+    """An update of an accepted resource, for CEL rules that compare the old and the new object."""
 
     title: str
     changes: Changes

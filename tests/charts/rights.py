@@ -1,4 +1,4 @@
-"""What the chart lets the operator do, as triples."""
+"""The RBAC permissions that the chart grants the operator, as (group, resource, verb)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def rights_of(rules: Iterable[Mapping[str, Any]]) -> set[Right]:
 
 
 def operator_rights(values: Mapping[str, Any]) -> set[Right]:
-    """Everything that is bound to the operator's service account, wherever."""
+    """Return all permissions bound to the operator's service account, in any namespace."""
     rendered = chart.rendered(values)
     roles = {
         (one["kind"], one["metadata"].get("namespace"), one["metadata"]["name"]): one["rules"]

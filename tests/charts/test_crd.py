@@ -31,17 +31,17 @@ def test_good_resources_fit_the_schema(case: crd_cases.Creation) -> None:
 
 
 @pytest.mark.parametrize("case", crd_cases.REFUSED_BY_SCHEMA, ids=_titles)
-def test_bad_resources_do_not(case: crd_cases.Creation) -> None:
+def test_invalid_resources_violate_the_schema(case: crd_cases.Creation) -> None:
     assert len(_complaints(crd_cases.resource(case.changes, case.name))) == 1
 
 
 @pytest.mark.parametrize("case", crd_cases.REFUSED_BY_RULES, ids=_titles)
-def test_what_rules_refuse_is_nothing_that_the_schema_sees(case: crd_cases.Creation) -> None:
+def test_resources_that_only_cel_rules_refuse_fit_the_schema(case: crd_cases.Creation) -> None:
     assert _complaints(crd_cases.resource(case.changes, case.name)) == []
 
 
 @pytest.mark.parametrize("case", crd_cases.UPDATES, ids=_titles)
-def test_updates_start_and_end_with_what_fits_the_schema(case: crd_cases.Update) -> None:
+def test_both_versions_of_each_update_fit_the_schema(case: crd_cases.Update) -> None:
     assert _complaints(crd_cases.resource(case.before)) == []
     assert _complaints(crd_cases.resource(case.changes)) == []
 
@@ -57,7 +57,7 @@ def test_every_rule_has_a_message_and_a_case_that_breaks_it() -> None:
         assert any(refusal in message for refusal in refusals), f"no case breaks: {message}"
 
 
-def test_refusals_by_rules_are_words_of_rules() -> None:
+def test_expected_refusals_quote_the_messages_of_rules() -> None:
     messages = [rule["message"] for _, node in crd.nodes(crd.schema()) for rule in crd.rules(node)]
     by_rules = [case.refusal for case in crd_cases.REFUSED_BY_RULES]
     by_rules += [case.refusal for case in crd_cases.UPDATES if case.refusal]
@@ -87,14 +87,14 @@ def test_lists_and_texts_that_rules_read_are_bounded() -> None:
             assert "maxLength" in node, path
 
 
-def test_objects_with_defaults_inside_are_there_without_being_written() -> None:
+def test_objects_with_nested_defaults_have_a_default_themselves() -> None:
     for path, node in crd.nodes(crd.schema()["properties"]["spec"]):
         inner = node.get("properties", {}).values()
         if path and node.get("type") == "object" and any("default" in field for field in inner):
             assert node.get("default") == {}, path
 
 
-def test_rules_do_not_stand_at_objects_whose_default_is_empty() -> None:
+def test_objects_with_an_empty_default_have_no_rules() -> None:
     # The API server checks a default before it fills in what is inside it. A rule that reads
     # fields without asking whether they are there makes it refuse the whole CRD.
     for path, node in crd.nodes(crd.schema()):
@@ -135,7 +135,7 @@ def test_columns_show_fields_that_exist() -> None:
     ]
 
 
-def test_names_are_those_that_people_type() -> None:
+def test_the_crd_has_the_documented_names() -> None:
     names = crd.definition()["spec"]["names"]
     assert names["shortNames"] == ["ptc"]
     assert names["categories"] == ["all", "parti"]

@@ -1,4 +1,4 @@
-"""Every example on the page of the PartiCluster is one that the CRD and the operator take."""
+"""The CRD and the operator accept every example on the PartiCluster page."""
 
 from __future__ import annotations
 

@@ -14,12 +14,12 @@ from tests.charts import chart, crd
 ON = chart.MATRIX["injection"]
 
 
-def test_nothing_of_it_is_there_by_default() -> None:
+def test_the_webhook_is_absent_by_default() -> None:
     made = [one for one in chart.rendered({}) if one["kind"] != "CustomResourceDefinition"]
     assert "webhook" not in str(made).lower()
 
 
-def test_the_api_server_is_led_to_where_the_operator_listens() -> None:
+def test_the_webhook_points_to_the_port_of_the_operator() -> None:
     rendered = chart.rendered(ON)
     configuration, container = chart.one(rendered, WEBHOOKS.name), chart.container(rendered)
     config = load_config([], {row["name"]: row.get("value", "") for row in container["env"]})
@@ -36,18 +36,18 @@ def test_the_api_server_is_led_to_where_the_operator_listens() -> None:
     assert rule["resourceNames"] == [config.webhook_name]
 
 
-def test_only_annotated_pods_of_watched_namespaces_depend_on_it() -> None:
+def test_the_webhook_matches_only_annotated_pods_of_watched_namespaces() -> None:
     [webhook] = chart.one(chart.rendered(ON), WEBHOOKS.name)["webhooks"]
     assert f"'{SEND_TO_ANNOTATION}' in" in webhook["matchConditions"][0]["expression"]
     assert webhook["namespaceSelector"]["matchExpressions"][0]["values"] == ["parti-system"]
 
 
-def test_it_is_refused_without_a_ca() -> None:
+def test_the_webhook_is_refused_without_a_ca() -> None:
     with pytest.raises(helm_python.HelmError, match=r"needs rbac\.secrets"):
         chart.rendered({**ON, "rbac": {"secrets": False}})
 
 
-def test_the_command_on_the_page_turns_it_on() -> None:
+def test_the_documented_command_enables_the_webhook() -> None:
     page = (crd.ROOT / "docs" / "senders.md").read_text(encoding="utf-8")
     path, _, value = page.partition("--set ")[2].split()[0].partition("=")
     section, name = path.split(".")

@@ -1,8 +1,8 @@
-"""A cluster's life with an operator that has the chart's rights, and every status in the CRD.
+"""The operator manages a cluster's whole lifecycle with only the chart's RBAC permissions.
 
-The API in memory refuses what no role of the chart allows, and looks at each status as the API
-server would: a field that the CRD does not know would be dropped without a word, and with it what
-the operator wanted to remember.
+The in-memory API refuses requests that no role of the chart allows. It also checks each status
+against the CRD, because the API server silently drops unknown fields, and the operator keeps state
+in the status.
 """
 
 from __future__ import annotations
@@ -30,22 +30,22 @@ from tests.parti_operator.rig import Rig
 from tests.parti_operator.tls_world import TlsRig
 
 _VERBS = {"merge": "patch", "replace": "update"}
-_WATCHED = {"get", "list", "watch"}  # a look at one object, at all of them, and from then on
-# Rights that this life does not show, and what they are for.
+_WATCHED = {"get", "list", "watch"}  # the verbs that a cached watch needs
+# Permissions that this scenario does not use, and their purpose.
 _NOT_SHOWN: set[Right] = {
     ("parti.dev", "particlusters/finalizers", "update"),  # checked by some API servers
     ("", "persistentvolumeclaims", "delete"),  # a member that was lost with its node
     ("", "pods", "delete"),
-    ("", "services", "delete"),  # that are given another name
+    ("", "services", "delete"),  # after a Service is renamed
     ("policy", "poddisruptionbudgets", "delete"),
-    ("", "secrets", "patch"),  # a certificate that runs out
+    ("", "secrets", "patch"),  # to renew a certificate
     ("", "configmaps", "delete"),  # of a revision that no pod has any more
-    ("parti.dev", "particlusters", "patch"),  # an order that was carried out is taken off
+    ("parti.dev", "particlusters", "patch"),  # to remove the annotation of a completed request
 }
 
 
 class _Guard:
-    """Refuses as RBAC does, and remembers which rights were used."""
+    """Refuses requests as RBAC does, and records the permissions that were used."""
 
     def __init__(self, rig: Rig, rights: set[Right]) -> None:
         self.used: set[Right] = set()
@@ -105,7 +105,7 @@ def _all_new(rig: Rig, before: set[str]) -> bool:
 
 
 def _played(script: Callable[[Rig], Awaitable[None]], rights: set[Right]) -> _Guard:
-    """The script, beside an operator with these rights."""
+    """Run the script while an operator with these permissions is running."""
     rig = TlsRig()
     rig.kube.unknown_kinds.clear()
     guard = _Guard(rig, rights)

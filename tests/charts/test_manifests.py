@@ -15,7 +15,7 @@ def test_files_are_what_the_chart_renders() -> None:
     assert stale == [], "run: python -m tools.render_manifests"
 
 
-def test_a_difference_is_noticed_told_and_mended(
+def test_a_stale_manifest_is_reported_and_rewritten(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for name in render_manifests.FILES:
@@ -38,7 +38,7 @@ def test_a_difference_is_noticed_told_and_mended(
     render_manifests.main()
 
 
-def test_everything_stands_in_the_manifest_in_an_order_that_can_be_applied() -> None:
+def test_the_manifest_lists_all_objects_in_an_applicable_order() -> None:
     text = (render_manifests.ROOT / "manifests" / "install.yaml").read_text(encoding="utf-8")
     documents = list(yaml.safe_load_all(text))
     kinds = [one["kind"] for one in documents]
@@ -58,5 +58,5 @@ def test_manifests_hold_nothing_that_only_helm_understands(name: str) -> None:
     assert text.startswith("# Rendered from charts/parti")
     assert "helm.sh" not in text
     assert "managed-by" not in text
-    # Some readers of manifests know no anchors.
+    # Some readers of manifests do not support YAML anchors.
     assert "&id" not in text

@@ -115,7 +115,7 @@ def test_reasons_in_expressions_exist() -> None:
         observed(deleting=True, view=False, pods=(), sidecars={}),
     ],
 )
-def test_a_cluster_that_begins_or_is_deleted_has_not_lost_its_quorum(cluster: Observed) -> None:
+def test_a_starting_or_deleted_cluster_raises_no_quorum_alert(cluster: Observed) -> None:
     status = plan(cluster, NOW_MS).status
     assert ("QuorumHealthy", "True") not in {(c["type"], c["status"]) for c in status["conditions"]}
     [text] = [alert["expr"] for _, alert in _alerts() if alert["alert"] == "PartiClusterQuorumLost"]
@@ -123,7 +123,7 @@ def test_a_cluster_that_begins_or_is_deleted_has_not_lost_its_quorum(cluster: Ob
     assert status["phase"] in phases.split("|")
 
 
-def test_every_alert_is_whole() -> None:
+def test_every_alert_has_all_required_fields() -> None:
     assert len(_alerts()) >= 10
     names = [alert["alert"] for _, alert in _alerts()]
     assert len(set(names)) == len(names)
@@ -169,7 +169,7 @@ def test_alerts_can_be_left_out_and_linked_elsewhere() -> None:
         assert alert["annotations"]["runbook_url"] == f"wiki/parti#{alert['alert'].lower()}"
 
 
-def test_what_operations_say_wants_a_person_has_an_alert() -> None:
+def test_every_condition_that_needs_an_administrator_has_an_alert() -> None:
     asking = {one.name for one in CATALOG if "Alarm on any" in one.help_text}
     watched = {name for _, alert in _alerts() for name in _METRIC.findall(alert["expr"])}
     assert asking
@@ -177,7 +177,7 @@ def test_what_operations_say_wants_a_person_has_an_alert() -> None:
 
 
 @pytest.mark.parametrize("page", [dashboards.cluster(), dashboards.operator()])
-def test_panels_do_not_cover_each_other_and_say_what_they_show(page: dict[str, Any]) -> None:
+def test_panels_do_not_overlap_and_have_descriptions(page: dict[str, Any]) -> None:
     places = [(panel["gridPos"]["x"], panel["gridPos"]["y"]) for panel in page["panels"]]
     assert len(set(places)) == len(places)
     assert len({panel["id"] for panel in page["panels"]}) == len(places)
@@ -186,7 +186,7 @@ def test_panels_do_not_cover_each_other_and_say_what_they_show(page: dict[str, A
         assert panel["description"].endswith(".")
 
 
-def test_dashboards_arrive_in_grafana_as_they_are() -> None:
+def test_the_config_map_holds_the_dashboards_unchanged() -> None:
     rendered = chart.rendered({"monitoring": {"dashboards": {"enabled": True}}})
     found = {one["metadata"]["name"]: one for one in rendered if "grafana_dashboard" in str(one)}
     assert set(found) == {"parti-dashboard-cluster", "parti-dashboard-operator"}

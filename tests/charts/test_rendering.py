@@ -128,7 +128,7 @@ def _environment(rendered: list[Object]) -> dict[str, str]:
 def test_the_operator_understands_its_settings(
     values: Mapping[str, Any], namespaces: tuple[str, ...]
 ) -> None:
-    # None of these is what the operator would take by itself.
+    # All these values differ from the operator's defaults.
     unusual = {
         "log": {"level": "warning", "format": "human"},
         "sidecarImage": {"tag": "9.9.9"},
@@ -162,7 +162,7 @@ def test_a_namespace_whose_name_looks_like_a_value_of_yaml_stays_a_text(name: st
         assert config.namespaces in ((name,), ())
 
 
-def test_values_reach_their_places() -> None:
+def test_values_appear_in_the_rendered_objects() -> None:
     rendered = chart.rendered(chart.EVERYTHING)
     deployment = chart.one(rendered, "Deployment")["spec"]
     pod = deployment["template"]["spec"]
@@ -190,7 +190,7 @@ def _environment_value(container: Object, name: str) -> str:
     return str(value)
 
 
-def test_two_releases_share_no_object_without_a_namespace() -> None:
+def test_two_releases_share_no_cluster_scoped_object() -> None:
     def places(namespace: str) -> set[tuple[str, str]]:
         values = {"crds": {"install": False}, "watch": {"all": True}}
         rendered = objects(values, namespace=namespace)
@@ -294,7 +294,7 @@ def test_notes_warn_of_what_is_risky(values: Mapping[str, Any], warning: str) ->
     assert warning in _notes(values)
 
 
-def test_notes_name_the_next_commands_and_warn_of_nothing_without_reason() -> None:
+def test_notes_name_the_next_commands_and_give_no_needless_warning() -> None:
     notes = _notes({"watch": {"all": True}})
     assert "WARNING" not in notes
     assert "kubectl --namespace parti-system rollout status deployment/parti-operator" in notes
@@ -331,7 +331,7 @@ def test_values_are_read_with_the_comments_above_them() -> None:
     ]
 
 
-def test_the_table_replaces_the_former_one_only() -> None:
+def test_rendering_the_readme_replaces_only_the_table() -> None:
     page = f"before\n{chart_values.BEGIN}old\n{chart_values.END}after\n"
     made = chart_values.with_table(page, [chart_values.Value("a.b", {"x": 1}, "Why.")])
     assert "old" not in made

@@ -27,7 +27,7 @@ def rendered(chart: Path, **values: Any) -> list[dict[str, Any]]:
 
 @pytest.fixture(scope="module", params=RELEASES)
 def chart(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Helm takes the former values in the place of the new chart's."""
+    """Return today's chart with a release's values.yaml, as `--reuse-values` combines them."""
     commit = RELEASES[request.param]
     if reason := missing_history(commit):
         cannot(reason, demanded_by=REQUIRED)

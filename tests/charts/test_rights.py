@@ -13,7 +13,7 @@ from tools.render_manifests import Object
 
 
 @pytest.mark.parametrize("name", list(chart.MATRIX))
-def test_no_role_has_a_wildcard_or_sees_which_secrets_there_are(name: str) -> None:
+def test_no_role_has_a_wildcard_or_lists_secrets(name: str) -> None:
     for role in (one for one in chart.rendered(chart.MATRIX[name]) if one["kind"] in ROLE_KINDS):
         for group, resource, verb in rights_of(role["rules"]):
             assert "*" not in group + resource + verb
@@ -23,7 +23,7 @@ def test_no_role_has_a_wildcard_or_sees_which_secrets_there_are(name: str) -> No
             assert verb not in {"escalate", "bind", "impersonate"}
 
 
-def test_the_operator_does_nothing_to_what_is_not_its_own() -> None:
+def test_the_operator_cannot_modify_objects_that_it_does_not_manage() -> None:
     rights = operator_rights({"watch": {"all": True}})
     assert {verb for group, resource, verb in rights if resource == "nodes"} == {
         "get",
@@ -43,7 +43,7 @@ def test_the_operator_does_nothing_to_what_is_not_its_own() -> None:
 
 @pytest.mark.parametrize("name", ["defaults", "whole cluster", "two namespaces"])
 def test_owner_references_may_block_deletion(name: str) -> None:
-    """OpenShift asks for this right of whoever sets `blockOwnerDeletion`, as every child has it."""
+    """OpenShift requires this permission to set `blockOwnerDeletion`, which every child has."""
     owners = [
         owner
         for child in children(minimal(), replicas=3)
@@ -66,7 +66,7 @@ def test_every_kind_that_the_operator_knows_is_covered_and_no_other() -> None:
     assert covered == known
 
 
-def test_within_namespaces_nothing_of_the_whole_cluster_is_read() -> None:
+def test_a_namespaced_operator_reads_no_cluster_scoped_objects() -> None:
     rights = operator_rights({"watch": {"namespaces": ["shop", "stock"]}})
     assert not any(resource == NODE.plural for _, resource, _ in rights)
     rendered = chart.rendered({"watch": {"namespaces": ["shop", "stock"]}})
@@ -94,7 +94,7 @@ def test_only_its_own_lease_is_written() -> None:
                 assert rule["resourceNames"] == ["parti-operator"]
 
 
-def test_people_with_edit_may_change_clusters_but_not_their_status() -> None:
+def test_users_with_edit_may_change_clusters_but_not_their_status() -> None:
     rendered = chart.rendered({})
     rights: dict[str, set[Right]] = {}
     for role in (one for one in rendered if one["kind"] == "ClusterRole"):
@@ -131,7 +131,7 @@ AS_AN_ADMIN: dict[str, object] = {"crds": {"install": False}, "rbac": {"aggregat
 
 @pytest.mark.parametrize("name", ["defaults", "two namespaces"])
 def test_the_admin_of_a_namespace_holds_all_that_the_roles_in_it_grant(name: str) -> None:
-    """Kubernetes lets nobody grant what he does not hold."""
+    """Kubernetes forbids granting a permission that the granting user lacks."""
     held = {(*what, verb) for what, verbs in OF_AN_ADMIN.items() for verb in verbs}
     for role in (one for one in chart.rendered({}) if one["kind"] == "ClusterRole"):
         assert any("aggregate-to-" in label for label in role["metadata"]["labels"])
@@ -139,7 +139,7 @@ def test_the_admin_of_a_namespace_holds_all_that_the_roles_in_it_grant(name: str
     assert operator_rights({**chart.MATRIX[name], **AS_AN_ADMIN}) - held == set()
 
 
-def test_podmonitors_may_be_made_where_somebody_may_grant_that() -> None:
+def test_permissions_for_podmonitors_are_granted_only_where_allowed() -> None:
     def verbs(values: dict[str, object]) -> set[str]:
         return {verb for _, resource, verb in operator_rights(values) if resource == "podmonitors"}
 

@@ -25,7 +25,7 @@ def test_there_is_a_sample_of_each_kind() -> None:
 
 
 @pytest.mark.parametrize("path", SAMPLES, ids=lambda path: path.stem)
-def test_samples_fit_the_schema_and_lose_nothing(path: Path) -> None:
+def test_samples_fit_the_schema_without_unknown_fields(path: Path) -> None:
     sample = yaml.safe_load(path.read_text(encoding="utf-8"))
     assert sample["metadata"]["name"] == path.stem
     jsonschema.Draft202012Validator(crd.schema()).validate(sample)
@@ -33,7 +33,7 @@ def test_samples_fit_the_schema_and_lose_nothing(path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", SAMPLES, ids=lambda path: path.stem)
-def test_samples_say_what_they_are_for(path: Path) -> None:
+def test_each_sample_has_a_comment_on_its_purpose(path: Path) -> None:
     assert path.read_text(encoding="utf-8").startswith("# ")
 
 

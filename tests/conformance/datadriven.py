@@ -48,7 +48,7 @@ class Step:
         return [int(word) for word in self.words]
 
     def values(self, key: str) -> tuple[str, ...]:
-        """Values of an argument, none if it is not there."""
+        """Return the values of an argument; empty if it is absent."""
         for argument in self.arguments:
             if argument.key == key:
                 return argument.values
@@ -59,7 +59,7 @@ class Step:
         return next(iter(self.values(key)), default)
 
     def has(self, key: str) -> bool:
-        """The argument is given, with or without values."""
+        """Return whether the argument is present, with or without values."""
         return any(argument.key == key for argument in self.arguments)
 
 
@@ -116,7 +116,7 @@ def parse_file(path: Path) -> list[Step]:
 
 
 def comparable(output: str) -> list[str]:
-    """The lines that must agree: without log text; nothing and `ok` are the same."""
+    """Return the output lines to compare: log lines are dropped, and `ok` equals no output."""
     lines = [
         line for line in output.splitlines() if line.strip().partition(" ")[0] not in _LOG_WORDS
     ]

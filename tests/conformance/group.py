@@ -38,7 +38,7 @@ _ERROR_TEXTS: dict[type[RaftError], str] = {
 
 
 def error_text(error: Exception) -> str:
-    """The text the scripts know an error by."""
+    """Return the text that the scripts expect for an error."""
     if isinstance(error, RaftError):
         return _ERROR_TEXTS.get(type(error), str(error))
     return str(error)
@@ -53,7 +53,7 @@ class HistoryLog(MemoryLog):
         self._history = history
 
     def snapshot(self) -> Snapshot:
-        """The newest state."""
+        """Return the snapshot of the newest state."""
         return self._history[-1]
 
 
@@ -71,7 +71,7 @@ class Node:
     def append(
         self, hard_state: HardState | None, entries: Sequence[Entry], snapshot: Snapshot | None
     ) -> None:
-        """Persist."""
+        """Write a batch to the member's stable storage."""
         if hard_state is not None and hard_state != HardState():
             self.log.set_hard_state(hard_state)
         if snapshot is None:
@@ -233,7 +233,7 @@ class Group:
         return len(messages)
 
     def has_messages(self, to: int) -> bool:
-        """Some message to this member waits."""
+        """Return whether a message to this member is queued."""
         return any(message.to == to for message in self.messages)
 
     def stabilize(self, members: Sequence[int]) -> None:
@@ -274,7 +274,7 @@ class Group:
         return busy
 
     def log_text(self, member: MemberId) -> str:
-        """The stored entries."""
+        """Format the member's stored log entries."""
         log = self.node(member).log
         first, last = log.first_index(), log.last_index()
         if last < first:

@@ -105,7 +105,7 @@ def _members(members: Iterable[MemberId]) -> str:
 
 
 def conf_state_text(state: ConfState) -> str:
-    """All five fields."""
+    """Format all five fields of a ConfState."""
     return (
         f"Voters:{_members(state.voters)} VotersOutgoing:{_members(state.voters_outgoing)} "
         f"Learners:{_members(state.learners)} LearnersNext:{_members(state.learners_next)} "
@@ -171,7 +171,7 @@ def _read_states_text(states: Iterable[ReadState]) -> str:
 
 
 def ready_text(ready: Ready) -> str:
-    """All parts that are present."""
+    """Format the parts of a Ready that are present."""
     text = ""
     if ready.soft_state is not None:
         text += soft_state_text(ready.soft_state) + "\n"

@@ -32,7 +32,7 @@ class FileResult:
 
 
 def script_for(steps: list[Step]) -> Script:
-    """The runner for a script, told by its first command."""
+    """Return the runner for a script, chosen by its first command."""
     command = steps[0].command if steps else ""
     if command in quorum_scripts.COMMANDS:
         return quorum_scripts.QuorumScript()

@@ -61,7 +61,7 @@ def test_the_fence_holds_between_connections(database: Database, tmp_path: Path)
 
 
 def test_the_fence_rises_before_the_first_message_is_seen(database: Database) -> None:
-    """A duplicate under a new epoch shuts the former owner out as well."""
+    """A duplicate under a new epoch also fences out the former owner."""
     database.count_heartbeat(1, 1, 1)
     database.count_heartbeat(1, 2, 1)
     with pytest.raises(FencedError):

@@ -1,4 +1,4 @@
-"""What the demo is judged by: its input, the expected counts, the workers' notes, the moves."""
+"""The demo's checks: its input, the expected counts, the workers' records and the moves."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ def call(worker: str, epoch: int, enter_ns: int, exit_ns: int, partition: int = 
     return HandlerCall(worker, partition, epoch, enter_ns, exit_ns)
 
 
-def test_one_after_the_other_with_rising_epochs_is_fine() -> None:
+def test_consecutive_calls_with_rising_epochs_are_no_fault() -> None:
     assert faults([call("a", 1, 0, 5), call("a", 1, 5, 9), call("b", 2, 9, 12)]) == []
 
 
-def test_two_at_once_in_different_partitions_are_fine() -> None:
+def test_concurrent_calls_in_different_partitions_are_no_fault() -> None:
     assert faults([call("a", 1, 0, 5), call("b", 1, 1, 4, partition=2)]) == []
 
 
@@ -63,7 +63,7 @@ def test_overlap_and_epochs_that_do_not_rise_are_faults(
     assert words in fault
 
 
-def test_a_long_stay_is_held_against_all_that_enter_before_it_ends() -> None:
+def test_a_long_call_overlaps_every_call_that_starts_before_it_ends() -> None:
     calls = [call("a", 1, 0, 100), call("b", 2, 10, 20), call("b", 2, 30, 40)]
     assert len(faults(calls)) == 2
 
@@ -76,7 +76,7 @@ def test_notes_are_read_back(tmp_path: Path) -> None:
     assert read.enter_ns <= read.exit_ns
 
 
-def test_what_a_killed_worker_had_begun_lasted_until_its_death(tmp_path: Path) -> None:
+def test_an_unfinished_call_ends_when_its_worker_was_killed(tmp_path: Path) -> None:
     (tmp_path / "m3.notes").write_text(
         "enter 1 3 7 100\nexit 1 3 7 110\nenter 2 3 7 120\nenter 3 4"
     )
@@ -103,7 +103,7 @@ def test_the_watcher_times_graceful_moves_and_not_takeovers() -> None:
     assert watcher.take_moves() == []
 
 
-def test_balanced_means_everything_owned_by_exactly_these_in_equal_shares() -> None:
+def test_balanced_means_exactly_these_members_own_equal_shares() -> None:
     watcher = TableWatcher()
     names = {1: "m1", 2: "m2"}
     watcher.note([location(1, 1), location(2, 1, partition=1), location(1, 1, partition=2)], names)

@@ -1,7 +1,7 @@
-"""A checker too simple to be wrong: every order of every choice of operations, nothing remembered.
+"""A reference checker that tries every order of every subset of operations, without caching.
 
-It shares neither the search nor the model of the checker it is compared with: what the steps mean
-is written down here a second time. Only for a handful of operations.
+It shares neither search nor model with the real checker: the steps' meaning is defined here a
+second time. It is usable for a handful of operations only.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from tests.lincheck.steps import Append, Cas, CasRefused, Read, State, Step, Wri
 
 
 def linearizable(history: History) -> bool:
-    """Try everything, for all keys in one go."""
+    """Return whether any order of the operations, over all keys at once, explains the history."""
     return _explained(list(history.operations), {}, history.initial)
 
 

@@ -20,7 +20,9 @@ class Twins:
     first_bit: int
 
     def next_bit(self, used: int, horizon: int) -> int:
-        """The bit of the next one to use, 0 if none is left that was invoked by `horizon`."""
+        """Return the bit of the next unused operation invoked by `horizon`, or 0 if there is
+        none.
+        """
         count = (used >> self.first_bit & (1 << len(self.invoked)) - 1).bit_count()
         if count == len(self.invoked) or self.invoked[count] > horizon:
             return 0
@@ -28,7 +30,7 @@ class Twins:
 
 
 class _Nothing(Enum):
-    """Stands where a state could stand, and is none."""
+    """A sentinel for the absence of a state."""
 
     NOTHING = 0
 
@@ -38,10 +40,10 @@ _NOTHING: Final = _Nothing.NOTHING
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A configuration, and the state before its last step if that step still needs a reason.
+    """A configuration, with the state before its last step while that step is not yet justified.
 
-    Of the certain operations all before `base` are taken, and those whose bits (counted from
-    `base`) are set in `window`; so a place stays small in a history of any length.
+    All certain operations before `base` are taken, and so are those whose bits, counted from
+    `base`, are set in `window`. This keeps a place small in a history of any length.
     """
 
     base: int
@@ -51,13 +53,13 @@ class Place:
     unreasoned: State | _Nothing = _NOTHING
 
     def taking(self, index: int, state: State) -> Place:
-        """The place after a certain operation."""
+        """Return the place after taking a certain operation."""
         window = self.window | 1 << index - self.base
         ones = (~window & window + 1).bit_length() - 1
         return Place(self.base + ones, window >> ones, self.used, state)
 
     def using(self, bit: int, state: State) -> Place:
-        """The place after an optional operation."""
+        """Return the place after taking an optional operation."""
         return Place(self.base, self.window, self.used | bit, state, self.state)
 
     def misses_the_last_step(self, step: Step, after: State) -> bool:
@@ -67,7 +69,7 @@ class Place:
 
 
 def twins(optional: Iterable[Operation]) -> list[Twins]:
-    """Group equal operations; those that only observe are of no use."""
+    """Group equal operations, omitting those that only observe the state."""
     times: dict[Step, list[int]] = {}
     for operation in optional:
         if not operation.step.observes:

@@ -36,7 +36,7 @@ class EventList:
             last = event
 
     def lift(self, index: int) -> None:
-        """Take an operation out; its call still knows what stood behind it."""
+        """Unlink an operation's events. They keep their links, so `put_back` can restore them."""
         for event in (2 * index + 1, 2 * index):
             before, behind = self._previous[event], self._next[event]
             self._next[before], self._previous[behind] = behind, before

@@ -17,7 +17,7 @@ _GIVEN = {verdict.value: verdict for verdict in (Verdict.LINEARIZABLE, Verdict.N
 
 @dataclass(frozen=True, slots=True)
 class FileResult:
-    """What was found about a file; without a verdict it could not be read."""
+    """The result of checking a file. It has no verdict if the file was unreadable."""
 
     path: Path
     verdict: Verdict | None
@@ -26,14 +26,14 @@ class FileResult:
 
     @property
     def failed(self) -> bool:
-        """The verdict is not the given one, or there is no definite verdict."""
+        """Return whether the verdict is missing, undecided or differs from the expected one."""
         if self.verdict is None or self.verdict is Verdict.UNDECIDED:
             return True
         return self.expected is not None and self.verdict is not self.expected
 
     @property
     def passed(self) -> bool:
-        """The verdict is the given one."""
+        """Return whether the verdict equals the expected one."""
         return self.expected is not None and not self.failed
 
     def line(self) -> str:

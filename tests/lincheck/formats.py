@@ -31,7 +31,7 @@ Pair = tuple[Scalar, Scalar]
 
 @dataclass(frozen=True, slots=True)
 class Reason:
-    """Stands where a value would, and says why there is none."""
+    """A keyword such as `:timed-out` that replaces a value and explains its absence."""
 
     keyword: str
 
@@ -48,7 +48,7 @@ class Event:
 
 
 def parse(text: str) -> History:
-    """Read a history in either form, told by its first line."""
+    """Parse a history in either format, detected from its first line."""
     lines = [(number, line) for number, line in enumerate(text.splitlines(), 1) if line.strip()]
     keyed = bool(lines) and lines[0][1].startswith("{")
     recorder = Recorder(initial="" if keyed else None)
@@ -97,7 +97,7 @@ def _scalar(text: str) -> Scalar:
 
 
 def _record(recorder: Recorder, invoked: dict[str, Event], event: Event) -> None:
-    """Tell the recorder what a line says."""
+    """Pass one line's event to the recorder."""
     if event.type == "invoke":
         recorder.invoke(event.process, event.key, _effect(event))
         invoked[event.process] = event
@@ -118,7 +118,7 @@ def _record(recorder: Recorder, invoked: dict[str, Event], event: Event) -> None
 
 
 def _effect(event: Event) -> Step | None:
-    """What an invoked operation does if it works; nothing, if it reads."""
+    """Return the step that an invoked operation performs if it succeeds; None for a read."""
     match event.action, event.value:
         case "read" | "get", _:
             return None
@@ -132,7 +132,7 @@ def _effect(event: Event) -> Step | None:
 
 
 def _answered(asked: Event, answer: Event) -> Step | None:
-    """What the answer adds to the question; only a read learns something."""
+    """Return the step of a read with the value that it returned; None for other operations."""
     if isinstance(answer.value, Reason):
         raise HistoryError(f"an answer without a value: {answer.value.keyword}")
     if _effect(asked) is None:
@@ -143,7 +143,7 @@ def _answered(asked: Event, answer: Event) -> Step | None:
 
 
 def _refused(asked: Event, answer: Event) -> Step | None:
-    """A compare-and-set that fails with its values, not a reason, saw another value."""
+    """Return the step of a compare-and-set that failed because it saw another value, else None."""
     match asked.action, answer.value:
         case "cas", (expected, _):
             return CasRefused(expected)

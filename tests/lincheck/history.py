@@ -19,7 +19,7 @@ from tests.lincheck.steps import State, Step
 
 
 class HistoryError(Exception):
-    """The events make no history."""
+    """The events do not form a valid history."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class Operation:
     returned: int | None
 
     def __post_init__(self) -> None:
-        """Refuse an answer that came before its question."""
+        """Refuse an operation that returned before it was invoked."""
         if self.returned is not None and self.returned < self.invoked:
             raise HistoryError(f"{self} returned before it was invoked")
 
@@ -62,10 +62,10 @@ class _Open:
 
 @dataclass(slots=True)
 class Recorder:
-    """Writes down what processes do, in the order in which the calls of this object come.
+    """Builds a history from operations, in the order in which its methods are called.
 
-    A process has one operation at a time. One that invokes again without an answer has given up
-    on the earlier operation, whose outcome is then unknown.
+    A process has one operation at a time. If it invokes another without an answer, the outcome of
+    the earlier one is unknown.
     """
 
     initial: State = None
@@ -81,7 +81,7 @@ class Recorder:
         self._open[process] = _Open(key, effect, self._now)
 
     def ok(self, process: Hashable, step: Step | None = None) -> None:
-        """It took effect: as invoked, or as `step` says (a read names what it returned)."""
+        """Record success, as invoked or as `step` describes (for a read, with its value)."""
         opened = self._take(process)
         step = step or opened.effect
         if step is None:
@@ -89,18 +89,18 @@ class Recorder:
         self._add(process, opened, step, self._now)
 
     def fail(self, process: Hashable, learned: Step | None = None) -> None:
-        """It did not take effect; `learned` is what the refusal tells about the state."""
+        """Record that the operation had no effect. `learned` is what the refusal reveals."""
         opened = self._take(process)
         if learned is not None:
             assert learned.observes, f"a failed operation cannot change the state: {learned}"
             self._add(process, opened, learned, self._now)
 
     def unknown(self, process: Hashable) -> None:
-        """Nobody knows whether it took effect or will."""
+        """Record that the operation may take effect at any later time, or never."""
         self._never_answered(process, self._take(process))
 
     def history(self) -> History:
-        """What was recorded; operations still under way have unknown outcomes."""
+        """Return the history. Operations still in progress have unknown outcomes."""
         pending = [
             Operation(process, opened.key, opened.effect, opened.invoked, None)
             for process, opened in self._open.items()

@@ -12,13 +12,13 @@ from enum import Enum
 from tests.lincheck.history import History
 from tests.lincheck.search import Outcome, Search, Stuck
 
-# Configurations looked at for one history. Bounds the time (seconds) and the memory: each of them
-# may have to be remembered, in some 300 bytes.
+# The most configurations visited for one history. This bounds time and memory, since each may be
+# cached in about 300 bytes.
 STATES_MAX = 2_000_000
 
 
 class Verdict(Enum):
-    """What is known of a history."""
+    """Whether a history is linearizable, is not, or could not be decided."""
 
     LINEARIZABLE = "linearizable"
     NOT_LINEARIZABLE = "not-linearizable"
@@ -42,7 +42,7 @@ class Judgement:
     stuck: Stuck | None = None
 
     def story(self) -> str:
-        """Why the verdict is not good, for a failing test to print."""
+        """Explain a negative verdict, for a failing test to print."""
         if self.stuck is None:
             return f"{self.verdict.value} after {self.states} configurations"
         at = self.stuck

@@ -1,11 +1,11 @@
-"""Configurations without a future, told from what later answers need.
+"""Prunes configurations that cannot explain later answers.
 
 A read that returned 3 must come while the state is 3. So once the state has left 3, some operation
 that gives 3 and may come before that read's answer must still be there to take. Asking this
 whenever a state is left ends most wrong orders at the step that makes them wrong instead of at
 the answer that shows it.
 
-A key with appends only grows until it is written anew: the state must be a beginning of what the
+A key with appends only grows until it is overwritten: the state must be a beginning of what the
 read answered next returned, or a write of such a beginning must still be there.
 """
 
@@ -27,7 +27,7 @@ class Lookahead:
         steps = [operation.step for operation in certain] + [group.step for group in twins]
         self._grows = any(isinstance(step, Append) for step in steps)
         known = (Append, Write, Cas) if self._grows else ()
-        # Nothing is told of a key on which an unknown kind of step gives states we cannot name.
+        # Lookahead is disabled for a key with an unknown kind of step, whose results are not known.
         self._blind = any(
             step.gives is VARIOUS and not step.observes and not isinstance(step, known)
             for step in steps
@@ -47,14 +47,16 @@ class Lookahead:
                 self._optional.setdefault(self._class(group.step.gives), []).append(group)
 
     def hopeless(self, left: State, place: Place) -> bool:
-        """After a step from the state `left`, an answer that needs it can never be explained."""
+        """Return whether leaving the state `left` makes a later answer impossible to explain."""
         if self._blind:
             return False
         index = self._answered_next(left, place)
         return index is not None and not self._explained(self._certain[index], place)
 
     def orphan(self, start: Place) -> Operation | None:
-        """An operation that needs what is neither there at the start nor given in time."""
+        """Return an operation whose required state is neither initial nor produced in time, if
+        any.
+        """
         if not self._blind:
             for indices in self._needing.values():
                 for index in indices:
@@ -63,25 +65,27 @@ class Lookahead:
         return None
 
     def _explained(self, needing: Operation, place: Place) -> bool:
-        """The state that is needed can be reached, or given before the answer."""
+        """Return whether the required state is reachable, or can be produced before the answer."""
         needed = needing.step.needs
         return self._leads(place.state, needed) or any(
             self._leads(state, needed) for state in self._gifts(needing, place)
         )
 
     def _class(self, state: State) -> State:
-        """What must be looked at together: one state, or all states if they grow."""
+        """Return the index key of a state: the state itself, or one key for all if states only
+        grow.
+        """
         return None if self._grows else state
 
     def _leads(self, state: State, needed: State) -> bool:
-        """From `state`, `needed` can be reached without being written anew."""
+        """Return whether `needed` is reachable from `state` without another write."""
         if state == needed or not self._grows:
             return state == needed
         assert state is None or isinstance(state, str), f"append to {state!r}"
         return isinstance(needed, str) and needed.startswith(state or "")
 
     def _answered_next(self, state: State, place: Place) -> int | None:
-        """Of the operations left that need the state, the one whose answer comes first."""
+        """Return the remaining operation that needs the state and returns first."""
         found, earliest = None, 0
         for index in _left(self._needing.get(self._class(state), []), place):
             operation = self._certain[index]
@@ -93,7 +97,7 @@ class Lookahead:
         return found
 
     def _gifts(self, needing: Operation, place: Place) -> Iterator[State]:
-        """States that operations still left may give before the answer of `needing`."""
+        """Yield the states that remaining operations can produce before `needing` returns."""
         horizon = needing.returned
         assert horizon is not None
         kind = self._class(needing.step.needs)
@@ -108,7 +112,7 @@ class Lookahead:
 
 
 def _left(indices: Sequence[int], place: Place) -> Iterator[int]:
-    """Those of the ascending operations that are not taken yet."""
+    """Yield the operations, from an ascending list, that are not taken yet."""
     for at in range(bisect_left(indices, place.base), len(indices)):
         if not place.window >> indices[at] - place.base & 1:
             yield indices[at]

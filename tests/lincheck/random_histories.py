@@ -15,7 +15,7 @@ _TEXTS = ("a", "b", "ab", "aba")
 
 
 def arbitrary(random: Random) -> History:
-    """At most `OPERATIONS_MAX` steps with answers and times out of thin air."""
+    """Return at most `OPERATIONS_MAX` steps with random answers and times."""
     make = random.choice((_register_step, _string_step, _mixed_step))
     keys = ("k",) if random.random() < 0.8 else ("k", "l")
     operations = []

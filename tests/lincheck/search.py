@@ -2,7 +2,7 @@
 
 After Wing and Gong, with Lowe's list of events and memory of configurations: from the operations
 that may come next (those invoked before the first answer among the ones left) take one, lift its
-two events out of the list, go on, and put them back when this leads nowhere. A configuration is
+two events out of the list, continue, and put them back when this leads nowhere. A configuration is
 (operations taken, state, optional operations used); one met before is not searched again.
 
 *Certain* operations were answered and must all be taken. *Optional* ones have an unknown outcome:
@@ -14,7 +14,7 @@ taking one is a choice that is never forced. What keeps the search small loses n
   the same certain operations and state, but a subset of the optional ones, was met before.
 - Of equal optional operations the one invoked first is used first.
 - An optional operation without which the step that directly follows would do the same is not used.
-- `Lookahead` tells some of the configurations that have no future.
+- `Lookahead` prunes some configurations that cannot succeed.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Outcome(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Stuck:
-    """Where the search that came furthest could not go on."""
+    """The point at which the deepest search branch failed."""
 
     taken: int
     state: State
@@ -49,7 +49,7 @@ class Stuck:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """The end of a search."""
+    """The result of a search."""
 
     outcome: Outcome
     states: int
@@ -58,7 +58,7 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class _Choice:
-    """A way on: to `place`, by taking the certain operation `index` unless it is `None`."""
+    """A branch to `place`, which takes the certain operation `index` unless that is `None`."""
 
     index: int | None
     place: Place
@@ -66,7 +66,7 @@ class _Choice:
 
 @dataclass(frozen=True, slots=True)
 class _Frame:
-    """Ways not yet tried from a configuration in which `lifted` operations are out of the list."""
+    """The untried branches of a configuration in which `lifted` operations are unlinked."""
 
     lifted: int
     choices: list[_Choice]
@@ -115,7 +115,7 @@ class Search:
         return Found(Outcome.NONE, self._states, self._stuck)
 
     def _arrive(self, place: Place) -> bool:
-        """Take what fits; then it is the end (true), or known already, or a new frame."""
+        """Enter a place, and return True if all operations are taken. Push a frame if it is new."""
         place = self._observe(place)
         blocking = self._events.first_answered()
         if blocking is None:
@@ -136,7 +136,7 @@ class Search:
         return place
 
     def _is_new(self, place: Place) -> bool:
-        """Remember a place, unless one at least as good was met."""
+        """Cache a place and return True, unless one at least as good was visited."""
         met = self._met.setdefault((place.base, place.window, place.state), [])
         if any(used & ~place.used == 0 for used in met):
             return False

@@ -18,7 +18,7 @@ State = Hashable
 
 
 class Various(Enum):
-    """Stands where one state could be named, but several are possible."""
+    """A sentinel for "several states are possible"."""
 
     STATES = "several states"
 

@@ -80,7 +80,7 @@ def test_what_cannot_be_read_fails(
     ]
 
 
-def test_undecided_fails(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_undecided_history_fails(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     hard = "".join(f"INFO  jepsen.util - {at} :invoke :write {at}\n" for at in range(20))
     hard += "".join(f"INFO  jepsen.util - {at} :ok :write {at}\n" for at in range(20))
     path = folder / "register" / "good.log"

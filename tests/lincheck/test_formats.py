@@ -1,4 +1,4 @@
-"""Both text forms, and that nothing is passed over in silence."""
+"""Both text formats are parsed, and no line is skipped silently."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the recorder makes of the events it is told."""
+"""The histories that the recorder builds from events."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_unknown_abandoned_and_open_operations_may_take_effect_later() -> None:
     assert {operation.returned for operation in operations} == {None}
 
 
-def test_a_read_without_an_answer_says_nothing() -> None:
+def test_a_read_without_an_answer_is_dropped() -> None:
     recorder = Recorder()
     recorder.invoke("p", "k")
     recorder.unknown("p")
@@ -56,7 +56,7 @@ def test_a_read_without_an_answer_says_nothing() -> None:
     assert recorder.history().operations == ()
 
 
-def test_an_answer_needs_a_question() -> None:
+def test_an_answer_without_an_invocation_is_refused() -> None:
     recorder = Recorder()
     for answer in (recorder.ok, recorder.fail, recorder.unknown):
         with pytest.raises(HistoryError, match="process p: an answer without a question"):

@@ -115,12 +115,12 @@ _BAD: dict[str, tuple[Timed, ...]] = {
 
 
 @pytest.mark.parametrize("timed", _GOOD.values(), ids=_GOOD.keys())
-def test_good(timed: tuple[Timed, ...]) -> None:
+def test_linearizable_history_is_accepted(timed: tuple[Timed, ...]) -> None:
     assert judge(_history(*timed)).verdict is Verdict.LINEARIZABLE
 
 
 @pytest.mark.parametrize("timed", _BAD.values(), ids=_BAD.keys())
-def test_bad(timed: tuple[Timed, ...]) -> None:
+def test_non_linearizable_history_is_rejected(timed: tuple[Timed, ...]) -> None:
     assert judge(_history(*timed)).verdict is Verdict.NOT_LINEARIZABLE
 
 
@@ -133,7 +133,7 @@ def test_keys_do_not_influence_one_another() -> None:
     assert (judgement.verdict, judgement.key) == (Verdict.NOT_LINEARIZABLE, "b")
 
 
-def test_the_story_names_the_operation_without_a_place() -> None:
+def test_the_explanation_names_the_operation_that_fits_nowhere() -> None:
     judgement = judge(_history((Write("1"), 1, 2), (Write("2"), 3, 4), (Read("1"), 5, 6)))
     assert judgement.stuck is not None
     assert judgement.stuck.blocking.invoked in {3, 5}
@@ -190,7 +190,7 @@ def test_a_value_overwritten_too_early_is_noticed_at_once() -> None:
     assert judgement.verdict is Verdict.LINEARIZABLE
 
 
-def test_the_answer_that_comes_first_is_the_one_asked_about() -> None:
+def test_lookahead_checks_the_operation_that_returns_first() -> None:
     # Each long compare-and-set can wait for the second write of its value, the reads cannot.
     values = range(1, 13)
     writes: list[Timed] = [(Write(str(at)), at, 1000) for at in values]
@@ -215,7 +215,7 @@ def test_a_value_from_nowhere_is_noticed_before_the_search() -> None:
 
 @dataclass(frozen=True, slots=True)
 class _Increment:
-    """A step the checker has no name for, on a number: its result is not told in advance."""
+    """A custom step that increments a number, with a result that is not declared in advance."""
 
     observes: bool = False
     needs: State | Various = VARIOUS
@@ -244,7 +244,7 @@ def test_too_many_configurations_leave_it_undecided() -> None:
     assert judge(history).verdict is Verdict.NOT_LINEARIZABLE
 
 
-def test_the_limit_is_one_for_all_keys() -> None:
+def test_all_keys_share_one_limit() -> None:
     operations = [
         Operation(f"{key}{at}", key, Write(at), at, 100) for key in "abc" for at in range(10)
     ]

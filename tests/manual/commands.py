@@ -23,7 +23,7 @@ _PLACEHOLDER = re.compile(r"\b[A-Z][A-Z-]*\b")
 
 
 def comparisons(line: list[str]) -> Iterator[str]:
-    """For each thing that can be compared: what is wrong with it, or nothing."""
+    """Yield the result of each possible check of a command line: a complaint, or ""."""
     match line:
         case [variable, *rest] if "=" in variable:
             yield from filter(None, mentions(variable))
@@ -50,7 +50,7 @@ def comparisons(line: list[str]) -> Iterator[str]:
 
 
 def _source(module: str) -> str:
-    """What `python -m` would run; nothing if there is no such module."""
+    """Return the source that `python -m` would run, or "" if the module does not exist."""
     spec = importlib.util.find_spec(module)
     if spec and spec.submodule_search_locations:
         return _source(f"{module}.__main__")
@@ -59,7 +59,7 @@ def _source(module: str) -> str:
 
 
 def _wrong_module(module: str, *arguments: str) -> str:
-    """These run for minutes, so their options are looked up in their source."""
+    """Check a module's options against its source, because running it would take minutes."""
     if not (source := _source(module)):
         return f"no module {module}"
     options = {part.partition("=")[0] for part in arguments if part.startswith("--")} - {"--help"}
@@ -67,8 +67,9 @@ def _wrong_module(module: str, *arguments: str) -> str:
 
 
 def wrong_command(arguments: list[str], root: click.Group = cli_root) -> str:
-    """Why `parti` would not take this command line; nothing if it would."""
-    # A command remembers its help option as the first context has it: this one is as in `parti`.
+    """Return why `parti` would refuse this command line, or "" if it would accept it."""
+    # click caches a command's help option from its first context, so use the names that `parti`
+    # uses.
     context = click.Context(root, info_name="parti", **root.context_settings)
     command: click.Command = root
     # A placeholder stands for a number where a number is wanted: 1 serves as name, id and number.

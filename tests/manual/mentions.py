@@ -1,4 +1,4 @@
-"""What a command line can name of this project, and how to tell that it exists."""
+"""Checks that the files, targets and objects named in a command line exist in the project."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def _in(files: str, pattern: str) -> Callable[[str], bool]:
 
 
 def _is_pod(name: str) -> bool:
-    """Of the example in the PartiCluster's reference, which the other pages refer to."""
+    """Return whether `name` is a pod of the example cluster in the PartiCluster reference."""
     cluster = yaml.safe_load(blocks(DOCS / "crd.md", "yaml")[0])
     return name in {
         f"{cluster['metadata']['name']}-{n}" for n in range(cluster["spec"]["replicas"])

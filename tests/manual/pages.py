@@ -54,7 +54,7 @@ def blocks(page: Path, language: str) -> list[str]:
 
 
 def words(page: Path) -> set[str]:
-    """What stands between backticks in the prose."""
+    """Return the texts between backticks in a page's prose."""
     return set(_CODE.findall(prose(page.read_text(encoding="utf-8"))))
 
 

@@ -15,7 +15,7 @@ COMMAND_DEADLINE_S = 120
 
 
 def type_in(folder: Path, command: str, exit_code: int = 0) -> str:
-    """What a command prints: to standard output, or to standard error if it is to fail."""
+    """Run a command and return its stdout, or its stderr if it is expected to fail."""
     foreign = re.compile("PARTI_|PYTEST_|STORE|(?i:.*_proxy)")
     environment = {name: value for name, value in os.environ.items() if not foreign.match(name)}
     environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"

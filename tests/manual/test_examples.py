@@ -26,7 +26,7 @@ from tests.programs import program
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("page", ["README.md", "docs/getting-started.md"])
 def test_a_first_session_prints_what_it_shows(page: str, tmp_path: Path) -> None:
-    with DevCluster(tmp_path / ".parti" / "dev"):  # ends what a failed step leaves
+    with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
         follow(ROOT / page, tmp_path)
 
 

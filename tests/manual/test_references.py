@@ -35,7 +35,7 @@ def test_generated_sections_are_up_to_date() -> None:
     assert stale == [], "run: python tools/render_docs.py"
 
 
-def test_every_section_stands_on_exactly_one_page() -> None:
+def test_every_section_is_on_exactly_one_page() -> None:
     found = [name for page in PAGES for name in render_docs.section_names(page.read_text())]
     assert sorted(found) == sorted(render_docs.SECTIONS)
 
@@ -70,7 +70,7 @@ def test_the_tool_compares_on_request_and_rewrites_otherwise(
     render_docs.main()
 
 
-def test_a_section_nobody_knows_is_refused() -> None:
+def test_an_unknown_section_is_refused() -> None:
     with pytest.raises(KeyError):
         render_docs.rendered("<!-- generated: weather -->\n<!-- end -->\n")
 
@@ -94,7 +94,7 @@ def test_every_command_has_its_help_on_the_page() -> None:
     assert "\n## kubectl parti report\n" in page
 
 
-def test_the_life_of_a_partition_is_the_one_that_guarantees_rest_on() -> None:
+def test_the_generated_phase_table_has_the_guaranteed_transitions() -> None:
     page = render_docs.partition_life()
     assert "| `Grant` | OWNED, epoch + 1 |" in page
     assert re.search(r"`Revoke` \| refused: \w+ \| REVOKING \|", page)

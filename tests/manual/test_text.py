@@ -22,7 +22,7 @@ def repeated_defaults(text: str) -> list[str]:
     return re.findall(rf"`({names})`,?\s(?:\(|\| |by default )?\d[\d,]*(?: \w+)?(?:\)| \|)", text)
 
 
-def test_defaults_stand_in_the_reference_only() -> None:
+def test_defaults_appear_in_the_reference_only() -> None:
     assert len(repeated_defaults("after `drain_ms`\n(20 s) | `capacity` | 100 |")) == 2
     assert [(page.name, one) for page in PAGES for one in repeated_defaults(written(page))] == []
 
@@ -32,7 +32,7 @@ def test_table_rows_are_whole() -> None:
     assert [row for row in rows if not row.endswith("|")] == []
 
 
-def test_troubleshooting_quotes_what_parti_says() -> None:
+def test_troubleshooting_quotes_real_messages() -> None:
     cells = re.findall(r"^\| (`.*?) \|", written(DOCS / "troubleshooting.md"), re.MULTILINE)
     quoted = set(re.findall(r"`(.*?)`", " ".join(cells))) - set(parti.Reason.__members__)
     assert quoted

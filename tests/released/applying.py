@@ -27,7 +27,7 @@ class Log(NamedTuple):
 
 
 def digests(log: Log) -> Iterator[str]:
-    """That of the state after each entry."""
+    """Yield the digest of the state after each entry."""
     machine = found("parti_shard", "ClusterMachine")(
         found("parti_shard", "Table").empty(), KvStore(), 0
     )

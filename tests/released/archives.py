@@ -1,4 +1,4 @@
-"""What released versions have stored, packed."""
+"""Archives of data that released versions stored."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ STORED: Final = Path(__file__).with_name("stored")
 
 
 def unpack(archive: Path, folder: Path) -> None:
-    """As `extractall`, which warns without a filter and knows none before Python 3.11.4."""
+    """Extract an archive. `extractall` warns without a filter, and has none before Python
+    3.11.4.
+    """
     with tarfile.open(archive) as packed:
         for member in packed:
             content = packed.extractfile(member)

@@ -1,4 +1,4 @@
-"""Finds what a package defines by its name: between releases modules move."""
+"""Finds a package's definitions by name, because modules move between releases."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 
 def found(package: str, name: str) -> Any:
-    """What a module of the package defines under this name."""
+    """Return the object that some module of the package defines under this name."""
     defined = re.compile(rf"^(?:def |class )?{name}\b", re.MULTILINE)
     folder = Path(str(importlib.import_module(package).__file__)).parent
     for path in sorted(folder.rglob("*.py")):

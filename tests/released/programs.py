@@ -1,16 +1,14 @@
-"""Released programs of parti, to run beside today's: built from the history of this repository.
+"""Released versions of parti, built from this repository's history, to run beside today's code.
 
     old = released(BASELINE)
     subprocess.run([*old.cli, "members", "--addr", address])
 
-Each release has an environment of its own with the requirements it was pinned to, in the user's
-cache folder. It is built once, by `make test-deps` or by the first test.
-Where the history is not there (a shallow clone, an unpacked archive) the test is skipped and says
-so; `PARTI_RELEASED_REQUIRED=1` makes that a failure.
+Each release has its own environment with its pinned requirements, in the user's cache folder. It is
+built once, by `make test-deps` or by the first test. Without the history, as in a shallow clone,
+the test is skipped; `PARTI_RELEASED_REQUIRED=1` makes that a failure.
 
-Two ways lead to today's modules under an old name, so `Programs` gives whole commands: an inherited
-PYTHONPATH, which `-I` ignores, and the forks of `tests.process.forking`, which are made only of
-commands of this interpreter.
+`Programs` provides whole commands, so that a release never runs today's modules. `-I` ignores an
+inherited PYTHONPATH, and `tests.process.forking` forks only commands of this interpreter.
 """
 
 from __future__ import annotations
@@ -40,8 +38,8 @@ from tests.support.optional import cannot, require_external
 
 ROOT: Final = Path(__file__).parents[2]
 REQUIRED: Final = "PARTI_RELEASED_REQUIRED"
-STEP_S: Final = 600.0  # for each program that makes an environment: packages may have to be fetched
-_MADE: Final = "made"  # a file that an environment gets last
+STEP_S: Final = 600.0  # the time limit of each build step, which may download packages
+_MADE: Final = "made"  # the file that marks a complete environment
 
 # Every later version must open the data of these commits and interoperate with their programs.
 BASELINE: Final = "72016c8ad6fa2381dfa8f9505194ed3ecb362efc"
@@ -62,7 +60,7 @@ class Programs:
     sidecar: tuple[str, ...]
     cli: tuple[str, ...]
     operator: tuple[str, ...]
-    import_path: tuple[str, ...]  # what a program of ours needs to import this version's `parti`
+    import_path: tuple[str, ...]  # the PYTHONPATH entries needed to import this version's `parti`
 
     def with_sdk(self, module: str, *arguments: str) -> list[str]:
         """A command that runs a module of this repository's tests with this version's packages."""
@@ -82,13 +80,13 @@ TODAY: Final = Programs(
 
 @cache
 def released(commit: str = BASELINE) -> Programs:
-    """The programs of a released commit; the test is skipped where they cannot be made."""
+    """Return the programs of a released commit. Skips the test if they cannot be built."""
     require_external("a released version")
     if reason := missing_history(commit):
         cannot(reason, demanded_by=REQUIRED)
     home = _cache_folder() / f"{commit[:12]}-{sys.implementation.cache_tag}"
     with home.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # who makes it has a deadline for each step
+        fcntl.flock(lock, fcntl.LOCK_EX)  # the holder has a deadline for each step
         if not _is_whole(home):
             try:
                 _make(home, commit)
@@ -100,7 +98,7 @@ def released(commit: str = BASELINE) -> Programs:
 
 
 def missing_history(commit: str) -> str:
-    """Why a commit cannot be had from this repository; empty if it can."""
+    """Return why a commit is not available in this repository, or "" if it is."""
     try:
         _git("cat-file", "-e", f"{commit}^{{commit}}")
     except (OSError, subprocess.SubprocessError):
@@ -137,7 +135,9 @@ def _programs(home: Path) -> Programs:
 
 
 def _cache_folder() -> Path:
-    """Of the user, for all checkouts; of this one where the user has no home to write in."""
+    """Return the user's cache folder for releases, or one in the venv if the home is not
+    writable.
+    """
     folder = cache_folder().with_name("released")
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -148,12 +148,12 @@ def _cache_folder() -> Path:
 
 
 def _is_whole(home: Path) -> bool:
-    """Whether it was made to the end, and its interpreter is still there."""
+    """Return whether the environment is complete and its interpreter still exists."""
     return (home / _MADE).is_file() and (home / "bin" / "python").exists()
 
 
 def _make(home: Path, commit: str) -> None:
-    """An environment with the release and what it needs."""
+    """Create an environment with the release and its dependencies."""
     shutil.rmtree(home, ignore_errors=True)
     _run([sys.executable, "-m", "venv", "--without-pip", str(home)])
     with released_tree(commit) as source:
@@ -165,14 +165,14 @@ def _make(home: Path, commit: str) -> None:
             _install(home, *extras)
         _run([sys.executable, "-m", "hatchling", "build", "--target=wheel"], source)
         _install(home, *map(str, source.glob("dist/*.whl")))
-    # Else each of the first processes compiles all that it imports.
+    # Otherwise each of the first processes compiles everything that it imports.
     compiling = [str(home / "bin" / "python"), "-I", "-m", "compileall", "-q", "-x", "/kubernetes/"]
     _run([*compiling, str(home / "lib")])
     (home / _MADE).touch()
 
 
 def _install(home: Path, *what: str) -> None:
-    """By uv, which is quick; by pip where only that knows how to reach a mirror."""
+    """Install packages with uv, falling back to pip, whose settings may name a mirror."""
     python, arguments = str(home / "bin" / "python"), ["install", "--quiet", "--no-deps", *what]
     try:
         _run([sys.executable, "-m", "uv", "pip", *arguments, f"--python={python}"])
@@ -185,7 +185,7 @@ def _git(*arguments: str) -> bytes:
 
 
 def _run(command: Sequence[str], folder: Path | None = None) -> bytes:
-    """What a program says. Raises subprocess.SubprocessError, with its last words."""
+    """Run a command and return its output. Raises SubprocessError with the end of its stderr."""
     done = subprocess.run(command, cwd=folder, capture_output=True, timeout=STEP_S, check=False)
     if done.returncode:
         words = done.stderr.decode(errors="replace").strip()[-500:]

@@ -36,7 +36,9 @@ TERM: Final = Term(1)
 
 
 class Recorder:
-    """The state machine of the one true log, which remembers what it was given."""
+    """Wraps the state machine of the simulation's canonical log, and records the applied
+    entries.
+    """
 
     def __init__(self, canon: Canon, first: Snapshot) -> None:
         self._machine = canon.machine

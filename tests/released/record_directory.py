@@ -1,7 +1,7 @@
-"""Has a released sidecar killed in the middle of its life, and keeps its data directory.
+"""Runs a released sidecar, kills it, and archives its data directory.
 
-`python -m tests.released.record_directory VERSION` writes `stored/member-VERSION.tar.xz`: the
-directory, and what the release's own commands said of it.
+`python -m tests.released.record_directory VERSION` writes `stored/member-VERSION.tar.xz`, with the
+directory and the output of the release's own commands.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ ASKED: Final = {
 
 
 def say(programs: Programs, addresses: dict[str, str], *words: str) -> str:
-    """What a command of the CLI prints."""
+    """Run a command of the CLI and return its output."""
     command = [*programs.cli, *words]
     environment = import_path_environment() | addresses
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
@@ -63,7 +63,7 @@ def feed(programs: Programs, addresses: dict[str, str], last: int) -> list[list[
 
 
 async def record(programs: Programs, archive: Path) -> None:
-    """Let it do something of each kind, ask it, and kill it."""
+    """Run a one-member cluster of the release, use it, kill it, and write the archive."""
     with TemporaryDirectory() as folder:
         place = Path(folder)
         async with running_world(
@@ -79,7 +79,7 @@ async def record(programs: Programs, archive: Path) -> None:
 
 
 def use(world: World, programs: Programs) -> dict[str, str]:
-    """What it said after all was done."""
+    """Run commands that write each kind of data, then return the output of those that read it."""
     places = world.cluster.addresses("m1")
     addresses = {"PARTI_ADDRESS": places.app, "PARTI_ADMIN": places.admin}
     for words in DONE:

@@ -1,4 +1,4 @@
-"""What clusters of released versions have stored leads today to the state that it led to then."""
+"""Data that released clusters stored replays today to the same state as in its release."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.released.archives import STORED, unpack
 from tests.released.record_clusters import record
 
 CLUSTERS = sorted(STORED.glob("clusters-*.tar.xz"))
-# What simulated clusters do. Their stores are never configured, and no session is closed in time.
+# The commands that simulated clusters issue. They never configure the store or close its sessions.
 KINDS = {
     *(commands.OpenSession, commands.CloseSession, commands.ExpireSession, commands.Require),
     *(commands.Grant, commands.Revoke, commands.Release, commands.Pin, commands.SetPolicy),
@@ -47,7 +47,7 @@ def test_clusters_of_today_can_be_kept_for_later(tmp_path: Path) -> None:
 
 
 def kinds_replayed(clusters: Path) -> set[type]:
-    """Compare the state of each cluster; gives the commands that were applied."""
+    """Replay each cluster and compare its digest. Return the types of the applied commands."""
     kinds: set[type] = set()
     for cluster in sorted(clusters.iterdir()):
         state, stored = restarted(cluster / "data")
@@ -57,7 +57,7 @@ def kinds_replayed(clusters: Path) -> set[type]:
 
 
 def restarted(data: Path) -> tuple[bytes, StoredState]:
-    """The state of a member that starts here and applies what it knows as committed."""
+    """Start a member on a data directory and return its state after applying the committed log."""
     storage = SqliteStorage(data, MemberId(1))
     try:
         stored = storage.load()

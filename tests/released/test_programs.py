@@ -34,7 +34,7 @@ def test_an_application_imports_the_sdk_that_it_is_given() -> None:
 
 
 @pytest.mark.external
-def test_a_missing_history_is_said_and_can_be_demanded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_history_skips_or_fails_as_configured(monkeypatch: pytest.MonkeyPatch) -> None:
     unknown = "0" * 40
     assert "no commit 0000000" in missing_history(unknown)
     monkeypatch.delenv(REQUIRED, raising=False)

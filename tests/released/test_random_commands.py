@@ -1,4 +1,4 @@
-"""A released state machine and today's make the same of the same log, which chance has drawn.
+"""A released state machine and today's compute the same states from the same random log.
 
 Two versions that disagree here would disagree in a cluster that rolls from one to the other.
 """
@@ -51,7 +51,7 @@ def test_a_released_state_machine_agrees_with_todays(seed: int, version: str, le
 
 
 def random_log(rng: Random, level: int) -> Log:
-    """Drawn beside a machine that applies it, so that most commands find what they ask for."""
+    """Generate a log while applying it, so that most commands refer to state that exists."""
     table, store = Table.initial("c", PARTITIONS, Policy(), member(1)), KvStore()
     table.advance(LogIndex(1))
     machine = ClusterMachine(table, store, 0)
@@ -89,7 +89,7 @@ def store_command(rng: Random, _: Table, store: KvStore) -> bytes:
 
 
 def configuration(rng: Random, table: Table) -> ConfChangeV2:
-    """A new member, a new role of one, or one less that owns nothing."""
+    """Return a random change that adds a member, changes its role or removes an idle one."""
     number = rng.choice(of_the_table.MEMBERS)
     known = table.members.get(number)
     if known is not None and not known.session and rng.random() < 0.5:

@@ -1,8 +1,8 @@
-"""Uses a cluster as applications, people and the operator do, with the modules of its interpreter.
+"""Uses a cluster through the SDK, the CLI and the operator's client of the running interpreter.
 
-`python -m tests.released.using APP ADMIN` ends well if all of it works; it rests on nothing that
-version 0.1 lacks. `python -m tests.released.using` prints the settings that this operator gives to
-the sidecars of some PartiClusters.
+`python -m tests.released.using APP ADMIN` exits with 0 if everything works. It needs nothing newer
+than version 0.1. Without arguments, it prints the settings that this operator gives to the sidecars
+of some PartiClusters.
 """
 
 from __future__ import annotations
@@ -49,11 +49,11 @@ COMMANDS = (
     "kv delete fruit",
     "lock work -- true",
 )
-LINES = ("ping", "send")  # these print a document a line
+LINES = ("ping", "send")  # these commands print one JSON document per line
 
 
 async def as_application(address: str) -> None:
-    """Messages, the table and the store."""
+    """Send messages, watch the table and use the store."""
     payloads = [f"m{number} echo" for number in range(50)]
     async with parti.Client(address) as client:
         await client.ready()
@@ -67,14 +67,14 @@ async def as_application(address: str) -> None:
 
 
 def text_of(reply: parti.Reply | parti.PartiError) -> str:
-    """What came back; an error is raised."""
+    """Return a reply's payload as text, or raise the error."""
     if isinstance(reply, parti.PartiError):
         raise reply
     return reply.payload.decode()
 
 
 async def as_user_of_the_store(client: parti.Client) -> None:
-    """A change of each kind, seen by a watch."""
+    """Make each kind of change in the store, and check that a watch reports it."""
     watch = client.kv.watch("colour")
     changes = asyncio.ensure_future(anext(watch))
     first = await client.kv.put("colour", "blue")
@@ -89,8 +89,8 @@ async def as_user_of_the_store(client: parti.Client) -> None:
     changes.cancel()
 
 
-def as_person(app: str, admin: str) -> None:
-    """Each command ends well and prints JSON if asked."""
+def as_cli_user(app: str, admin: str) -> None:
+    """Run CLI commands, and check that each succeeds and prints JSON."""
     for words in map(shlex.split, COMMANDS):
         asked = [] if words[0] == "lock" else ["-o", "json"]
         places = {"PARTI_ADDRESS": app, "PARTI_ADMIN": admin}
@@ -101,7 +101,7 @@ def as_person(app: str, admin: str) -> None:
 
 
 async def as_operator(admin: str) -> None:
-    """It sees what it has told, so it does not tell it again at each look."""
+    """Check that the operator reads back what it set, so that it does not repeat the change."""
     sidecars = GrpcSidecars(lambda *_failure: None)
 
     async def look() -> ClusterView:
@@ -132,7 +132,7 @@ async def as_operator(admin: str) -> None:
 
 
 def settings() -> list[tuple[str, dict[str, str]]]:
-    """What sidecars read, of PartiClusters with little and much in them: file and variables."""
+    """Return the settings file and variables of sidecars, for small and full PartiClusters."""
     clusters = (samples.minimal(), samples.full(), samples.ephemeral())
     return [
         (text, environment(each, "orders-1"))
@@ -144,7 +144,7 @@ def settings() -> list[tuple[str, dict[str, str]]]:
 if __name__ == "__main__":
     if sys.argv[1:]:
         asyncio.run(as_application(sys.argv[1]))
-        as_person(*sys.argv[1:])
+        as_cli_user(*sys.argv[1:])
         asyncio.run(as_operator(sys.argv[2]))
     else:
         sys.stdout.write(json.dumps(settings()))

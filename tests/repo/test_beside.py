@@ -13,7 +13,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 AUTOGROUP = Path("/proc/self/autogroup")
-DEADLINE_S = 60  # far above what it takes: the background is last in line for the processors
+DEADLINE_S = 60  # generous, because the background runs at the lowest priority
 
 
 def _beside(background: str, foreground: str) -> list[str]:
@@ -43,7 +43,7 @@ def test_both_run_to_their_ends_and_both_must_succeed(
     assert shown.endswith(f" with {background}\n")
 
 
-def test_only_the_background_is_last_in_line() -> None:
+def test_only_the_background_has_the_lowest_priority() -> None:
     script = _shell(f"sleep 0.3; nice; ps -o sid= -p $$; cat {AUTOGROUP} || true")
     done = subprocess.run(
         _beside(script, script), capture_output=True, text=True, timeout=DEADLINE_S, check=True
@@ -61,8 +61,8 @@ def test_only_the_background_is_last_in_line() -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_who_stops_it_stops_both(number: signal.Signals, tmp_path: Path) -> None:
-    """A terminal tells the whole group of an interrupt; other signals come to it alone."""
+def test_a_signal_stops_both_commands(number: signal.Signals, tmp_path: Path) -> None:
+    """A terminal sends SIGINT to the whole group. Other signals reach only the program itself."""
     alive = tmp_path / "alive"
     os.mkfifo(alive)
     # The background has a child of its own, as a runner of tests has.
@@ -78,6 +78,6 @@ def test_who_stops_it_stops_both(number: signal.Signals, tmp_path: Path) -> None
         else:
             process.send_signal(number)
         assert process.wait() == 128 + number
-        assert ends.read() == ""  # the end of a pipe: nobody holds it any more
+        assert ends.read() == ""  # end of file: every process that held the pipe has exited
     assert clock.is_alive(), "it was killed"
     clock.cancel()

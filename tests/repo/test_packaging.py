@@ -1,4 +1,4 @@
-"""What a package index gets: floors that are true, links that lead somewhere, the protocol."""
+"""The published packages: correct minimum versions, working links, and the protocol files."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def metadata(built: Path) -> Message:
         return BytesParser().parsebytes(opened.read(name))
 
 
-def test_links_of_the_description_lead_out_of_the_index(built: Path) -> None:
+def test_links_of_the_package_description_are_absolute(built: Path) -> None:
     found = metadata(built)
     text = str(found.get_payload())
     links = re.findall(r"\]\(([^)]+)\)", text)
@@ -190,7 +190,7 @@ def floor(package: str) -> tuple[int, ...]:
     return tuple(map(int, lowest[1].split(".")))
 
 
-def test_generated_code_takes_the_oldest_packages_that_are_allowed() -> None:
+def test_generated_code_accepts_the_oldest_allowed_packages() -> None:
     modules = list(ROOT.glob("proto/parti_proto/*_pb2*.py"))
     assert len(modules) >= 12
     for path in modules:

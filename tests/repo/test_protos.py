@@ -1,4 +1,4 @@
-"""Generated code is what the sources say, and Python's lists of words are those of the protocol."""
+"""Generated code is current, and Python's enums and constants agree with the protocol."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_the_drift_check_notices_every_kind_of_difference(tmp_path: Path) -> Non
         (Intent, admin_pb2.Intent),
     ],
 )
-def test_enum_has_the_words_and_numbers_of_the_protocol(ours: type[IntEnum], theirs: Any) -> None:
+def test_enum_has_the_names_and_numbers_of_the_protocol(ours: type[IntEnum], theirs: Any) -> None:
     prefix = f"{theirs.DESCRIPTOR.name.upper()}_"
     assert {one.name: one.value for one in ours} == {
         name.removeprefix(prefix): number for name, number in theirs.items()
@@ -65,7 +65,7 @@ def test_policy_has_the_fields_of_the_protocol() -> None:
     ]
 
 
-def test_sdk_and_sidecar_count_with_the_same_numbers() -> None:
+def test_sdk_and_sidecar_use_the_same_limits() -> None:
     router = limits.RouterLimits()
     assert sdk_limits.PROTOCOL_VERSION == limits.PROTOCOL_VERSION
     assert router.key_bytes_max == sdk_limits.KEY_BYTES_MAX

@@ -29,7 +29,7 @@ def _tracked() -> list[str]:
 
 
 def _texts(*suffixes: str) -> dict[str, str]:
-    """Files written by people, with these suffixes or all."""
+    """Return the texts of tracked files that are not generated, optionally by suffix."""
     return {
         name: (ROOT / name).read_text(encoding="utf-8")
         for name in _tracked()
@@ -57,7 +57,7 @@ def test_rule_holds_everywhere(rule: Rule, suffixes: tuple[str, ...]) -> None:
     assert _broken(rule, _texts(*suffixes)) == []
 
 
-def test_every_module_says_what_it_is_for() -> None:
+def test_every_module_has_a_docstring() -> None:
     code = {name: text for name, text in _texts(".py").items() if not name.startswith("tests/")}
     assert _broken(rules.missing_docstring, code) == []
 
@@ -109,7 +109,7 @@ def test_requirements_pin_everything() -> None:
     assert names - rules.pinned(requirements) == set()
 
 
-def test_the_targets_people_are_told_to_make_exist() -> None:
+def test_documented_make_targets_exist() -> None:
     makefile = (ROOT / "Makefile").read_text()
     broken = {
         name: found

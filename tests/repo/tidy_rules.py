@@ -14,13 +14,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 FUNCTION_LINES_MAX = 70
 FILE_LINES_MAX = 500
 
-# Put together here, so that this file does not break its own rules.
+# Concatenated, so that this file does not break its own rules.
 _UNFINISHED = ("TO" + "DO", "FIX" + "ME", "X" + "XX")
 _BANNED = re.compile(r"\b(" + "|".join(map(re.escape, _UNFINISHED)) + r")\b", re.IGNORECASE)
 _MACHINE_PATH = re.compile(r"(?<![\w./~-])/(?:work|root|home|tmp|Users)/[\w.-]+")
 _URL = re.compile(r"\bhttps?://([\w.-]+\w)")
 _INDEX_OPTION = re.compile("index" + "-url|--find" + "-links|trusted" + "-host")
-# After comments: a docstring that says something, or nothing at all.
+# Matches optional comments followed by a non-empty docstring, or by the end of the file.
 _DOCUMENTED = re.compile(r'(?:\s|#.*\n)*(?:r?"""\s*[^\s"]|\Z)')
 _LINK = re.compile(r"(?<!!)\[[^\]]*\]\(([^()\s]+)\)")
 _HEADING = re.compile(r"^#{1,6} +(.+?) *$", re.MULTILINE)
@@ -30,15 +30,15 @@ _PIN = re.compile(r"[A-Za-z0-9][\w.-]*==[\w.+!-]+( --hash=sha256:[0-9a-f]{64})+"
 _MAKE_TARGET = re.compile(r"\bmake ([a-z][a-z-]*)")
 _MAKE_RULE = re.compile(r"^([a-z][a-z-]*):", re.MULTILINE)
 
-# Whom a text may point to: this machine, names of examples, and where licences stand.
-# The last is the project's own home.
+# The hosts that a text may link to: loopback, example names, licence and changelog standards, and
+# the project's home.
 HOSTS_ALLOWED = frozenset(
     {"127.0.0.1", "localhost", "a", "www.apache.org", "keepachangelog.com", "github.com"}
 )
 
 
 def long_functions(source: str) -> list[str]:
-    """Functions of more than `FUNCTION_LINES_MAX` lines, decorators not counted."""
+    """Report functions of more than `FUNCTION_LINES_MAX` lines, decorators not counted."""
     if source.count("\n") < FUNCTION_LINES_MAX:
         return []
     found = []
@@ -51,7 +51,7 @@ def long_functions(source: str) -> list[str]:
 
 
 def _statements(node: ast.AST) -> Iterator[ast.AST]:
-    """All below a node. Expressions, most of a tree, hold no function with a name."""
+    """Yield all statements below a node. Expressions are skipped: they define no named function."""
     for block in ("body", "handlers", "orelse", "finalbody", "cases"):
         inner = getattr(node, block, ())
         for each in inner if isinstance(inner, list) else ():
@@ -60,23 +60,23 @@ def _statements(node: ast.AST) -> Iterator[ast.AST]:
 
 
 def long_file(source: str) -> list[str]:
-    """A file of more than `FILE_LINES_MAX` lines."""
+    """Report a file of more than `FILE_LINES_MAX` lines."""
     lines = len(source.splitlines())
     return [f"{lines} lines"] if lines > FILE_LINES_MAX else []
 
 
 def missing_docstring(source: str) -> list[str]:
-    """A module that does not say what it is for."""
+    """Report a module without a docstring."""
     return [] if _DOCUMENTED.match(source) else ["no module docstring"]
 
 
 def unfinished(text: str) -> list[str]:
-    """Words that mark work put off."""
+    """Report to-do markers."""
     return _matches(_BANNED, text)
 
 
 def machine_paths(text: str) -> list[str]:
-    """Absolute paths of the machine somebody worked on."""
+    """Report absolute paths of a developer's machine."""
     return _matches(_MACHINE_PATH, text)
 
 
@@ -185,5 +185,5 @@ def _line(text: str, found: re.Match[str]) -> int:
 
 
 def told(where: str, complaints: Iterable[str]) -> list[str]:
-    """Complaints with the file they are about."""
+    """Prefix each complaint with its file."""
     return [f"{where}: {complaint}" for complaint in complaints]

@@ -1,4 +1,4 @@
-"""Folders with certificates for tests, made as the operator makes them."""
+"""Certificate folders for tests, issued in the same way as the operator's."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def folder(
     trusted: bytes = b"",
     mode: str = "",
 ) -> Path:
-    """The files of `tls_dir`; `role` "": a certificate without parti's own names."""
+    """Write the files of a `tls_dir`. An empty `role` gives a certificate without parti's names."""
     path.mkdir(exist_ok=True, parents=True)
     uris = [f"parti://{dns if role == 'member' else ''}/{role}"] if role else []
     made = issue(ca, datetime.now(UTC) - made_ago, dns=[dns], uris=uris, days=days)
@@ -43,7 +43,7 @@ def folder(
 
 
 def servers_only(ca: KeyPair) -> KeyPair:
-    """A certificate that is no good for a client."""
+    """Return a certificate that is valid for servers but not for clients."""
     now, key = datetime.now(UTC), ec.generate_private_key(ec.SECP256R1())
     authority_key = serialization.load_pem_private_key(ca.key, None)
     assert isinstance(authority_key, ec.EllipticCurvePrivateKey)

@@ -20,7 +20,7 @@ BUILD_S = 1_200.0
 
 
 def version() -> str:
-    """Changes with everything that it is made of."""
+    """Return a hash of all inputs of the build."""
     files = [*SOURCES, *(ROOT / "proto" / name for name in PROTOS)]
     return hashlib.sha256(b"".join(map(Path.read_bytes, files))).hexdigest()[:12]
 

@@ -30,7 +30,7 @@ def _rust(source: Path, target: Path) -> None:
 
 
 def _typescript(source: Path, target: Path) -> None:
-    """Checks the types, too. The target is a folder."""
+    """Type-check and compile a TypeScript program into the folder `target`."""
     shutil.copytree(source, target)
     install = ["npm", "install", "--prefix=.", "--ignore-scripts", "--no-audit", *_TYPESCRIPT]
     run(install, folder=target, deadline_s=BUILD_S)
@@ -40,7 +40,7 @@ def _typescript(source: Path, target: Path) -> None:
 
 
 def _java(source: Path, target: Path) -> None:
-    """The target is a folder of classes."""
+    """Compile a Java program into the folder `target`."""
     run(["javac", "-d", target, source / "Hello.java"], deadline_s=BUILD_S)
 
 

@@ -1,7 +1,7 @@
-"""Prints what others rest on, one fact a line: `python -m tests.surface [TREE]`.
+"""Prints the public surface, one fact a line: `python -m tests.surface [TREE]`.
 
-TREE is the checkout that pages, chart and CRD are read from, by default this one. What is imported
-is found by the interpreter, so that of a released version prints the surface of that version.
+Pages, chart and CRD are read from the checkout TREE, by default this one. Modules come from the
+interpreter, so a released version's interpreter prints that version's surface.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What people and scripts type: commands, arguments and options, and the JSON they read."""
+"""The surface of the command line: commands, arguments, options and JSON output."""
 
 from __future__ import annotations
 

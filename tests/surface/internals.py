@@ -1,7 +1,7 @@
-"""What no page or schema lists: routes, exit codes, names on Kubernetes, constants of the table.
+"""The surface that no page or schema lists: routes, exit codes, Kubernetes names and constants.
 
-With another value of such a constant two versions disagree on what a stored command does. All are
-found by their name, for modules may move.
+If one of the table's constants changed, two versions would disagree on what a stored command does.
+All are found by name, because modules may move.
 """
 
 from __future__ import annotations

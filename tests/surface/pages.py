@@ -1,4 +1,4 @@
-"""What the pages name and other tests hold to the code: settings, metrics, annotations, alerts."""
+"""The surface that the manual lists: settings, metrics, annotations and alerts."""
 
 from __future__ import annotations
 

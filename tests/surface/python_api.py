@@ -1,7 +1,7 @@
-"""What Python programs import: classes, functions, their arguments and attributes.
+"""The surface of the Python API: classes, functions, their arguments and attributes.
 
-An argument has a line for each thing one can rest on. One that is added with a default only adds
-lines; one that is added without changes the line of what a call needs.
+An argument has one line for each property that callers can rely on. A new argument with a default
+only adds lines. One without a default changes the line of required arguments.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _ATTRIBUTE: Final = re.compile(r"^\s+self\.([a-z]\w*)(?:: [^=]+)? = ", re.MULTIL
 def facts() -> Iterator[str]:
     for name in MODULES:
         if importlib.util.find_spec(".".join(name.split(".")[:2])) is None:
-            continue  # this is a release from before it
+            continue  # the release predates this module
         module = importlib.import_module(name)
         for exported in module.__all__:
             yield from _exported(f"python {name}.{exported}", getattr(module, exported))
@@ -61,7 +61,8 @@ def _exported(name: str, thing: Any) -> Iterator[str]:
 def _members(name: str, base: type) -> Iterator[str]:
     for key, held in vars(base).items():
         if key == "__init__":
-            with suppress(OSError):  # generated, so the attributes are annotated
+            # a generated `__init__` has no source, but its class has annotations
+            with suppress(OSError):
                 source = inspect.getsource(held)
                 yield from (f"{name}.{each}" for each in _ATTRIBUTE.findall(source))
         elif key in _PROTOCOLS or not key.startswith("_"):
@@ -76,7 +77,7 @@ def _members(name: str, base: type) -> Iterator[str]:
 def _callable(name: str, function: Any) -> Iterator[str]:
     try:
         signature = inspect.signature(function)
-    except ValueError:  # of a class made in C
+    except ValueError:  # a class implemented in C has no signature
         yield name
         return
     given = [each for each in signature.parameters.values() if each.name != "self"]
@@ -100,7 +101,7 @@ def _argument(name: str, given: Parameter) -> Iterator[str]:
 
 
 def _written(annotation: Any) -> str:
-    """As it stands in the source, whatever this version of Python makes of it."""
+    """Return an annotation as written in the source, independent of the Python version."""
     return str(getattr(annotation, "__forward_arg__", annotation))
 
 
@@ -110,7 +111,7 @@ def _is_needed(given: Parameter) -> bool:
 
 
 def _alternatives(annotation: str) -> list[str]:
-    """The parts of a union: a wider one only adds lines."""
+    """Split a union, so that widening it only adds lines."""
     parts, depth = [""], 0
     for character in annotation:
         depth += (character in "[(") - (character in "])")

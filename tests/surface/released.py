@@ -1,7 +1,7 @@
-"""What released versions promise, as their own programs say it.
+"""Records the public surface of released versions, by running their own programs.
 
-`python -m tests.surface.released` writes the lines that `test_surface.py` holds today's version to.
-For a new release add its commit to `RELEASES` and run this.
+`python -m tests.surface.released` writes the lines that `test_surface.py` checks today's version
+against. For a new release, add its commit to `RELEASES` and run this.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from tests.released.programs import RELEASES, released, released_tree
 
 
 def kept(version: str) -> Path:
-    """Where the lines of a release are."""
+    """Return the file with a release's recorded surface."""
     return Path(__file__).with_name(f"{version}.txt")
 
 

@@ -1,4 +1,4 @@
-"""What is sent and stored by others: protobuf messages, PartiClusters, the chart's values."""
+"""The surface of the schemas: protobuf messages, PartiClusters and the chart's values."""
 
 from __future__ import annotations
 
@@ -83,7 +83,9 @@ def _enum(values: EnumDescriptor) -> Iterator[str]:
 
 
 def _schema(path: str, given: Mapping[str, Any], shared: Mapping[str, Any]) -> Iterator[str]:
-    """A limit that a schema does not name is infinite: so a new one is noticed."""
+    """Yield the facts of a JSON schema. An absent limit counts as infinite, so a new one is
+    noticed.
+    """
     if "$ref" in given:
         given = shared[given["$ref"].rpartition("/")[2]]
     kind = given.get("type", "anything")

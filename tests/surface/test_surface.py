@@ -1,8 +1,8 @@
-"""What a released version promised is still there: nothing that others rest on vanishes.
+"""Everything in the public surface of a released version still exists.
 
-When this fails, somebody's program, script or file stops working: bring back what the line says,
-and mark it as deprecated. A line may only go to `EXCUSED`: if what it promised was a wrong result,
-or if it still holds in a way that no line tells.
+A failure here means that a user's program, script or file would stop working. Restore what the line
+describes, and mark it as deprecated. Add a line to `EXCUSED` only if it described a wrong result,
+or still holds in a form that the lines cannot express.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ def test_every_released_line_still_holds(version: str, today: list[str]) -> None
 @pytest.mark.external
 @pytest.mark.parametrize("version", RELEASES)
 def test_the_kept_lines_are_those_of_the_release(version: str) -> None:
-    """Nobody takes one out by hand."""
+    """The recorded lines cannot be edited by hand unnoticed."""
     text = printed(RELEASES[version])
     assert text == kept(version).read_text(encoding="utf-8"), "python -m tests.surface.released"
 
@@ -88,5 +88,5 @@ def test_the_kept_lines_are_those_of_the_release(version: str) -> None:
         ("f() needs nothing", "f() needs a", True),
     ],
 )
-def test_only_what_takes_something_away_is_an_alarm(before: str, now: str, breaks: bool) -> None:  # noqa: FBT001
+def test_only_narrowing_the_surface_is_reported(before: str, now: str, breaks: bool) -> None:  # noqa: FBT001
     assert vanished([before], [now, "something new"]) == [before] * breaks

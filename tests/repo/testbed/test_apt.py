@@ -1,4 +1,4 @@
-"""A machine that upgrades itself holds the lock of apt for minutes."""
+"""Installing packages waits for apt's lock, which automatic upgrades hold for minutes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ LOCKED = "E: Could not get lock /var/lib/dpkg/lock-frontend. It is held by proce
 
 
 def fake(folder: Path, monkeypatch: pytest.MonkeyPatch, script: str) -> Path:
-    """An `apt-get` that is found first, and the file in which it notes its calls."""
+    """Put a fake `apt-get` on the PATH, and return the file in which it logs its calls."""
     program, calls = folder / "apt-get", folder / "calls"
     program.write_text(f'#!/bin/sh\necho "$@" >> {calls}\n{script}\n', encoding="utf-8")
     program.chmod(0o755)
@@ -28,7 +28,7 @@ def test_a_lock_is_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     assert calls.read_text(encoding="utf-8").splitlines() == ["install --yes runc"] * 3
 
 
-def test_the_packages_of_the_testbed_wait_for_it(
+def test_installing_testbed_packages_waits_for_the_lock(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     script = f'[ $(wc -l < {tmp_path}/calls) -ge 2 ] || {{ echo "{LOCKED}" >&2; exit 100; }}'
@@ -40,13 +40,17 @@ def test_the_packages_of_the_testbed_wait_for_it(
     assert calls.read_text(encoding="utf-8").split()[:3] == ["update", "update", "install"]
 
 
-def test_but_not_for_ever(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_waiting_for_the_lock_has_a_deadline(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     fake(tmp_path, monkeypatch, f'echo "{LOCKED}" >&2; exit 100')
     with pytest.raises(TestbedError, match="Could not get lock"):
         host.apt_get("update", wait_s=0.05, poll_s=0.01)
 
 
-def test_another_failure_is_told_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_another_failure_is_reported_at_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     calls = fake(tmp_path, monkeypatch, "echo 'E: Unable to locate package runc' >&2; exit 100")
     with pytest.raises(TestbedError, match="Unable to locate"):
         host.apt_get("install", "runc")

@@ -12,7 +12,7 @@ def test_run_returns_what_was_printed() -> None:
     assert run([sys.executable, "-c", "print(input())"], given="hello") == "hello\n"
 
 
-def test_a_failure_tells_the_command_its_status_and_its_last_words() -> None:
+def test_a_failure_reports_the_command_its_status_and_its_output() -> None:
     program = "import sys; sys.stderr.write('x' * 5000 + 'the reason'); sys.exit(3)"
     with pytest.raises(TestbedError, match=r"ended with 3:\nx+the reason$") as raised:
         run([sys.executable, "-c", program])
@@ -39,12 +39,12 @@ def test_waiting_returns_the_answer() -> None:
     assert wait_for(lambda: next(answers), 10, "an answer", poll_s=0) == "yes"
 
 
-def test_waiting_in_vain_names_what_never_came_and_what_was_there() -> None:
+def test_a_timeout_names_the_condition_and_the_last_value() -> None:
     with pytest.raises(TestbedError, match=r"in vain for rain\nseen instead:\nsunshine"):
         wait_for(lambda: False, 0, "rain", poll_s=0, seen=lambda: "sunshine")
 
 
-def test_the_end_of_a_log_or_why_there_is_none(tmp_path: Path) -> None:
+def test_the_log_tail_is_shown_or_its_absence_explained(tmp_path: Path) -> None:
     log = tmp_path / "x.log"
     assert "no log" in tail(log)
     log.write_text("a" * 9000 + "end")

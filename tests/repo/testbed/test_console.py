@@ -1,4 +1,4 @@
-"""Reading what a page tells people to paste."""
+"""Extracting commands and expected output from a page of the manual."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from tests.kube.testbed.commands import TestbedError
 from tests.kube.testbed.kubectl import Kubectl
 
 
-def test_an_image_by_hand_agrees_with_itself() -> None:
+def test_a_hand_built_image_has_consistent_digests() -> None:
     layers = [b"one", b"two"]
     with tarfile.open(
         fileobj=io.BytesIO(images.docker_archive(layers, {"A": 1}, "x:1"))
@@ -102,13 +102,13 @@ def test_nodes_of_a_foreign_cluster_are_not_broken(monkeypatch: pytest.MonkeyPat
     assert clusters.images_for(cluster, {"PARTI_KUBE_IMAGES": named}).demo == "c:1"
 
 
-def test_kubectl_speaks_of_one_cluster_and_namespace() -> None:
+def test_kubectl_is_bound_to_one_cluster_and_namespace() -> None:
     kubectl = Kubectl("kubectl", Path("/k"))
     assert kubectl.command("get", "pods") == ["kubectl", "--kubeconfig", "/k", "get", "pods"]
     assert kubectl.within("n").command("get", "x")[3:] == ["--namespace", "n", "get", "x"]
 
 
-def test_kubectl_notices_what_was_not_refused(tmp_path: Path) -> None:
+def test_kubectl_fails_if_an_expected_refusal_is_missing(tmp_path: Path) -> None:
     program = tmp_path / "kubectl"
     program.write_text('#!/bin/sh\necho "$@"\ncat\ncase "$*" in *bad*) exit 1;; esac\n')
     program.chmod(0o755)

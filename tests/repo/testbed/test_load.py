@@ -1,4 +1,4 @@
-"""The load of the scenarios ends soon, and does not lie about what it did not wait for."""
+"""The scenarios' load stops quickly, and reports abandoned messages as unknown."""
 
 from __future__ import annotations
 

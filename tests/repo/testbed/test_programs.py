@@ -17,7 +17,7 @@ def key(sources: list[tuple[str, bytes]], flags: str = "-s", machine: str = "x86
     return programs.cache_key(sources, flags, machine)
 
 
-def test_the_cache_key_follows_all_that_decides_the_programs() -> None:
+def test_the_cache_key_changes_with_every_input_of_the_build() -> None:
     first = key(SOURCES)
     assert key(SOURCES[::-1]) == first
     moved = [("kube/go.sum", b"module a"), SOURCES[1]]
@@ -67,7 +67,7 @@ def test_the_cache_folder_is_the_users() -> None:
     assert layout.cache_folder({}) == Path.home() / ".cache" / "parti" / "kube"
 
 
-def test_clusters_of_tests_stand_in_memory_only_if_there_is_plenty(
+def test_test_clusters_use_memory_only_if_enough_is_free(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(layout, "RUN_BYTES_FREE", 1)
@@ -77,9 +77,7 @@ def test_clusters_of_tests_stand_in_memory_only_if_there_is_plenty(
     assert layout.runs_folder(tmp_path) == layout.cache_folder() / "runs"
 
 
-def test_volumes_are_on_a_disk_wherever_the_cluster_stands(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_volumes_are_always_on_a_disk(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     cache = tmp_path / "cache"
     monkeypatch.setattr(layout, "cache_folder", lambda: cache)
     here = layout.new_run("7", cache / "runs")
@@ -122,7 +120,7 @@ def test_each_obstacle_is_one_line(monkeypatch: pytest.MonkeyPatch, tmp_path: Pa
     assert "there is no apt-get" in host.obstacle()
 
 
-def test_kernel_settings_go_back_with_the_last_cluster(
+def test_kernel_settings_are_restored_with_the_last_cluster(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     setting = tmp_path / "setting"

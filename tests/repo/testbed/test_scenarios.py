@@ -1,4 +1,4 @@
-"""The pure parts of the scenarios' harness: what is copied, when it is settled, what is told."""
+"""The pure parts of the scenarios' harness: copying records, settling and reporting."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def note_executed(folder: Path, worker: str, *messages: Sent) -> None:
             file.write(f"exit {number} {enter_ns + 1_000_000}\n")
 
 
-def test_only_what_is_new_is_handed_out_but_beats_always(tmp_path: Path) -> None:
+def test_only_new_records_and_all_heartbeats_are_copied(tmp_path: Path) -> None:
     (tmp_path / "a.sent").write_bytes(b"one\ntwo\n")
     (tmp_path / "a.beat").write_bytes(b"\x00\xff" * 4)
     (tmp_path / "a.done").touch()
@@ -81,7 +81,7 @@ def test_the_newest_container_of_a_pod_counts(tmp_path: Path) -> None:
     assert notes.ended_at_once(["orders-1.100"]) == {"orders-10.500"}
 
 
-def test_a_part_counts_its_own_messages_and_tells_each_fault_once(tmp_path: Path) -> None:
+def test_a_part_counts_its_own_messages_and_reports_each_fault_once(tmp_path: Path) -> None:
     notes = Notes(tmp_path)
     first, second, lost = sent(1), sent(2), sent(3, Outcome.UNKNOWN)
     note_sent(tmp_path, first, second, lost)

@@ -76,10 +76,10 @@ def test_only_clusters_whose_owner_is_gone_are_left_over(tmp_path: Path) -> None
     gone = ProcessName(own_name().pid, "boot/1")
     assert is_leftover(cluster(tmp_path, gone))
     assert not is_leftover(cluster(tmp_path, own_name()))
-    assert not is_leftover(cluster(tmp_path))  # kept until somebody takes it down
+    assert not is_leftover(cluster(tmp_path))  # a kept cluster stays until `down`
 
 
-def test_the_second_waits_for_the_first_and_not_for_ever(tmp_path: Path) -> None:
+def test_a_second_locker_waits_for_the_first_with_a_deadline(tmp_path: Path) -> None:
     path = tmp_path / "lock"
     with (
         locked(path),
