@@ -27,3 +27,8 @@ class FakeStore(EmbeddedStore):
         """Return the value of a key, or None if the key is absent."""
         record = self.store.get(as_bytes(key, "key"))
         return None if record is None else record.value
+
+    @property
+    def store_news(self) -> object:
+        """The released name of `store_watchers`."""
+        return self.store_watchers
