@@ -6,21 +6,26 @@
 - The wall clock only labels what people read (history, logs). Nothing is decided by it.
 
 The SDK compares lease ends that the sidecar sends with its own reading of the same clock of the
-same machine. It keeps a copy of `lease_clock_ms` since it must not import the sidecar.
+same machine.
 """
 
 from __future__ import annotations
 
+import functools
 import time
+from collections.abc import Callable
 
 _NANOSECONDS_PER_MS = 1_000_000
-# The name is missing in `time` where the system has no such clock.
-LEASE_CLOCK_ID: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+
+lease_clock_ns: Callable[[], int] = time.monotonic_ns  # on Windows, which has no `clock_gettime`
+if hasattr(time, "clock_gettime_ns"):
+    LEASE_CLOCK_ID: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+    lease_clock_ns = functools.partial(time.clock_gettime_ns, LEASE_CLOCK_ID)
 
 
 def lease_clock_ms() -> int:
-    """Milliseconds since some fixed moment of this boot, suspend included where possible."""
-    return time.clock_gettime_ns(LEASE_CLOCK_ID) // _NANOSECONDS_PER_MS
+    """Return milliseconds since a fixed moment of this boot, including suspend where possible."""
+    return lease_clock_ns() // _NANOSECONDS_PER_MS
 
 
 def wall_clock_unix_ms() -> int:

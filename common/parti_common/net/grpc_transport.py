@@ -12,7 +12,6 @@ to the running loop: make it inside.
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import ipaddress
 import os
 import socket
@@ -262,6 +261,8 @@ class UnixSocket:
             descriptor = os.open(lock_path, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
         except OSError as error:
             raise BindError(self.address, f"no lock file: {error.strerror}") from error
+        import fcntl  # noqa: PLC0415 - Windows lacks it, and `parti.testing` imports this module
+
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:

@@ -33,7 +33,7 @@ def tune(transport: asyncio.Transport, unconfirmed_ms: int) -> None:
     """Set what both ends of a stream want of their connection."""
     transport.set_write_buffer_limits(high=UNWRITTEN_BYTES_HIGH, low=UNWRITTEN_BYTES_LOW)
     connection = transport.get_extra_info("socket")
-    if connection.family == socket.AF_UNIX:
+    if connection.family not in {socket.AF_INET, socket.AF_INET6}:
         return
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     # Linux only. The timeout also disconnects a peer that does not read for this long.

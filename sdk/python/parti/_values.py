@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import enum
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
-# The clock that leases and deadlines are measured with: it counts through suspend where there
-# is one that does, as the sidecar's.
-LEASE_CLOCK: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+from parti_common.clocks import lease_clock_ns
 
 
 def boottime_ms() -> int:
-    """Read the clock of leases, in milliseconds."""
-    return time.clock_gettime_ns(LEASE_CLOCK) // 1_000_000
+    """Read the clock of leases and deadlines, which the sidecar uses too, in milliseconds."""
+    return lease_clock_ns() // 1_000_000
 
 
 class Reply(NamedTuple):

@@ -74,4 +74,5 @@ def _grpc_runs() -> bool:
     return False
 
 
-os.register_at_fork(before=_before, after_in_child=_in_child)
+if hasattr(os, "register_at_fork"):  # Windows cannot fork
+    os.register_at_fork(before=_before, after_in_child=_in_child)

@@ -21,8 +21,13 @@ _forking = threading.local()
 
 def on_stop_signals(stop: Callable[[], None]) -> None:
     """Have the running loop call this, for as long as it lives."""
+    loop = asyncio.get_running_loop()
+    if not hasattr(os, "register_at_fork"):  # Windows: no forks, and no `add_signal_handler`
+        for number in STOPPING:
+            signal.signal(number, lambda *_: loop.call_soon_threadsafe(stop))
+        return
     for number in STOPPING:
-        asyncio.get_running_loop().add_signal_handler(number, stop)
+        loop.add_signal_handler(number, stop)
     if not _installed:
         os.register_at_fork(before=_hold, after_in_parent=_let_in, after_in_child=_in_child)
     _installed[:] = [signal.getsignal(signal.SIGTERM)]

@@ -39,7 +39,8 @@ from parti._serving.handler import (
     in_context,
     payload_of,
 )
-from parti._values import LEASE_CLOCK, Message, WorkerCounts, boottime_ms
+from parti._values import Message, WorkerCounts, boottime_ms
+from parti_common.clocks import lease_clock_ns
 
 logger = logging.getLogger("parti.worker")
 
@@ -173,7 +174,7 @@ class Runners:
         handler, runner = self._handler, lane.runner
         assert runner is not None
         while queue:
-            now_ms = time.clock_gettime_ns(LEASE_CLOCK) // 1_000_000
+            now_ms = lease_clock_ns() // 1_000_000
             if now_ms > self._slice_until_ms:
                 now_ms = await self._begin_slice(lane)
             if now_ms >= self._lease_until_ms and not assignment.ending:
