@@ -27,7 +27,7 @@ MODULES: Final = (
     "parti.redis",
     "parti.testing",
 )
-_OWN: Final = "parti"
+_OWN: Final = ("parti", "parti_sidecar")  # `FakeStore` inherits from `parti_sidecar.embedding`
 _PROTOCOLS: Final = frozenset(
     f"__{name}__"
     for name in ("aenter", "enter", "aiter", "iter", "await", "len", "getitem", "contains", "bool")
@@ -54,7 +54,7 @@ def _exported(name: str, thing: Any) -> Iterator[str]:
     else:
         yield from _callable(name, thing)
     for base in thing.__mro__:
-        if base.__module__.partition(".")[0] == _OWN:
+        if base.__module__.partition(".")[0] in _OWN:
             yield from _members(name, base)
 
 
