@@ -87,6 +87,14 @@ class WorkerOrder(StrEnum):
     NONE = "none"
 
 
+class BusyRule(StrEnum):
+    """When a 429 or 503 from an HTTP worker proves that the message did not run."""
+
+    PROMPT = "prompt"
+    STRICT = "strict"
+    ALWAYS = "always"
+
+
 class PageControls(StrEnum):
     """Whether the live page takes orders. It asks for no certificate, so it would bypass roles."""
 
@@ -244,6 +252,12 @@ class SidecarConfig:
     )
     worker_timeout_ms: int = _ms(
         30_000, "with worker_url: a request is given up after this time, and its epoch ends"
+    )
+    worker_busy_rule: BusyRule = _setting(
+        Choice(BusyRule),
+        "with worker_url: when 429 and 503 mean not executed; strict: only with Retry-After; "
+        "prompt: also any 429, and a 503 within 100 ms; always: in every case",
+        default=BusyRule.PROMPT,
     )
     worker_health_path: str = _setting(
         UrlPath(),

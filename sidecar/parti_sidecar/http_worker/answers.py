@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from email.utils import mktime_tz, parsedate_tz
 from enum import StrEnum
+from http import HTTPStatus
 
 import msgspec
 
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.owner.delivery import ERROR_TEXT_MAX
+from parti_sidecar.config.settings import BusyRule
 
 ERROR_BYTES_MAX = 4 * ERROR_TEXT_MAX  # as UTF-8
+PROMPT_MS = 100  # shorter than the usual limits of timeout middleware
 
 
 class Verdict(StrEnum):
@@ -30,7 +33,7 @@ class Answer(msgspec.Struct, frozen=True):
     verdict: Verdict
     status: int
     body: bytes
-    retry_after_ms: int = 0
+    retry_after_ms: int | None = None  # None without a Retry-After header
 
     @property
     def text(self) -> str:
@@ -43,7 +46,7 @@ class Answer(msgspec.Struct, frozen=True):
     @property
     def failure(self) -> Failure:
         """What the sender is told if this is the last answer and no success."""
-        return Failure(*_FAILURES[self.verdict], self.text, self.retry_after_ms)
+        return Failure(*_FAILURES[self.verdict], self.text, self.retry_after_ms or 0)
 
 
 _VERDICTS = {
@@ -65,6 +68,21 @@ _RETRY_AFTER_S_MAX = 3_600  # no message has a longer deadline
 
 def verdict_of(status: int) -> Verdict:
     return _VERDICTS.get(status, Verdict.FAILED)
+
+
+def checked_refusal(answer: Answer, rule: BusyRule, elapsed_ms: int, timeout_ms: int) -> Answer:
+    """Return a BUSY answer unchanged if it proves that the message did not run, else as LOST.
+
+    Timeout middleware, such as Go's `http.TimeoutHandler`, answers 503 while the handler continues.
+    It may take its limit from `timeout_ms`, the request's `Parti-Timeout-Ms` header.
+    """
+    if rule is BusyRule.ALWAYS or answer.retry_after_ms is not None:
+        return answer
+    prompt = elapsed_ms < min(PROMPT_MS, timeout_ms / 2)
+    if rule is BusyRule.PROMPT and (prompt or answer.status == HTTPStatus.TOO_MANY_REQUESTS):
+        return answer
+    cause = f"after {elapsed_ms} ms without Retry-After, so it may have run (worker_busy_rule): "
+    return Answer(Verdict.LOST, answer.status, cause.encode() + answer.body)
 
 
 def no_answer(verdict: Verdict, why: str) -> Answer:

@@ -118,8 +118,7 @@ class Attachment:
 
     def _take_answers(self, now_ms: int) -> None:
         for call, answer in self.pool.take_ended():
-            self._verdicts[answer.verdict] += 1
-            self._schedule.ended(call, answer, now_ms)
+            self._verdicts[self._schedule.ended(call, answer, now_ms)] += 1
 
     def _report(self, now_ms: int) -> None:
         if not self._schedule.has_input:

@@ -51,7 +51,8 @@ class Connection(asyncio.Protocol):
         self._begin_answer()
 
     def _begin_answer(self) -> None:
-        self._status = self._size_bytes = self._head_bytes = self._retry_after_ms = 0
+        self._status = self._size_bytes = self._head_bytes = 0
+        self._retry_after_ms: int | None = None
         self._parts: list[bytes] = []
         self._has_length = False
 

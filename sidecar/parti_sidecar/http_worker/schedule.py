@@ -24,7 +24,7 @@ from parti_shard.state_machine.splits import Splits
 from parti_sidecar.config.settings import SidecarConfig, WorkerOrder
 from parti_sidecar.config.worker_url import worker_endpoint
 from parti_sidecar.http_api.message_headers import to_http
-from parti_sidecar.http_worker.answers import Answer, Verdict
+from parti_sidecar.http_worker.answers import Answer, Verdict, checked_refusal
 from parti_sidecar.http_worker.requests import EpochRequests
 
 PAUSE_MS_FIRST = 50
@@ -66,6 +66,7 @@ class Call:
     header_lines: bytes = b""
     running: bool = False
     pause_ms: int = 0
+    sent_ms: int = 0  # when the latest attempt was sent
 
 
 def credits_for(config: SidecarConfig) -> tuple[int, int]:
@@ -187,7 +188,7 @@ class Schedule:
         while self._ready and now_ms < self._lease_until_ms:
             call, _ = self._ready.popitem(last=False)
             requests, left_ms = call.tenure.requests, min(call.deadline_ms - now_ms, timeout_ms)
-            call.running = True
+            call.running, call.sent_ms = True, now_ms
             if call.method != POST:
                 path = self._config.worker_partitions_path
                 return call, requests.notice(call.method, path, timeout_ms)
@@ -196,14 +197,18 @@ class Schedule:
             self._drop(call, _LATE)
         return None
 
-    def ended(self, call: Call, answer: Answer, now_ms: int) -> None:
-        """A request that had left is over."""
+    def ended(self, call: Call, answer: Answer, now_ms: int) -> Verdict:
+        """Process the response to a request that was sent, and return its final verdict."""
+        if answer.verdict is Verdict.BUSY and call.method == POST:  # PUT and DELETE are idempotent
+            config, elapsed_ms = self._config, now_ms - call.sent_ms
+            timeout_ms = min(call.deadline_ms - call.sent_ms, config.worker_timeout_ms)
+            answer = checked_refusal(answer, config.worker_busy_rule, elapsed_ms, timeout_ms)
         tenure, verdict = call.tenure, answer.verdict
         call.running = False
         if verdict is Verdict.BUSY and tenure.ending and call.method != DELETE:
             self._drop(call, _GIVEN_BACK)
         elif verdict is Verdict.BUSY and self._pause(call, answer, now_ms):
-            return
+            return verdict
         elif verdict is Verdict.OK:
             self._succeeded(call, answer.body)
         else:
@@ -213,6 +218,7 @@ class Schedule:
                 self._take_no_more(tenure)
         if tenure.ending:
             self._release_if_done(tenure, now_ms)
+        return verdict
 
     def tick(self, now_ms: int) -> None:
         """End the pauses that are over."""

@@ -10,6 +10,7 @@ import pytest
 
 from parti_shard.errors import Executed, Reason
 from parti_sidecar.app_api.unary_sends import Outcome
+from parti_sidecar.config.settings import BusyRule
 from parti_sidecar.http_worker.answers import retry_after_ms
 from parti_sidecar.http_worker.connection import Connection
 from tests.parti_sidecar.driver_harness import until
@@ -41,6 +42,55 @@ async def test_busy_keeps_its_place_and_is_asked_again(status: int) -> None:
         (await rig.app.next()).answer()
         assert await first == Outcome(1, b"1")
         assert (await rig.app.next()).body == b"2"
+
+
+@pytest.mark.parametrize(
+    ("rule", "status", "after_ms", "header"),
+    [
+        (BusyRule.PROMPT, 503, 99, ""),
+        (BusyRule.PROMPT, 503, 500, "Retry-After: 0\r\n"),
+        (BusyRule.PROMPT, 429, 500, ""),
+        (BusyRule.STRICT, 503, 500, "Retry-After: 0\r\n"),
+        (BusyRule.ALWAYS, 503, 500, ""),
+    ],
+)
+async def test_a_refusal_that_the_rule_trusts_is_retried(
+    rule: BusyRule, status: int, after_ms: int, header: str
+) -> None:
+    async with running(worker_busy_rule=rule) as rig:
+        sent = rig.send(0, b"1")
+        request = await rig.app.next()
+        rig.passes(after_ms)
+        request.answer(status, b"", header)
+        await until(lambda: rig.verdicts["busy"])
+        rig.passes(50)
+        (await rig.app.next()).answer()
+        assert await sent == Outcome(1, b"1")
+
+
+@pytest.mark.parametrize(
+    ("settings", "status", "after_ms", "timeout_ms"),
+    [
+        ({}, 503, 100, 5_000),
+        ({}, 503, 60, 80),  # the middleware took its limit from Parti-Timeout-Ms
+        ({"worker_busy_rule": BusyRule.STRICT}, 503, 0, 5_000),
+        ({"worker_busy_rule": BusyRule.STRICT}, 429, 0, 5_000),
+    ],
+)
+async def test_a_refusal_that_may_be_a_timeout_is_unknown_and_not_retried(
+    settings: dict[str, BusyRule], status: int, after_ms: int, timeout_ms: int
+) -> None:
+    async with running(**settings) as rig:
+        sent = rig.send(0, timeout_ms=timeout_ms)
+        request = await rig.app.next()
+        rig.passes(after_ms)
+        request.answer(status, b"too slow")
+        reason, executed, text = await failure_of(sent)
+        assert (reason, executed) == UNKNOWN
+        assert "too slow" in text
+        assert (rig.verdicts["lost"], rig.verdicts["busy"]) == (1, 0)
+        rig.passes(1_000)
+        await rig.app.gets_nothing()
 
 
 async def test_busy_until_the_deadline_is_not_executed() -> None:
