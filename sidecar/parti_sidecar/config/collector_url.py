@@ -22,7 +22,7 @@ class CollectorUrl(msgspec.Struct, frozen=True):
         if not text:
             return ""
         if set(text) & set("@?#"):  # not repeated here: it may hold a secret
-            raise BadValueError("takes no user, password or query: let a collector add them")
+            raise BadValueError("takes no user, password or query: use OTEL_EXPORTER_OTLP_HEADERS")
         url = _split(text if "://" in text else f"http://{text}")
         if url is None:
             raise BadValueError(f"must be a URL such as http://localhost:4318, not {raw!r}")

@@ -7,14 +7,20 @@ The thread is a daemon, so not even a name lookup that hangs delays the end of t
 from __future__ import annotations
 
 import logging
+import os
+import random
+import re
 import threading
 from collections import deque
 from collections.abc import Mapping
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Final
-from urllib.parse import urlsplit
+from urllib.parse import unquote_to_bytes, urlsplit
 
+from parti_common.clocks import wall_clock_unix_ms
 from parti_common.logs import event
+from parti_common.text.user_input import bare
+from parti_sidecar.http_worker.answers import retry_after_ms
 from parti_sidecar.metrics.meters import SpanCounts
 from parti_sidecar.tracing.otlp import Span, encode, rejected_spans
 
@@ -26,8 +32,28 @@ RETRY_PAUSES_S: Final = (1.0, 2.0, 4.0, 8.0)
 FLUSH_S: Final = 1.0  # at the end of the process
 _ANSWER_BYTES_MAX: Final = 64 << 10
 _RETRYABLE: Final = frozenset({429, 502, 503, 504})  # as OTLP lists them
+_HEADER_VARIABLES: Final = ("OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS")
+_HEADER: Final = re.compile(rb"([\w!#$%&'*+.^`|~-]+) *= *([\t -~\x80-\xff]*)")
+_OWN_HEADERS: Final = ("content-type", "content-length", "content-encoding", "transfer-encoding")
 
 _log = logging.getLogger(__name__)
+
+
+def headers_from(environ: Mapping[str, str]) -> dict[str, bytes]:
+    """Return the headers in OpenTelemetry's variables: `name=value,...`, percent-encoded.
+
+    An invalid entry is skipped and logged by its position, because it may hold a secret.
+    """
+    variable = next((name for name in _HEADER_VARIABLES if environ.get(name)), "")
+    headers = {}
+    for position, entry in enumerate(bare(environ.get(variable, "")).split(","), 1):
+        found = _HEADER.fullmatch(unquote_to_bytes(entry.strip().encode(errors="surrogateescape")))
+        if found and (name := found[1].decode().lower()) not in _OWN_HEADERS:
+            headers[name] = found[2]
+        elif entry.strip():
+            text = "ignoring an invalid collector header: write name=value, separated by commas"
+            event(_log, text, level=logging.WARNING, variable=variable, position=position)
+    return headers
 
 
 class Exporter:
@@ -40,6 +66,8 @@ class Exporter:
         self._endpoint = endpoint
         self._path = url.path
         self._hint = "; 4317 is for gRPC, and HTTP is usually on 4318" if url.port == 4317 else ""
+        self._headers = {**headers_from(os.environ), "content-type": b"application/json"}
+        self._retry_after_s = 0.0  # from the latest response; it also delays the next batch
         self._resource = resource
         self._counts = counts
         self._queue: deque[Span] = deque()
@@ -74,11 +102,13 @@ class Exporter:
 
     def _export(self, spans: list[Span]) -> None:
         body = encode(spans, self._resource)
-        taken = self._attempt(body, len(spans))
-        for pause_s in RETRY_PAUSES_S:
-            if taken is not None or self._closing.wait(pause_s):
+        taken = None
+        for retries, backoff_s in enumerate((0.0, *RETRY_PAUSES_S)):
+            pause_s = max(backoff_s * random.uniform(0.8, 1.2), self._retry_after_s)  # noqa: S311 - jitter
+            if (retries or pause_s) and self._closing.wait(pause_s):
                 break
-            taken = self._attempt(body, len(spans))
+            if (taken := self._attempt(body, len(spans))) is not None:
+                break
         self._counts.exported += taken or 0
         self._counts.failed += len(spans) - (taken or 0)
 
@@ -90,16 +120,21 @@ class Exporter:
             self._say(f"{error!r:.200}{self._hint}")
             return None
         if status // 100 != 2:
-            self._say(f"status {status}")
+            hint = f": check {_HEADER_VARIABLES[1]}" if status in (401, 403) else ""
+            self._say(f"status {status}{hint}")
             return None if status in _RETRYABLE else 0
         self._say("")
         return max(0, count - rejected_spans(answer))
 
     def _post(self, body: bytes) -> tuple[int, bytes]:
         """On a new connection, so that requests spread over the collectors behind one name."""
+        self._retry_after_s = 0.0
         try:
-            self._connection.request("POST", self._path, body, {"content-type": "application/json"})
+            self._connection.request("POST", self._path, body, self._headers)
             with self._connection.getresponse() as answer:
+                if answer.status in _RETRYABLE:
+                    header = answer.getheader("retry-after", "").encode("latin-1")
+                    self._retry_after_s = retry_after_ms(header, wall_clock_unix_ms()) / 1000
                 return answer.status, answer.read(_ANSWER_BYTES_MAX)
         finally:
             self._connection.close()

@@ -113,6 +113,52 @@ async def test_a_collector_that_goes_away_is_named_in_the_log(
     assert "the collector takes no spans" in caplog.messages
 
 
+async def test_retry_after_delays_retries_and_the_next_batch(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    replies = [(429, "20"), (503, ""), (503, "7"), (200, "9"), (200, "")]
+    pauses: list[float] = []
+
+    async def answer(_request: HttpRequest) -> HttpResponse:
+        status, seconds = replies.pop(0)
+        return HttpResponse(status, b"{}", headers=(("retry-after", seconds),))
+
+    async with exporting(answer) as (export, counts, _):
+        monkeypatch.setattr(export._closing, "wait", pauses.append)  # before the first response
+        for done in (2, 4):
+            await eventually(lambda: counts.failed + counts.exported == done, "a batch")  # noqa: B023
+            export.add(SPAN)
+            export.add(SPAN)
+    assert (pauses, counts.failed, counts.exported) == ([20, 0, 7], 2, 4)
+
+
+async def test_headers_from_the_environment_reach_the_collector(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    given = (
+        "Authorization=Basic%20YQ==, x-team = a%2Cb,secret,evil=secret%0D%0Ab: c,content-length=1"
+    )
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_HEADERS", given)
+    seen: dict[str, str] = {}
+
+    async def answer(request: HttpRequest) -> HttpResponse:
+        seen.update(request.headers)
+        return HttpResponse(200, b"{}")
+
+    async with exporting(answer) as (_, counts, _):
+        await eventually(lambda: counts.exported == 2, "the export")
+    assert (seen["authorization"], seen["x-team"]) == ("Basic YQ==", "a,b")
+    assert not {"evil", "b"} & seen.keys()
+    warnings = [str(vars(each)) for each in caplog.records if each.name == exporter.__name__]
+    assert len(warnings) == 3
+    assert "secret" not in "".join(warnings)
+
+
+def test_the_header_variable_for_traces_replaces_the_general_one() -> None:
+    both = {"OTEL_EXPORTER_OTLP_HEADERS": "a=1", "OTEL_EXPORTER_OTLP_TRACES_HEADERS": "b=2"}
+    assert exporter.headers_from(both) == {"b": b"2"}
+
+
 class Accepts(http_server.BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers["content-length"]))
