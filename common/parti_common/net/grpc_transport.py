@@ -104,8 +104,10 @@ _CHANNEL: Options = [
 ]
 
 
-def _ping_timeout(*, patient: bool) -> Options:
+def _ping_timeout(*, patient: bool, silence_ms: int = 0) -> Options:
+    """Return the keepalive options; a large `silence_ms` extends the ping timeout."""
     timeout_ms = KEEPALIVE_PATIENT_MS if patient else KEEPALIVE_TIMEOUT_MS
+    timeout_ms = max(timeout_ms, silence_ms - KEEPALIVE_EVERY_MS)
     return [("grpc.keepalive_timeout_ms", timeout_ms), ("grpc.http2.ping_timeout_ms", timeout_ms)]
 
 
@@ -128,6 +130,7 @@ def open_channel(
 def make_server(
     *,
     patient: bool = False,
+    silence_ms: int = 0,
     receives_bytes_max: int = MESSAGE_BYTES_MAX,
     connections_max: int = CONNECTIONS_MAX,
     sheds: bool = False,
@@ -144,7 +147,7 @@ def make_server(
     gRPC's bandwidth probing lets each call send megabytes that no handler has asked for. With
     `fixed_windows` that is 64 KiB, and the window opens for a message when it is being read.
     """
-    options = dict([*_SERVER, *_ping_timeout(patient=patient)])
+    options = dict([*_SERVER, *_ping_timeout(patient=patient, silence_ms=silence_ms)])
     options["grpc.max_receive_message_length"] = receives_bytes_max
     options["grpc.max_allowed_incoming_connections"] = connections_max
     if fixed_windows:

@@ -53,7 +53,7 @@ def read_yaml_records(text: str) -> Iterator[tuple[str, Any]]:
     """Yield each entry's line with its name or its dict of fields. Raises ValueError."""
     try:
         loader = _Loader(with_plain_spaces(text))
-        while loader.check_node():  # type: ignore[no-untyped-call]
+        while loader.check_node():
             for entry in _entries(loader.get_node()):
                 yield _where(entry), _record(loader, entry)
     except (yaml.YAMLError, RecursionError) as error:

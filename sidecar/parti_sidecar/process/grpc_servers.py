@@ -210,6 +210,7 @@ class ApiServers:
         streams = self._listener(applications, meter, limits.client_streams)
         server = await self._serve(
             make_server(
+                silence_ms=settings.limits.worker_silence_ms,
                 receives_bytes_max=FROM_APPLICATIONS_BYTES_MAX,
                 connections_max=limits.client_calls,
                 fixed_windows=True,
