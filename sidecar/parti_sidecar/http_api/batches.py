@@ -100,9 +100,19 @@ def _messages(request: HttpRequest) -> list[SendRequest]:
             partition, key = _target(line)
             payload, own = _content(line)
         except (msgspec.DecodeError, ValueError, RecursionError) as error:
-            refuse(Reason.INVALID_ARGUMENT, f"line {number}: {error}; nothing was sent")
+            refuse(
+                Reason.INVALID_ARGUMENT, f"line {number}: {_cause(text, error)}; nothing was sent"
+            )
         messages.append(SendRequest(partition, key, payload, timeout_ms, shared + own, idempotent))
     return messages
+
+
+def _cause(line: str, error: Exception) -> str:
+    """Describe why a line is invalid, with a hint if the body looks like other JSON."""
+    text = line.strip()
+    if text.startswith("{") and text.endswith("}") and "trailing characters" not in str(error):
+        return str(error)
+    return f"{error}: send one object per line, not an array or indented JSON (`jq -c` converts)"
 
 
 def _lines(request: HttpRequest) -> list[str]:

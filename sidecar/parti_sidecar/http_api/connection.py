@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Coroutine
 from contextlib import aclosing
 from dataclasses import dataclass, field
+from enum import IntEnum, auto
 from http import HTTPStatus
 from typing import Any, Protocol, cast
 
@@ -23,6 +24,7 @@ from parti_sidecar.http_api.exchange import (
     failure_response,
     plain_response,
 )
+from parti_sidecar.http_api.local_callers import is_loopback, is_relayed
 from parti_sidecar.http_api.request_reader import HEAD_BYTES_MAX, RequestReader
 
 REQUEST_TIMEOUT_S = 10.0  # also how long a new connection may stay silent
@@ -33,6 +35,35 @@ OTHER_ROUTE = "other"  # unknown paths share one counter: a scanner must not mak
 
 _STATUS_LINES = {each.value: f"HTTP/1.1 {each.value} {each.phrase}\r\n" for each in HTTPStatus}
 _NO_ROOM = Failure(Reason.OVERLOADED, Executed.NO, "too many bytes of requests wait for an answer")
+
+
+class State(IntEnum):
+    """The position of a connection in its cycle of requests and responses."""
+
+    NEW = auto()  # not admitted, or refused
+    READY = auto()  # can dispatch the next request
+    HANDLING = auto()  # a handler has a request
+    HANDLING_LAST = auto()  # the same, and no further request will be served
+    FINISHED = auto()  # the last response is written; the connection is closing
+
+
+class Input(IntEnum):
+    """The state of the receiving half of a connection."""
+
+    OPEN = auto()
+    PAUSED = auto()  # until the requests already received are answered
+    EOF = auto()
+
+
+_NEXT_STATES = {
+    State.NEW: (State.READY,),
+    State.READY: (State.HANDLING, State.HANDLING_LAST),
+    State.HANDLING: (State.READY, State.HANDLING_LAST),
+    State.HANDLING_LAST: (State.FINISHED,),
+    State.FINISHED: (),
+}
+_HANDLING = (State.HANDLING, State.HANDLING_LAST)
+_CLOSING = (State.HANDLING_LAST, State.FINISHED)
 
 
 @dataclass(slots=True)
@@ -58,7 +89,7 @@ class Server(Protocol):
     body_bytes_max: int
     connections_refused: int
 
-    def admit(self, connection: Connection, peer: str) -> Callers | None: ...
+    def admit(self, connection: Connection, *, local: bool) -> Callers | None: ...
     def dispatch(self, request: HttpRequest, connection: Connection) -> None: ...
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]: ...
 
@@ -75,13 +106,10 @@ class Connection(asyncio.Protocol):
         self._now = asyncio.get_running_loop().time
         self.deadline = self._now() + REQUEST_TIMEOUT_S
         self.route = OTHER_ROUTE  # of the request that is being answered
-        self._admitted = False
-        self._handling = False
-        self._advancing = False
-        self._is_head = False
-        self._last = False  # no request is taken after the present one
-        self._caller_done = False
-        self._paused = False
+        self._state = State.NEW
+        self._input = Input.OPEN
+        self._method = ""  # of the request that is being answered
+        self._advancing = False  # guards `_advance` against re-entry
         self._counted_bytes = 0
         self._blocked: asyncio.Event | None = None  # while the caller does not read
         self._streaming: asyncio.Task[None] | None = None
@@ -89,7 +117,7 @@ class Connection(asyncio.Protocol):
     @property
     def owes_a_request(self) -> bool:
         """Whether there is no whole request to answer."""
-        return not self._handling and self._blocked is None
+        return self._state not in _HANDLING and self._blocked is None
 
     @property
     def is_writing(self) -> bool:
@@ -104,7 +132,7 @@ class Connection(asyncio.Protocol):
 
     def expire(self) -> None:
         """The caller has let the deadline pass."""
-        if self.owes_a_request and not self._last and self._reader.within_request:
+        if self._state is State.READY and self._blocked is None and self._reader.within_request:
             self._reader.refusal = plain_response(HTTPStatus.REQUEST_TIMEOUT)
             self._advance()
         else:
@@ -115,15 +143,17 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
         peer = str((transport.get_extra_info("peername") or ("",))[0])
-        callers = self._server.admit(self, peer)
+        relayed = is_relayed(peer, str((transport.get_extra_info("sockname") or ("",))[0]))
+        callers = self._server.admit(self, local=is_loopback(peer) and not relayed)
         if callers is None:
             transport.close()
             return
-        self._admitted, self._callers = True, callers
-        self._reader = RequestReader(peer, self._server.body_bytes_max)
+        self._callers = callers
+        self._move_to(State.READY)
+        self._reader = RequestReader(peer, self._server.body_bytes_max, relayed=relayed)
 
     def data_received(self, data: bytes) -> None:
-        if self._last:
+        if self._state in _CLOSING:
             return
         reader = self._reader
         self._counted_bytes += len(data)
@@ -131,18 +161,18 @@ class Connection(asyncio.Protocol):
         reader.feed(data)
         if not reader.requests:
             self._part_received()
-        if not self._handling and self._blocked is None:
+        if self._state not in _HANDLING and self._blocked is None:
             self._advance()
-        elif not self._paused:
-            self._paused = True
+        elif self._input is Input.OPEN:
+            self._input = Input.PAUSED
             self._transport.pause_reading()
 
     def eof_received(self) -> bool:
         """A caller that has only closed its own half still gets its answers."""
-        self._caller_done = True
+        self._input = Input.EOF
         if self._streaming is not None:
             self.abort()
-        elif not self._handling:
+        elif self._state not in _HANDLING:
             self._advance()
         return True
 
@@ -161,13 +191,13 @@ class Connection(asyncio.Protocol):
         blocked, self._blocked = self._blocked, None
         if blocked is not None:
             blocked.set()
-        if self._handling:
+        if self._state in _HANDLING:
             self.deadline = math.inf
         else:
             asyncio.get_running_loop().call_soon(self._answered)  # the transport is amid a write
 
     def connection_lost(self, _error: Exception | None) -> None:
-        if not self._admitted:
+        if self._state is State.NEW:
             return
         self._callers.connections.pop(self, None)
         self._callers.unread.pop(self, None)
@@ -177,9 +207,13 @@ class Connection(asyncio.Protocol):
 
     # -- requests and answers
 
+    def _move_to(self, state: State) -> None:
+        assert state in _NEXT_STATES[self._state], f"{self._state.name} -> {state.name}"
+        self._state = state
+
     def _part_received(self) -> None:
         reader = self._reader
-        if not self._handling:
+        if self._state not in _HANDLING and reader.within_request:
             self.deadline = min(self.deadline, self._now() + REQUEST_TIMEOUT_S)
         is_large = len(reader.body) > HEAD_BYTES_MAX
         if is_large and self._callers.unanswered_bytes > UNANSWERED_BYTES_MAX:
@@ -194,14 +228,15 @@ class Connection(asyncio.Protocol):
         """Begin what is next. A loop, since handlers may respond before they return."""
         reader, transport = self._reader, self._transport
         self._advancing = True
-        while not self._handling and self._blocked is None and not transport.is_closing():
-            if reader.requests and not self._last:
+        while self._state not in _HANDLING and self._blocked is None and not transport.is_closing():
+            if reader.requests and self._state is State.READY:
                 request, more = reader.requests.popleft()
-                self._handling, self._last, self.deadline = True, not more, math.inf
-                self._is_head = request.method == "HEAD"
+                self._move_to(State.HANDLING if more else State.HANDLING_LAST)
+                self._method, self.deadline = request.method, math.inf
                 self._server.dispatch(request, self)
-            elif reader.refusal is not None and not self._last:
-                self.route, self._last, self._is_head = OTHER_ROUTE, True, False
+            elif reader.refusal is not None and self._state is State.READY:
+                self._move_to(State.HANDLING_LAST)
+                self.route, self._method = OTHER_ROUTE, ""
                 self.respond(reader.refusal)
             else:
                 self._await_caller()
@@ -211,14 +246,16 @@ class Connection(asyncio.Protocol):
     def _await_caller(self) -> None:
         reader, transport = self._reader, self._transport
         self._count(len(reader.body))
-        if self._caller_done or (self._last and reader.refusal is None and not self._paused):
+        finished = self._state is State.FINISHED
+        all_read = reader.refusal is None and self._input is Input.OPEN
+        if self._input is Input.EOF or (finished and all_read):
             self.deadline = self._now() + ANSWER_TIMEOUT_S
             transport.close()
             return
-        if self._paused:
-            self._paused = False
+        if self._input is Input.PAUSED:
+            self._input = Input.OPEN
             transport.resume_reading()
-        if self._last:
+        if finished:
             self._linger()
         elif reader.awaits_continue:
             reader.awaits_continue = False
@@ -237,18 +274,24 @@ class Connection(asyncio.Protocol):
         self._server.answers[self.route, response.status] += 1
         if self._transport.is_closing():
             return
-        if response.stream is not None or len(self._callers.connections) > self._callers.held_max:
-            self._last = True
-        head = _head(response, last=self._last)
-        self._transport.write(head if self._is_head else head + response.body)
-        if response.stream is not None and not self._is_head and not self._caller_done:
+        crowded = len(self._callers.connections) > self._callers.held_max
+        if (response.stream is not None or crowded) and self._state is State.HANDLING:
+            self._move_to(State.HANDLING_LAST)
+        last, is_head = self._state is State.HANDLING_LAST, self._method == "HEAD"
+        head = _head(response, last=last)
+        self._transport.write(head if is_head else head + response.body)
+        if response.stream is not None and not is_head and self._input is not Input.EOF:
             self._streaming = self._server.spawn(self._stream(response.stream))
             return
-        self._handling = False
+        self._move_to(State.FINISHED if last else State.READY)
         self._answered()
 
     def _answered(self) -> None:
-        if self._blocked is None and not self._handling and not self._transport.is_closing():
+        if (
+            self._blocked is None
+            and self._state not in _HANDLING
+            and not self._transport.is_closing()
+        ):
             self.deadline = self._now() + self._callers.idle_s
             if not self._advancing:
                 self._advance()

@@ -35,7 +35,8 @@ class HttpRequest(msgspec.Struct, frozen=True):
     query: str
     headers: Mapping[str, str]  # names in lower case
     body: bytes = b""
-    peer: str = ""  # the host that asks
+    peer: str = ""  # the client's IP address
+    relayed: bool = False  # a proxy on this machine forwarded it: see `is_relayed`
 
 
 class HttpResponse(msgspec.Struct, frozen=True):

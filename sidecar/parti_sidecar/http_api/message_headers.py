@@ -1,13 +1,18 @@
-"""A message's own headers in HTTP, in both directions.
+"""Convert a message's headers to and from HTTP headers.
 
-`Content-Type`, the trace headers and `ce-*` keep their names and values. Any other header `tenant`
-is `Parti-H-Tenant`, with a percent-encoded value. So no sender can give the application a header
-that the sidecar or HTTP itself gives a meaning to, such as `Parti-Epoch`. A sender's
-`Content-Encoding` becomes such another header: the payload stays as it was sent.
+`Content-Type`, the trace headers and `ce-*` keep their names and values. Any other header, such as
+`tenant`, becomes `Parti-H-Tenant` with a percent-encoded value. A sender therefore cannot set a
+header that the sidecar or HTTP defines, such as `Parti-Epoch`. A sender's `Content-Encoding` is
+prefixed too, because the sidecar passes the payload on unchanged.
+
+gunicorn drops names with an underscore, and nginx all with other characters than letters, digits
+and hyphens. Such a header is also sent under an escaped name: `tenant_id` as `tenant-5f-id`. Plain
+`tenant-id` would not do, because some WSGI servers would join both values into one variable.
 """
 
 from __future__ import annotations
 
+import re
 import string
 from collections.abc import Mapping
 from functools import lru_cache
@@ -26,6 +31,8 @@ _TAKEN = _STANDARD | {_ENCODING}
 _BYTES_MAX = RouterLimits().headers_bytes_max
 _PRINTABLE = f"{string.punctuation} "
 _UNESCAPED = _PRINTABLE.replace("%", "")
+_NOT_PORTABLE = re.compile(r"%([0-9a-f]{2})|[_.~]")  # in a percent-encoded name
+_OUTER_SPACE = re.compile(r"^ | $")  # HTTP would strip it
 _CACHED = 32  # most messages of an application have the same few headers
 
 
@@ -74,5 +81,11 @@ def to_http(serialized: bytes) -> bytes:
         if name in _STANDARD or name.startswith(_CLOUD_EVENT):
             lines[name] = quote(value, safe=_PRINTABLE)
         else:
-            lines[_OWN + name] = quote(value, safe=_UNESCAPED)
+            lines[_OWN + name] = _OUTER_SPACE.sub("%20", quote(value, safe=_UNESCAPED))
+    for name, value in list(lines.items()):
+        lines.setdefault(_NOT_PORTABLE.sub(_escaped, name), value)
     return "".join(f"{name}: {value}\r\n" for name, value in lines.items()).encode()
+
+
+def _escaped(found: re.Match[str]) -> str:
+    return f"-{found[1] or found[0].encode().hex()}-"

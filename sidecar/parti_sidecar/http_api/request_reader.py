@@ -30,6 +30,7 @@ from parti_sidecar.http_api.request_head import (
 
 HEAD_BYTES_MAX = 16 << 10  # of an unfinished head, size line of a chunk, or block of trailers
 _EMPTY_LINE = re.compile(rb"\n\r?\n")  # scripts end their lines with LF alone
+_ABSOLUTE_FORM = re.compile(r"https?://([^/?#@]+)(?:/|(?=\?)|$)(.*)", re.IGNORECASE)
 _CHUNK_SIZE = re.compile(rb"([0-9A-Fa-f]{1,20})(?:;.*|[ \t]*)")
 
 
@@ -39,12 +40,13 @@ class RequestReader:
     A step that returns `at` needs more bytes.
     """
 
-    def __init__(self, peer: str, body_bytes_max: int) -> None:
+    def __init__(self, peer: str, body_bytes_max: int, *, relayed: bool = False) -> None:
         self.requests: deque[tuple[HttpRequest, bool]] = deque()  # and whether more may follow
         self.refusal: HttpResponse | None = None
         self.awaits_continue = False
         self.body = bytearray()  # of the request that is not whole yet
         self._peer = peer
+        self._relayed = relayed
         self._body_bytes_max = body_bytes_max
         self._unread = b""
         self._head: Head | None = None
@@ -71,6 +73,8 @@ class RequestReader:
         self._unread = data[at:] if self.refusal is None else b""
 
     def _read_head(self, data: bytes, at: int) -> int:
+        if data[at] in b"\r\n":
+            return _skip_empty_line(data, at)
         empty_line = _EMPTY_LINE.search(data, at)
         if empty_line is None:
             if data[at] <= ord(" "):  # such as a TLS handshake, in which no empty line will come
@@ -147,7 +151,19 @@ class RequestReader:
 
     def _add(self, head: Head, body: bytes) -> None:
         method, target, version, fields = head
+        if target[0] != "/" and (absolute := _ABSOLUTE_FORM.fullmatch(target)):
+            fields["host"], target = absolute[1], f"/{absolute[2]}"  # RFC 9112, section 3.2.2
         path, _, query = target.partition("?")
         wish = fields.get("connection", "keep-alive")
         more = version >= "1.1" and (wish == "keep-alive" or "close" not in members(wish))
-        self.requests.append((HttpRequest(method, path, query, fields, body, self._peer), more))
+        request = HttpRequest(method, path, query, fields, body, self._peer, self._relayed)
+        self.requests.append((request, more))
+
+
+def _skip_empty_line(data: bytes, at: int) -> int:
+    """Skip an empty line before a request, as section 2.2 of RFC 9112 recommends."""
+    if data.startswith((b"\n", b"\r\n"), at):
+        return data.index(b"\n", at) + 1
+    if at + 1 < len(data):
+        raise MalformedError
+    return at

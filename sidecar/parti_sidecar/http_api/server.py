@@ -33,7 +33,6 @@ from parti_sidecar.http_api.exchange import (
     Respond,
     plain_response,
 )
-from parti_sidecar.http_api.local_callers import is_loopback
 
 CONNECTIONS_MAX = 64  # from other machines
 LOCAL_CONNECTIONS_MAX = 2_048
@@ -113,9 +112,9 @@ class HttpServer:
 
     # -- for connections
 
-    def admit(self, connection: Connection, peer: str) -> Callers | None:
+    def admit(self, connection: Connection, *, local: bool) -> Callers | None:
         """The group that a new connection now belongs to; None if that is full."""
-        callers = self.local if is_loopback(peer) else self._remote
+        callers = self.local if local else self._remote
         if len(callers.connections) >= callers.connections_max:
             # Make room for a caller that may have something to say, such as a probe.
             silent = next((each for each in callers.connections if each.owes_a_request), None)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 from itertools import pairwise
 
 import h11
@@ -15,6 +16,7 @@ CHUNKS = POST + b"Transfer-Encoding: Chunked\r\n\r\n"
 NEXT = b"GET /next HTTP/1.1\r\nHost: x\r\n\r\n"
 TAKEN = {
     "plain": POST + b"Content-Length: 5\r\n\r\nhello",
+    "empty lines first": b"\r\n\n" + NEXT,
     "folded": POST + b"A: b \r\n \tc\r\n\td\r\n \r\n\r\n",
     "folded length": POST + b"Content-Length:\r\n 5\r\n\r\nhello",
     "length twice": POST + b"Content-Length: 5\r\ncontent-length: 5\r\n\r\nhello",
@@ -35,7 +37,7 @@ TAKEN = {
     "trailers": CHUNKS + b"0\r\nA: b\r\n c\r\nHost: y\r\nHost: z\r\nContent-Length: 0\r\n\r\n",
 }
 REFUSED = {
-    "empty line first": b"\r\n" + NEXT,
+    "bare CR first": b"\r" + NEXT,
     "two spaces": b"GET  / HTTP/1.1\r\nHost: x\r\n\r\n",
     "no version": b"GET /\r\nHost: x\r\n\r\n",
     "folded first line": b"GET /\r\n HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -73,9 +75,16 @@ def ours(pieces: list[bytes]) -> list[object]:
     return [*seen, "refused" if reader.refusal else "open"]
 
 
-def released(raw: bytes) -> list[object]:
+def _h11_connection(raw: bytes) -> h11.Connection:
+    """Feed h11 without leading empty lines, which it refuses and the reader skips."""
     connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
-    connection.receive_data(raw)
+    if rest := re.sub(rb"\A(?:\r?\n)*(?:\r\Z)?", b"", raw):
+        connection.receive_data(rest)
+    return connection
+
+
+def released(raw: bytes) -> list[object]:
+    connection = _h11_connection(raw)
     seen: list[object] = []
     try:
         while isinstance(head := connection.next_event(), h11.Request):
@@ -91,7 +100,7 @@ def released(raw: bytes) -> list[object]:
             connection.send(h11.EndOfMessage())
             if connection.our_state is not h11.DONE:
                 return [*seen, "closed"]
-            connection.start_next_cycle()
+            connection = _h11_connection(connection.trailing_data[0])
     except h11.RemoteProtocolError:
         return [*seen, "refused"]
     return [*seen, "open"]
@@ -149,3 +158,21 @@ def test_a_key_that_was_typed_into_the_url_is_refused_with_the_cause(key: str) -
     assert reader.refusal is not None
     assert reader.refusal.status == 400
     assert b"percent-encode" in reader.refusal.body
+
+
+@pytest.mark.parametrize(
+    ("target", "expected"),
+    [
+        ("http://localhost:1/v1/kv/a?b=c", ("localhost:1", "/v1/kv/a", "b=c")),
+        ("HTTPS://[::1]", ("[::1]", "/", "")),
+        ("http://shop.example?a=/b", ("shop.example", "/", "a=/b")),
+        ("http://user@localhost/a", ("x", "http://user@localhost/a", "")),
+    ],
+)
+def test_an_absolute_target_supplies_the_path_and_overrides_the_host(
+    target: str, expected: tuple[str, str, str]
+) -> None:
+    reader = RequestReader("", 1)
+    reader.feed(f"GET {target} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+    ((request, _),) = reader.requests
+    assert (request.headers["host"], request.path, request.query) == expected

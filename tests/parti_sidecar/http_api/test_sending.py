@@ -8,8 +8,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from parti_proto import app_pb2
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.http_api import batches, connection
+from parti_sidecar.http_api.message_headers import to_http
 from parti_sidecar.http_api.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX, HttpServer
 from parti_sidecar.process.open_files import connections_for, http_connections_for
 from tests.parti_sidecar.driver_harness import until
@@ -165,8 +167,8 @@ async def test_the_answers_of_batches_have_a_limit(monkeypatch: pytest.MonkeyPat
 
 async def test_callers_of_this_machine_cannot_shut_out_the_kubelet() -> None:
     server = HttpServer(1)
-    peers = ("127.0.0.1", "::1", "192.0.2.1")
-    taken = [server.admit(Mock(owes_a_request=False), peer) is not None for peer in peers]
+    groups = (True, True, False)
+    taken = [server.admit(Mock(owes_a_request=False), local=each) is not None for each in groups]
     await server.stop()
     assert taken == [True, False, True]
 
@@ -205,3 +207,25 @@ async def test_a_compressed_batch_is_refused_with_the_cause() -> None:
         body = gzip.compress(b'{"key": "a"}', mtime=0)
         answer = await rig.post("/v1/send-many", body, "Content-Encoding: gzip\r\n")
         assert "without Content-Encoding" in answer.json_lines[0]["message"]
+
+
+@pytest.mark.parametrize(
+    "body", [b'{\n  "key": "a"\n}', b'[{"key": "a"}]', b'{"key": "a"},{"key": "b"}']
+)
+async def test_a_batch_in_another_json_layout_is_refused_with_the_remedy(body: bytes) -> None:
+    async with running() as rig:
+        (refusal,) = (await rig.post("/v1/send-many", body)).json_lines
+    assert "one object per line" in str(refusal["message"])
+
+
+def test_every_message_header_also_has_a_name_that_gunicorn_and_nginx_pass() -> None:
+    given = {"tenant_id": "7", "tenant-id": "8", "a.b": " x ", "region": "eu"}
+    lines = to_http(app_pb2.Headers(values=given).SerializeToString()).decode().splitlines()
+    assert sorted(line.removeprefix("parti-h-") for line in lines if "parti-h-" in line) == [
+        "a-2e-b: %20x%20",
+        "a.b: %20x%20",
+        "region: eu",
+        "tenant-5f-id: 7",
+        "tenant-id: 8",
+        "tenant_id: 7",
+    ]

@@ -162,6 +162,7 @@ async def test_keys_and_headers_of_senders_stay_text() -> None:
             "ce-id": "%20",
             "parti-h-parti-epoch": "9",
             "parti-h-a%20b": "%C3%A4%0D%0A100%25",
+            "parti-h-a-20-b": "%C3%A4%0D%0A100%25",
         }
         request.answer()
         unreadable = rig.send(0, headers=b"\xff")
