@@ -120,6 +120,7 @@ def kafka_jars(home: Path) -> None:
 PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "redis-server": Packaged("redis-server"),
     "postgres": Packaged("postgresql", "usr/lib/postgresql/*/bin/postgres"),
+    "pgbouncer": Packaged("pgbouncer", "usr/sbin/pgbouncer"),
     "grpc-go": Built(go_client.version(), go_client.build),
     "pyright": npm_package("pyright", "1.1.414"),
     "curl": Packaged("curl"),

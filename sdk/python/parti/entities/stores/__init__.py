@@ -7,8 +7,10 @@ is imported before it is used.
 from parti.entities.stores._interface import (
     Due,
     DueId,
+    EntityFilter,
     EntityId,
     Fence,
+    FilteredWindow,
     Page,
     Saved,
     Store,
@@ -16,14 +18,17 @@ from parti.entities.stores._interface import (
     Taken,
     Window,
     Write,
+    revision_of,
 )
 from parti.entities.stores._urls import store_at
 
 __all__ = [
     "Due",
     "DueId",
+    "EntityFilter",
     "EntityId",
     "Fence",
+    "FilteredWindow",
     "Page",
     "Saved",
     "Store",
@@ -31,5 +36,6 @@ __all__ = [
     "Taken",
     "Window",
     "Write",
+    "revision_of",
     "store_at",
 ]

@@ -6,6 +6,7 @@ remainder. A split multiplies the modulus, and no stored row has to change for i
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
@@ -46,6 +47,14 @@ class Saved(NamedTuple):
     data: bytes
 
 
+def revision_of(saved: Saved | None) -> bytes:
+    """Return a digest that identifies a stored state; empty if the entity has no row.
+
+    It is derived from the content, so it also covers rows that release 0.2 or plain SQL wrote.
+    """
+    return b"" if saved is None else hashlib.sha256(b"%d:%b" % saved).digest()
+
+
 class Due(NamedTuple):
     """A reminder or a tell."""
 
@@ -68,6 +77,8 @@ class Write:
     due: dict[DueId, Due | None] = field(default_factory=dict)
     receipts: bytes = b""  # one new row, unless empty
     receipts_until_ms: int = 0
+    # `revision_of` each state that was loaded for this write, to be compared with the stored one.
+    revisions: dict[EntityId, bytes] = field(default_factory=dict)
 
 
 class Window(NamedTuple):
@@ -78,6 +89,27 @@ class Window(NamedTuple):
     partition: int
     from_ms: int
     rows_max: int
+
+
+class EntityFilter(NamedTuple):
+    """Selects the due rows of the entity `only`, or else of all entities but the `skipped`."""
+
+    only: EntityId | None = None
+    skipped: frozenset[EntityId] = frozenset()
+
+    def accepts(self, entity: EntityId) -> bool:
+        return entity not in self.skipped if self.only is None else entity == self.only
+
+
+class FilteredWindow(Window):
+    """A window with a filter. A store may ignore the filter; the worker then reads more rows."""
+
+    filter = EntityFilter()
+
+
+def filter_of(window: Window) -> EntityFilter:
+    """Return the filter of a window; that of a plain `Window` accepts every entity."""
+    return window.filter if isinstance(window, FilteredWindow) else EntityFilter()
 
 
 class Page(NamedTuple):
@@ -91,7 +123,10 @@ class Store(Protocol):
     """A database for entities. It connects when it is used, also after `close`.
 
     Calls may overlap and may be cancelled. Every exception but `StoreRefusedError` means that the
-    outcome is unknown, and the call is made again.
+    outcome is unknown, and the call is retried.
+
+    A store may also have `async def identity(self, cluster_id: str) -> str`, which returns a
+    constant, unique id of its database. The cluster then rejects workers with another database.
     """
 
     async def take(self, cluster_id: str, fences: Sequence[Fence]) -> Taken:
@@ -103,10 +138,10 @@ class Store(Protocol):
         ...
 
     async def commit(self, writes: Sequence[Write]) -> frozenset[int]:
-        """Apply each write whose token is the stored one and raise that, atomically and durably.
+        """Apply each write whose token and revisions are the stored ones, and increment its token.
 
-        Returns the tokens of the writes that are saved: now, or before (the stored token is one
-        above theirs).
+        The commit is atomic and durable. Return the tokens of the writes that are saved, now or by
+        an earlier attempt (the stored token is one above theirs).
         """
         ...
 

@@ -1,10 +1,9 @@
-"""Entities in PostgreSQL 13 or later. The tables and what writes them are in `postgres.sql`."""
+"""The PostgreSQL store (version 13 or later). Its tables and routines are in the `.sql` files."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from importlib import resources
+from collections.abc import Awaitable, Sequence
 from typing import Any, Final
 
 from parti.entities.stores._interface import (
@@ -13,94 +12,73 @@ from parti.entities.stores._interface import (
     Fence,
     Page,
     Saved,
-    StoreRefusedError,
     Taken,
     Window,
     Write,
+    filter_of,
 )
-
-try:
-    import asyncpg
-except ModuleNotFoundError as missing:
-    raise ModuleNotFoundError("PostgreSQL needs: pip install 'parti[postgres]'") from missing
+from parti.entities.stores._postgres_session import Session
+from parti.entities.stores._postgres_url import parse_url
 
 __all__ = ["PostgresStore"]
 
 _CONNECTIONS_MAX: Final = 4
-# Classes of errors that the data causes: its values, a constraint, its size, a trigger.
-_LASTING: Final = ("22", "23", "54", "P0")
-_COMMIT: Final = f"SELECT parti_commit({', '.join(f'${n}' for n in range(1, 20))})"
-_LOAD: Final = """
-SELECT k, y, version, data FROM unnest($1::text[], $2::text[]) AS u (k, y),
-LATERAL (SELECT version, data FROM parti_entity WHERE kind = k AND key = y LIMIT 1) AS found
-"""
-_RECEIPTS: Final = """
-SELECT data FROM parti_receipt WHERE until_ms > $3 AND (modulus = $1 AND partition = $2
-    OR (modulus < $1 OR modulus > $1) AND (partition - $2) % gcd(modulus, $1) = 0)
-"""
-_DUE: Final = """
-SELECT n, found.* FROM unnest($1::int[], $2::int[], $3::int[], $4::bigint[], $5::int[])
-    WITH ORDINALITY AS u (b, m, p, from_ms, rows_max, n),
-LATERAL (VALUES (from_ms, $6::bigint, rows_max), ($6 + 1, 1::bigint << 62, 1))
-    AS span (low, high, most),
-LATERAL (
-    SELECT kind, key, name, at_ms, call, bucket, hash_high, hash_low FROM parti_due
-    WHERE bucket = b AND at_ms BETWEEN low AND high
-        AND (hash_high % m * 4294967296 + hash_low) % m = p
-    ORDER BY at_ms, name || '' LIMIT most) AS found
-ORDER BY at_ms, name
-"""
-_PRUNE: Final = """
-DELETE FROM parti_receipt WHERE ctid = ANY (ARRAY(
-    SELECT ctid FROM parti_receipt WHERE until_ms < $1 LIMIT 50000 FOR UPDATE SKIP LOCKED))
-"""
-# The functions must see what was committed while they waited for a lock. Every query here is meant
-# to walk an index, whatever the statistics say of tables that fill and empty all the time.
-_SESSION: Final = """
-SET default_transaction_isolation = 'read committed'; SET statement_timeout = '15s';
-SET jit = off; SET enable_seqscan = off; SET enable_sort = off
-"""
+_TAKE: Final = "CALL {}.parti_run_take($1, $2, $3, $4, $5, $6, NULL, NULL, NULL)"
+_COMMIT: Final = f"CALL {{}}.parti_run_commit({', '.join(f'${n}' for n in range(1, 25))}, NULL)"
+_DUE: Final = "SELECT * FROM {}.parti_due_rows($1, $2, $3, $4, $5, $6, $7, $8, $9)"
 
 
 class PostgresStore:
-    """A `Store` in PostgreSQL; `options` go to `asyncpg.connect`.
+    """A `Store` in PostgreSQL; `options` are passed to `asyncpg.connect`.
 
-    It creates its tables in the first schema of the search path: `...?search_path=shop`.
+    It creates its tables in the first schema of the search path: `...?search_path=shop`. If the
+    URL lists several hosts, it uses the one that is the primary.
     """
 
     def __init__(self, url: str, **options: Any) -> None:
-        self._url = url
-        self._options = options
-        self._places = asyncio.Semaphore(_CONNECTIONS_MAX)
-        self._idle: list[Any] = []
+        self._target = parse_url(url, options)
+        self._urls = list(self._target.urls)  # a host that fails moves to the end
+        self._cluster_id: str | None = None
+        self._slots = asyncio.Semaphore(_CONNECTIONS_MAX)
+        self._idle: list[Session] = []
+
+    async def identity(self, cluster_id: str) -> str:
+        self._cluster_id = cluster_id
+        ((identity,),) = await self._fetch("SELECT {}.parti_identity($1)")
+        return str(identity)
 
     async def take(self, cluster_id: str, fences: Sequence[Fence]) -> Taken:
-        query = "SELECT * FROM parti_take($1, $2, $3, $4, $5)"
-        ((owner, buckets, tokens),) = await self._fetch(query, cluster_id, *_columns(fences, 4))
+        self._cluster_id = cluster_id
+        ((owner, buckets, tokens),) = await self._fetch(_TAKE, cluster_id, *_columns(fences, 4))
         return Taken(owner, buckets, frozenset(tokens))
 
     async def commit(self, writes: Sequence[Write]) -> frozenset[int]:
-        fences, states, due = list[Any](), list[Any](), list[Any]()
+        reads, fences, states, due = list[Any](), list[Any](), list[Any](), list[Any]()
         for write in writes:
             modulus, partition, _, token = write.fence
+            reads += [(token, *name, revision) for name, revision in write.revisions.items()]
             fences.append((modulus, partition, token, write.receipts_until_ms, write.receipts))
             states += [(token, *name, *(row or (None,) * 2)) for name, row in write.states.items()]
             due += [(token, *(row or name + (None,) * 5)) for name, row in write.due.items()]
         arrays = (*_columns(fences, 5), *_columns(states, 5), *_columns(due, 9))
-        ((tokens,),) = await self._fetch(_COMMIT, *arrays)
+        ((tokens,),) = await self._fetch(_COMMIT, *_columns(reads, 4), *arrays)
         return frozenset(tokens)
 
     async def load(self, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
-        rows = await self._fetch(_LOAD, *_columns(ids, 2))
+        rows = await self._fetch("SELECT * FROM {}.parti_load($1, $2, $3)", *_columns(ids, 2))
         return {(kind, key): Saved(version, data) for kind, key, version, data in rows}
 
     async def receipts(self, fence: Fence, now_ms: int) -> list[bytes]:
-        rows = await self._fetch(_RECEIPTS, fence.modulus, fence.partition, now_ms)
-        return [data for (data,) in rows]
+        query = "SELECT {}.parti_receipts($1, $2, $3, $4)"
+        return [data for (data,) in await self._fetch(query, *fence[:2], now_ms)]
 
     async def due(self, windows: Sequence[Window], now_ms: int) -> list[Page]:
+        filters = [filter_of(window) for window in windows]
+        chosen = [one.only and _as_text(one.only) for one in filters]
+        skipped = list({_as_text(entity) for one in filters for entity in one.skipped})
         pages = [Page([], None) for _ in windows]
-        for number, *values in await self._fetch(_DUE, *_columns(windows, 5), now_ms):
+        found = await self._fetch(_DUE, *_columns(windows, 5), chosen, skipped, now_ms)
+        for number, *values in found:
             row, rows = Due(*values), pages[number - 1].rows
             if row.at_ms <= now_ms:
                 rows.append(row)
@@ -109,61 +87,67 @@ class PostgresStore:
         return pages
 
     async def prune(self, before_ms: int) -> None:
-        await self._fetch(_PRUNE, before_ms)
+        await self._fetch("CALL {}.parti_run_prune($1, $2)", before_ms)
 
     async def keys(self, kind: str, *, after: str = "", limit: int = 1_000) -> list[str]:
-        query = "SELECT key FROM parti_entity WHERE kind = $1 AND key > $2 ORDER BY key LIMIT $3"
-        return [key for (key,) in await self._fetch(query, kind, after, limit)]
+        rows = await self._fetch("SELECT {}.parti_keys($1, $2, $3, $4)", kind, after, limit)
+        return [key for (key,) in rows]
 
     async def adopt(self, cluster_id: str) -> None:
-        await self._fetch("SELECT parti_adopt($1)", cluster_id)
+        await self._fetch("CALL {}.parti_run_adopt($1, $2)", cluster_id)
 
     async def close(self) -> None:
         while self._idle:
-            self._idle.pop().terminate()
-        await asyncio.sleep(0)  # sockets close in the next turn of the loop
+            self._idle.pop().connection.terminate()
+        await asyncio.sleep(0)  # sockets close in the next loop iteration
 
-    async def _connect(self) -> Any:
-        try:
-            return await asyncpg.connect(self._url, **self._options)
-        except OSError:
-            raise  # that of a wrong certificate is a ValueError, too
-        except ValueError:  # its text may quote a part of the password
-            text = "check its options, and percent-encode / ? # @ in the password"
-            raise ValueError(f"the URL of PostgreSQL cannot be read: {text}") from None
-
-    async def _fetch(self, query: str, *values: object) -> Any:
-        """Run a statement. A connection that is in doubt is dropped.
-
-        asyncpg's pool would ask the server to cancel and wait for that, also for a silent one.
-        """
-        async with self._places:
-            self._idle = [one for one in self._idle if not one.is_closed()]
-            new = not self._idle
-            link = await self._connect() if new else self._idle.pop()
-            running = asyncio.ensure_future(_execute(link, query, values, new=new))
-            try:
-                await asyncio.wait({running})
-                rows = running.result()
-            except BaseException:
-                link.terminate()
-                await asyncio.gather(running, self.close(), return_exceptions=True)
-                raise
-            self._idle.append(link)
+    async def _fetch(self, statement: str, *values: object) -> Any:
+        async with self._slots:
+            self._idle = [one for one in self._idle if not one.connection.is_closed()]
+            session = self._idle.pop() if self._idle else await self._open_session()
+            rows = await self._guarded(session, session.fetch(statement, values))
+            self._idle.append(session)
             return rows
 
+    async def _open_session(self) -> Session:
+        """Return a session at the first host that is the primary; raise the last host's error."""
+        *others, last = self._urls
+        for url in others:
+            try:
+                return await self._open_at(url)
+            except Exception:  # noqa: BLE001, S112 - any failure means: try the next host
+                continue
+        return await self._open_at(last)
 
-async def _execute(link: Any, query: str, values: Sequence[object], *, new: bool) -> Any:
-    if new:
-        await link.execute(_SESSION)
-        if await link.fetchval("SELECT to_regproc('parti_commit') IS NULL"):
-            await link.execute((resources.files(__package__) / "postgres.sql").read_text())
-    try:
-        return await link.fetch(query, *values)
-    except asyncpg.PostgresError as error:
-        if error.sqlstate.startswith(_LASTING):
-            raise StoreRefusedError(str(error)) from error
-        raise
+    async def _open_at(self, url: str) -> Session:
+        try:
+            session = await Session.connect(url, self._target)
+            await self._guarded(session, session.open(self._target.search_path, self._cluster_id))
+        except BaseException:
+            self._urls.sort(key=lambda one: one == url)
+            raise
+        return session
+
+    async def _guarded(self, session: Session, work: Awaitable[Any]) -> Any:
+        """Await work on a session; on failure or cancellation, close it and all idle ones.
+
+        The next call then connects again and finds a new primary. The work runs in its own task,
+        because asyncpg would answer a cancellation by waiting for the server, even a silent one.
+        """
+        running = asyncio.ensure_future(work)
+        try:
+            await asyncio.wait({running})
+            return running.result()
+        except BaseException:
+            session.connection.terminate()
+            await asyncio.gather(running, self.close(), return_exceptions=True)
+            raise
+
+
+def _as_text(entity: EntityId) -> str:
+    """Return an entity's id in the unambiguous form that `parti_due_rows` compares."""
+    kind, key = entity
+    return f"{len(kind.encode())}:{kind}{key}"
 
 
 def _columns(rows: Sequence[Sequence[object]], count: int) -> list[tuple[object, ...]]:

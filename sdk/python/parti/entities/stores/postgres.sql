@@ -1,7 +1,8 @@
--- The tables of entities, in the first schema of the search path. Whatever writes is one statement,
--- so no transaction ever waits for a client, which may be frozen.
+-- Creates the entity tables in the first schema of the search path; postgres_0_3.sql must follow.
+-- Every write is a single statement, so a frozen client never holds a lock. Workers of 0.2 use
+-- these tables and call these functions: keep their columns and signatures, and add no overloads.
 
-SELECT pg_advisory_xact_lock(hashtext('parti.entities'));  -- workers start together
+SELECT pg_advisory_xact_lock(hashtext('parti.entities'));  -- workers may start concurrently
 
 CREATE TABLE IF NOT EXISTS parti_cluster (
     one int PRIMARY KEY, id text NOT NULL, buckets int NOT NULL);
@@ -15,7 +16,7 @@ CREATE TABLE IF NOT EXISTS parti_due (
     kind text COLLATE "C", key text COLLATE "C", name text COLLATE "C", at_ms bigint NOT NULL,
     call bytea NOT NULL, bucket int NOT NULL, hash_high bigint NOT NULL, hash_low bigint NOT NULL,
     PRIMARY KEY (kind, key, name));
--- With the bare name in it, a plan for an empty table could use this index to delete by name.
+-- Indexes `name || ''`, not `name`, so that the planner cannot choose this index to delete by name.
 CREATE INDEX IF NOT EXISTS parti_due_time ON parti_due (bucket, at_ms, (name || ''));
 CREATE TABLE IF NOT EXISTS parti_receipt (
     modulus int, partition int, token bigint, until_ms bigint NOT NULL, data bytea NOT NULL,
@@ -31,12 +32,12 @@ DECLARE
 BEGIN
     passed := '{}';
     INSERT INTO parti_cluster VALUES (1, asking, moduli[1]) ON CONFLICT DO NOTHING;
-    -- A parent and its child may have no row in common yet that could order them.
+    -- Serialize all takes: a parent partition and its child may share no fence row to lock.
     SELECT id, buckets INTO owner_id, bucket_count FROM parti_cluster FOR UPDATE;
     IF owner_id <> asking THEN
         RETURN;
     END IF;
-    -- Fences are locked in the same order everywhere.
+    -- Lock fences in the same order as parti_commit, to avoid deadlocks.
     PERFORM FROM parti_fence, unnest(moduli, partitions) AS u (m, p)
     WHERE modulus <= m AND partition = p % modulus
     ORDER BY modulus, partition FOR UPDATE OF parti_fence;
@@ -59,8 +60,9 @@ BEGIN
     DELETE FROM parti_fence;
 END $$;
 
--- Each state and each due row names the token of its write; a row without data is deleted. Plans
--- are made once, maybe while the tables are empty, and must still use the indexes later.
+-- Apply the writes whose token is current, and return the tokens of all that are saved. Each state
+-- (s_) and due row (d_) carries the token of its write; a row without data is deleted. Queries are
+-- planned once, possibly on empty tables, so the settings force the use of indexes.
 CREATE OR REPLACE FUNCTION parti_commit(
     moduli int[], partitions int[], tokens bigint[], untils bigint[], receipts bytea[],
     s_token bigint[], s_kind text[], s_key text[], s_version int[], s_data bytea[],

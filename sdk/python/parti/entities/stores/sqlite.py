@@ -10,6 +10,7 @@ import asyncio
 import math
 import os
 import sqlite3
+import uuid
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
@@ -28,6 +29,8 @@ from parti.entities.stores._interface import (
     Taken,
     Window,
     Write,
+    filter_of,
+    revision_of,
 )
 
 __all__ = ["MemoryStore", "SqliteStore"]
@@ -40,6 +43,7 @@ PRAGMA journal_mode = WAL;
 PRAGMA synchronous = FULL;
 CREATE TABLE IF NOT EXISTS parti_cluster (
     one INTEGER PRIMARY KEY, id TEXT NOT NULL, buckets INTEGER NOT NULL);
+CREATE TABLE IF NOT EXISTS parti_database (one INTEGER PRIMARY KEY, id TEXT NOT NULL);
 CREATE TABLE IF NOT EXISTS parti_fence (
     modulus INTEGER, partition INTEGER, epoch INTEGER NOT NULL, token INTEGER NOT NULL,
     PRIMARY KEY (modulus, partition)) WITHOUT ROWID;
@@ -86,7 +90,7 @@ SELECT data FROM parti_receipt WHERE +until_ms > :now AND rowid IN (
 """
 _DUE: Final = """
 SELECT * FROM parti_due WHERE bucket = :bucket AND at_ms BETWEEN :from_ms AND :to_ms
-    AND (hash_high % :modulus * 4294967296 + hash_low) % :modulus = :partition
+    AND (hash_high % :modulus * 4294967296 + hash_low) % :modulus = :partition {}
 ORDER BY at_ms, name LIMIT :rows_max
 """
 _PRUNE: Final = """
@@ -101,6 +105,10 @@ class _Tables(ABC):
     @abstractmethod
     async def _run(self, work: Callable[[sqlite3.Connection], T]) -> T: ...
 
+    async def identity(self, cluster_id: str) -> str:  # noqa: ARG002 - a file has one schema
+        stored = await self._column("SELECT id FROM parti_database", ())
+        return str(stored[0]) if stored else await self._write(_create_identity)
+
     async def take(self, cluster_id: str, fences: Sequence[Fence]) -> Taken:
         return await self._write(lambda database: _take(database, cluster_id, fences))
 
@@ -108,8 +116,7 @@ class _Tables(ABC):
         return await self._write(lambda database: _commit(database, writes))
 
     async def load(self, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
-        rows = await self._run(lambda database: _with_values(database, _LOAD, ids))
-        return {(kind, key): Saved(version, data) for kind, key, version, data in rows}
+        return await self._run(lambda database: _load(database, ids))
 
     async def receipts(self, fence: Fence, now_ms: int) -> list[bytes]:
         return await self._column(_RECEIPTS, {**fence._asdict(), "now": now_ms})
@@ -212,6 +219,28 @@ def _with_values(
     return found
 
 
+def _create_identity(database: sqlite3.Connection) -> str:
+    database.execute("INSERT OR IGNORE INTO parti_database VALUES (1, ?)", (str(uuid.uuid4()),))
+    ((identity,),) = database.execute("SELECT id FROM parti_database")
+    return str(identity)
+
+
+def _load(database: sqlite3.Connection, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
+    rows = _with_values(database, _LOAD, ids)
+    return {(kind, key): Saved(version, data) for kind, key, version, data in rows}
+
+
+def _stale_tokens(database: sqlite3.Connection, writes: Sequence[Write]) -> set[int]:
+    """Return the tokens of the writes that read a revision other than the stored one."""
+    current = _load(database, [name for one in writes for name in one.revisions])
+    return {
+        one.fence.token
+        for one in writes
+        for name, revision in one.revisions.items()
+        if revision != revision_of(current.get(name))
+    }
+
+
 def _take(database: sqlite3.Connection, cluster_id: str, fences: Sequence[Fence]) -> Taken:
     first = (cluster_id, fences[0].modulus)
     database.execute("INSERT OR IGNORE INTO parti_cluster VALUES (1, ?, ?)", first)
@@ -227,6 +256,7 @@ def _take(database: sqlite3.Connection, cluster_id: str, fences: Sequence[Fence]
 def _commit(database: sqlite3.Connection, writes: Sequence[Write]) -> frozenset[int]:
     lists = _with_values(database, _TOKENS, [one.fence[:2] for one in writes])
     stored = {int(token) for (text,) in lists if text for token in text.split(",")}
+    stored -= _stale_tokens(database, [one for one in writes if one.fence.token in stored])
     passed = [one for one in writes if one.fence.token in stored]
     fences = [(*one.fence[:3], one.fence.token + 1) for one in passed]
     states = [pair for one in passed for pair in one.states.items()]
@@ -246,5 +276,12 @@ def _commit(database: sqlite3.Connection, writes: Sequence[Write]) -> frozenset[
 def _page(database: sqlite3.Connection, window: Window, now_ms: int) -> Page:
     until_now = {**window._asdict(), "to_ms": now_ms}
     next_one = {**until_now, "from_ms": now_ms + 1, "to_ms": math.inf, "rows_max": 1}
-    rows, later = ([Due(*row) for row in database.execute(_DUE, x)] for x in (until_now, next_one))
+    only, skipped = filter_of(window)
+    entities = skipped if only is None else [only]
+    names = {f"e{number}": text for number, text in enumerate(chain(*entities))}
+    pairs = ",".join(f"(:e{number}, :e{number + 1})" for number in range(0, len(names), 2))
+    # The plus signs keep SQLite on the index by time.
+    condition = pairs and f"AND (+kind, +key) {'IN' if only else 'NOT IN'} (VALUES {pairs})"
+    rows = [Due(*row) for row in database.execute(_DUE.format(condition), until_now | names)]
+    later = [Due(*row) for row in database.execute(_DUE.format(""), next_one)]
     return Page(rows, later[0].at_ms if later else None)

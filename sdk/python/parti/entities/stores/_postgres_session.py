@@ -1,0 +1,121 @@
+"""One connection to the PostgreSQL primary, with the entity schema located and up to date.
+
+A session sets nothing that outlasts a transaction, because a pooler may run each transaction on a
+different server connection and share that connection with other applications.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from importlib import resources
+from typing import Any, Final
+
+from parti.entities.stores._interface import StoreRefusedError
+from parti.entities.stores._postgres_url import UNREADABLE, Target
+
+try:
+    import asyncpg
+except ModuleNotFoundError as missing:
+    raise ModuleNotFoundError("PostgreSQL needs: pip install 'parti[postgres]'") from missing
+
+logger = logging.getLogger("parti.entities")
+
+# SQLSTATE classes of errors that the data causes: its values, a constraint, its size, a trigger.
+_DATA_ERRORS: Final = ("22", "23", "54", "P0")
+# The array parameters make asyncpg look up their types now. It changes a session setting to do so,
+# which the rollback of the surrounding transaction undoes.
+_SERVER: Final = """
+SELECT current_setting('transaction_read_only')::bool, pg_backend_pid(),
+    set_config('search_path', coalesce($1, current_setting('search_path')), true),
+    $2::int[], $3::bigint[], $4::bytea[]
+"""
+_SCHEMAS: Final = """
+SELECT quote_ident(name), to_regproc(quote_ident(name) || '.parti_commit') IS NOT NULL,
+    to_regproc(quote_ident(name) || '.parti_run_commit') IS NOT NULL
+FROM unnest(current_schemas(false)) AS name
+"""
+
+
+class Session:
+    """Runs statements on one connection; `open` must succeed before `fetch`."""
+
+    def __init__(self, connection: Any) -> None:
+        self.connection = connection
+        self._schema = ""  # quoted
+        self._pooled = True
+        self._prepared: dict[str, Any] = {}
+
+    @classmethod
+    async def connect(cls, url: str, target: Target) -> Session:
+        """Connect to one of the target's URLs."""
+        try:
+            return cls(await asyncpg.connect(url, **target.arguments | {"statement_cache_size": 0}))
+        except OSError:
+            raise  # a certificate error is also a ValueError
+        except ValueError:  # its text may quote part of the password
+            raise ValueError(UNREADABLE) from None
+
+    async def open(self, search_path: str | None, cluster_id: str | None) -> None:
+        """Reject a standby, choose the schema, and create what is missing in it."""
+        connection = self.connection
+        await connection.execute("BEGIN")
+        read_only, pid, path, *_ = await connection.fetchrow(_SERVER, search_path, [], [], [])
+        if read_only:
+            raise ConnectionError("the server is a standby or read-only; entities need the primary")
+        schemas = await connection.fetch(_SCHEMAS)
+        if not schemas:
+            raise LookupError(f"no schema of the search path {path} is usable: run CREATE SCHEMA")
+        self._schema, has_tables, up_to_date = await self._choose(schemas, cluster_id)
+        await connection.execute("ROLLBACK")
+        self._pooled = pid != connection.get_server_pid()  # poolers invent a process id
+        if not up_to_date:
+            await self._run_files([] if has_tables else ["postgres.sql"])
+
+    async def fetch(self, statement: str, values: Sequence[object]) -> Any:
+        """Run a statement in which `{}` is the schema, which is also passed as `$1`."""
+        try:
+            if self._pooled:  # a named statement would stay on a shared server connection
+                text = statement.format(self._schema)
+                return await self.connection.fetch(text, self._schema, *values)
+            if statement not in self._prepared:
+                text = statement.format(self._schema)
+                self._prepared[statement] = await self.connection.prepare(text)
+            return await self._prepared[statement].fetch(self._schema, *values)
+        except asyncpg.PostgresError as error:
+            if error.sqlstate.startswith(_DATA_ERRORS):
+                raise StoreRefusedError(str(error)) from error
+            raise
+
+    async def _choose(self, schemas: Sequence[Any], cluster_id: str | None) -> Any:
+        """Return the first schema of the search path, unless this cluster's data is further on.
+
+        Release 0.2 used existing tables anywhere on the path. Creating empty ones in front of them
+        would reset every entity.
+        """
+        first = schemas[0]
+        existing = next((schema for schema in schemas if schema[1]), first)
+        if existing is first:
+            return first
+        query = f"SELECT id FROM {existing[0]}.parti_cluster"  # noqa: S608 - quoted by the server
+        owner = await self.connection.fetchval(query)
+        chosen = existing if cluster_id in {None, owner} else first
+        logger.warning(
+            "schema %s has the entity tables of cluster %s, but is not first on the search path; "
+            "using schema %s. Choose one with ?search_path=",
+            *(existing[0], owner, chosen[0]),
+        )
+        return chosen
+
+    async def _run_files(self, base: list[str]) -> None:
+        """Run the `base` files and the additions of later releases, in one transaction."""
+        names = [*base, "postgres_0_3.sql"]
+        sql = "".join((resources.files(__package__) / name).read_text() for name in names)
+        begin = f"BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = {self._schema};"
+        try:
+            await self.connection.execute(f"{begin}\n{sql}\nCOMMIT")
+        except asyncpg.InsufficientPrivilegeError as error:
+            remedy = f"run {' and '.join(names)} of {__package__} as the schema's owner"
+            raise PermissionError(
+                f"cannot set up schema {self._schema}: {error}; {remedy}"
+            ) from None
