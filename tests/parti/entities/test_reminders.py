@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from parti.entities import _limits as limits
-from parti.entities._runtime.agenda import Agenda
+from parti.entities._runtime.agenda import Agenda, Room
 from parti.entities._runtime.turns import due_row
 from parti.entities.stores import Page
 from parti.entities.testing import Sandbox
@@ -84,7 +84,7 @@ async def test_an_inherited_method_is_told_to_the_class_that_was_named(box: Sand
 async def test_a_bell_or_the_next_look_brings_a_tell(
     monkeypatch: pytest.MonkeyPatch, bells: int, look_s: float
 ) -> None:
-    monkeypatch.setattr(limits, "BELLS_MAX", bells)
+    monkeypatch.setattr(limits, "HINTS_MAX", bells)
     monkeypatch.setattr(limits, "TIDY_EVERY_S", look_s)
     async with Sandbox(Log) as box:
         for key in "abcdefgh":
@@ -97,23 +97,24 @@ async def test_a_bug_in_a_store_ends_the_worker(box: Sandbox, store: Tapped) -> 
         return []
 
     store.once["due"] = nonsense
-    box.worker._calls.scheduler.look_everywhere()
+    box.worker._calls.scheduler.rescan()
     await until(lambda: not box.worker.partitions)
     with pytest.raises(ValueError, match="shorter"):
         await box.worker.stop()
 
 
-def test_a_row_is_not_claimed_from_a_look_that_began_before_its_change_was_saved() -> None:
-    agenda, row = Agenda(), due_row(("K", "a", "n"), 5, b"", 1)
+def test_a_row_is_not_claimed_from_a_poll_that_began_before_its_change_was_saved() -> None:
+    agenda, row, room = Agenda(), due_row(("K", "a", "n"), 5, b"", 1), Room(10, 10)
     page = Page([row], 9)
-    assert agenda.claim(page, 10, 10) == [row]
-    assert agenda.claim(page, 10, 10) == []
+    (poll,) = agenda.begin_polls(5, room)
+    (queue,) = agenda.claim(poll, page, room)
+    assert queue.rows == {"n": row}
     agenda.changing([row[:3]])
-    assert not agenda.claimed
-    agenda.begin_look()
     agenda.saved()
-    agenda.release(row)
-    assert agenda.claim(page, 10, 10) == []
-    assert agenda.begin_look() == 9
-    assert agenda.claim(page, 1, 10) == [row]
-    assert agenda.begin_look() == 5, "a full page may have left rows of the same time"
+    assert agenda.claim(poll, page, room) == []
+    assert not queue.rows
+    agenda.between_polls()
+    assert agenda.next_poll_ms(room) == 9
+    (poll,) = agenda.begin_polls(9, Room(1, 10))
+    assert agenda.claim(poll, page, room)
+    assert agenda.next_poll_ms(room) == 5, "a full page may have left rows of the same time"

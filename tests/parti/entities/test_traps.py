@@ -99,7 +99,7 @@ async def test_each_partition_looks_from_its_own_bound(
     await box.entity(Log, "a").add_later("old", 10)
     await box.sidecar.revoke(away)
     await box.advance(100)
-    monkeypatch.setattr(box.worker._calls.scheduler, "look_everywhere", lambda: None)
+    monkeypatch.setattr(box.worker._calls.scheduler, "rescan", lambda: None)
     for _ in range(2):
         store.calls.clear()
         await box.entity(Log, other).add_later("new", 0)
@@ -153,16 +153,16 @@ async def test_a_tell_that_the_database_refuses_is_put_off(box: Sandbox, url: st
 
 
 async def test_a_move_waits_only_for_the_turn_that_runs(box: Sandbox) -> None:
-    log, lines = box.entity(Log, "a"), [str(number) for number in range(150)]
+    log, lines = box.entity(Log, "a"), [str(number) for number in range(50)]
     calls = gather(log.add_slowly("g"), *map(log.add, lines))
     await GATES["g"].reached.wait()
-    await until(lambda: box.sidecar.running_count == 151)
+    await until(lambda: box.sidecar.running_count == 51)
     partition = box.sidecar.partition_of("a")
     revoking = ensure_future(box.sidecar.revoke(partition))
     await until(lambda: partition not in box.worker.partitions)
     GATES["g"].open.set()
     await revoking
-    assert box.sidecar.parked_count == 150
+    assert box.sidecar.parked_count == 50
     await box.sidecar.assign(partition)
     await calls
     assert await log.read() == ["g", *lines]

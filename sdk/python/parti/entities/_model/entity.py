@@ -17,10 +17,12 @@ from typing import (
     TypeVarTuple,
     cast,
 )
+from zoneinfo import ZoneInfo
 
 from parti._arguments import seconds
 from parti.entities import _limits as limits
 from parti.entities._model import activity
+from parti.entities._model.cron import Cron
 from parti.entities._model.kinds import NAME_ATTRIBUTE, Kind, kind_for
 from parti.entities._model.methods import Declared, Method
 from parti.entities._model.proxy import Proxy, Send
@@ -126,6 +128,8 @@ class Entity:
         after: float | timedelta | None = None,
         at: datetime | None = None,
         every: float | timedelta | None = None,
+        cron: str | None = None,
+        timezone: str | ZoneInfo | None = None,
         name: str | None = None,
     ) -> None:
         """Have a turn of this entity run later, wherever the entity lives then.
@@ -136,15 +140,24 @@ class Entity:
             after: seconds from now.
             at: a time with a time zone, instead of `after`.
             every: seconds between repeats; also until the first run, if nothing else says that.
+            cron: a schedule such as `0 9 * * MON-FRI`, instead of `after`, `at` and `every`.
+            timezone: the time zone of `cron`, such as `Europe/Berlin`.
             name: a reminder replaces the one of the same name; default the method's name.
         """
         turn, target = _turn("remind"), _method(method, type(self))
+        name = checked_name(target.name if name is None else name, "name of a reminder")
+        if cron is not None or timezone is not None:
+            if cron is None or (after, at, every) != (None, None, None):
+                raise TypeError("`timezone` needs `cron`, which excludes `after`, `at` and `every`")
+            schedule, now_ms = Cron.of(cron, timezone), self._parti_surroundings.now_ms()
+            _, at_ms = schedule.next_after(now_ms, now_ms)
+            turn.reminders[name] = at_ms, _plan(turn, target, args, {}, at_ms, cron=schedule)
+            return
         every_ms = 0 if every is None else _milliseconds(every, "period")
         if every is not None and every_ms < 1:
             raise ValueError("the period of a reminder must be at least a millisecond")
         after = every if after is None and at is None else after
         at_ms = max(0, _moment_ms(self._parti_surroundings.now_ms(), after, at))
-        name = checked_name(target.name if name is None else name, "name of a reminder")
         turn.reminders[name] = at_ms, _plan(turn, target, args, {}, at_ms, every_ms)
 
     def cancel_reminder(self, which: str | Callable[..., Awaitable[object]]) -> None:
@@ -192,10 +205,13 @@ def _plan(
     kwargs: Mapping[str, object],
     at_ms: int,
     every_ms: int = 0,
+    *,
+    cron: Cron | None = None,
 ) -> bytes:
     arguments = method.write(args, kwargs)
     method.read(*arguments, packed=True)  # later nobody would be there to hear of a mistake
-    plan = within_limit(pack(Plan(method.name, at_ms, *arguments, every_ms)), "call")
+    name = "|".join((method.name, *(cron or ())))
+    plan = within_limit(pack(Plan(name, at_ms, *arguments, every_ms)), "call")
     turn.size_bytes += len(plan) + limits.ROW_BYTES
     if turn.size_bytes > limits.TURN_BYTES_MAX:
         raise ValueError(f"the tells and reminders of a turn exceed {limits.TURN_BYTES_MAX} bytes")

@@ -10,6 +10,7 @@ from msgspec import Raw
 
 from parti._arguments import as_text, checked_key
 from parti.entities import _limits as limits
+from parti.entities._model.cron import Cron
 
 
 class Call(msgspec.Struct, omit_defaults=True):
@@ -22,26 +23,37 @@ class Call(msgspec.Struct, omit_defaults=True):
     generated: bool = False  # nobody knows the id, so nobody repeats it after the deadline
     until_ms: int = 0  # the deadline on the caller's wall clock
     depth: int = 0  # how many shared calls wait for this one
-    due: str | None = None  # of a worker to itself: run the stored row of this name
+    due: str | None = None  # of a worker to itself: run the entity's claimed rows
     bell_ms: int | None = None  # of a worker to another: a row with this time was stored
 
 
 class Plan(msgspec.Struct, omit_defaults=True):
     """The call of a reminder or a tell, as it is stored."""
 
+    # The method's name, or "name|cron expression|time zone". A worker of 0.2 would ignore a new
+    # field and delete the reminder after one run; it keeps a reminder whose method it cannot find.
     method: str
     at_ms: int  # retries do not move it, so a period keeps its rhythm
     args: list[Raw] = []
     kwargs: dict[str, Raw] = {}
     every_ms: int = 0
     failures: int = 0
+    attempts: int = 0  # that were recorded before the turn began, and did not finish
+
+    @property
+    def name(self) -> str:
+        """The name of the method to run."""
+        return self.method.partition("|")[0]
 
     def tick(self, now_ms: int) -> tuple[int, Plan | None]:
         """Return how many periods were missed, and the plan of the next run if there is one."""
-        if not self.every_ms:
+        if cron := self.method.split("|")[1:]:
+            missed, at_ms = Cron(*cron).next_after(self.at_ms, now_ms)
+        elif self.every_ms:
+            missed = max(0, now_ms - self.at_ms) // self.every_ms
+            at_ms = self.at_ms + (missed + 1) * self.every_ms
+        else:
             return 0, None
-        missed = max(0, now_ms - self.at_ms) // self.every_ms
-        at_ms = self.at_ms + (missed + 1) * self.every_ms
         return missed, msgspec.structs.replace(self, at_ms=at_ms, failures=0)
 
 

@@ -1,70 +1,189 @@
-"""Which stored reminders and tells of one partition may run. It does no I/O.
+"""Decides which stored reminders and tells of one partition may run, and in what order. No I/O.
 
-A look at the store overlaps turns that delete or replace rows. So a row runs only while it is
-*claimed*; a turn that changes it takes the claim away, and it cannot be claimed from a look that
-began before that change was saved.
+A poll of the store overlaps turns that delete or replace rows. A row therefore runs only while it
+is *claimed*. A turn that changes a row removes its claim, and the row cannot be claimed from a poll
+that began before that change was saved.
+
+Claimed rows wait in a queue per entity. An entity with many rows has a *backlog*: it is polled
+separately, and the partition's poll skips it, so that its rows cannot hide those of others.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import math
 from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
-from parti.entities.stores import Due, DueId, Page
+from parti.entities import _limits as limits
+from parti.entities.stores import Due, DueId, EntityFilter, EntityId, Page
+
+
+@dataclass(slots=True)
+class Cursor:
+    """The time from which to poll. Starting at 0 would rescan deleted rows every time."""
+
+    next_ms: float = 0  # no unclaimed row is known to be earlier
+    polled_ms: int = 0  # when the last poll began
+    full: bool = False  # the last poll left due rows in the store
+
+    def expect(self, at_ms: float) -> None:
+        self.next_ms = min(self.next_ms, max(0, at_ms))
+
+    def resume_at(self, row: Due) -> None:
+        """Note that a poll had no room for this row or for later ones."""
+        self.expect(row.at_ms)
+        self.full = True
+
+    def begin_poll(self, now_ms: int) -> int:
+        """Return the time from which to poll.
+
+        It overlaps the last poll: a tell is timed before its commit, so it may have appeared behind
+        the cursor, and later tells must not overtake it.
+        """
+        from_ms = max(0, min(self.next_ms, self.polled_ms - limits.POLL_OVERLAP_MS))
+        self.next_ms, self.polled_ms, self.full = math.inf, now_ms, False
+        return int(from_ms)
+
+
+@dataclass(slots=True, eq=False)
+class Queue:
+    """The claimed rows of one entity, oldest first."""
+
+    entity: EntityId
+    rows: dict[str, Due] = field(default_factory=dict)  # by name
+    counted: set[str] = field(default_factory=set)  # rows whose attempt is recorded in the store
+    size: int = 0  # includes rows that ran since `recount`, whose deletion may not be saved yet
+    size_bytes: int = 0
+    running: bool = False  # the scheduler is sending messages to run the rows
+
+    def recount(self) -> None:
+        """Stop counting the rows that have run."""
+        self.size = len(self.rows)
+        self.size_bytes = sum(len(row.call) for row in self.rows.values())
+
+
+class Poll(NamedTuple):
+    """One query for due rows of a partition."""
+
+    cursor: Cursor
+    from_ms: int
+    rows_max: int
+    filter: EntityFilter
+
+
+class Room(NamedTuple):
+    """How much a partition may claim, given the load of its worker."""
+
+    new_queues: int
+    rows_per_queue: int
 
 
 class Agenda:
-    """The claims of one partition, and when to look for more."""
+    """The claimed rows of one partition, and when to poll for more."""
 
     def __init__(self) -> None:
-        # No unclaimed row is known before it. Looks begin here and not at 0, because a database
-        # passes deleted rows again and again until it has cleaned them up.
-        self.next_ms: float = 0
-        self.claimed: dict[DueId, Due] = {}
-        self.running = 0  # claims that were not released yet
-        self._changed: dict[DueId, int] = {}  # with the number of the last turn that did it
+        self.queues: dict[EntityId, Queue] = {}
+        self._backlogs: dict[EntityId, Cursor] = {}
+        self._cursor = Cursor()
+        self._changed: dict[DueId, int] = {}  # with the number of the last turn that changed it
         self._turns = self._saved_turns = 0
 
     def expect(self, at_ms: float) -> None:
         """Note that the store may hold a row with this time."""
-        self.next_ms = min(self.next_ms, max(0, at_ms))
+        self._cursor.expect(at_ms)
+        for cursor in self._backlogs.values():
+            cursor.expect(at_ms)
 
     def changing(self, names: Iterable[DueId]) -> None:
-        """Note the rows of a turn; `saved` follows for each such turn, in order."""
+        """Unclaim the rows that a turn changes; `saved` follows for each such turn, in order."""
         self._turns += 1
         for name in names:
-            self.claimed.pop(name, None)
+            if queue := self.queues.get(name[:2]):
+                queue.rows.pop(name[2], None)
+                queue.counted.discard(name[2])
             self._changed[name] = self._turns
 
     def saved(self) -> None:
         self._saved_turns += 1
 
-    def between_looks(self) -> None:
-        """Forget the changes that every later look will see."""
-        self._changed = {k: turn for k, turn in self._changed.items() if turn > self._saved_turns}
+    def between_polls(self) -> None:
+        """Forget finished queues, and the changes that every later poll will see."""
+        if self._changed:
+            self._changed = {k: n for k, n in self._changed.items() if n > self._saved_turns}
+        for entity in [entity for entity, queue in self.queues.items() if not queue.running]:
+            backlog = self._backlogs.get(entity)
+            if backlog is None or not backlog.full:
+                self._end_backlog(entity)
+                del self.queues[entity]
 
-    def begin_look(self) -> int:
-        """Return the time from which to look."""
-        self.between_looks()
-        from_ms, self.next_ms = int(self.next_ms), math.inf
-        return from_ms
+    def next_poll_ms(self, room: Room) -> float:
+        """Return when a poll may find rows for which there is room."""
+        return min((cursor.next_ms for _, cursor in self._with_room(room)), default=math.inf)
 
-    def claim(self, page: Page, rows_max: int, room: int) -> list[Due]:
-        """Return at most `room` rows of a page to run; `release` follows for each."""
+    def begin_polls(self, now_ms: int, room: Room) -> list[Poll]:
+        """Return the polls that are due; `claim` must follow for each page of each."""
+        polls = []
+        for entity, cursor in self._with_room(room):
+            if cursor.next_ms > now_ms:
+                continue
+            if entity is None:
+                claimed = sum(q.size for e, q in self.queues.items() if e not in self._backlogs)
+                rows_max = claimed + self._new_queues_max(room)
+                selected = EntityFilter(skipped=frozenset(self._backlogs))
+            else:
+                rows_max, selected = room.rows_per_queue, EntityFilter(only=entity)
+            polls.append(Poll(cursor, cursor.begin_poll(now_ms), rows_max, selected))
+        return polls
+
+    def claim(self, poll: Poll, page: Page, room: Room) -> list[Queue]:
+        """Queue the rows of a page that fit, and return the queues that must start running."""
         if page.later_ms is not None:
-            self.expect(page.later_ms)
-        if len(page.rows) >= rows_max:
-            self.expect(page.rows[-1].at_ms)
-        new = [r for r in page.rows if r[:3] not in self.claimed and r[:3] not in self._changed]
-        if len(new) > room:
-            self.expect(new[room].at_ms)
-            del new[room:]
-        self.claimed.update((row[:3], row) for row in new)
-        self.running += len(new)
-        return new
+            poll.cursor.expect(page.later_ms)
+        if len(page.rows) >= poll.rows_max:
+            poll.cursor.resume_at(page.rows[-1])
+        queues_max = len(self.queues) + self._new_queues_max(room)
+        grown: dict[EntityId, Queue] = {}
+        for row in page.rows:
+            queue = self.queues.get(row[:2])
+            if row[:3] in self._changed or (queue and row.name in queue.rows):
+                continue
+            if queue is None and len(self.queues) < queues_max:
+                queue = self.queues[row[:2]] = Queue(row[:2])
+            if queue is None or queue.size >= room.rows_per_queue:
+                poll.cursor.resume_at(row)
+            else:
+                queue.rows[row.name] = row
+                queue.size += 1
+                queue.size_bytes += len(row.call)
+            if queue is not None:
+                grown[queue.entity] = queue
+        if poll.filter.only is None:
+            self._begin_backlogs(poll, room, grown.values())
+        return [queue for queue in grown.values() if queue.rows and not queue.running]
 
-    def release(self, row: Due) -> None:
-        """End a claim. If the row has not run, the next look from the beginning finds it."""
-        self.running -= 1
-        if self.claimed.get(row[:3]) is row:
-            del self.claimed[row[:3]]
+    def _begin_backlogs(self, poll: Poll, room: Room, queues: Iterable[Queue]) -> None:
+        """Give each long queue its own cursor, which it keeps until it has run empty."""
+        for queue in queues:
+            if queue.size >= min(limits.BACKLOG_ROWS_MIN, room.rows_per_queue):
+                self._backlogs[queue.entity] = dataclasses.replace(poll.cursor)
+
+    def _end_backlog(self, entity: EntityId) -> None:
+        if cursor := self._backlogs.pop(entity, None):
+            self._cursor.expect(cursor.next_ms)
+            self._cursor.polled_ms = min(self._cursor.polled_ms, cursor.polled_ms)
+
+    def _new_queues_max(self, room: Room) -> int:
+        return min(room.new_queues, limits.DUE_ENTITIES_PER_PARTITION_MAX - len(self.queues))
+
+    def _with_room(self, room: Room) -> list[tuple[EntityId | None, Cursor]]:
+        """Return the cursors with enough room to justify a query; None marks the partition's."""
+        found: list[tuple[EntityId | None, Cursor]] = [
+            (entity, cursor)
+            for entity, cursor in self._backlogs.items()
+            if 2 * self.queues[entity].size <= room.rows_per_queue
+        ]
+        if room.new_queues and 4 * len(self.queues) <= 3 * limits.DUE_ENTITIES_PER_PARTITION_MAX:
+            found.append((None, self._cursor))
+        return found

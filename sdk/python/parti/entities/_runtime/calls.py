@@ -23,8 +23,10 @@ from parti.entities._model.activity import SharedCall
 from parti.entities._model.answers import EntityError, answer, error_answer
 from parti.entities._model.kinds import Kind
 from parti.entities._model.methods import Arguments, Method
+from parti.entities._runtime.admission import BusyError, acquire_turn, shared_slot
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
+from parti.entities._runtime.due_runner import DueRunner
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.memory import Memory, NewerStateError
 from parti.entities._runtime.receipts import receipt_id
@@ -40,10 +42,6 @@ class Target(NamedTuple):
     kind: Kind
     method: Method
     arguments: Arguments
-
-
-class BusyError(Exception):
-    """A limit is reached. Unlike `GiveBack` this frees the message's credit: the caller waits."""
 
 
 @dataclass
@@ -75,7 +73,7 @@ class Calls:
         cell = self.memory.enter(holding, (target.kind.name if target else call.call, key))
         try:
             if target is None:
-                return await self._due(message, cell, call.due or "")
+                return await self._due(message, cell)
             run = self._shared if target.method.shared else self._turn
             return await run(message, cell, call, target, packed=packed)
         except (BusyError, NewerStateError) as error:
@@ -115,18 +113,22 @@ class Calls:
         self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
     ) -> bytes:
         name = b"" if call.id == "" else receipt_id(message.key, call)
-        if cell.users > limits.CALLS_PER_ENTITY_MAX:
+        try:
+            await acquire_turn(cell)  # before loading, so that no later call overtakes this one
+        except BusyError:
             if first := cell.holding.receipts.answers.get(name):  # "busy" would deny that it ran
                 return await self._repeated(cell, first, packed=packed)
-            raise BusyError(f"{limits.CALLS_PER_ENTITY_MAX} calls wait for this entity already")
+            raise
         assert cell.lock is not None
-        async with cell.lock:  # before loading, so that no later call overtakes this one
+        try:
             first = cell.holding.receipts.answers.get(name)
             if first is None:
                 effect, reply = await self._run(message, cell, target, packed=packed)
                 if name:
                     effect.receipt = name, reply, self._receipt_until_ms(message, call)
                 outcome = self.committer.add(effect)
+        finally:
+            cell.lock.release()
         if first is None:
             return _concluded(await outcome, effect, reply, packed=packed)
         return await self._repeated(cell, first, packed=packed)
@@ -146,6 +148,9 @@ class Calls:
         effect = Effect(cell)
         try:
             reply = await self.turns.turn(effect, *target, packed=packed)
+        except asyncio.CancelledError:
+            self.common.warn_if_cut_off(message, target.method.title, cell.id[1])
+            raise
         except EntityError as error:
             reply = error_answer(error, packed=packed)
         effect.size_bytes += len(reply) + limits.ROW_BYTES
@@ -174,43 +179,40 @@ class Calls:
 
     # -- reminders and tells
 
-    async def _due(self, message: Message, cell: Cell, name: str) -> bytes:
-        assert cell.lock is not None
-        async with cell.lock:
-            row = cell.holding.agenda.claimed.get((*cell.id, name))
-            if row is None:
-                return b""
-            effect = await self._run_due(message, cell, row)
-            outcome = self.committer.add(effect)
-        # What is not saved is still in the store and comes again at once: then it is put off.
-        if await outcome is Outcome.REFUSED:
-            if len(self._refused) >= limits.DUE_RUNNING_MAX:
+    async def _due(self, message: Message, cell: Cell) -> bytes:
+        runner = DueRunner(self.common, self.committer, self._run_due, message, cell)
+        # A refused row is still in the store and is claimed again at once; it is postponed then.
+        for row, why in await runner.run():
+            if len(self._refused) >= limits.DUE_ENTITIES_MAX:
                 self._refused.clear()
-            self._refused[row[:3]] = effect.why
+            self._refused[row[:3]] = why
         return b""
 
     async def _run_due(self, message: Message, cell: Cell, row: Due) -> Effect:
         plan: wire.Plan = wire.PLANS.unpack(row.call)
-        missed, following = plan.tick(self.common.now_ms())
         effect = Effect(cell, size_bytes=len(row.call) + limits.ROW_BYTES)
-        effect.due[row[:3]] = None if following is None else _moved(row, following, following.at_ms)
         try:
+            missed, following = plan.tick(self.common.now_ms())
+            effect.due[row[:3]] = following and _moved(row, following, following.at_ms)
             if row[:3] in self._refused:
                 raise StoreRefusedError(self._refused.pop(row[:3]))  # noqa: TRY301 - as if it ran
-            target = self._target(row.kind, plan.method, plan, packed=True)
+            target = self._target(row.kind, plan.name, plan, packed=True)
             await self._prepare(message, cell, target.kind)
             await self.turns.turn(effect, *target, missed_ticks=missed)
         except GiveBack:
             raise
+        except asyncio.CancelledError:
+            self.common.warn_if_cut_off(message, f"{row.kind}.{plan.name}", row.key)
+            raise
         except Exception as error:  # noqa: BLE001 - whatever the application raises
             self.common.counts.due_failures += 1
-            text = f"the reminder or tell {row.kind}.{plan.method} of {row.key!r} failed"
+            text = f"the reminder or tell {row.kind}.{plan.name} of {row.key!r} failed"
             if not isinstance(error, EntityError):
                 pause_ms = limits.DUE_RETRY_MS << min(plan.failures, limits.DUE_RETRY_DOUBLINGS)
                 plan.failures += 1
                 effect.due[row[:3]] = _moved(row, plan, self.common.now_ms() + pause_ms)
                 text += f" and runs again in {pause_ms / 1000:g} s"
-            self.common.warn(f"{row.kind}.{plan.method}", text, error)
+            self.common.warn(f"{row.kind}.{plan.name}", text, error)
         return effect
 
     # -- shared calls
@@ -227,7 +229,8 @@ class Calls:
             state = cell.state
             await _until_saved(cell)
             await self._until_leased(message, cell)
-            return await self._run_shared(message, cell, state, call, target, packed=packed)
+            with shared_slot(cell, call.depth):
+                return await self._run_shared(message, cell, state, call, target, packed=packed)
         finally:
             self._shared_count -= 1
 

@@ -35,6 +35,7 @@ class Committer:
     def add(self, effect: Effect) -> asyncio.Future[Outcome]:
         holding = effect.cell.holding
         effect.cell.unsaved = effect
+        effect.revision, effect.cell.revision = effect.cell.revision, None
         if effect.receipt is not None and not holding.dropped:
             holding.receipts.add(*effect.receipt)
         if effect.due:
@@ -79,7 +80,7 @@ class Committer:
                 self._saved(holding, group)
             else:
                 self._common.counts.fenced += 1
-                self._lost(group, otherwise, "the store did not confirm this owner's write")
+                self._lost(group, otherwise, "the store has a later owner or a newer state")
 
     async def _write(self, groups: dict[Holding, list[Effect]]) -> tuple[frozenset[int], Outcome]:
         """Return the tokens of what is saved, and what is known of the rest."""
@@ -111,8 +112,9 @@ class Committer:
 
     def _saved(self, holding: Holding, group: list[Effect]) -> None:
         holding.fence = holding.fence._replace(token=holding.fence.token + 1)
-        self._common.counts.turns += len(group)
         for effect in group:
+            if not effect.attempts:
+                self._common.counts.turns += 1
             if effect.due:
                 holding.agenda.saved()
                 self._on_saved(effect)
@@ -130,6 +132,10 @@ def _merged(holding: Holding, effects: list[Effect]) -> Write:
     for effect in effects:
         write.states.update(effect.states)
         write.due.update(effect.due)
+        for row in effect.attempts:
+            write.due[row[:3]] = row
+        if effect.revision is not None:
+            write.revisions.setdefault(effect.cell.id, effect.revision)
     if receipts := [effect.receipt for effect in effects if effect.receipt is not None]:
         write.receipts = pack(receipts)
         write.receipts_until_ms = max(until_ms for _, _, until_ms in receipts)

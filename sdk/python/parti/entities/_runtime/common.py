@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
+from parti._values import Message
 from parti.entities import _limits as limits
 from parti.entities.stores import Store
 
@@ -69,6 +70,16 @@ class Common:
         if now >= self._quiet_until.get(subject, now):
             self._quiet_until[subject] = now + limits.LOG_EVERY_S
             logger.warning(text, exc_info=error)
+
+    def warn_if_cut_off(self, message: Message, title: str, key: str) -> None:
+        """Log a cancelled turn if the loss of its partition caused the cancellation."""
+        if message.ending:
+            self.warn(
+                f"cut off {title}",
+                f"the turn {title} of {key!r} was cut off when partition {message.partition} left "
+                "this worker. It saved nothing and may run again; if a move caused this, "
+                "shorten the turn or raise the cluster's handover_ms above turn_timeout",
+            )
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run work in the background, as part of no message; if it raises, the worker ends."""

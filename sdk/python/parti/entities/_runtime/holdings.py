@@ -11,6 +11,7 @@ from collections.abc import Callable
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._runtime.common import Batcher, Common, StoreAwayError
+from parti.entities._runtime.database_check import DatabaseCheck
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.receipts import Receipts
 from parti.entities._runtime.records import Holding
@@ -24,13 +25,17 @@ class FencedError(Exception):
 class Holdings:
     """Takes partitions and lets them go."""
 
-    def __init__(self, common: Common, memory: Memory, cluster_id: Callable[[], str]) -> None:
+    def __init__(
+        self, common: Common, memory: Memory, cluster_id: Callable[[], str], database: DatabaseCheck
+    ) -> None:
         self.held: dict[int, Holding] = {}
         self.changed = asyncio.Event()  # there may be reminders or tells to look for
         self._common = common
         self._memory = memory
         self._cluster_id = cluster_id
         self._takes = Batcher[Fence, Taken](common, lambda x: common.store.take(cluster_id(), x))
+        self._database = database
+        self._checks = Batcher[bool, str](common, lambda x: database.conflict(record=any(x)))
         self._retaking: dict[int, asyncio.Task[None]] = {}
         self._why_not: dict[int, str] = {}
 
@@ -91,12 +96,15 @@ class Holdings:
 
     async def _take(self, fence: Fence) -> None:
         common = self._common
+        await self._check_database(record=False)
         taken = await self._takes.ask(fence)
         if fence.token not in taken.tokens:
             raise FencedError(_refusal(fence, taken, self._cluster_id()))
+        if self._database.unconfirmed:  # only now is it certain that no other cluster owns it
+            await self._check_database(record=True)
         now_ms = common.now_ms()
         rows = await common.ask(common.store.receipts(fence, now_ms))
-        holding = Holding(fence, taken.buckets, Receipts(common.counts))
+        holding = Holding(fence, taken.buckets, Receipts(common.counts), now_ms)
         try:
             for number, row in enumerate(rows, 1):
                 holding.receipts.restore(row, holding.holds, now_ms)
@@ -107,6 +115,10 @@ class Holdings:
             raise
         self.held[fence.partition] = holding
         self.changed.set()
+
+    async def _check_database(self, *, record: bool) -> None:
+        if conflict := await self._checks.ask(record):
+            raise FencedError(conflict)
 
 
 def _refusal(fence: Fence, taken: Taken, cluster_id: str) -> str:

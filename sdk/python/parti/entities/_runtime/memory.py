@@ -10,7 +10,7 @@ from parti.entities import _limits as limits
 from parti.entities._model.kinds import Kind
 from parti.entities._runtime.common import Batcher, Common, StoreAwayError
 from parti.entities._runtime.records import Cell, Holding
-from parti.entities.stores import EntityId
+from parti.entities.stores import EntityId, revision_of
 
 
 class Memory:
@@ -57,6 +57,7 @@ class Memory:
             raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
         if cell.state:
             return  # another call was faster, and turns may have run since
+        cell.revision = revision_of(saved)
         if saved is None:
             cell.state = kind.initial()
         elif saved.version > kind.version:

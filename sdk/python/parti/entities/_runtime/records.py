@@ -22,6 +22,7 @@ class Holding:
     fence: Fence
     buckets: int
     receipts: Receipts
+    taken_ms: int  # rows that were due before this time may have begun at an earlier owner
     agenda: Agenda = field(default_factory=Agenda)
     cells: dict[EntityId, Cell] = field(default_factory=dict)
     dropped: bool = False
@@ -41,7 +42,10 @@ class Cell:
     in_store: bool = False  # the store has, or is about to get, exactly this state
     instance: Any = None  # only if it has attributes that are not saved
     unsaved: Effect | None = None  # the last one
+    revision: bytes | None = None  # of the loaded state, until a commit checks it
     users: int = 0
+    shared_calls: int = 0  # that are running their method
+    slow: bool = False  # a call recently gave up waiting for the lock
     lock: asyncio.Lock | None = None  # while it has users
 
 
@@ -61,6 +65,8 @@ class Effect:
     cell: Cell
     states: dict[EntityId, Saved | None] = field(default_factory=dict)
     due: dict[DueId, Due | None] = field(default_factory=dict)
+    attempts: list[Due] = field(default_factory=list)  # rows that are rewritten but stay claimed
+    revision: bytes | None = None  # of the loaded state, if this is the first effect based on it
     receipt: Receipt | None = None
     size_bytes: int = 0
     why: str = ""  # it was not saved

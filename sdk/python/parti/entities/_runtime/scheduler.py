@@ -1,7 +1,8 @@
-"""Finds the reminders and tells that are due, and sends each to this worker through its sidecar.
+"""Polls the store for due reminders and tells, and has this worker run them.
 
-So the gate, the lease and the epoch hold for them as for any call. The message only names the row:
-an owner that has not claimed it drops the message, and reads the store itself.
+For each entity with claimed rows, the scheduler sends one message at a time through the sidecar, so
+that the gate, the lease and the epoch apply as for any call. The message names only the entity: its
+handler runs the rows that the receiving worker has claimed, and a lost message reorders nothing.
 """
 
 from __future__ import annotations
@@ -9,43 +10,46 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Iterator
+from collections.abc import Sequence
 
 from parti._errors import PartiError
 from parti.entities import _limits as limits
 from parti.entities._model.proxy import Send
 from parti.entities._model.wire import Call, pack
+from parti.entities._runtime.agenda import Poll, Queue, Room
 from parti.entities._runtime.common import Common, StoreAwayError
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.records import Effect, Holding
-from parti.entities.stores import Due, Window
+from parti.entities.stores import Due, FilteredWindow, Page, Window
 
 
 class Scheduler:
-    """Looks at the store for all partitions of a worker, one look at a time."""
+    """Polls the store for all partitions of a worker, one query at a time."""
 
     def __init__(self, common: Common, holdings: Holdings, send: Send) -> None:
         self._common = common
         self._held = holdings.held
         self._wake = holdings.changed
         self._send = send
-        self._running = 0
-        self._ringing = 0
-        self._bells: dict[tuple[int, int], Due] = {}  # the earliest row for each partition
+        self._running: set[Queue] = set()
+        self._sleeps_until_ms = math.inf
+        self._hints_in_flight = 0
+        self._hints: dict[tuple[int, int], Due] = {}  # the earliest new row of other partitions
 
     def expect(self, holding: Holding, at_ms: float) -> None:
-        if at_ms < holding.agenda.next_ms:
-            holding.agenda.expect(at_ms)
+        """Note that the store has a new row with this time for a partition of this worker."""
+        holding.agenda.expect(at_ms)
+        if at_ms < self._sleeps_until_ms:
             self._wake.set()
 
-    def look_everywhere(self) -> None:
-        """Find also the rows whose bell was lost, and those that could not run."""
+    def rescan(self) -> None:
+        """Poll all partitions from the start, to find rows whose hint was lost."""
         for holding in self._held.values():
             holding.agenda.expect(0)
         self._wake.set()
 
     def saved(self, effect: Effect) -> None:
-        """Tell the owners of new rows about them."""
+        """Notify the owners of the rows that a turn has saved."""
         holding = effect.cell.holding
         for row in filter(None, effect.due.values()):
             key_hash = row.hash_high << 32 | row.hash_low
@@ -53,13 +57,17 @@ class Scheduler:
                 self.expect(holding, row.at_ms)
             else:
                 modulus = holding.fence.modulus
-                self._bells.setdefault((modulus, key_hash % modulus), row)
+                self._hints.setdefault((modulus, key_hash % modulus), row)
                 self._wake.set()
 
     async def is_idle(self) -> bool:
-        """Tell whether nothing is due in the store, and nothing was saved while asking."""
+        """Return whether nothing is due in the store and nothing was saved during the query."""
         common, commits = self._common, self._common.counts.commits
-        windows = [one for holding in self._held.values() for one in _windows(holding, 0, 1)]
+        windows = [
+            Window(bucket, *holding.fence[:2], 0, 1)
+            for holding in self._held.values()
+            for bucket in _buckets(holding)
+        ]
         pages = await common.ask(common.store.due(windows, common.now_ms()))
         quiet = not self._running and commits == common.counts.commits
         return quiet and not any(page.rows for page in pages)
@@ -67,70 +75,105 @@ class Scheduler:
     async def run(self) -> None:
         while True:
             self._wake.clear()
-            self._ring_bells()
-            now_ms = self._common.now_ms()
-            with_room = sorted(self._with_room(), key=lambda holding: holding.agenda.next_ms)
-            if ripe := [holding for holding in with_room if holding.agenda.next_ms <= now_ms]:
-                await self._look(ripe[: limits.BATCH_ITEMS_MAX], now_ms)
-                await asyncio.sleep(limits.LOOK_PAUSE_S)
+            self._send_hints()
+            now_ms, room = self._common.now_ms(), self._room()
+            for holding in self._held.values():
+                holding.agenda.between_polls()
+            times = {holding: holding.agenda.next_poll_ms(room) for holding in self._held.values()}
+            if due := sorted((one for one in times if times[one] <= now_ms), key=times.__getitem__):
+                await self._poll(due[: limits.BATCH_ITEMS_MAX], now_ms, room)
+                await asyncio.sleep(limits.POLL_PAUSE_S)
                 continue
-            next_ms = with_room[0].agenda.next_ms if with_room else math.inf
+            self._sleeps_until_ms = min(times.values(), default=math.inf)
+            sleep_s = min((self._sleeps_until_ms - now_ms) / 1000, limits.TIDY_EVERY_S)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min((next_ms - now_ms) / 1000, limits.TIDY_EVERY_S)):
+                async with asyncio.timeout(sleep_s):
                     await self._wake.wait()
 
-    def _with_room(self) -> Iterator[Holding]:
-        """Yield the holdings that are at most half full, so that a look is worth its cost."""
-        room = 2 * self._running <= limits.DUE_RUNNING_MAX
-        for holding in self._held.values():
-            if room and 2 * holding.agenda.running <= limits.DUE_RUNNING_PER_PARTITION_MAX:
-                yield holding
-            else:
-                holding.agenda.between_looks()
+    def _room(self) -> Room:
+        """Return the room of the whole worker; none for new queues until it justifies a query."""
+        free = limits.DUE_ENTITIES_MAX - len(self._running)
+        claimed_bytes = sum(queue.size_bytes for queue in self._running)
+        return Room(
+            new_queues=free if 4 * free >= limits.DUE_ENTITIES_MAX else 0,
+            rows_per_queue=limits.DUE_PER_ENTITY_MAX if claimed_bytes < limits.DUE_BYTES_MAX else 1,
+        )
 
-    async def _look(self, holdings: list[Holding], now_ms: int) -> None:
-        share = max(1, (limits.DUE_RUNNING_MAX - self._running) // len(holdings))
-        asked: list[tuple[Holding, Window]] = []
-        for holding in holdings:
-            rows_max = min(holding.agenda.running + share, limits.DUE_RUNNING_PER_PARTITION_MAX)
-            windows = _windows(holding, holding.agenda.begin_look(), rows_max)
-            asked += [(holding, window) for window in windows]
+    async def _poll(self, holdings: list[Holding], now_ms: int, room: Room) -> None:
+        share = room._replace(new_queues=math.ceil(room.new_queues / len(holdings)))
+        queries = [
+            (holding, poll, bucket)
+            for holding in holdings
+            for poll in holding.agenda.begin_polls(now_ms, share)
+            for bucket in _buckets(holding)
+        ]
         try:
-            pages = await self._common.ask(self._common.store.due([w for _, w in asked], now_ms))
+            pages = await self._read([_window(*query) for query in queries], now_ms)
         except StoreAwayError:
-            self.look_everywhere()
+            self.rescan()
             await asyncio.sleep(limits.STORE_PAUSE_S)
             return
-        for (holding, window), page in zip(asked, pages, strict=True):
-            room = min(share, window.rows_max - holding.agenda.running)
-            for row in holding.agenda.claim(page, window.rows_max, room):
-                self._running += 1
-                self._common.spawn(self._deliver(holding, row))
+        for (holding, poll, _), page in zip(queries, pages, strict=True):
+            for queue in holding.agenda.claim(poll, page, share):
+                queue.running = True
+                self._running.add(queue)
+                self._common.spawn(self._drain(holding, queue))
 
-    async def _deliver(self, holding: Holding, row: Due) -> None:
-        await self._say(row.key, Call(row.kind, due=row.name))
-        self._running -= 1
-        holding.agenda.release(row)
+    async def _read(self, windows: Sequence[FilteredWindow], now_ms: int) -> list[Page]:
+        """Return a filtered page for each window, also from a store that ignores filters."""
+        common, filtered = self._common, []
+        pages = await common.ask(common.store.due(windows, now_ms))
+        for window, first in zip(windows, pages, strict=True):
+            page, rows_max = first, window.rows_max
+            while True:
+                rows = [row for row in page.rows if window.filter.accepts(row[:2])]
+                if len(page.rows) < rows_max or len(rows) >= window.rows_max:
+                    break
+                rows_max *= 4
+                (page,) = await common.ask(
+                    common.store.due([Window(*window[:4], rows_max)], now_ms)
+                )
+            filtered.append(Page(rows[: window.rows_max], page.later_ms))
+        return filtered
+
+    async def _drain(self, holding: Holding, queue: Queue) -> None:
+        """Send messages to an entity until its queue is empty or its partition is gone."""
+        kind, key = queue.entity
+        while queue.rows and not holding.dropped:
+            await self._send_call(key, Call(kind, due=""), limits.DUE_MESSAGE_TIMEOUT_S)
+            stalled = len(queue.rows) == queue.size
+            queue.recount()
+            self._wake.set()
+            if stalled:
+                await asyncio.sleep(limits.GIVE_BACK_S)
+        queue.recount()
+        queue.running = False
+        self._running.remove(queue)
         self._wake.set()
 
-    def _ring_bells(self) -> None:
-        bells, self._bells = self._bells, {}
-        for row in list(bells.values())[: limits.BELLS_MAX - self._ringing]:
-            self._ringing += 1
-            self._common.spawn(self._ring(row))
+    def _send_hints(self) -> None:
+        hints, self._hints = self._hints, {}
+        for row in list(hints.values())[: limits.HINTS_MAX - self._hints_in_flight]:
+            self._hints_in_flight += 1
+            self._common.spawn(self._send_hint(row))
 
-    async def _ring(self, row: Due) -> None:
-        await self._say(row.key, Call(row.kind, bell_ms=row.at_ms))
-        self._ringing -= 1
+    async def _send_hint(self, row: Due) -> None:
+        """Notify a row's owner that the row was stored, so that it polls before its next rescan."""
+        await self._send_call(row.key, Call(row.kind, bell_ms=row.at_ms), limits.HINT_TIMEOUT_S)
+        self._hints_in_flight -= 1
 
-    async def _say(self, key: str, call: Call) -> None:
-        with contextlib.suppress(PartiError):  # the row is still in the store, for the next look
-            await self._send(key=key, payload=pack(call), idempotent=True)
+    async def _send_call(self, key: str, call: Call, timeout_s: float) -> None:
+        with contextlib.suppress(PartiError):  # the rows are still in the store
+            await self._send(key=key, payload=pack(call), idempotent=True, timeout=timeout_s)
 
 
-def _windows(holding: Holding, from_ms: int, rows_max: int) -> list[Window]:
-    """Name the buckets with keys of a partition: one, if the cluster has only ever been split."""
-    modulus, partition, _, _ = holding.fence
-    step = math.gcd(modulus, holding.buckets)
-    buckets = range(partition % step, holding.buckets, step)
-    return [Window(bucket, modulus, partition, from_ms, rows_max) for bucket in buckets]
+def _buckets(holding: Holding) -> range:
+    """Return the buckets with keys of a partition: one, unless the database was adopted."""
+    step = math.gcd(holding.fence.modulus, holding.buckets)
+    return range(holding.fence.partition % step, holding.buckets, step)
+
+
+def _window(holding: Holding, poll: Poll, bucket: int) -> FilteredWindow:
+    window = FilteredWindow(bucket, *holding.fence[:2], poll.from_ms, poll.rows_max)
+    window.filter = poll.filter
+    return window

@@ -23,6 +23,7 @@ from parti.entities._model.kinds import Kind, kind_for
 from parti.entities._runtime.calls import Calls
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common, EntityCounts
+from parti.entities._runtime.database_check import DatabaseCheck
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.scheduler import Scheduler
@@ -66,7 +67,8 @@ class EntityWorker(Worker):
         common = self._common = Common(_store(store), clock, self._crashed)
         awake_max = bounded(awake_max, "awake_max", 0, 1 << 40)
         memory = Memory(common, _span(sleep_after, "sleep_after", 0) * 1000, awake_max)
-        holdings = Holdings(common, memory, lambda: self.cluster_id)
+        database = DatabaseCheck(common, lambda: self.address, lambda: self.cluster_id)
+        holdings = Holdings(common, memory, lambda: self.cluster_id, database)
         scheduler = Scheduler(common, holdings, self._send)
         self._calls = Calls(
             _by_name(kinds),
@@ -104,8 +106,8 @@ class EntityWorker(Worker):
         async with asyncio.timeout(seconds(timeout)):
             await self._calls.holdings.tidy()
             while not await self._calls.scheduler.is_idle():
-                self._calls.scheduler.look_everywhere()
-                await asyncio.sleep(limits.LOOK_PAUSE_S)
+                self._calls.scheduler.rescan()
+                await asyncio.sleep(limits.POLL_PAUSE_S)
 
     async def _run_until_signal(self) -> None:
         # The process is ours. Calls that wait for a commit outlive young collections of the usual
@@ -131,7 +133,7 @@ class EntityWorker(Worker):
     async def _tidy(self) -> None:
         while True:
             await asyncio.sleep(limits.TIDY_EVERY_S)
-            self._calls.scheduler.look_everywhere()
+            self._calls.scheduler.rescan()
             await self._calls.holdings.tidy()
 
     async def _take(self, partition: int, epoch: int, lineage: Lineage) -> None:

@@ -1,0 +1,59 @@
+"""Ensures that all workers of a cluster use the same database.
+
+Otherwise an entity would restart from its defaults after a move. The first worker that takes a
+partition records its database's id in the cluster's key-value store.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from parti._client import Client
+from parti._errors import PartiError, Reason
+from parti.entities._runtime.common import Common
+
+KEY: Final = "parti/entities/database"
+
+
+class DatabaseCheck:
+    """Compares this worker's database with the one that the cluster has recorded."""
+
+    def __init__(
+        self, common: Common, address: Callable[[], str], cluster_id: Callable[[], str]
+    ) -> None:
+        self.unconfirmed = False  # at the last check, the cluster did not name this database
+        self._common = common
+        self._address = address
+        self._cluster_id = cluster_id
+
+    async def conflict(self, *, record: bool) -> str:
+        """Return why this database must not be used, or "" if it may be.
+
+        With `record`, a cluster that has no record yet gets this database's id.
+        """
+        identify = getattr(self._common.store, "identity", None)
+        if identify is None:  # an application's own store need not have one
+            return ""
+        own = await identify(self._cluster_id())
+        async with Client(self._address()) as client:
+            if record:
+                await self._record(client, own)
+            entry = await client.kv.get(KEY)
+        self.unconfirmed = entry is None or entry.value != own.encode()
+        if entry is None or not self.unconfirmed:
+            return ""
+        return (
+            f"this worker's database has the id {own}, but the cluster's entities are in database "
+            f"{entry.value.decode(errors='replace')}: give all workers the same store. To abandon "
+            f"that database, stop its workers and run: parti kv delete {KEY}"
+        )
+
+    async def _record(self, client: Client, own: str) -> None:
+        try:
+            await client.kv.cas(KEY, own, expect=0)
+        except PartiError as error:
+            if error.reason is not Reason.STORE_FULL:
+                raise
+            # Entities do not otherwise depend on space in the key-value store.
+            self._common.warn("identity", f"cannot record the database's id in {KEY}: {error}")
