@@ -141,7 +141,12 @@ class Client:
         return cast("E", Proxy(self.send, kind, key, call_id, timeout))
 
     def lock(
-        self, name: bytes | str, *, value: bytes | str = b"", ttl: float | timedelta | None = None
+        self,
+        name: bytes | str,
+        *,
+        value: bytes | str = b"",
+        ttl: float | timedelta | None = None,
+        cancel_on_loss: bool = False,
     ) -> Lock:
         """Make a named lock of the whole cluster: `async with client.lock("reports") as lock`.
 
@@ -149,14 +154,20 @@ class Client:
             name: what is locked.
             value: what others see of the holder.
             ttl: seconds until the lock of a holder that fell silent is free (default 10).
+            cancel_on_loss: when the lock is lost, cancel the block and raise `LockLost`.
         """
-        return Lock(self.kv, name, value=value, ttl=ttl)
+        return Lock(self.kv, name, value=value, ttl=ttl, cancel_on_loss=cancel_on_loss)
 
     def elect(
-        self, name: bytes | str, value: bytes | str = b"", *, ttl: float | timedelta | None = None
+        self,
+        name: bytes | str,
+        value: bytes | str = b"",
+        *,
+        ttl: float | timedelta | None = None,
+        cancel_on_loss: bool = False,
     ) -> Election:
         """Stand for an election: `async with client.elect("main", "pod-1") as leading`."""
-        return Election(self.kv, name, value=value, ttl=ttl)
+        return Election(self.kv, name, value=value, ttl=ttl, cancel_on_loss=cancel_on_loss)
 
     async def send(
         self,

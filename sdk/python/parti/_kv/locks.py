@@ -9,6 +9,7 @@ whatever is protected can refuse a former one.
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 from collections.abc import AsyncGenerator
 from datetime import timedelta
@@ -27,6 +28,8 @@ from parti._kv.sessions import Session, open_session
 from parti._kv.values import LockState, lock_state
 from parti._transport import calls as transport
 from parti_proto import kv_pb2
+
+logger = logging.getLogger("parti.kv")
 
 _ACQUIRE = int(kv_pb2.KV_OP_ACQUIRE)
 _IF_FREE = 0
@@ -54,6 +57,7 @@ class Lock:
         *,
         value: bytes | str = b"",
         ttl: float | timedelta | None = None,
+        cancel_on_loss: bool = False,
     ) -> None:
         self._kv = kv
         self._key = checked_key(name)
@@ -68,6 +72,9 @@ class Lock:
         self._taking: asyncio.Task[bool] | None = None  # until `acquire` has its outcome
         self._token = 0
         self.lost = asyncio.Event()
+        self._cancel_on_loss = bool(cancel_on_loss)
+        self._block: asyncio.Timeout | None = None  # cancels the task inside `async with`
+        self._loss_reported = False
 
     async def __aenter__(self) -> Self:
         """Wait until the lock is held.
@@ -77,6 +84,8 @@ class Lock:
         """
         if not await self.acquire():
             raise LockLost(self.name)
+        if self._cancel_on_loss:
+            self._block = await asyncio.timeout(None).__aenter__()
         return self
 
     async def __aexit__(
@@ -85,7 +94,19 @@ class Lock:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        await self.release()
+        """Release the lock. With `cancel_on_loss`, raise `LockLost` if it was lost in the block."""
+        block, self._block = self._block, None
+        self._report_if_lost()
+        must_raise = block is not None and self._loss_reported and error is None
+        try:
+            if block is not None:
+                await block.__aexit__(kind, error, trace)
+        except TimeoutError:  # the block ended with the cancellation that the loss caused
+            must_raise = True
+        finally:
+            await self.release()
+        if must_raise:
+            raise LockLost(self.name) from None
 
     @property
     def held(self) -> bool:
@@ -123,6 +144,7 @@ class Lock:
         if self._taking is not None or self._session is not None:
             raise RuntimeError(f"the lock {self.name!r} is taken already, or waited for")
         self.lost = asyncio.Event()
+        self._loss_reported = False
         taking = self._taking = asyncio.ensure_future(self._take(wait=wait))
         held = False
         try:
@@ -138,6 +160,7 @@ class Lock:
 
     async def release(self) -> None:
         """Give the lock back, or the place in its queue; once it is lost there is nothing to do."""
+        self._report_if_lost()
         taking, self._taking = self._taking, None
         session, self._session = self._session, None
         writes, self._writes = self._writes, None
@@ -151,10 +174,32 @@ class Lock:
         if taking is not None:
             await asyncio.wait({taking})
 
+    def _report_if_lost(self) -> None:
+        """Check the session's deadline, which passes unnoticed while the event loop is blocked."""
+        if not self.held:
+            self._report_loss()
+
+    def _report_loss(self) -> None:
+        """Log the loss of an acquired lock once, set `lost`, and cancel the block if requested."""
+        if not self._token or self._taking is not None or self._loss_reported:
+            return
+        self._loss_reported = True
+        self.lost.set()
+        logger.warning(
+            "the lock %r (token %d) was lost while held: its session was not renewed within the "
+            "TTL of %g s, so another holder may be running",
+            self.name,
+            self._token,
+            self._ttl_ms / 1000,
+        )
+        if self._block is not None:
+            self._block.reschedule(0)
+
     async def _take(self, *, wait: bool) -> bool:
         kv, timeout_s = self._kv, math.inf if wait else TIMEOUT_S
         session = await open_session(kv.channel, self._ttl_ms, timeout_s, self.lost)
         self._session = session
+        session.on_expiry = self._report_loss
         link = kv.open_link()
         writes = self._writes = Writes()
         writes.session = session.id

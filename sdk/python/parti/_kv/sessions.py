@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+from collections.abc import Callable
 from typing import Any
 
 import grpc
@@ -32,6 +33,7 @@ class Session:
         self.id = session
         self.ttl_ms = ttl_ms
         self.lost = lost
+        self.on_expiry: Callable[[], None] = lambda: None  # called just before `lost` is set
         self.until_ms = sent_ms + _counted_ms(ttl_ms)
         self._channel = channel
         self._stopping = False
@@ -66,6 +68,7 @@ class Session:
     async def _run(self) -> None:
         try:
             await self._keep()
+            self.on_expiry()
         finally:
             if not self._stopping:
                 self.lost.set()

@@ -1,0 +1,76 @@
+"""A lock that is lost while held is logged, and can cancel its block."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+import parti
+from parti._kv import sessions
+
+
+@pytest.fixture
+async def client(sidecar):
+    async with parti.Client(sidecar.address) as opened:
+        yield opened
+
+
+def losses(caplog) -> int:
+    return sum("'report'" in text and "lost" in text for text in caplog.messages)
+
+
+def pass_the_ttl_unnoticed(monkeypatch) -> None:
+    """Advance the sessions' clock without running the loop, as a blocking call does."""
+    now_ms = sessions.boottime_ms
+    monkeypatch.setattr(sessions, "boottime_ms", lambda: now_ms() + 3_600_000)
+
+
+async def test_a_lost_lock_is_logged_once_and_its_block_continues(sidecar, client, caplog) -> None:
+    async with client.lock("report", ttl=2) as lock:
+        sidecar.store.expire_sessions()
+        await asyncio.wait_for(lock.lost.wait(), 10)
+        assert losses(caplog) == 1
+        await asyncio.sleep(0)
+    assert losses(caplog) == 1
+
+
+async def test_a_loss_during_a_blocking_call_is_logged_at_release(
+    client, caplog, monkeypatch
+) -> None:
+    lock = client.lock("report", ttl=60)
+    await lock.acquire()
+    pass_the_ttl_unnoticed(monkeypatch)
+    await lock.release()
+    assert losses(caplog) == 1
+    assert lock.lost.is_set()
+
+
+async def test_a_lock_that_was_held_throughout_is_not_logged(client, caplog) -> None:
+    async with client.lock("report", ttl=60, cancel_on_loss=True):
+        assert not await client.lock("report").acquire(wait=False)
+    assert not losses(caplog)
+
+
+@pytest.mark.parametrize("kind", ["lock", "elect"])
+async def test_cancel_on_loss_interrupts_the_block_with_lock_lost(sidecar, client, kind) -> None:
+    with pytest.raises(parti.LockLost, match="report"):  # noqa: PT012
+        async with getattr(client, kind)("report", ttl=2, cancel_on_loss=True):
+            sidecar.store.expire_sessions()
+            await asyncio.sleep(20)
+            pytest.fail("the block was not cancelled")
+    assert not asyncio.current_task().cancelling()
+
+
+async def test_cancel_on_loss_raises_after_a_block_that_never_awaited(client, monkeypatch) -> None:
+    with pytest.raises(parti.LockLost):
+        async with client.lock("report", ttl=60, cancel_on_loss=True):
+            pass_the_ttl_unnoticed(monkeypatch)
+
+
+async def test_cancel_on_loss_leaves_other_cancellations_alone(client) -> None:
+    with pytest.raises(TimeoutError):  # noqa: PT012
+        async with asyncio.timeout(None) as outer, client.lock("report", cancel_on_loss=True):
+            outer.reschedule(0)
+            await asyncio.sleep(20)
+    assert await client.lock("report").acquire(wait=False)
