@@ -235,20 +235,24 @@ class KvItem(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ..., created: _Optional[int] = ...) -> None: ...
 
 class KvWatchRequest(_message.Message):
-    __slots__ = ("prefix", "after")
+    __slots__ = ("prefix", "after", "history_id")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_ID_FIELD_NUMBER: _ClassVar[int]
     prefix: bytes
     after: int
-    def __init__(self, prefix: _Optional[bytes] = ..., after: _Optional[int] = ...) -> None: ...
+    history_id: str
+    def __init__(self, prefix: _Optional[bytes] = ..., after: _Optional[int] = ..., history_id: _Optional[str] = ...) -> None: ...
 
 class KvWatchReply(_message.Message):
-    __slots__ = ("changes", "reached")
+    __slots__ = ("changes", "reached", "history_id")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     REACHED_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_ID_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[KvChange]
     reached: int
-    def __init__(self, changes: _Optional[_Iterable[_Union[KvChange, _Mapping]]] = ..., reached: _Optional[int] = ...) -> None: ...
+    history_id: str
+    def __init__(self, changes: _Optional[_Iterable[_Union[KvChange, _Mapping]]] = ..., reached: _Optional[int] = ..., history_id: _Optional[str] = ...) -> None: ...
 
 class KvChange(_message.Message):
     __slots__ = ("key", "value", "revision", "deleted")

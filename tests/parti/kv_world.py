@@ -51,10 +51,10 @@ class Sidecar:
             self.driver, self.addresses, ApiSettings(), self.meter
         )
 
-    async def close(self) -> None:
+    async def close(self, grace_ms: int = 0) -> None:
         if self.servers is not None:
             servers, self.servers = self.servers, None
-            await servers.stop(grace_ms=0)
+            await servers.stop(grace_ms=grace_ms)
 
 
 @asynccontextmanager

@@ -46,17 +46,24 @@ WATCH_PROGRESS_S = 10.0  # so often a watcher hears how far it has come
 UNREAD_READS_BYTES_MAX = 8 << 20
 UNREAD_WATCHES_BYTES_MAX = 16 << 20
 
+_REWOUND = " (a new cluster or a forced quorum): read the range again, then watch from its revision"
+
 Context: TypeAlias = grpc.aio.ServicerContext
 
 
 class KvService:
     """See the module's docstring."""
 
-    def __init__(self, host: StoreHost, meter: RpcMeter) -> None:
+    def __init__(
+        self, host: StoreHost, meter: RpcMeter, history_id: Callable[[], str] = str
+    ) -> None:
+        """`history_id` returns a name that changes whenever the store's revisions may repeat."""
         self._host = host
+        self._history_id = history_id
         self._meter = meter
         self._calls = KvCalls(host)
-        self._watchers = 0
+        self._watchers: set[asyncio.Event] = set()
+        self._stopping = False
         self._reads = LargeReplies(UNREAD_READS_BYTES_MAX, "unread replies")
         self._watches = LargeReplies(UNREAD_WATCHES_BYTES_MAX, "unread replies of watches")
 
@@ -169,27 +176,53 @@ class KvService:
 
     async def watch(self, request: kv_pb2.KvWatchRequest, context: Context) -> None:
         """Send changes for as long as the watcher stays."""
-        if request.HasField("after"):
-            store, reached = self._calls.store(), Revision(request.after)
-        else:
-            store = await self._calls.read(TIMEOUT_MS)
-            reached = store.revision
+        store, reached = await self._watch_start(request)
         with self._watching(self._host.store_watchers.watch) as changed:
             now_s = asyncio.get_running_loop().time
-            await context.write(watch_reply((), reached))
-            told, told_at_s = reached, now_s()
+            await context.write(kv_pb2.KvWatchReply(reached=reached, history_id=self._history_id()))
+            reported, reported_at_s = reached, now_s()
             while True:
                 changed.clear()
                 before = reached
-                look = partial(_changes_after, store, before, request.prefix)
-                (changes, reached), share = await self._watches.when_it_fits(context, look)
-                if reached == before:
-                    reached = max(reached, store.revision)  # a lock has one and is no change
-                    await _within(changed.wait(), WATCH_PROGRESS_S)
-                if changes or (reached > told and now_s() - told_at_s >= WATCH_PROGRESS_S):
+                read = partial(_changes_after, store, before, request.prefix)
+                (changes, reached), share = await self._watches.when_it_fits(context, read)
+                caught_up = reached == before
+                if caught_up:  # a lock takes a revision without adding to the history
+                    reached = max(reached, store.revision)
+                progress_due = self._stopping or now_s() - reported_at_s >= WATCH_PROGRESS_S
+                if changes or (reached > reported and progress_due):
                     await self._watches.write(context, watch_reply(changes, reached), share)
-                    told, told_at_s = reached, now_s()
+                    reported, reported_at_s = reached, now_s()
                 del changes  # the history may drop them while this watch waits
+                if caught_up:
+                    await _within(changed.wait(), WATCH_PROGRESS_S)
+
+    def prepare_to_stop(self) -> None:
+        """Make every watch report its progress now, and after each further revision.
+
+        After a restart the history begins at the last snapshot. A watch of a quiet prefix that
+        resumed from its last periodic report could fail with COMPACTED although it missed nothing.
+        """
+        self._stopping = True
+        for changed in self._watchers:
+            changed.set()
+
+    async def _watch_start(self, request: kv_pb2.KvWatchRequest) -> tuple[KvStore, Revision]:
+        """Return the store and the revision to watch from. Raise if revisions have gone back."""
+        if not request.HasField("after"):
+            store = await self._calls.read(TIMEOUT_MS)
+            return store, store.revision
+        store = self._calls.store()
+        if request.history_id and request.history_id != self._history_id():
+            refuse(
+                Reason.COMPACTED, f"the store was replaced since revision {request.after}{_REWOUND}"
+            )
+        if request.after > store.revision:  # this member may only be lagging
+            store = await self._calls.read(TIMEOUT_MS)
+        if request.after > store.revision:
+            text = f"revision {request.after} is ahead of the store, which is at {store.revision}"
+            refuse(Reason.COMPACTED, text + _REWOUND)
+        return store, Revision(request.after)
 
     # --- locks -----------------------------------------------------------------------------------
 
@@ -202,7 +235,7 @@ class KvService:
         held = written.status is Status.OK
         if written.status is Status.WAITING:
             timeout_ms = _timeout_ms(context) or TIMEOUT_MS
-            if self._watchers < WATCHERS_MAX:  # or it waits in the queue, and may ask again
+            if len(self._watchers) < WATCHERS_MAX:  # or it waits in the queue, and may ask again
                 held = await _within(self._until_held(request.name, session), timeout_ms / 1000)
         return kv_pb2.KvLockReply(held=held, token=written.revision)
 
@@ -251,16 +284,16 @@ class KvService:
         self, watch: Callable[[Callable[[], None]], Callable[[], None]]
     ) -> Iterator[asyncio.Event]:
         """An event that is set by changes; the number of those who wait is bounded."""
-        if self._watchers >= WATCHERS_MAX:
+        if len(self._watchers) >= WATCHERS_MAX:
             text = f"{WATCHERS_MAX} watchers of the store, no more are taken"
             refuse(Reason.OVERLOADED, text)
         changed = asyncio.Event()
         stop = watch(changed.set)
-        self._watchers += 1
+        self._watchers.add(changed)
         try:
             yield changed
         finally:
-            self._watchers -= 1
+            self._watchers.remove(changed)
             stop()
 
 

@@ -96,6 +96,7 @@ class ApiServers:
         self._health: list[health.aio.HealthServicer] = []
         self._socket: UnixSocket | None = None
         self._router: RouterService | None = None
+        self._kv: KvService | None = None
         self._members: Members | None = None
         self._listeners: list[StreamListener] = []
         self._tls_listeners: TlsListeners | None = None
@@ -130,6 +131,8 @@ class ApiServers:
 
     async def stop(self, *, grace_ms: int) -> None:
         """Close the ports, end the streams after the grace, wait for the handlers."""
+        if self._kv is not None:
+            self._kv.prepare_to_stop()
         if self._tls_listeners is not None:
             await self._tls_listeners.close()
         if self._servers:
@@ -202,7 +205,9 @@ class ApiServers:
         worker = WorkerService(
             host, meter, settings.limits, refused_because=settings.workers_refused_because
         )
-        kv = KvService(host, meter)
+        kv = self._kv = KvService(
+            host, meter, lambda: f"{host.membership.cluster_id}/{host.membership.incarnation}"
+        )
         address = app_pb2.StreamAddressReply()
         router = self._router = RouterService(host, meter, sends, settings.limits, address)
         limits = settings.connections

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections.abc import AsyncGenerator, Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
@@ -37,11 +38,11 @@ from parti._kv.values import (
     Item,
     Page,
     TxnResult,
-    changes_of,
     item_of,
     txn_result,
 )
-from parti._runtime.loop import check_loop
+from parti._kv.watches import WatchStarts, follow
+from parti._runtime.loop import check_loop, running_loop
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar
 from parti_proto import kv_pb2
@@ -78,6 +79,7 @@ class Kv:
         self._old: list[Writes] = []  # of sessions that are over, with writes under way
         self._session: Session | None = None
         self._keeper: asyncio.Task[None] | None = None
+        self.watch_starts = WatchStarts()
 
     # --- reads -----------------------------------------------------------------------------------
 
@@ -93,6 +95,8 @@ class Kv:
             request = kv_pb2.KvGetRequest(key=checked_key(key), stale=True)
             reply = await self.call("Get", request, kv_pb2.KvGetReply, timeout)
             return Entry(reply.value, reply.revision, reply.created) if reply.found else None
+        if self.watch_starts.pending:
+            timeout = await self._after_watch_starts(timeout)
         link = self._link or self.open_link()
         link.check_open(link.pending.reads)
         deadline = link.loop.time() + seconds(timeout)
@@ -119,6 +123,8 @@ class Kv:
             keys_only=bool(keys_only),
             stale=bool(stale),
         )
+        if self.watch_starts.pending and not stale:
+            timeout = await self._after_watch_starts(timeout)
         reply = await self.call("Range", request, kv_pb2.KvRangeReply, timeout)
         return Page(tuple(map(item_of, reply.items)), reply.more, reply.store_revision)
 
@@ -142,32 +148,41 @@ class Kv:
                 return
             after = page.items[-1].key
 
-    async def watch(
+    def watch(
         self, prefix: bytes | str = b"", *, after: int | None = None
     ) -> AsyncGenerator[Change, None]:
-        """Yield every change below a prefix after a revision (default: from now on), in order.
+        """Yield every change under a prefix after a revision, in order.
 
-        Goes on where it was after a lost connection. Raises `PartiError` with reason COMPACTED if
-        changes in between are not kept any more: read the range, then watch from its revision.
+        Without `after` the watch starts now, not at its first iteration: before any later write
+        or linearizable read of this client. It resumes after a lost connection.
+
+        Raises:
+            PartiError: with reason COMPACTED if changes were discarded or revisions have gone
+                back. Read the range, then watch from its revision.
         """
         after = revision_or_none(after, "revision to watch from")
-        backoff = transport.Backoff()
+        request = kv_pb2.KvWatchRequest(prefix=_cut(prefix, "prefix"), after=after)
+        start = None
+        if after is None and not self._closed and running_loop() is self._sidecar.loop:
+            start = self.watch_starts.begin(self._current_revision())
+        return follow(lambda: self.channel, request, start)
+
+    async def _after_watch_starts(self, timeout: float | timedelta) -> float:  # noqa: ASYNC109
+        """Wait until earlier watches have started; return the remaining timeout."""
+        check_loop(self._sidecar.loop)
+        return await self.watch_starts.wait(seconds(timeout))
+
+    async def _current_revision(self) -> int:
+        """Return the store's revision from a linearizable read, retrying like the watch itself."""
+        request = kv_pb2.KvGetRequest(key=b"\0")  # any key will do
         while True:
-            request = kv_pb2.KvWatchRequest(prefix=_cut(prefix, "prefix"), after=after)
-            call = transport.Watch(self.channel, "KV/Watch", request, kv_pb2.KvWatchReply)
             try:
-                while (reply := await call.read()) is not grpc.aio.EOF:
-                    backoff.reset()
-                    for change in changes_of(reply):
-                        yield change
-                    after = reply.reached
-            except grpc.aio.AioRpcError as error:
-                failure = transport.error_from_status(error)
-                if transport.lasting(failure):
-                    raise failure from None
-            finally:
-                call.cancel()
-            await asyncio.sleep(backoff.next_s())
+                reply = await self.call("Get", request, kv_pb2.KvGetReply, math.inf)
+            except NotExecuted as error:
+                if error.reason is not Reason.DEADLINE_EXCEEDED:  # the sidecar's own deadline
+                    raise
+            else:
+                return int(reply.store_revision)
 
     # --- writes ----------------------------------------------------------------------------------
 
@@ -231,6 +246,8 @@ class Kv:
     async def _write(
         self, op: int, key: bytes, value: bytes, expect: int, timeout_s: float | timedelta
     ) -> Answer:
+        if self.watch_starts.pending:
+            timeout_s = await self._after_watch_starts(timeout_s)
         link = self._link or self.open_link()
         writes = self._writes
         future = link.offer(writes, op, key, value, expect, seconds(timeout_s))
@@ -284,6 +301,7 @@ class Kv:
         session, self._session = self._session, None
         link, self._link = self._link, None
         async with contextlib.AsyncExitStack() as closing:  # all of it, also if it is cancelled
+            closing.push_async_callback(self.watch_starts.close)
             if session is not None:
                 closing.push_async_callback(session.close)
             if link is not None:

@@ -6,7 +6,7 @@ Safe to use from several threads. See `Kv`, `Lock` and `Election` for the meanin
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterator, Sequence
 from datetime import timedelta
 from types import TracebackType
 from typing import Self
@@ -25,6 +25,7 @@ from parti._kv.values import (
     Page,
     TxnResult,
 )
+from parti._limits import WAIT_MS_MAX
 from parti._sync.loop_thread import LoopThread
 
 
@@ -75,7 +76,14 @@ class SyncKv:
 
         Waits for the next change as long as it takes; closing the client ends that.
         """
-        return self._loop.iterate(self._kv.watch(prefix, after=after))
+
+        async def start() -> AsyncGenerator[Change, None]:
+            changes = self._kv.watch(prefix, after=after)
+            if after is None:
+                await self._kv.watch_starts.wait(WAIT_MS_MAX / 1000)
+            return changes
+
+        return self._loop.iterate(self._loop.call(start()))
 
     def put(
         self, key: bytes | str, value: bytes | str, *, timeout: float | timedelta = TIMEOUT_S

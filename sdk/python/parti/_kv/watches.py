@@ -1,0 +1,86 @@
+"""Watches of the store: the revision at which each starts, and the loop that resumes it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Coroutine
+from typing import Any
+
+import grpc.aio
+
+from parti._errors import NotExecuted, Reason
+from parti._kv.values import Change, changes_of
+from parti._transport import calls as transport
+from parti_proto import kv_pb2
+
+
+class WatchStarts:
+    """The tasks that read the start revisions of new watches.
+
+    `Kv.watch` is not awaited, so it cannot read the revision itself. The client's later reads and
+    writes wait for these tasks instead, which puts them after the start of the watch.
+    """
+
+    def __init__(self) -> None:
+        self.pending: set[asyncio.Task[int]] = set()
+
+    def begin(self, read_revision: Coroutine[Any, Any, int]) -> asyncio.Task[int]:
+        """Read a start revision in the background."""
+        task = asyncio.create_task(read_revision, name="parti-kv-watch-start")
+        self.pending.add(task)
+        task.add_done_callback(self._finished)
+        return task
+
+    async def wait(self, timeout_s: float) -> float:
+        """Wait for the watches created so far; return what is left of the timeout."""
+        if not self.pending:
+            return timeout_s
+        now_s = asyncio.get_running_loop().time
+        deadline = now_s() + timeout_s
+        _, late = await asyncio.wait(set(self.pending), timeout=timeout_s)
+        if late:
+            text = f"the store did not answer an earlier watch within {timeout_s:g} s"
+            raise NotExecuted(text, Reason.DEADLINE_EXCEEDED)
+        return deadline - now_s()
+
+    async def close(self) -> None:
+        """Cancel the pending reads and wait for them to finish."""
+        for task in self.pending:
+            task.cancel()
+        await asyncio.gather(*self.pending, return_exceptions=True)
+
+    def _finished(self, task: asyncio.Task[int]) -> None:
+        self.pending.discard(task)
+        if not task.cancelled():
+            task.exception()  # mark it as retrieved: the watch may never be iterated
+
+
+async def follow(
+    channel: Callable[[], Any], request: kv_pb2.KvWatchRequest, start: asyncio.Task[int] | None
+) -> AsyncGenerator[Change, None]:
+    """Yield the changes that `request` selects, resuming after each lost connection.
+
+    If `start` is given, its result is the revision to watch from.
+    """
+    if start is not None:
+        await asyncio.wait({start})
+        if start.cancelled():
+            raise NotExecuted("the client is closed", Reason.DRAINING)
+        request.after = start.result()
+    backoff = transport.Backoff()
+    while True:
+        call = transport.Watch(channel(), "KV/Watch", request, kv_pb2.KvWatchReply)
+        try:
+            while (reply := await call.read()) is not grpc.aio.EOF:
+                backoff.reset()
+                for change in changes_of(reply):
+                    yield change
+                request.after = reply.reached
+                request.history_id = reply.history_id or request.history_id
+        except grpc.aio.AioRpcError as error:
+            failure = transport.error_from_status(error)
+            if transport.lasting(failure):
+                raise failure from None
+        finally:
+            call.cancel()
+        await asyncio.sleep(backoff.next_s())
