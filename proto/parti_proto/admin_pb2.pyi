@@ -48,7 +48,7 @@ class GetStatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class Status(_message.Message):
-    __slots__ = ("cluster_id", "member_id", "name", "version", "state", "raft_role", "term", "leader", "commit_index", "applied_index", "session", "lease_remaining_ms", "worker_attached", "partitions", "partitions_owned", "partitions_free", "partitions_revoking", "parked_messages", "in_flight_messages", "policy", "mode", "lease_ttl_ms", "drained", "apply_lag", "protocol_version", "config_index", "incarnation", "tls", "level", "newest_level", "partitions_unsplit", "former_partitions", "worker_ignores_splits", "troubles")
+    __slots__ = ("cluster_id", "member_id", "name", "version", "state", "raft_role", "term", "leader", "commit_index", "applied_index", "session", "lease_remaining_ms", "worker_attached", "partitions", "partitions_owned", "partitions_free", "partitions_revoking", "parked_messages", "in_flight_messages", "policy", "mode", "lease_ttl_ms", "drained", "apply_lag", "protocol_version", "config_index", "incarnation", "tls", "level", "newest_level", "partitions_unsplit", "former_partitions", "worker_ignores_splits", "worker_item_sets", "troubles")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -82,6 +82,7 @@ class Status(_message.Message):
     PARTITIONS_UNSPLIT_FIELD_NUMBER: _ClassVar[int]
     FORMER_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     WORKER_IGNORES_SPLITS_FIELD_NUMBER: _ClassVar[int]
+    WORKER_ITEM_SETS_FIELD_NUMBER: _ClassVar[int]
     TROUBLES_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     member_id: int
@@ -116,8 +117,9 @@ class Status(_message.Message):
     partitions_unsplit: int
     former_partitions: _containers.RepeatedScalarFieldContainer[int]
     worker_ignores_splits: bool
+    worker_item_sets: _app_pb2.ItemSets
     troubles: _containers.RepeatedCompositeFieldContainer[Trouble]
-    def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., worker_item_sets: _Optional[_Union[_app_pb2.ItemSets, _Mapping]] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ...) -> None: ...
 
 class TlsState(_message.Message):
     __slots__ = ("mode", "certificate_sha256", "trusted_sha256", "expires_unix_ms", "plain_connections", "complaint", "outdated_streams")

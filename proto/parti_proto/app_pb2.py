@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from parti_proto import errors_pb2 as parti_dot_v1_dot_errors__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x12parti/v1/app.proto\x12\x08parti.v1\x1a\x15parti/v1/errors.proto\"g\n\x07Headers\x12-\n\x06values\x18\x01 \x03(\x0b\x32\x1d.parti.v1.Headers.ValuesEntry\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x96\x01\n\x0bSendRequest\x12\x16\n\tpartition\x18\x01 \x01(\rH\x00\x88\x01\x01\x12\x10\n\x03key\x18\x02 \x01(\x0cH\x01\x88\x01\x01\x12\x0f\n\x07payload\x18\x03 \x01(\x0c\x12\"\n\x07headers\x18\x04 \x01(\x0b\x32\x11.parti.v1.Headers\x12\x12\n\nidempotent\x18\x05 \x01(\x08\x42\x0c\n\n_partitionB\x06\n\x04_key\">\n\tSendReply\x12\x0f\n\x07payload\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\"\x98\x01\n\tSendFrame\x12\n\n\x02id\x18\x01 \x03(\x04\x12\x11\n\tpartition\x18\x02 \x03(\r\x12\x0b\n\x03key\x18\x03 \x03(\x0c\x12\x0f\n\x07payload\x18\x04 \x03(\x0c\x12\x12\n\ntimeout_ms\x18\x05 \x03(\r\x12\x15\n\ridempotent_at\x18\x06 \x03(\r\x12\x12\n\nheaders_at\x18\x07 \x03(\r\x12\x0f\n\x07headers\x18\x08 \x03(\x0c\"\x94\x01\n\x0bResultFrame\x12\n\n\x02id\x18\x01 \x03(\x04\x12\r\n\x05\x65poch\x18\x02 \x03(\x04\x12\x0f\n\x07payload\x18\x03 \x03(\x0c\x12#\n\x06\x65rrors\x18\x04 \x03(\x0b\x32\x13.parti.v1.ItemError\x12\"\n\x07welcome\x18\x05 \x01(\x0b\x32\x11.parti.v1.Welcome\x12\x10\n\x08\x64raining\x18\x06 \x01(\x08\"O\n\rLocateRequest\x12\x16\n\tpartition\x18\x01 \x01(\rH\x00\x88\x01\x01\x12\x10\n\x03key\x18\x02 \x01(\x0cH\x01\x88\x01\x01\x42\x0c\n\n_partitionB\x06\n\x04_key\"c\n\x0bLocateReply\x12+\n\tpartition\x18\x01 \x01(\x0b\x32\x18.parti.v1.PartitionState\x12\x12\n\nowner_name\x18\x02 \x01(\t\x12\x13\n\x0btable_index\x18\x03 \x01(\x04\"\x81\x01\n\x0ePartitionState\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05owner\x18\x02 \x01(\x04\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x1e\n\x05phase\x18\x04 \x01(\x0e\x32\x0f.parti.v1.Phase\x12\x0e\n\x06target\x18\x05 \x01(\x04\x12\x0e\n\x06unborn\x18\x06 \x01(\x08\"\x13\n\x11WatchTableRequest\"\xfb\x01\n\nTableEvent\x12\x13\n\x0btable_index\x18\x01 \x01(\x04\x12\x12\n\npartitions\x18\x02 \x01(\r\x12\r\n\x05whole\x18\x03 \x01(\x08\x12)\n\x07\x63hanged\x18\x04 \x03(\x0b\x32\x18.parti.v1.PartitionState\x12;\n\x0cmember_names\x18\x05 \x03(\x0b\x32%.parti.v1.TableEvent.MemberNamesEntry\x12\x19\n\x11\x66ormer_partitions\x18\x06 \x03(\r\x1a\x32\n\x10MemberNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\x04\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x16\n\x14StreamAddressRequest\"7\n\x12StreamAddressReply\x12\x0c\n\x04port\x18\x01 \x01(\r\x12\x13\n\x0bsocket_name\x18\x02 \x01(\t\"\xec\x01\n\x07Welcome\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x11\n\tmember_id\x18\x03 \x01(\x04\x12\x13\n\x0bmember_name\x18\x04 \x01(\t\x12\x12\n\npartitions\x18\x05 \x01(\r\x12\x19\n\x11payload_bytes_max\x18\x06 \x01(\r\x12\x15\n\rin_flight_max\x18\x07 \x01(\r\x12\x15\n\rkey_bytes_max\x18\x08 \x01(\r\x12\x19\n\x11headers_bytes_max\x18\t \x01(\r\x12\x13\n\x0b\x62oottime_ms\x18\x14 \x01(\x04\"\xac\x01\n\x0bWorkerFrame\x12\x1e\n\x05hello\x18\x01 \x01(\x0b\x32\x0f.parti.v1.Hello\x12\"\n\x07started\x18\x02 \x03(\x0b\x32\x11.parti.v1.Started\x12\"\n\x07results\x18\x03 \x01(\x0b\x32\x11.parti.v1.Results\x12$\n\x08released\x18\x04 \x03(\x0b\x32\x12.parti.v1.Released\x12\x0f\n\x07\x63losing\x18\x05 \x01(\x08\"s\n\x05Hello\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07\x63redits\x18\x03 \x01(\r\x12\x19\n\x11partition_credits\x18\x04 \x01(\r\x12\x16\n\x0e\x66ollows_splits\x18\n \x01(\x08\"+\n\x07Started\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\";\n\x08Released\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\r\n\x05\x65rror\x18\x03 \x01(\t\"K\n\x07Results\x12\n\n\x02id\x18\x01 \x03(\x04\x12\x0f\n\x07payload\x18\x02 \x03(\x0c\x12#\n\x06\x65rrors\x18\x03 \x03(\x0b\x32\x13.parti.v1.ItemError\"\x95\x02\n\x0cSidecarFrame\x12\"\n\x07welcome\x18\x01 \x01(\x0b\x32\x11.parti.v1.Welcome\x12\x1e\n\x05lease\x18\x02 \x01(\x0b\x32\x0f.parti.v1.Lease\x12 \n\x06\x61ssign\x18\x03 \x03(\x0b\x32\x10.parti.v1.Assign\x12\"\n\x07\x64\x65liver\x18\x04 \x01(\x0b\x32\x11.parti.v1.Deliver\x12 \n\x06\x63\x61ncel\x18\x05 \x03(\x0b\x32\x10.parti.v1.Cancel\x12 \n\x06revoke\x18\x06 \x03(\x0b\x32\x10.parti.v1.Revoke\x12\x0e\n\x06\x63losed\x18\x07 \x01(\t\x12\'\n\rclosed_reason\x18\x08 \x01(\x0e\x32\x10.parti.v1.Reason\"?\n\x05Lease\x12\x19\n\x11until_boottime_ms\x18\x01 \x01(\x04\x12\x1b\n\x13written_boottime_ms\x18\x14 \x01(\x04\"\x80\x01\n\x06\x41ssign\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x12\n\npartitions\x18\x03 \x01(\r\x12\x19\n\x11\x66ormer_partitions\x18\x04 \x03(\r\x12%\n\tancestors\x18\x05 \x03(\x0b\x32\x12.parti.v1.Ancestor\"@\n\x08\x41ncestor\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x12\n\npartitions\x18\x03 \x01(\r\"=\n\x06Revoke\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x11\n\twithin_ms\x18\x03 \x01(\r\"*\n\x06\x43\x61ncel\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\"\x8e\x01\n\x07\x44\x65liver\x12\n\n\x02id\x18\x01 \x03(\x04\x12\x11\n\tpartition\x18\x02 \x03(\r\x12\r\n\x05\x65poch\x18\x03 \x03(\x04\x12\x0b\n\x03key\x18\x04 \x03(\x0c\x12\x0f\n\x07payload\x18\x05 \x03(\x0c\x12\x12\n\ntimeout_ms\x18\x06 \x03(\r\x12\x12\n\nheaders_at\x18\x07 \x03(\r\x12\x0f\n\x07headers\x18\x08 \x03(\x0c*<\n\x05Phase\x12\x0e\n\nPHASE_FREE\x10\x00\x12\x0f\n\x0bPHASE_OWNED\x10\x01\x12\x12\n\x0ePHASE_REVOKING\x10\x02\x32\xc6\x02\n\x06Router\x12\x32\n\x04Send\x12\x15.parti.v1.SendRequest\x1a\x13.parti.v1.SendReply\x12<\n\nSendStream\x12\x13.parti.v1.SendFrame\x1a\x15.parti.v1.ResultFrame(\x01\x30\x01\x12\x38\n\x06Locate\x12\x17.parti.v1.LocateRequest\x1a\x15.parti.v1.LocateReply\x12\x41\n\nWatchTable\x12\x1b.parti.v1.WatchTableRequest\x1a\x14.parti.v1.TableEvent0\x01\x12M\n\rStreamAddress\x12\x1e.parti.v1.StreamAddressRequest\x1a\x1c.parti.v1.StreamAddressReply2E\n\x06Worker\x12;\n\x06\x41ttach\x12\x15.parti.v1.WorkerFrame\x1a\x16.parti.v1.SidecarFrame(\x01\x30\x01\x42\x33Z1github.com/parti-dev/parti/proto/parti/v1;partiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x12parti/v1/app.proto\x12\x08parti.v1\x1a\x15parti/v1/errors.proto\"g\n\x07Headers\x12-\n\x06values\x18\x01 \x03(\x0b\x32\x1d.parti.v1.Headers.ValuesEntry\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x96\x01\n\x0bSendRequest\x12\x16\n\tpartition\x18\x01 \x01(\rH\x00\x88\x01\x01\x12\x10\n\x03key\x18\x02 \x01(\x0cH\x01\x88\x01\x01\x12\x0f\n\x07payload\x18\x03 \x01(\x0c\x12\"\n\x07headers\x18\x04 \x01(\x0b\x32\x11.parti.v1.Headers\x12\x12\n\nidempotent\x18\x05 \x01(\x08\x42\x0c\n\n_partitionB\x06\n\x04_key\">\n\tSendReply\x12\x0f\n\x07payload\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\"\x98\x01\n\tSendFrame\x12\n\n\x02id\x18\x01 \x03(\x04\x12\x11\n\tpartition\x18\x02 \x03(\r\x12\x0b\n\x03key\x18\x03 \x03(\x0c\x12\x0f\n\x07payload\x18\x04 \x03(\x0c\x12\x12\n\ntimeout_ms\x18\x05 \x03(\r\x12\x15\n\ridempotent_at\x18\x06 \x03(\r\x12\x12\n\nheaders_at\x18\x07 \x03(\r\x12\x0f\n\x07headers\x18\x08 \x03(\x0c\"\x94\x01\n\x0bResultFrame\x12\n\n\x02id\x18\x01 \x03(\x04\x12\r\n\x05\x65poch\x18\x02 \x03(\x04\x12\x0f\n\x07payload\x18\x03 \x03(\x0c\x12#\n\x06\x65rrors\x18\x04 \x03(\x0b\x32\x13.parti.v1.ItemError\x12\"\n\x07welcome\x18\x05 \x01(\x0b\x32\x11.parti.v1.Welcome\x12\x10\n\x08\x64raining\x18\x06 \x01(\x08\"O\n\rLocateRequest\x12\x16\n\tpartition\x18\x01 \x01(\rH\x00\x88\x01\x01\x12\x10\n\x03key\x18\x02 \x01(\x0cH\x01\x88\x01\x01\x42\x0c\n\n_partitionB\x06\n\x04_key\"c\n\x0bLocateReply\x12+\n\tpartition\x18\x01 \x01(\x0b\x32\x18.parti.v1.PartitionState\x12\x12\n\nowner_name\x18\x02 \x01(\t\x12\x13\n\x0btable_index\x18\x03 \x01(\x04\"\x81\x01\n\x0ePartitionState\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05owner\x18\x02 \x01(\x04\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x1e\n\x05phase\x18\x04 \x01(\x0e\x32\x0f.parti.v1.Phase\x12\x0e\n\x06target\x18\x05 \x01(\x04\x12\x0e\n\x06unborn\x18\x06 \x01(\x08\"\x13\n\x11WatchTableRequest\"\xfb\x01\n\nTableEvent\x12\x13\n\x0btable_index\x18\x01 \x01(\x04\x12\x12\n\npartitions\x18\x02 \x01(\r\x12\r\n\x05whole\x18\x03 \x01(\x08\x12)\n\x07\x63hanged\x18\x04 \x03(\x0b\x32\x18.parti.v1.PartitionState\x12;\n\x0cmember_names\x18\x05 \x03(\x0b\x32%.parti.v1.TableEvent.MemberNamesEntry\x12\x19\n\x11\x66ormer_partitions\x18\x06 \x03(\r\x1a\x32\n\x10MemberNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\x04\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x14\n\x12ListWorkersRequest\"\x92\x01\n\x10ListWorkersReply\x12\x38\n\x07workers\x18\x01 \x03(\x0b\x32\'.parti.v1.ListWorkersReply.WorkersEntry\x1a\x44\n\x0cWorkersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12#\n\x05value\x18\x02 \x01(\x0b\x32\x14.parti.v1.WorkerInfo:\x02\x38\x01\"E\n\nWorkerInfo\x12\x10\n\x08\x61ttached\x18\x01 \x01(\x08\x12%\n\titem_sets\x18\x02 \x01(\x0b\x32\x12.parti.v1.ItemSets\"\x19\n\x08ItemSets\x12\r\n\x05names\x18\x01 \x03(\t\"\x16\n\x14StreamAddressRequest\"7\n\x12StreamAddressReply\x12\x0c\n\x04port\x18\x01 \x01(\r\x12\x13\n\x0bsocket_name\x18\x02 \x01(\t\"\xec\x01\n\x07Welcome\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x11\n\tmember_id\x18\x03 \x01(\x04\x12\x13\n\x0bmember_name\x18\x04 \x01(\t\x12\x12\n\npartitions\x18\x05 \x01(\r\x12\x19\n\x11payload_bytes_max\x18\x06 \x01(\r\x12\x15\n\rin_flight_max\x18\x07 \x01(\r\x12\x15\n\rkey_bytes_max\x18\x08 \x01(\r\x12\x19\n\x11headers_bytes_max\x18\t \x01(\r\x12\x13\n\x0b\x62oottime_ms\x18\x14 \x01(\x04\"\xac\x01\n\x0bWorkerFrame\x12\x1e\n\x05hello\x18\x01 \x01(\x0b\x32\x0f.parti.v1.Hello\x12\"\n\x07started\x18\x02 \x03(\x0b\x32\x11.parti.v1.Started\x12\"\n\x07results\x18\x03 \x01(\x0b\x32\x11.parti.v1.Results\x12$\n\x08released\x18\x04 \x03(\x0b\x32\x12.parti.v1.Released\x12\x0f\n\x07\x63losing\x18\x05 \x01(\x08\"\x9a\x01\n\x05Hello\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07\x63redits\x18\x03 \x01(\r\x12\x19\n\x11partition_credits\x18\x04 \x01(\r\x12\x16\n\x0e\x66ollows_splits\x18\n \x01(\x08\x12%\n\titem_sets\x18\x0b \x01(\x0b\x32\x12.parti.v1.ItemSets\"+\n\x07Started\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\";\n\x08Released\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\r\n\x05\x65rror\x18\x03 \x01(\t\"K\n\x07Results\x12\n\n\x02id\x18\x01 \x03(\x04\x12\x0f\n\x07payload\x18\x02 \x03(\x0c\x12#\n\x06\x65rrors\x18\x03 \x03(\x0b\x32\x13.parti.v1.ItemError\"\x95\x02\n\x0cSidecarFrame\x12\"\n\x07welcome\x18\x01 \x01(\x0b\x32\x11.parti.v1.Welcome\x12\x1e\n\x05lease\x18\x02 \x01(\x0b\x32\x0f.parti.v1.Lease\x12 \n\x06\x61ssign\x18\x03 \x03(\x0b\x32\x10.parti.v1.Assign\x12\"\n\x07\x64\x65liver\x18\x04 \x01(\x0b\x32\x11.parti.v1.Deliver\x12 \n\x06\x63\x61ncel\x18\x05 \x03(\x0b\x32\x10.parti.v1.Cancel\x12 \n\x06revoke\x18\x06 \x03(\x0b\x32\x10.parti.v1.Revoke\x12\x0e\n\x06\x63losed\x18\x07 \x01(\t\x12\'\n\rclosed_reason\x18\x08 \x01(\x0e\x32\x10.parti.v1.Reason\"?\n\x05Lease\x12\x19\n\x11until_boottime_ms\x18\x01 \x01(\x04\x12\x1b\n\x13written_boottime_ms\x18\x14 \x01(\x04\"\x80\x01\n\x06\x41ssign\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x12\n\npartitions\x18\x03 \x01(\r\x12\x19\n\x11\x66ormer_partitions\x18\x04 \x03(\r\x12%\n\tancestors\x18\x05 \x03(\x0b\x32\x12.parti.v1.Ancestor\"@\n\x08\x41ncestor\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x12\n\npartitions\x18\x03 \x01(\r\"=\n\x06Revoke\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x11\n\twithin_ms\x18\x03 \x01(\r\"*\n\x06\x43\x61ncel\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\"\x8e\x01\n\x07\x44\x65liver\x12\n\n\x02id\x18\x01 \x03(\x04\x12\x11\n\tpartition\x18\x02 \x03(\r\x12\r\n\x05\x65poch\x18\x03 \x03(\x04\x12\x0b\n\x03key\x18\x04 \x03(\x0c\x12\x0f\n\x07payload\x18\x05 \x03(\x0c\x12\x12\n\ntimeout_ms\x18\x06 \x03(\r\x12\x12\n\nheaders_at\x18\x07 \x03(\r\x12\x0f\n\x07headers\x18\x08 \x03(\x0c*<\n\x05Phase\x12\x0e\n\nPHASE_FREE\x10\x00\x12\x0f\n\x0bPHASE_OWNED\x10\x01\x12\x12\n\x0ePHASE_REVOKING\x10\x02\x32\x8f\x03\n\x06Router\x12\x32\n\x04Send\x12\x15.parti.v1.SendRequest\x1a\x13.parti.v1.SendReply\x12<\n\nSendStream\x12\x13.parti.v1.SendFrame\x1a\x15.parti.v1.ResultFrame(\x01\x30\x01\x12\x38\n\x06Locate\x12\x17.parti.v1.LocateRequest\x1a\x15.parti.v1.LocateReply\x12\x41\n\nWatchTable\x12\x1b.parti.v1.WatchTableRequest\x1a\x14.parti.v1.TableEvent0\x01\x12M\n\rStreamAddress\x12\x1e.parti.v1.StreamAddressRequest\x1a\x1c.parti.v1.StreamAddressReply\x12G\n\x0bListWorkers\x12\x1c.parti.v1.ListWorkersRequest\x1a\x1a.parti.v1.ListWorkersReply2E\n\x06Worker\x12;\n\x06\x41ttach\x12\x15.parti.v1.WorkerFrame\x1a\x16.parti.v1.SidecarFrame(\x01\x30\x01\x42\x33Z1github.com/parti-dev/parti/proto/parti/v1;partiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,8 +37,10 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HEADERS_VALUESENTRY']._serialized_options = b'8\001'
   _globals['_TABLEEVENT_MEMBERNAMESENTRY']._loaded_options = None
   _globals['_TABLEEVENT_MEMBERNAMESENTRY']._serialized_options = b'8\001'
-  _globals['_PHASE']._serialized_start=2861
-  _globals['_PHASE']._serialized_end=2921
+  _globals['_LISTWORKERSREPLY_WORKERSENTRY']._loaded_options = None
+  _globals['_LISTWORKERSREPLY_WORKERSENTRY']._serialized_options = b'8\001'
+  _globals['_PHASE']._serialized_start=3170
+  _globals['_PHASE']._serialized_end=3230
   _globals['_HEADERS']._serialized_start=55
   _globals['_HEADERS']._serialized_end=158
   _globals['_HEADERS_VALUESENTRY']._serialized_start=113
@@ -63,38 +65,48 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_TABLEEVENT']._serialized_end=1270
   _globals['_TABLEEVENT_MEMBERNAMESENTRY']._serialized_start=1220
   _globals['_TABLEEVENT_MEMBERNAMESENTRY']._serialized_end=1270
-  _globals['_STREAMADDRESSREQUEST']._serialized_start=1272
-  _globals['_STREAMADDRESSREQUEST']._serialized_end=1294
-  _globals['_STREAMADDRESSREPLY']._serialized_start=1296
-  _globals['_STREAMADDRESSREPLY']._serialized_end=1351
-  _globals['_WELCOME']._serialized_start=1354
-  _globals['_WELCOME']._serialized_end=1590
-  _globals['_WORKERFRAME']._serialized_start=1593
-  _globals['_WORKERFRAME']._serialized_end=1765
-  _globals['_HELLO']._serialized_start=1767
-  _globals['_HELLO']._serialized_end=1882
-  _globals['_STARTED']._serialized_start=1884
-  _globals['_STARTED']._serialized_end=1927
-  _globals['_RELEASED']._serialized_start=1929
-  _globals['_RELEASED']._serialized_end=1988
-  _globals['_RESULTS']._serialized_start=1990
-  _globals['_RESULTS']._serialized_end=2065
-  _globals['_SIDECARFRAME']._serialized_start=2068
-  _globals['_SIDECARFRAME']._serialized_end=2345
-  _globals['_LEASE']._serialized_start=2347
-  _globals['_LEASE']._serialized_end=2410
-  _globals['_ASSIGN']._serialized_start=2413
-  _globals['_ASSIGN']._serialized_end=2541
-  _globals['_ANCESTOR']._serialized_start=2543
-  _globals['_ANCESTOR']._serialized_end=2607
-  _globals['_REVOKE']._serialized_start=2609
-  _globals['_REVOKE']._serialized_end=2670
-  _globals['_CANCEL']._serialized_start=2672
-  _globals['_CANCEL']._serialized_end=2714
-  _globals['_DELIVER']._serialized_start=2717
-  _globals['_DELIVER']._serialized_end=2859
-  _globals['_ROUTER']._serialized_start=2924
-  _globals['_ROUTER']._serialized_end=3250
-  _globals['_WORKER']._serialized_start=3252
-  _globals['_WORKER']._serialized_end=3321
+  _globals['_LISTWORKERSREQUEST']._serialized_start=1272
+  _globals['_LISTWORKERSREQUEST']._serialized_end=1292
+  _globals['_LISTWORKERSREPLY']._serialized_start=1295
+  _globals['_LISTWORKERSREPLY']._serialized_end=1441
+  _globals['_LISTWORKERSREPLY_WORKERSENTRY']._serialized_start=1373
+  _globals['_LISTWORKERSREPLY_WORKERSENTRY']._serialized_end=1441
+  _globals['_WORKERINFO']._serialized_start=1443
+  _globals['_WORKERINFO']._serialized_end=1512
+  _globals['_ITEMSETS']._serialized_start=1514
+  _globals['_ITEMSETS']._serialized_end=1539
+  _globals['_STREAMADDRESSREQUEST']._serialized_start=1541
+  _globals['_STREAMADDRESSREQUEST']._serialized_end=1563
+  _globals['_STREAMADDRESSREPLY']._serialized_start=1565
+  _globals['_STREAMADDRESSREPLY']._serialized_end=1620
+  _globals['_WELCOME']._serialized_start=1623
+  _globals['_WELCOME']._serialized_end=1859
+  _globals['_WORKERFRAME']._serialized_start=1862
+  _globals['_WORKERFRAME']._serialized_end=2034
+  _globals['_HELLO']._serialized_start=2037
+  _globals['_HELLO']._serialized_end=2191
+  _globals['_STARTED']._serialized_start=2193
+  _globals['_STARTED']._serialized_end=2236
+  _globals['_RELEASED']._serialized_start=2238
+  _globals['_RELEASED']._serialized_end=2297
+  _globals['_RESULTS']._serialized_start=2299
+  _globals['_RESULTS']._serialized_end=2374
+  _globals['_SIDECARFRAME']._serialized_start=2377
+  _globals['_SIDECARFRAME']._serialized_end=2654
+  _globals['_LEASE']._serialized_start=2656
+  _globals['_LEASE']._serialized_end=2719
+  _globals['_ASSIGN']._serialized_start=2722
+  _globals['_ASSIGN']._serialized_end=2850
+  _globals['_ANCESTOR']._serialized_start=2852
+  _globals['_ANCESTOR']._serialized_end=2916
+  _globals['_REVOKE']._serialized_start=2918
+  _globals['_REVOKE']._serialized_end=2979
+  _globals['_CANCEL']._serialized_start=2981
+  _globals['_CANCEL']._serialized_end=3023
+  _globals['_DELIVER']._serialized_start=3026
+  _globals['_DELIVER']._serialized_end=3168
+  _globals['_ROUTER']._serialized_start=3233
+  _globals['_ROUTER']._serialized_end=3632
+  _globals['_WORKER']._serialized_start=3634
+  _globals['_WORKER']._serialized_end=3703
 # @@protoc_insertion_point(module_scope)

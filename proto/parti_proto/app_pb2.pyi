@@ -151,6 +151,37 @@ class TableEvent(_message.Message):
     former_partitions: _containers.RepeatedScalarFieldContainer[int]
     def __init__(self, table_index: _Optional[int] = ..., partitions: _Optional[int] = ..., whole: _Optional[bool] = ..., changed: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., member_names: _Optional[_Mapping[int, str]] = ..., former_partitions: _Optional[_Iterable[int]] = ...) -> None: ...
 
+class ListWorkersRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ListWorkersReply(_message.Message):
+    __slots__ = ("workers",)
+    class WorkersEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: WorkerInfo
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[_Union[WorkerInfo, _Mapping]] = ...) -> None: ...
+    WORKERS_FIELD_NUMBER: _ClassVar[int]
+    workers: _containers.MessageMap[str, WorkerInfo]
+    def __init__(self, workers: _Optional[_Mapping[str, WorkerInfo]] = ...) -> None: ...
+
+class WorkerInfo(_message.Message):
+    __slots__ = ("attached", "item_sets")
+    ATTACHED_FIELD_NUMBER: _ClassVar[int]
+    ITEM_SETS_FIELD_NUMBER: _ClassVar[int]
+    attached: bool
+    item_sets: ItemSets
+    def __init__(self, attached: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ...) -> None: ...
+
+class ItemSets(_message.Message):
+    __slots__ = ("names",)
+    NAMES_FIELD_NUMBER: _ClassVar[int]
+    names: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, names: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class StreamAddressRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
@@ -202,18 +233,20 @@ class WorkerFrame(_message.Message):
     def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., started: _Optional[_Iterable[_Union[Started, _Mapping]]] = ..., results: _Optional[_Union[Results, _Mapping]] = ..., released: _Optional[_Iterable[_Union[Released, _Mapping]]] = ..., closing: _Optional[bool] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "name", "credits", "partition_credits", "follows_splits")
+    __slots__ = ("protocol_version", "name", "credits", "partition_credits", "follows_splits", "item_sets")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     CREDITS_FIELD_NUMBER: _ClassVar[int]
     PARTITION_CREDITS_FIELD_NUMBER: _ClassVar[int]
     FOLLOWS_SPLITS_FIELD_NUMBER: _ClassVar[int]
+    ITEM_SETS_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     name: str
     credits: int
     partition_credits: int
     follows_splits: bool
-    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ..., follows_splits: _Optional[bool] = ...) -> None: ...
+    item_sets: ItemSets
+    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ..., follows_splits: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ...) -> None: ...
 
 class Started(_message.Message):
     __slots__ = ("partition", "epoch")

@@ -59,6 +59,11 @@ class RouterStub:
                 request_serializer=parti_dot_v1_dot_app__pb2.StreamAddressRequest.SerializeToString,
                 response_deserializer=parti_dot_v1_dot_app__pb2.StreamAddressReply.FromString,
                 _registered_method=True)
+        self.ListWorkers = channel.unary_unary(
+                '/parti.v1.Router/ListWorkers',
+                request_serializer=parti_dot_v1_dot_app__pb2.ListWorkersRequest.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_app__pb2.ListWorkersReply.FromString,
+                _registered_method=True)
 
 
 class RouterServicer:
@@ -100,6 +105,13 @@ class RouterServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListWorkers(self, request, context):
+        """The worker of each member that owns partitions. Members that do not answer are left out.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_RouterServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -127,6 +139,11 @@ def add_RouterServicer_to_server(servicer, server):
                     servicer.StreamAddress,
                     request_deserializer=parti_dot_v1_dot_app__pb2.StreamAddressRequest.FromString,
                     response_serializer=parti_dot_v1_dot_app__pb2.StreamAddressReply.SerializeToString,
+            ),
+            'ListWorkers': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListWorkers,
+                    request_deserializer=parti_dot_v1_dot_app__pb2.ListWorkersRequest.FromString,
+                    response_serializer=parti_dot_v1_dot_app__pb2.ListWorkersReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -264,6 +281,33 @@ class Router:
             '/parti.v1.Router/StreamAddress',
             parti_dot_v1_dot_app__pb2.StreamAddressRequest.SerializeToString,
             parti_dot_v1_dot_app__pb2.StreamAddressReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListWorkers(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/parti.v1.Router/ListWorkers',
+            parti_dot_v1_dot_app__pb2.ListWorkersRequest.SerializeToString,
+            parti_dot_v1_dot_app__pb2.ListWorkersReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -119,6 +120,7 @@ def list_items(settings: Settings, set_name: str | None, owner: str | None) -> N
             raise CliError(f"there is no member {owner}", hint=f"The members are {known}.")
         placed = (_placed(table, entry) for entry in _range(app, prefix))
         found = [(of, row) for of, row in placed if owner in (None, row["owner"])]
+        workers = _workers(app) if found else {}
     rows = _sets(found) if set_name is None else [row for _, row in found]
     if settings.as_json:
         for row in rows:
@@ -127,6 +129,10 @@ def list_items(settings: Settings, set_name: str | None, owner: str | None) -> N
         output.table(list(rows[0]), [[_shown(value) for value in row.values()] for row in rows])
     else:
         output.note("no items")
+    counts = Counter((of.decode(errors="backslashreplace"), row["owner"]) for of, row in found)
+    for (of, member), count in counts.items():
+        if reason := _why_unserved(workers, member, of):
+            output.note(f"warning: {count} of the items of {of} cannot run: {reason}")
 
 
 @items.command()
@@ -147,6 +153,7 @@ def explain(settings: Settings, set_name: str, name: str) -> None:
             raise _no_such_item(set_name)
         mark = app.call(app.kv.Get, kv_pb2.KvGetRequest(key=stored.mark_of(key)))
         located = app.call(app.stub.Locate, app_pb2.LocateRequest(key=name.encode()))
+        reason = _why_unserved(_workers(app), located.owner_name, set_name)
     state = located.partition
     facts = stored.read_item(name.encode(), entry.value)._asdict() | {
         "declared": mark.found,
@@ -155,6 +162,8 @@ def explain(settings: Settings, set_name: str, name: str) -> None:
         "epoch": state.epoch,
         "phase": phase_name(state.phase),
     }
+    if reason:
+        output.note(f"warning: this item cannot run: {reason}")
     if settings.as_json:
         output.document(facts)
         return
@@ -237,6 +246,31 @@ def _placed(table: app_pb2.TableEvent, entry: kv_pb2.KvItem) -> tuple[bytes, dic
         "owner": table.member_names.get(state.owner),
         "data": item.data,
     }
+
+
+def _workers(app: AppConnection) -> Mapping[str, app_pb2.WorkerInfo]:
+    """Return the owners' workers by member name; none if the sidecar cannot list them (0.2)."""
+    try:
+        reply: app_pb2.ListWorkersReply = app.call(
+            app.stub.ListWorkers, app_pb2.ListWorkersRequest()
+        )
+    except CliError:
+        return {}
+    return dict(reply.workers)
+
+
+def _why_unserved(workers: Mapping[str, app_pb2.WorkerInfo], member: str, set_name: str) -> str:
+    """Return why a member does not run the items of a set; "" if it does, or if that is unknown."""
+    worker = workers.get(member)
+    if worker is not None and not worker.attached:
+        return f"{member} has no worker"
+    if (
+        worker is not None
+        and worker.HasField("item_sets")
+        and set_name not in worker.item_sets.names
+    ):
+        return f'the worker of {member} has no function for the set: add @worker.each("{set_name}")'
+    return ""
 
 
 def _sets(found: list[tuple[bytes, dict[str, Any]]]) -> list[dict[str, Any]]:

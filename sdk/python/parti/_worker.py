@@ -32,6 +32,7 @@ from parti._transport.connection import Sidecar
 from parti._values import Message, WorkerCounts
 from parti.feeds import Feed, Source
 from parti.feeds._runner import Feeds
+from parti_proto import app_pb2
 
 logger = logging.getLogger("parti.worker")
 
@@ -341,6 +342,9 @@ class Worker:
     def _hello(self) -> Any:
         hello = transport.hello(self.name, self.credits, self.partition_credits)
         hello.follows_splits = self._follows_splits
+        tasks = self._ownership.partition_tasks
+        sets = [task.job.set_name for task in tasks if isinstance(task, Each)]
+        hello.item_sets.CopyFrom(app_pb2.ItemSets(names=sets))
         return hello
 
     async def _run_until_signal(self) -> None:

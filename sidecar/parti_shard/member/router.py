@@ -42,6 +42,7 @@ class Router:
         self._owner = Owner(self._core, self._gate, self._intake)
         self._origin = Origin(self._core)
         self.worker_follows_splits = False  # until one says so; it holds while that one is away
+        self.worker_item_sets: frozenset[str] | None = None  # of the newest worker; None: unknown
         self.observers: list[Observer] = []
 
     def take_dirty(self) -> list[Destination]:
@@ -179,6 +180,7 @@ class Router:
         """Cuts off a previous one. Raises MalformedFrameError if it offers no credits."""
         self._owner.attach(worker, name, credits, partition_credits, now_ms)
         self.worker_follows_splits = follows_splits
+        self.worker_item_sets = None
         self._run_local(now_ms)
 
     def detach_worker(self, worker: WorkerId, now_ms: int) -> None:

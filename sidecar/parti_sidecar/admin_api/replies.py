@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 
-from parti_proto import admin_pb2
+from parti_proto import admin_pb2, app_pb2
 from parti_raft.status import ProgressStatus
 from parti_shard.ids import NO_MEMBER, LogIndex, MemberId, PartitionId
 from parti_shard.leader.voter_rules import is_caught_up
@@ -92,6 +92,8 @@ def _fill_partitions(status: admin_pb2.Status, member: Member) -> None:
     status.partitions_unsplit = len(table.splits.pending)
     status.former_partitions.extend(table.splits.counts[:-1])
     status.worker_ignores_splits = not member.router.worker_follows_splits
+    if member.router.worker_attached and (sets := member.router.worker_item_sets) is not None:
+        status.worker_item_sets.CopyFrom(app_pb2.ItemSets(names=sorted(sets)))
     status.partitions_revoking = table.phase.count(Phase.REVOKING)
 
 

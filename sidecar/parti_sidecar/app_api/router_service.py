@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
 
 import grpc.aio
 
@@ -38,7 +39,9 @@ class RouterService:
         sends: UnarySends,
         limits: RouterLimits,
         address: app_pb2.StreamAddressReply,
+        list_workers: Callable[[Host], Awaitable[app_pb2.ListWorkersReply]],
     ) -> None:
+        self._list_workers = list_workers
         self._host = host
         self._meter = meter
         self._sends = sends
@@ -101,6 +104,12 @@ class RouterService:
         )
         self._streams.add(stream)
         return stream
+
+    async def list_workers(
+        self, _request: app_pb2.ListWorkersRequest, _context: grpc.aio.ServicerContext
+    ) -> app_pb2.ListWorkersReply:
+        """Return each owner's worker and the item sets that it runs."""
+        return await self._list_workers(self._host)
 
     async def stream_address(
         self, _request: app_pb2.StreamAddressRequest, _context: grpc.aio.ServicerContext

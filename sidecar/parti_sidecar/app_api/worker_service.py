@@ -31,6 +31,8 @@ NAME_CHARACTERS_MAX = 256
 
 _log = logging.getLogger(__name__)
 
+ITEM_SETS_BYTES_MAX = 64 << 10  # every status carries the list; a longer one counts as unknown
+
 
 class WorkerService:
     """Serves the application of this pod."""
@@ -93,6 +95,8 @@ class AttachedWorker:
             now_ms,
             follows_splits=hello.follows_splits,
         )
+        if hello.HasField("item_sets") and hello.item_sets.ByteSize() <= ITEM_SETS_BYTES_MAX:
+            self._router.worker_item_sets = frozenset(hello.item_sets.names)
         self._host.add_writer(self._destination, self._wire.wake)
         self._name = hello.name
         event(_log, "worker attached", worker=self._name)

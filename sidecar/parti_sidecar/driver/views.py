@@ -11,7 +11,7 @@ from parti_sidecar.host.member_states import is_ready, raft_role
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.metrics.exposition import MemberReading, StoreReading
 from parti_sidecar.metrics.feeds import owned_checkpoints
-from parti_sidecar.metrics.items import items_by_set
+from parti_sidecar.metrics.items import items_by_set, unserved_items
 from parti_sidecar.metrics.meters import TableMeter
 
 
@@ -57,6 +57,7 @@ def reading(member: Member, table_meter: TableMeter, watchers: int, now_ms: int)
     """The member's state for one scrape."""
     table, raw = member.table, member.replica.raw
     lease_until_ms = member.session.holder.live_until_ms
+    items = items_by_set(member.store)
     return MemberReading(
         router=member.router.stats,
         table=table_meter,
@@ -82,10 +83,23 @@ def reading(member: Member, table_meter: TableMeter, watchers: int, now_ms: int)
         feeds=owned_checkpoints(
             member.store, lambda p: p < table.partitions and table.owner[p] == member.me
         ),
-        items=items_by_set(member.store),
+        items=items,
+        items_unserved=_unserved_items(member, items),
         commands_rejected={
             reason.name.lower(): count for reason, count in table.rejections.items() if count
         },
+    )
+
+
+def _unserved_items(member: Member, items: dict[str, int]) -> dict[str, int]:
+    """Count, by set, this member's items for which its worker has no function."""
+    table, served = member.table, member.router.worker_item_sets
+    if served is None or not member.router.worker_attached:
+        return {}
+    return unserved_items(
+        member.store,
+        items.keys() - served,
+        lambda name: table.owner[table.partition_of(name)] == member.me,
     )
 
 

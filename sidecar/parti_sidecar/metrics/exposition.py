@@ -97,6 +97,7 @@ class MemberReading(msgspec.Struct, frozen=True):
     member_loads: Sequence[float] = ()  # of members that may own partitions; on the leader
     feeds: Mapping[str, Sequence[Checkpoint]] = msgspec.field(default_factory=dict)  # owned ones
     items: Mapping[str, int] = msgspec.field(default_factory=dict)  # of the cluster, by set
+    items_unserved: Mapping[str, int] = msgspec.field(default_factory=dict)  # of this member
     commands_rejected: Mapping[str, int] = msgspec.field(default_factory=dict)  # by reason
 
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
+
 from parti_common.formats.items import PREFIX
 from parti_kv.store import KvStore
 
 SETS_MAX = 100  # each is a series
 OTHER_SETS = "(other)"
+UNSERVED_SCAN_MAX = 10_000
 
 
 def items_by_set(store: KvStore) -> dict[str, int]:
@@ -23,6 +26,25 @@ def items_by_set(store: KvStore) -> dict[str, int]:
             after = max(after, prefix + b"\xff")  # no name begins so
     rest = _count_below(store, PREFIX) - sum(counts.values())
     return counts | {OTHER_SETS: rest} if rest else counts
+
+
+def unserved_items(
+    store: KvStore, sets: Iterable[str], is_owned: Callable[[bytes], bool]
+) -> dict[str, int]:
+    """Count the items of these sets whose names `is_owned` accepts; omit sets without any.
+
+    This hashes each name, so the sets share a budget of `UNSERVED_SCAN_MAX` names per scrape.
+    """
+    names = [name for name in sets if name != OTHER_SETS]
+    counts: dict[str, int] = {}
+    for name in names:
+        prefix = PREFIX + name.encode() + b"/"
+        after, left = None, UNSERVED_SCAN_MAX // len(names)
+        while left > 0 and (found := store.page(prefix, after, left).items):
+            if owned := sum(is_owned(each.key[len(prefix) :]) for each in found):
+                counts[name] = counts.get(name, 0) + owned
+            after, left = found[-1].key, left - len(found)
+    return counts
 
 
 def _count_below(store: KvStore, prefix: bytes) -> int:

@@ -35,6 +35,7 @@ from parti_common.net.grpc_transport import (
 from parti_proto import admin_pb2, app_pb2, kv_pb2, peer_pb2
 from parti_shard.limits import RouterLimits
 from parti_sidecar.admin_api.service import AdminService
+from parti_sidecar.admin_api.workers import list_workers
 from parti_sidecar.app_api.router_service import RouterService
 from parti_sidecar.app_api.stream_transports import Applications
 from parti_sidecar.app_api.unary_sends import UnarySends
@@ -209,7 +210,9 @@ class ApiServers:
             host, meter, lambda: f"{host.membership.cluster_id}/{host.membership.incarnation}"
         )
         address = app_pb2.StreamAddressReply()
-        router = self._router = RouterService(host, meter, sends, settings.limits, address)
+        router = self._router = RouterService(
+            host, meter, sends, settings.limits, address, list_workers
+        )
         limits = settings.connections
         applications = Applications(router, worker, kv, settings.limits.worker_silence_ms)
         streams = self._listener(applications, meter, limits.client_streams)

@@ -84,6 +84,12 @@ OWNERSHIP = (
         "set",
     ),
     gauge(
+        "parti_items_unserved",
+        "Items owned here for whose set the worker has no function; a lower bound above 10,000.",
+        of_member_by(lambda member: [((name,), n) for name, n in member.items_unserved.items()]),
+        "set",
+    ),
+    gauge(
         "parti_load_imbalance_ratio",
         "Largest number of partitions of a member over the mean; the leader's.",
         of_member_by(_imbalance),

@@ -1,0 +1,41 @@
+"""Collects the answer to `Router.ListWorkers` from the members that own partitions."""
+
+from __future__ import annotations
+
+import asyncio
+
+from parti_proto import app_pb2
+from parti_shard.ids import MemberId
+from parti_sidecar.app_api.table_messages import table_of
+from parti_sidecar.host.host import Host
+from parti_sidecar.peer_api.member_calls import CALLS_AT_ONCE, status_at
+
+
+async def list_workers(host: Host) -> app_pb2.ListWorkersReply:
+    """Ask every owner about its worker. Raise PartiError before this member is in a cluster."""
+    table = table_of(host)
+    owners = set(table.owner)
+    names = {each: record.name for each, record in table.members.items() if each in owners}
+    calls = asyncio.Semaphore(CALLS_AT_ONCE)
+
+    async def ask(member: MemberId) -> app_pb2.WorkerInfo | None:
+        if member == host.me:
+            return _local_worker(host)
+        async with calls:
+            status = await status_at(host, member)
+        if status is None:
+            return None
+        sets = status.worker_item_sets if status.HasField("worker_item_sets") else None
+        return app_pb2.WorkerInfo(attached=status.worker_attached, item_sets=sets)
+
+    answers = zip(names.values(), await asyncio.gather(*map(ask, names)), strict=True)
+    return app_pb2.ListWorkersReply(workers={name: one for name, one in answers if one is not None})
+
+
+def _local_worker(host: Host) -> app_pb2.WorkerInfo:
+    router = host.router
+    assert router is not None, "there is a table"
+    worker = app_pb2.WorkerInfo(attached=router.worker_attached)
+    if worker.attached and router.worker_item_sets is not None:
+        worker.item_sets.CopyFrom(app_pb2.ItemSets(names=sorted(router.worker_item_sets)))
+    return worker
