@@ -1,8 +1,8 @@
-"""The replicated key-value store as a deterministic state machine. Pure: standard library only.
+"""The replicated key-value store as a deterministic state machine, without I/O.
 
-- `store`: what the log drives; `commands` and `codec` are its input, `values` its answers.
-- `sessions`: why a write that was sent again counts once. `locks`: who holds what, in order.
-- `history`: the newest changes, for watches. `snapshot`: the whole state, in chunks.
+- `store` applies log entries; `commands` and `codec` define its input, `values` its results.
+- `sessions` deduplicates retried writes. `locks` keeps a queue of sessions per lock.
+- `history` keeps recent changes for watches. `snapshot` serializes the state in chunks.
 
-Nothing here reads a clock: whether a session is over is decided by an entry of the log.
+Nothing here reads a clock: a session expires only through a log entry.
 """

@@ -1,9 +1,9 @@
-"""Bytes of commands.
+"""Encode and decode the store's commands.
 
-A command begins with a mark by which it is told from a batch of table commands in the same entry,
-the level it was written at and its kind. The level is that of the cluster, here a plain number.
-Writes are columns. Decoding refuses what it does not know entirely: a member must never apply half
-an entry, since the others would apply the whole.
+A command begins with a marker byte that distinguishes it from a batch of table commands, the
+cluster level at which it was written, and its kind. Writes are stored as columns. Decoding rejects
+anything that it does not fully understand: a member must never apply part of an entry that other
+members apply whole.
 """
 
 from __future__ import annotations
@@ -49,9 +49,7 @@ _LOCK_OPS = frozenset({Op.ACQUIRE, Op.RELEASE})
 
 
 def encode_command(command: Command, level: int) -> bytes:
-    """Return the bytes of one command, as members know them at this level; `MalformedKvError` if no
-    member would take it.
-    """
+    """Return the command encoded for this level. Raises MalformedKvError if it is invalid."""
     kind, since, encoder = _ENCODERS[type(command)]
     if since > level:
         raise MalformedKvError(f"{type(command).__name__} needs level {since}, this is {level}")
@@ -59,7 +57,7 @@ def encode_command(command: Command, level: int) -> bytes:
 
 
 def decode_command(data: bytes, newest_level: int) -> Command:
-    """Return the command; `MalformedKvError` if it is none of a level up to this."""
+    """Decode a command. Raises MalformedKvError if it is invalid or above `newest_level`."""
     reader = Reader(data)
     mark, level, kind = reader.fields(_HEAD)
     decoder = _DECODERS.get(kind)
@@ -71,7 +69,7 @@ def decode_command(data: bytes, newest_level: int) -> Command:
 
 
 def is_kv(command: bytes) -> bool:
-    """Whether a command of the log belongs to the store."""
+    """Return whether an encoded log command belongs to the key-value store."""
     return bool(command) and command[0] == MARK
 
 
@@ -139,7 +137,7 @@ def _check_sizes(count: int, key_lengths: Sequence[int], value_lengths: Sequence
 
 
 def _check_writes(writes: Writes, key_lengths: Sequence[int], value_lengths: Sequence[int]) -> None:
-    """Refuse single writes that make no sense: before they enter the log, and when applied."""
+    """Reject invalid writes in a batch. Runs before proposing and again when applying."""
     kinds = set(writes.ops)
     if not kinds <= _KNOWN_OPS:
         raise MalformedKvError("a write of an unknown kind")
@@ -162,8 +160,9 @@ def _check_writes(writes: Writes, key_lengths: Sequence[int], value_lengths: Seq
 
 
 def _read_txns(writes: Writes) -> None:
-    """A transaction has no key. One that has is in the log of whoever let it in once: it is the
-    same without.
+    """Decode the batch's transactions from `values` into `txns`.
+
+    A key on a transaction is ignored: the encoder rejects it, but an old log may contain one.
     """
     values: list[bytes] = list(writes.values)
     txns: dict[int, Txn] = {}
@@ -203,7 +202,7 @@ def _decode_configure(reader: Reader) -> Configure:
     return Configure(bytes_max)
 
 
-# The kind, and since which level it is known.
+# Command type -> (kind byte, first level that supports it, encoder).
 _ENCODERS: dict[type[Command], tuple[int, int, Callable[[Any], bytes]]] = {
     Writes: (_WRITES, 1, _encode_writes),
     OpenSession: (_OPEN, 1, _encode_open),

@@ -1,10 +1,10 @@
-"""The commands of the log that change the store.
+"""The log commands that change the store.
 
-`Writes` is the bulk: a batch of one client, as columns. Its `origin` and `request` let the member
-that a batch entered at find the answers when it applies the entry itself.
+Most are `Writes`: one client's batch, as columns. Its `origin` and `request` let the member that
+accepted the batch match the results to the request when it applies the entry.
 
-`ExpireSession` and `Configure` rest on what the leader alone knows or decides: they may enter the
-log only through the leader, in its own term, and are never handed over.
+`ExpireSession` and `Configure` depend on the leader's local state. Only the leader may propose
+them, in its own term; they are never forwarded.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ IF_FREE: Final = 0  # acquire without waiting
 
 
 class Op(IntEnum):
-    """What a write does."""
+    """The operation that a write performs."""
 
     PUT = 1
     DELETE = 2
@@ -36,27 +36,27 @@ class Op(IntEnum):
 
 @dataclass(slots=True)
 class Writes:
-    """Writes of one client. Item i is element i of each column.
+    """A batch of writes from one client. Write i is element i of each column.
 
-    `expects` is the revision that a put or delete asks the key to be at (0: absent), or
-    ANY_REVISION; for ACQUIRE it is IF_FREE or ANY_REVISION (wait). `keys` holds the lock's name for
-    ACQUIRE and RELEASE and nothing for TXN, whose content stands in `txns`.
+    `expects` is the revision that a put or delete requires the key to have (0: absent), or
+    ANY_REVISION. For ACQUIRE it is IF_FREE or ANY_REVISION (wait). `keys` holds the lock's name for
+    ACQUIRE and RELEASE. It is empty for TXN, whose content is in `txns`.
     """
 
     ops: Sequence[int]
     keys: Sequence[bytes]
     values: Sequence[bytes]
     expects: Sequence[int]
-    seqs: Sequence[int]  # of the session, each names one write for ever; unused without one
+    seqs: Sequence[int]  # unique sequence numbers in the session; unused without a session
     session: SessionId = NO_SESSION
-    acknowledged_below: int = 0  # the client has the answers to all earlier seqs
+    acknowledged_below: int = 0  # the client has received the results of all lower seqs
     txns: dict[int, Txn] = field(default_factory=dict)  # by position
     origin: int = 0
     request: int = 0
 
 
 class OpenSession(msgspec.Struct, frozen=True):
-    """Begin a session; the same nonce again gives the same one, as long as it is open."""
+    """Open a session. Repeating the nonce returns the same session while it is open."""
 
     nonce: int
     ttl_ms: int
@@ -65,7 +65,7 @@ class OpenSession(msgspec.Struct, frozen=True):
 
 
 class CloseSession(msgspec.Struct, frozen=True):
-    """End a session on its client's wish; its locks are released."""
+    """Close a session at its client's request and release its locks."""
 
     session: SessionId
     origin: int = 0
@@ -73,17 +73,17 @@ class CloseSession(msgspec.Struct, frozen=True):
 
 
 class ExpireSession(msgspec.Struct, frozen=True):
-    """End a session whose client has been silent for longer than its TTL."""
+    """End a session whose client has sent no keep-alive within its TTL."""
 
     session: SessionId
 
 
 class Configure(msgspec.Struct, frozen=True):
-    """Set how much the store may hold. What it holds already stays."""
+    """Set the store's size limit. Data that already exceeds it is kept."""
 
     bytes_max: int
 
 
 Command: TypeAlias = Writes | OpenSession | CloseSession | ExpireSession | Configure
 
-HANDED_OVER = (Writes, OpenSession, CloseSession)  # any member may give these to the leader
+FORWARDABLE = (Writes, OpenSession, CloseSession)  # any member may forward these to the leader

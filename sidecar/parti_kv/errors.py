@@ -1,18 +1,18 @@
-"""What the store refuses to read: bytes that do not follow its format, and changes it forgot."""
+"""Errors of the store: malformed data, exceeded size limits and compacted history."""
 
 from __future__ import annotations
 
 
 class MalformedKvError(ValueError):
-    """A command, answer or snapshot cannot be read. Nothing of it counts."""
+    """A command, result or snapshot cannot be decoded. No part of it is applied."""
 
 
 class TooLargeError(MalformedKvError):
-    """A key, a value or a batch has more bytes than it may."""
+    """A key, value or batch exceeds its size limit."""
 
 
 class HistoryCompactedError(Exception):
-    """Changes after this revision are asked for, and some of them are not kept any more."""
+    """Some of the changes after the requested revision are no longer in the history."""
 
     def __init__(self, asked: int, oldest: int) -> None:
         super().__init__(f"changes after revision {asked} are gone, {oldest} is the oldest kept")

@@ -1,7 +1,8 @@
-"""The newest changes of the store, for watches; bounded in number and bytes.
+"""The store's most recent changes, for watches; bounded in count and bytes.
 
-Not part of the replicated state: it begins anew at a restart, from the snapshot on, and members may
-keep different parts. Whoever asks for changes that are gone is told so, and reads the range again.
+The history is not replicated. After a restart it begins at the snapshot, so members may hold
+different ranges. A watcher that requests dropped changes gets an error and must read the range
+again.
 """
 
 from __future__ import annotations
@@ -19,13 +20,13 @@ from parti_kv.limits import (
 from parti_kv.values import NO_REVISION, Change, Revision
 
 _revision_of = itemgetter(0)
-_ROOM_PARTS = 64  # one of so many parts of a limit is made free when it is reached
-_TIDY_AT = 4_096  # so many places of dropped changes stay in the list at most, or half of it
-_DROPPED = (NO_REVISION, b"", None)  # holds no value alive
+_FREE_FRACTION = 64  # when a limit is reached, 1/64 of it is freed
+_COMPACT_AT = 4_096  # remove dropped slots once they exceed this and half of the list
+_DROPPED = (NO_REVISION, b"", None)  # placeholder that lets the value be garbage-collected
 
 
 class History:
-    """Changes in the order of their revisions; all above `floor` are here."""
+    """Changes ordered by revision. Contains every change above the revision `floor`."""
 
     __slots__ = ("_changes", "_dropped", "_events_max", "bytes_max", "floor", "size_bytes")
 
@@ -36,21 +37,21 @@ class History:
         self.bytes_max = bytes_max
         self.floor = NO_REVISION
         self.size_bytes = 0
-        self._changes: list[tuple[Revision, bytes, bytes | None]] = []  # as `Change` has them
-        self._dropped = 0  # at the front of the list
+        self._changes: list[tuple[Revision, bytes, bytes | None]] = []  # the fields of `Change`
+        self._dropped = 0  # number of dropped slots at the front of the list
 
     def __len__(self) -> int:
         return len(self._changes) - self._dropped
 
     def begin_after(self, revision: Revision) -> None:
-        """Forget everything up to and including `revision`: the store was replaced."""
+        """Clear the history and restart it after `revision`, for a restored store."""
         self._changes.clear()
         self._dropped = 0
         self.size_bytes = 0
         self.floor = revision
 
     def add(self, revision: Revision, key: bytes, value: bytes | None) -> None:
-        """Note a change (no value: a deletion); older ones may go."""
+        """Record a change (None for a deletion), dropping old ones if a limit is exceeded."""
         changes = self._changes
         changes.append((revision, key, value))
         self.size_bytes += RECORD_OVERHEAD_BYTES + len(key) + (len(value) if value else 0)
@@ -60,10 +61,10 @@ class History:
     def after(
         self, revision: Revision, prefix: bytes, events_max: int
     ) -> tuple[list[Change], Revision]:
-        """Give changes after `revision` below `prefix`, and the revision they reach.
+        """Return the changes after `revision` to keys with `prefix`, and the last revision scanned.
 
-        About `events_max` changes are looked at, fewer if they are large, and a revision is never
-        divided. Raises HistoryCompactedError.
+        Scans about `events_max` changes, fewer if they are large, and never splits a revision.
+        Raises HistoryCompactedError.
         """
         if revision < self.floor:
             raise HistoryCompactedError(revision, self.floor)
@@ -84,13 +85,13 @@ class History:
         return list(map(Change._make, asked)), reached
 
     def _drop_oldest(self) -> None:
-        """Drop the oldest changes; the rest of their revision is not given any more either.
+        """Drop the oldest changes and raise `floor`, which hides the rest of their revision.
 
-        A part of the limits is made free at once, so that this is not done for every change.
+        Frees a fraction of each limit at once, so that this does not run for every change.
         """
         changes = self._changes
-        events_max = self._events_max - self._events_max // _ROOM_PARTS
-        bytes_max = self.bytes_max - self.bytes_max // _ROOM_PARTS
+        events_max = self._events_max - self._events_max // _FREE_FRACTION
+        bytes_max = self.bytes_max - self.bytes_max // _FREE_FRACTION
         at, size_bytes = self._dropped, self.size_bytes
         while at < len(changes) and (size_bytes > bytes_max or len(changes) - at > events_max):
             revision, key, value = changes[at]
@@ -100,6 +101,6 @@ class History:
             at += 1
         self.size_bytes = size_bytes
         self._dropped = at
-        if at > max(_TIDY_AT, len(self)):
+        if at > max(_COMPACT_AT, len(self)):
             del changes[:at]
             self._dropped = 0

@@ -1,8 +1,8 @@
-"""Locks and elections: per name a queue of sessions, whose first holds it.
+"""Locks and elections: each name has a queue of sessions, and the first one holds the lock.
 
-Tokens are revisions given in the order of arrival. Who holds next has arrived later, so the tokens
-of successive holders rise for ever: whatever the lock protects can refuse a smaller one. A ticket
-goes when its session releases it or ends.
+A ticket's fencing token is the revision at which it was queued. Each holder was queued after the
+previous one, so tokens always increase and the protected resource can reject a lower one. A ticket
+is removed when its session releases it or ends.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ Queue: TypeAlias = dict[SessionId, Ticket]
 
 
 class Locks:
-    """All locks that somebody holds."""
+    """The queues of all locks that are currently held."""
 
     __slots__ = ("_changed", "queues", "size_bytes")
 
@@ -27,7 +27,7 @@ class Locks:
         self._changed: dict[bytes, None] = {}
 
     def view(self, name: bytes) -> LockView:
-        """Who holds it, and how many wait."""
+        """Return the lock's holder and the number of waiters."""
         queue = self.queues.get(name)
         if not queue:
             return LockView()
@@ -35,23 +35,23 @@ class Locks:
         return LockView(holder, ticket.token, ticket.value, len(queue) - 1)
 
     def ticket(self, name: bytes, session: SessionId) -> Ticket | None:
-        """The place of a session, if it has one."""
+        """Return the session's ticket in the lock's queue, if any."""
         return self.queues.get(name, {}).get(session)
 
     def holds(self, name: bytes, session: SessionId) -> bool:
-        """Whether the session is the first in the queue."""
+        """Return whether the session holds the lock."""
         queue = self.queues.get(name)
         return queue is not None and next(iter(queue)) == session
 
     def has_room(self, name: bytes) -> bool:
-        """Whether another session may line up."""
+        """Return whether the limits allow another ticket for this lock."""
         queue = self.queues.get(name)
         if queue is None:
             return len(self.queues) < LOCKS_MAX
         return len(queue) < LOCK_TICKETS_MAX
 
-    def line_up(self, name: bytes, session: SessionId, ticket: Ticket) -> None:
-        """Put a session at the end of the queue; it is not in it."""
+    def enqueue(self, name: bytes, session: SessionId, ticket: Ticket) -> None:
+        """Append a session to the lock's queue. It must not be queued already."""
         queue = self.queues.setdefault(name, {})
         assert session not in queue, (name, session)
         queue[session] = ticket
@@ -59,7 +59,7 @@ class Locks:
         self._changed[name] = None
 
     def leave(self, name: bytes, session: SessionId) -> bool:
-        """Take a session out of the queue; whether it was in it."""
+        """Remove a session from the lock's queue; return whether it was queued."""
         queue = self.queues.get(name)
         ticket = queue.pop(session, None) if queue else None
         if queue is None or ticket is None:
@@ -71,13 +71,13 @@ class Locks:
         return True
 
     def take_changed(self) -> list[bytes]:
-        """The names whose queue has changed since the last call."""
+        """Return the names of the locks that changed since the last call."""
         changed = list(self._changed)
         self._changed.clear()
         return changed
 
     def mark_changed(self, names: Iterable[bytes]) -> None:
-        """Say that whoever waits for these has to look again."""
+        """Mark these locks as changed, so that their waiters check them again."""
         self._changed.update(dict.fromkeys(names))
 
     def check_invariants(self) -> None:
@@ -92,5 +92,5 @@ class Locks:
 
 
 def ticket_bytes(name: bytes, value: bytes) -> int:
-    """What a place in the queue of a lock costs."""
+    """Return the bytes that a ticket counts against the store's size limit."""
     return RECORD_OVERHEAD_BYTES + len(name) + len(value)

@@ -1,4 +1,4 @@
-"""Keys in order, in buckets: adding and removing one costs little however many there are."""
+"""A sorted set of keys, split into buckets so that insertion and removal stay cheap."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ class OrderedKeys:
         ordered = sorted(keys)
         half = BUCKET_KEYS_MAX // 2
         self._buckets = [ordered[at : at + half] for at in range(0, len(ordered), half)] or [[]]
-        # The first key of each bucket may be smaller than its smallest, never larger.
+        # A lower bound for each bucket: at most its smallest key.
         self._firsts = [bucket[0] if bucket else b"" for bucket in self._buckets]
 
     def add(self, key: bytes) -> None:
-        """Add a key that is not there."""
+        """Add a key that is not in the set."""
         at = self._bucket_of(key)
         bucket = self._buckets[at]
         insort(bucket, key)
@@ -34,7 +34,7 @@ class OrderedKeys:
             del bucket[half:]
 
     def remove(self, key: bytes) -> None:
-        """Remove a key that is there."""
+        """Remove a key that is in the set."""
         at = self._bucket_of(key)
         bucket = self._buckets[at]
         position = bisect_left(bucket, key)
@@ -46,7 +46,7 @@ class OrderedKeys:
             del self._firsts[at]
 
     def starting_at(self, key: bytes) -> Iterator[bytes]:
-        """Give the keys from `key` on, in order; the set must not change meanwhile."""
+        """Yield the keys from `key` on, in order. The set must not change meanwhile."""
         at = self._bucket_of(key)
         bucket = self._buckets[at]
         yield from bucket[bisect_left(bucket, key) :]
@@ -54,7 +54,7 @@ class OrderedKeys:
             yield from self._buckets[later]
 
     def rank(self, key: bytes) -> int:
-        """Give the number of keys before `key`."""
+        """Return the number of keys smaller than `key`."""
         at = self._bucket_of(key)
         return sum(map(len, self._buckets[:at])) + bisect_left(self._buckets[at], key)
 

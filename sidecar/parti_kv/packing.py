@@ -1,7 +1,7 @@
-"""Bounds-checked reading of compact binary values, and columns of them.
+"""Pack and read compact binary values and columns, with bounds checks.
 
-All numbers are little-endian. A column of bytes is the lengths of its elements and, elsewhere, the
-elements one behind the other: reading and writing a column costs little per element.
+All numbers are little-endian. A column of byte strings is stored as an array of lengths and,
+separately, the concatenated elements, which keeps the cost per element low.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ def pack_column(code: str, values: Sequence[int]) -> bytes:
 
 
 def pack_blob(data: bytes) -> bytes:
-    """Pack bytes with their length in front."""
+    """Return the bytes with a length prefix."""
     return BLOB_LENGTH.pack(len(data)) + data
 
 
 class Reader:
-    """Reads one value after the other; `end` refuses what is left over."""
+    """Reads values sequentially; `end` rejects trailing bytes."""
 
     __slots__ = ("_data", "_offset")
 
@@ -45,37 +45,37 @@ class Reader:
         return shape.unpack_from(self._data, self._advance(shape.size))
 
     def column(self, code: str, count: int) -> tuple[int, ...]:
-        """Read `count` numbers of one struct code; refuses before it reserves memory."""
+        """Read `count` numbers of one struct code, checking the length before allocating."""
         start = self._advance(calcsize("<" + code) * count)
         return unpack_from(f"<{count}{code}", self._data, start)
 
     def take(self, size: int) -> bytes:
-        """Read so many bytes."""
+        """Read `size` bytes."""
         start = self._advance(size)
         return self._data[start : start + size]
 
     def blob(self, bytes_max: int) -> bytes:
-        """Read bytes with their length in front."""
+        """Read a length-prefixed byte string of at most `bytes_max` bytes."""
         (length,) = self.fields(BLOB_LENGTH)
         if length > bytes_max:
             raise TooLargeError(f"{length} bytes where at most {bytes_max} are allowed")
         return self.take(length)
 
     def slices(self, lengths: Sequence[int]) -> list[bytes]:
-        """Read the elements of a column of bytes."""
+        """Read consecutive byte strings of the given lengths."""
         start = self._offset
         self._advance(sum(lengths))
         data = self._data
         return [data[a:b] for a, b in pairwise(accumulate(lengths, initial=start))]
 
     def end(self) -> None:
-        """Refuse what is left over."""
+        """Raise MalformedKvError if unread bytes remain."""
         if not self.at_end:
             raise MalformedKvError(f"{len(self._data) - self._offset} bytes left over")
 
     def _advance(self, size: int) -> int:
         start = self._offset
         if start + size > len(self._data):
-            raise MalformedKvError(f"ends after {len(self._data)} bytes, {start + size} needed")
+            raise MalformedKvError(f"truncated: {len(self._data)} bytes, {start + size} needed")
         self._offset = start + size
         return start

@@ -1,10 +1,9 @@
-"""Client sessions: they make every write that is sent again count once, and hold locks.
+"""Client sessions, which deduplicate retried writes and hold locks.
 
-A client numbers the writes of its session. The answer to each is kept until the client says that it
-has it, or the session ends: a write with a known number changes nothing and gets the answer again.
-So it does not matter how often a write enters the log, through whom, or whether a snapshot lies
-between. Writes that changed nothing because they were refused are not kept: sent again, they may
-succeed.
+A client numbers the writes of its session. Each result is kept until the client acknowledges it or
+the session ends. A write with a known number changes nothing and returns the stored result. So a
+write takes effect once, however often and through whichever member it enters the log, also across
+snapshots. Results of refused writes are not kept, so a retry may succeed.
 """
 
 from __future__ import annotations
@@ -22,13 +21,13 @@ class Session:
     id: SessionId
     nonce: int
     ttl_ms: int
-    kept_from: int = 0  # answers to earlier writes are forgotten
+    kept_from: int = 0  # results of lower seqs were acknowledged and dropped
     answers: dict[int, Answer] = field(default_factory=dict)  # by seq
     locks: dict[bytes, None] = field(default_factory=dict)  # held or waited for, in order
 
 
 class Sessions:
-    """The open sessions. Ids rise and are never used again."""
+    """The open sessions. Ids increase and are never reused."""
 
     __slots__ = ("_by_nonce", "answers_kept", "last_id", "open", "size_bytes")
 
@@ -40,11 +39,13 @@ class Sessions:
         self._by_nonce: dict[int, SessionId] = {}
 
     def knows(self, nonce: int) -> bool:
-        """Whether a session of this nonce is open."""
+        """Return whether a session with this nonce is open."""
         return nonce in self._by_nonce
 
     def begin(self, nonce: int, ttl_ms: int) -> SessionId | None:
-        """The session of this nonce, opened if there is none; None if there are too many."""
+        """Return the session with this nonce, opening it if needed; None if the limit is
+        reached.
+        """
         known = self._by_nonce.get(nonce)
         if known is not None:
             return known
@@ -55,7 +56,7 @@ class Sessions:
         return self.last_id
 
     def add(self, session: Session) -> None:
-        """Take over a session with all that is kept of it."""
+        """Register a session together with its stored results."""
         self.open[session.id] = session
         self._by_nonce[session.nonce] = session.id
         self.answers_kept += len(session.answers)
@@ -63,7 +64,7 @@ class Sessions:
         self.size_bytes += RECORD_OVERHEAD_BYTES + results
 
     def end(self, session_id: SessionId) -> Session | None:
-        """Forget a session; gives what it was."""
+        """Remove a session and return it; None if it was not open."""
         session = self.open.pop(session_id, None)
         if session is None:
             return None
@@ -73,7 +74,7 @@ class Sessions:
         return session
 
     def acknowledge(self, session: Session, below: int) -> None:
-        """The client has the answers to all writes below this number."""
+        """Drop the stored results of writes numbered below `below`: the client has them."""
         if below <= session.kept_from:
             return
         answers = session.answers
@@ -85,7 +86,7 @@ class Sessions:
         self._forget(session, gone)
 
     def refusal(self, session: Session, seq: int) -> Status | None:
-        """Why a write without a known answer must not be done, if it must not."""
+        """Return the status with which to refuse a new write of this seq; None to accept it."""
         if seq < session.kept_from:
             return Status.FORGOTTEN
         if seq >= session.kept_from + DEDUP_WINDOW or self.answers_kept >= ANSWERS_KEPT_MAX:
@@ -93,7 +94,7 @@ class Sessions:
         return None
 
     def remember(self, session: Session, seq: int, answer: Answer) -> None:
-        """Keep the answer to a write that was done."""
+        """Store the result of an applied write."""
         session.answers[seq] = answer
         self.answers_kept += 1
         self.size_bytes += len(answer[2])

@@ -1,9 +1,10 @@
-"""The whole state as parts, put together to chunks: what is made at once, while the store waits.
-None is much larger than `SNAPSHOT_CHUNK_BYTES`, or one value.
+"""Serialize the store's state in chunks, each small enough to encode without stalling the store.
 
-Each part is its kind, its length and its body. The parts of all records, sessions and locks stand
-between a first one with what is there once and a last one with the counts, so that a snapshot cut
-short or put together wrongly is refused.
+No chunk is much larger than `SNAPSHOT_CHUNK_BYTES` or a single value.
+
+A chunk consists of parts, each with a kind, a length and a body. A header part comes first, then
+the records, sessions and locks, then a trailer with their counts. So a truncated or wrongly
+assembled snapshot is rejected.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ _END_FIELDS = Struct("<III")
 
 @dataclass(slots=True)
 class State:
-    """All that is replicated."""
+    """The store's complete replicated state."""
 
     level: int = 1
     revision: Revision = NO_REVISION
@@ -48,9 +49,9 @@ class State:
 
 
 def encode_state(state: State) -> Iterator[bytes]:
-    """Give the chunks, each made when it is taken; the state must not change meanwhile.
+    """Yield the chunks lazily. The state must not change meanwhile.
 
-    Small ones are put together, so that all cost about the same.
+    Small parts are grouped, so that all chunks take about the same time to encode.
     """
     group: list[bytes] = []
     size_bytes = 0
@@ -78,7 +79,7 @@ def _parts(state: State) -> Iterator[bytes]:
 
 
 def read_state(data: bytes, newest_level: int) -> State:
-    """Return the state of all chunks together; `MalformedKvError` if they are not whole."""
+    """Decode the concatenated chunks. Raises MalformedKvError if they are incomplete."""
     reader = Reader(data)
     begin = _read_first(reader, _BEGIN)
     level, revision, bytes_max, last_session = begin.fields(_BEGIN_FIELDS)
@@ -99,7 +100,7 @@ def _part(kind: int, body: bytes) -> bytes:
 def _read_first(reader: Reader, expected: int) -> Reader:
     kind, length = reader.fields(_PART)
     if kind != expected:
-        raise MalformedKvError(f"a part of kind {kind} where {expected} belongs")
+        raise MalformedKvError(f"snapshot part of kind {kind}, expected {expected}")
     return Reader(reader.take(length))
 
 
@@ -116,9 +117,9 @@ def _read_part(reader: Reader, state: State) -> int:
     elif kind == _END:
         counts = len(state.records), len(state.sessions), len(state.locks)
         if body.fields(_END_FIELDS) != counts:
-            raise MalformedKvError(f"a snapshot that holds {counts} things, not what it says")
+            raise MalformedKvError(f"snapshot trailer does not match its content {counts}")
     else:
-        raise MalformedKvError(f"a part of kind {kind}")
+        raise MalformedKvError(f"snapshot part of unknown kind {kind}")
     body.end()
     return kind
 
@@ -210,7 +211,7 @@ def _read_lock(reader: Reader) -> tuple[bytes, Queue]:
 
 
 def _check_links(state: State) -> None:
-    """Refuse a lock of a session that is not there."""
+    """Reject a snapshot with an empty lock queue or a ticket of an unknown session."""
     known = {session.id for session in state.sessions}
     for name, queue in state.locks.items():
         if not queue or not queue.keys() <= known:

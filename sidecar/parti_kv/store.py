@@ -1,9 +1,9 @@
-"""The store: what the log drives. Deterministic: the same commands give the same state everywhere.
+"""The key-value state machine. The same commands produce the same state on every member.
 
 Invariants, which `check_invariants` asserts:
-- every change of a key has a revision of its own, except that a transaction has one for all;
-- a command is done as a whole or, refused, changes nothing;
-- what is held never exceeds `bytes_max` by more than what was held when that was set.
+- every change of a key has its own revision, except that a transaction has one for all;
+- a command is applied as a whole, or is refused and changes nothing;
+- the size exceeds `bytes_max` only through data that was stored before that limit was set.
 """
 
 from __future__ import annotations
@@ -57,20 +57,23 @@ from parti_kv.values import (
     Ticket,
 )
 
-# As plain numbers: these are compared and given for every single write.
+# Plain ints, for speed: they are used for every write.
 _OK = int(Status.OK)
 _REFUSED_FROM = int(Status.SESSION_OVER)
 
-# Like `Answer`. The result of what was just done is not encoded: it holds what was read, and no
-# copies, however long it waits for a client. Only what a session keeps is a copy, which counts.
+# Like `Answer`, but a fresh transaction result is not encoded: it references the stored values
+# without copying them, however long it waits for its client. Only the result that a session keeps
+# is a copy, and it counts against the size limit.
 _Answer: TypeAlias = tuple[int, int, bytes | TxnResult]
 
 
 class KvStore:
-    """See the module's docstring. Others only read what `sessions`, `locks` and `history` hold."""
+    """Applies commands and serves reads. Callers must not modify `sessions`, `locks` or
+    `history`.
+    """
 
     def __init__(self) -> None:
-        # Of the cluster, set by whoever drives this; rules that came with a level ask for it.
+        # The cluster's level, set by the caller. Rules that were added with a level check it.
         self.level = 1
         self.revision = NO_REVISION
         self.bytes_max = STORE_BYTES_MAX
@@ -88,23 +91,23 @@ class KvStore:
 
     @property
     def bytes_used(self) -> int:
-        """What counts against `bytes_max`."""
+        """The size that counts against `bytes_max`."""
         return self._records_bytes + self.sessions.size_bytes + self.locks.size_bytes
 
     def get(self, key: bytes) -> Record | None:
-        """The record of a key."""
+        """Return the key's record, or None if it is absent."""
         return self._records.get(key)
 
     def lock(self, name: bytes) -> LockView:
-        """Who holds a lock."""
+        """Return the lock's holder and the number of waiters."""
         return self.locks.view(name)
 
     def count(self, start: bytes, end: bytes) -> int:
-        """The number of keys from `start` on and before `end`."""
+        """Return the number of keys in the range [start, end)."""
         return self._keys.rank(end) - self._keys.rank(start)
 
     def page(self, prefix: bytes, after: bytes | None, items_max: int) -> Page:
-        """The keys below `prefix`, in order, behind `after`; as many as fit into one page."""
+        """Return one page of the keys with `prefix` that sort after `after`, in order."""
         items_max = min(items_max, RANGE_ITEMS_MAX)
         start = prefix if after is None else max(prefix, after + b"\0")
         items: list[KeyRecord] = []
@@ -122,9 +125,9 @@ class KvStore:
     # --- applying ------------------------------------------------------------------------------
 
     def apply(self, data: bytes) -> tuple[int, int, Answers] | None:
-        """Apply one command; gives its origin, request and answers if somebody may wait for them.
+        """Apply one command; return its origin, request and results, or None for a leader's own.
 
-        Raises MalformedKvError: this member must not go on.
+        Raises MalformedKvError, after which this member must stop.
         """
         command = decode_command(data, self.level)
         if isinstance(command, Writes):
@@ -165,7 +168,7 @@ class KvStore:
         return Answers(statuses, revisions, results)
 
     def _once(self, writes: Writes, position: int, session: Session) -> _Answer:
-        """Give the answer to a write that was done before; else do it, and remember its answer."""
+        """Return the stored result of a repeated write; otherwise apply it and store its result."""
         seq = writes.seqs[position]
         known = session.answers.get(seq)
         if known is not None:
@@ -246,7 +249,7 @@ class KvStore:
                 return Status.STORE_FULL, NO_REVISION, b""
             self.revision = Revision(self.revision + 1)
             mine = Ticket(self.revision, value)
-            self.locks.line_up(name, session.id, mine)
+            self.locks.enqueue(name, session.id, mine)
             session.locks[name] = None
         status = Status.OK if self.locks.holds(name, session.id) else Status.WAITING
         return status, mine.token, b""
@@ -259,7 +262,8 @@ class KvStore:
         return status, self.revision, b""
 
     def _open(self, command: OpenSession) -> Answers:
-        # Also in a full store, for whoever deletes something needs one. Their number is bounded.
+        # Allowed in a full store, because a client needs a session to delete keys. The number of
+        # sessions has its own limit.
         session = self.sessions.begin(command.nonce, command.ttl_ms)
         if session is None:
             return Answers([Status.SESSIONS_FULL], [NO_REVISION])
@@ -277,7 +281,7 @@ class KvStore:
         return grown_bytes <= 0 or self.bytes_used + grown_bytes <= self.bytes_max
 
     def _set(self, key: bytes, old: Record | None, value: bytes | None, revision: Revision) -> None:
-        """Change one key; there is something to change."""
+        """Write a key, or delete it if `value` is None. A deleted key must exist."""
         if value is None:
             assert old is not None, key
             del self._records[key]
@@ -293,9 +297,9 @@ class KvStore:
     # --- snapshots -----------------------------------------------------------------------------
 
     def freeze(self) -> Iterator[bytes]:
-        """The state as it is now, in chunks to be taken at any later time.
+        """Return a point-in-time snapshot as chunks that may be consumed later.
 
-        Only references are copied here; the chunks are made when they are taken.
+        This call copies only references; each chunk is encoded when it is consumed.
         """
         return encode_state(
             State(
@@ -313,7 +317,7 @@ class KvStore:
         )
 
     def restore(self, data: bytes) -> None:
-        """Become the state that `freeze` gave. Raises MalformedKvError."""
+        """Replace the state with a snapshot from `freeze`. Raises MalformedKvError."""
         state = read_state(data, self.level)
         self.revision = state.revision
         self.bytes_max = state.bytes_max
@@ -324,7 +328,7 @@ class KvStore:
         self.locks = Locks()
         for name, queue in state.locks.items():
             for session_id, ticket in queue.items():
-                self.locks.line_up(name, session_id, ticket)
+                self.locks.enqueue(name, session_id, ticket)
                 self.sessions.open[session_id].locks[name] = None
         self.locks.mark_changed(watched)
         self._records = state.records
@@ -352,7 +356,7 @@ class KvStore:
 
 
 class _Stage:
-    """What a transaction would do, beside the records."""
+    """A transaction's pending changes, kept apart from the records until they are accepted."""
 
     def __init__(self, records: dict[bytes, Record], revision: Revision) -> None:
         self.revision = revision
@@ -361,19 +365,19 @@ class _Stage:
         self._records = records
 
     def run(self, txn: Txn) -> TxnResult:
-        """Decide and do one branch."""
+        """Evaluate the comparisons and stage the actions of the chosen branch."""
         succeeded = all(holds(each, self._records.get(each.key)) for each in txn.compares)
         branch: Sequence[Action] = txn.then if succeeded else txn.otherwise
         return TxnResult(succeeded, tuple(self._act(action) for action in branch))
 
     def grown_bytes(self) -> int:
-        """By how much the records would grow."""
+        """Return how many bytes the staged changes would add to the store."""
         return sum(
             _grown_bytes(key, self._records.get(key), value) for key, value in self.changed.items()
         )
 
     def _act(self, action: Action) -> ActionResult:
-        before = self._see(action.key)
+        before = self._lookup(action.key)
         if action.op is TxnOp.PUT:
             self.changed[action.key] = action.value
             return ActionResult(before is not None, self.revision)
@@ -385,7 +389,7 @@ class _Stage:
         self.answer_bytes += len(before.value)
         return ActionResult(found=True, revision=before.revision, value=before.value)
 
-    def _see(self, key: bytes) -> Record | None:
+    def _lookup(self, key: bytes) -> Record | None:
         if key not in self.changed:
             return self._records.get(key)
         value = self.changed[key]
@@ -393,7 +397,7 @@ class _Stage:
 
 
 def _grown_bytes(key: bytes, old: Record | None, value: bytes | None) -> int:
-    """By how much the records grow when `value` takes the place of `old`."""
+    """Return the change in size when `value` replaces `old`."""
     if value is None:
         return 0 if old is None else -(RECORD_OVERHEAD_BYTES + len(key) + len(old.value))
     if old is None:
@@ -402,7 +406,7 @@ def _grown_bytes(key: bytes, old: Record | None, value: bytes | None) -> int:
 
 
 _WRITES: dict[int, Callable[[KvStore, Writes, int, Session | None], _Answer]] = {
-    Op.PUT: KvStore._put,  # noqa: SLF001 - the table of the class's own methods
+    Op.PUT: KvStore._put,  # noqa: SLF001  # dispatch table of the class's own methods
     Op.DELETE: KvStore._delete,  # noqa: SLF001
     Op.TXN: KvStore._txn,  # noqa: SLF001
     Op.ACQUIRE: KvStore._acquire,  # noqa: SLF001

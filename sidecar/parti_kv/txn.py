@@ -1,6 +1,6 @@
-"""Transactions: compare, then do one thing or the other, as one change.
+"""Transactions: evaluate comparisons, then run one of two branches atomically.
 
-Operations of a branch see what those before them did. Nothing counts if a limit is hit.
+Each action sees the effects of the earlier ones. If a limit is exceeded, nothing is applied.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from parti_kv.values import NO_REVISION, Record, Revision
 
 
 class Target(IntEnum):
-    """What of a key is compared; an absent key has revisions 0 and no value."""
+    """The attribute of a key that is compared. An absent key has revisions 0 and no value."""
 
     VALUE = 0
     REVISION = 1
@@ -28,7 +28,7 @@ class Target(IntEnum):
 
 
 class Relation(IntEnum):
-    """How the key's side must stand to the operand. An absent value is only NOT_EQUAL."""
+    """The comparison operator, with the key on the left. An absent value is only NOT_EQUAL."""
 
     EQUAL = 0
     NOT_EQUAL = 1
@@ -63,7 +63,7 @@ class Action(NamedTuple):
 
 
 class Txn(msgspec.Struct, frozen=True):
-    """If all compares hold, `then`, else `otherwise`."""
+    """Runs `then` if all `compares` hold, and `otherwise` if not."""
 
     compares: tuple[Compare, ...] = ()
     then: tuple[Action, ...] = ()
@@ -71,7 +71,7 @@ class Txn(msgspec.Struct, frozen=True):
 
 
 class ActionResult(NamedTuple):
-    """GET and DELETE: whether the key was there; GET also what it held, with its revision."""
+    """An action's result: whether the key existed and, for GET, its value and revision."""
 
     found: bool
     revision: Revision = NO_REVISION
@@ -79,7 +79,7 @@ class ActionResult(NamedTuple):
 
 
 class TxnResult(msgspec.Struct, frozen=True):
-    """Which branch ran, and what each of its actions gave."""
+    """Whether the comparisons held, and the result of each action of the branch that ran."""
 
     succeeded: bool
     actions: tuple[ActionResult, ...] = ()
@@ -87,11 +87,11 @@ class TxnResult(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class Answers:
-    """The answers to a batch of writes, in its order."""
+    """The results of a batch of writes, in the batch's order."""
 
     statuses: Sequence[int]
     revisions: Sequence[int]
-    # Of transactions, by position: encoded if a session had kept it; `read_txn_result` takes both.
+    # Transaction results by position; encoded if a session stored them. See `read_txn_result`.
     results: dict[int, bytes | TxnResult] = field(default_factory=dict)
 
 
@@ -105,7 +105,7 @@ EnumT = TypeVar("EnumT", bound=IntEnum)
 
 
 def holds(compare: Compare, record: Record | None) -> bool:
-    """Whether a condition holds for the key's record."""
+    """Return whether the comparison holds for the key's record."""
     if compare.target is Target.VALUE:
         if record is None:
             return compare.relation is Relation.NOT_EQUAL
@@ -140,7 +140,7 @@ def encode_txn(txn: Txn) -> bytes:
 
 
 def decode_txn(data: bytes) -> Txn:
-    """Return the transaction; `MalformedKvError` if it is none."""
+    """Decode a transaction. Raises MalformedKvError."""
     reader = Reader(data)
     compares = _many(reader, COMPARES_MAX, _read_compare)
     then = _many(reader, TXN_OPS_MAX, _read_action)
@@ -159,14 +159,14 @@ def encode_txn_result(result: TxnResult) -> bytes:
 
 
 def txn_result_bytes(result: TxnResult) -> int:
-    """Return how long the result is when it is encoded."""
+    """Return the encoded size of the result."""
     each_bytes = _ACTION_RESULT.size + BLOB_LENGTH.size
     values_bytes = sum(len(action.value) for action in result.actions)
     return _FLAG.size + _COUNT.size + each_bytes * len(result.actions) + values_bytes
 
 
 def decode_txn_result(data: bytes) -> TxnResult:
-    """Return the result; `MalformedKvError` if it is none."""
+    """Decode a transaction's result. Raises MalformedKvError."""
     reader = Reader(data)
     succeeded = _read_flag(reader.fields(_FLAG)[0])
     actions = _many(reader, TXN_OPS_MAX, _read_action_result)
@@ -175,7 +175,7 @@ def decode_txn_result(data: bytes) -> TxnResult:
 
 
 def read_txn_result(result: bytes | TxnResult) -> TxnResult:
-    """Return the result of an answer, encoded or not."""
+    """Return the result, decoding it first if it is encoded."""
     return decode_txn_result(result) if isinstance(result, bytes) else result
 
 
@@ -229,4 +229,4 @@ def _enum(kind: type[EnumT], value: int) -> EnumT:
     try:
         return kind(value)
     except ValueError as error:
-        raise MalformedKvError(f"{value} is no {kind.__name__}") from error
+        raise MalformedKvError(f"{value} is not a valid {kind.__name__}") from error

@@ -1,6 +1,6 @@
-"""The words of the store: what is kept, what happened, what is answered.
+"""The store's value types: records, changes, statuses and lock tickets.
 
-Revisions count the changes of the store; each write, and each transaction as a whole, makes one.
+A revision counts the changes to the store. Each write, and each whole transaction, adds one.
 """
 
 from __future__ import annotations
@@ -18,32 +18,32 @@ NO_SESSION: Final = SessionId(0)
 
 
 class Status(IntEnum):
-    """What became of an operation. Those from SESSION_OVER on changed nothing at all."""
+    """The outcome of an operation. SESSION_OVER and above are refusals that changed nothing."""
 
     OK = 0
     ABSENT = 1  # there was nothing to delete or release
-    COMPARE_FAILED = 2  # the revision given is the key's present one, 0 if it is absent
-    WAITING = 3  # in the lock's queue; the revision will be the token
-    HELD = 4  # somebody else holds the lock; the revision is the holder's token
+    COMPARE_FAILED = 2  # returns the key's current revision, 0 if it is absent
+    WAITING = 3  # queued for the lock; the returned revision is the future token
+    HELD = 4  # another session holds the lock; the revision is the holder's token
     SESSION_OVER = 16  # closed, expired or never opened
-    FORGOTTEN = 17  # the session has acknowledged the answer to this write before
+    FORGOTTEN = 17  # the session has already acknowledged this write's result
     WINDOW_FULL = 18  # too many unacknowledged writes, of the session or of all
     STORE_FULL = 19
     SESSIONS_FULL = 20
-    LOCKS_FULL = 21  # too many locks, or too many who wait for this one
+    LOCKS_FULL = 21  # too many locks, or too many waiters for this one
     ANSWER_TOO_LARGE = 22  # of a transaction that reads too much
 
     @property
     def refused(self) -> bool:
-        """Whether it certainly changed nothing, now."""
+        """Whether this attempt was refused and changed nothing."""
         return self >= Status.SESSION_OVER
 
 
 class Record(NamedTuple):
-    """One key's value and the revisions that made it."""
+    """A key's value and its revisions."""
 
     value: bytes
-    created: Revision  # since then the key exists without a break
+    created: Revision  # when the key was last created
     revision: Revision  # of the last change
 
 
@@ -56,32 +56,32 @@ class Change(NamedTuple):
 
 
 class KeyRecord(NamedTuple):
-    """A key and its record, as a range gives them."""
+    """A key and its record, as returned by a range read."""
 
     key: bytes
     record: Record
 
 
 class Page(NamedTuple):
-    """A part of a range; `more` says that it goes on behind the last key."""
+    """One page of a range; `more` is true if further keys follow."""
 
     items: list[KeyRecord]
     more: bool
 
 
-# As sessions keep it: status, revision, and for a transaction its encoded result.
+# A result as a session stores it: status, revision, and the encoded result of a transaction.
 Answer: TypeAlias = tuple[int, int, bytes]
 
 
 class Ticket(msgspec.Struct, frozen=True):
-    """A place in a lock's queue. `token` rises along the queue: it is the fencing token."""
+    """A position in a lock's queue. `token` increases along the queue and is the fencing token."""
 
     token: Revision
-    value: bytes  # for people and for elections: what the holder says of itself
+    value: bytes  # the holder's description of itself, shown to users and election observers
 
 
 class LockView(msgspec.Struct, frozen=True):
-    """A lock as it is now; without a holder, session and token are 0."""
+    """A lock's current state. Without a holder, session and token are 0."""
 
     session: SessionId = NO_SESSION
     token: Revision = NO_REVISION

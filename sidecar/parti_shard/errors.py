@@ -1,4 +1,4 @@
-"""Why something was refused or failed. Mirrors `errors.proto`; a test compares the two."""
+"""Failure reasons and errors. Mirrors `errors.proto`; a test compares the two."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from parti_shard.levels import LeveledEnum
 
 
 class Reason(LeveledEnum):
-    """One closed list; meanings stand in `errors.proto`."""
+    """Why a message or request failed. `errors.proto` documents each value."""
 
     OK = 0
     BAD_PARTITION = 1
@@ -69,7 +69,7 @@ class Failure(msgspec.Struct, frozen=True):
 
 
 class PartiError(Exception):
-    """Root of errors of sharding; carries the failure that is told to the caller."""
+    """Base class of this package's errors; carries the failure that is returned to the caller."""
 
     def __init__(self, failure: Failure) -> None:
         super().__init__(failure.message or failure.reason.name)
@@ -77,18 +77,21 @@ class PartiError(Exception):
 
 
 def refuse(reason: Reason, text: str) -> NoReturn:
-    """Raise that something was not done, and why."""
+    """Raise a PartiError for a request that was not executed."""
     raise PartiError(Failure(reason, Executed.NO, text))
 
 
 def refuse_above(level: int, since: int, what: str) -> NoReturn:
-    """Refuse to write what members may not know yet: a bug shows here, not at all who read it."""
+    """Raise a PartiError for data that needs a higher level than the cluster has.
+
+    The bug then shows at the writer, instead of at every member that cannot read the data.
+    """
     text = f"{what} needs level {since}, the cluster is at level {level}: see `parti level`"
     refuse(Reason.CONFLICT, text)
 
 
 class ClusterTooNewError(PartiError):
-    """The log holds what this program cannot read: it must end, and its disk is unharmed."""
+    """The log needs a newer version of parti. The process must exit; its disk is intact."""
 
     def __init__(self, level: int, newest: int) -> None:
         text = (
@@ -99,7 +102,7 @@ class ClusterTooNewError(PartiError):
 
 
 class MalformedFrameError(PartiError):
-    """A peer or application sent bytes that do not follow the protocol; its stream ends."""
+    """A peer or application sent bytes that violate the protocol; its stream is closed."""
 
     def __init__(self, message: str) -> None:
         super().__init__(Failure(Reason.MALFORMED_FRAME, message=message))

@@ -9,9 +9,9 @@ from parti_raft.types import NO_MEMBER, LogIndex, MemberId, Term
 PartitionId = NewType("PartitionId", int)
 Epoch = NewType("Epoch", int)
 SessionId = NewType("SessionId", int)
-# A stream that messages enter at: of a client, or of a peer's forwards. Local to one sidecar run.
+# An incoming message stream, from a client or a forwarding peer. Unique within one sidecar run.
 StreamId = NewType("StreamId", int)
-# One attachment of an application process. Local to one sidecar run.
+# One attachment of an application process. Unique within one sidecar run.
 WorkerId = NewType("WorkerId", int)
 
 NO_SESSION = SessionId(0)

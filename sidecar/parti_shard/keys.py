@@ -1,4 +1,4 @@
-"""Keys to partitions. Every member and client must agree for ever, so the hash has no seed."""
+"""Map keys to partitions. All members and clients must always agree, so the hash has no seed."""
 
 from __future__ import annotations
 

@@ -1,13 +1,12 @@
-"""The levels of a cluster: what its members may write into the log, to each other and to disk.
+"""Cluster levels: the formats that members may write to the log, to peers and to disk.
 
-Members of two versions run side by side while a cluster is upgraded, and a program that meets an
-entry of the log which it cannot read has to end. So the replicated table holds a level. Programs
-read everything they know and write only what the cluster's level allows; the leader raises it by
-one when every member can follow, and it never falls. At level 1 every byte is as version 0.1
-writes it.
+Two versions run side by side during an upgrade, and a member must exit if it cannot read a log
+entry. So the replicated table holds a level. Members read every format that they know, but write
+only what the cluster's level allows. The leader raises the level by one when every member supports
+the next one, and it never falls. At level 1 every byte is as version 0.1 writes it.
 
-Whatever is written begins with its level (where 0.1 has a format version: 1 there), so decoders
-know what follows. CONTRIBUTING.md says how to add something.
+All encoded data begins with its level (in place of 0.1's format version, which is 1), so decoders
+know what follows. CONTRIBUTING.md describes how to add a format.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ FIRST_LEVEL: Final = 1
 
 
 class Level(msgspec.Struct, frozen=True):
-    """The first version that can it, and what came with it, in a line each."""
+    """The first version that supports a level, and the features that the level adds."""
 
     version: str
     brings: tuple[str, ...]
@@ -43,21 +42,23 @@ NEWEST_LEVEL: Final = max(LEVELS)
 
 
 def program_for(level: int) -> str:
-    """Return what a person has to run for this level, as far as this program knows."""
+    """Return the name of the parti version that this level requires, for error messages."""
     known = LEVELS.get(level)
     return f"parti {known.version} or later" if known is not None else "the newer parti"
 
 
 class LeveledEnum(IntEnum):
-    """An enum that is written: `NAME = 7, 2` is the number 7, known since level 2; with `7, 2, 3`
-    those who do not know it yet are told 3.
+    """A serialized enum whose values may require a level.
+
+    `NAME = 7, 2` is the number 7, available from level 2. With `7, 2, 3`, the value 3 is written in
+    its place at lower levels.
     """
 
     since: int
     before: int | None
 
     def __new__(cls, value: int, since: int = FIRST_LEVEL, before: int | None = None) -> Self:
-        """Make a member."""
+        """Create an enum member with its first level and its fallback value."""
         member = int.__new__(cls, value)
         member._value_ = value
         member.since = since

@@ -1,6 +1,6 @@
-"""Every default and every limit of sharding, in one place. Times in ms, sizes in bytes or counts.
+"""All defaults and limits of sharding. Times are in ms, sizes in bytes or counts.
 
-A limit that is hit is answered with its own error and counted.
+Each limit has its own error and counter.
 """
 
 from __future__ import annotations
@@ -11,36 +11,38 @@ PROTOCOL_VERSION = 1
 PARTITIONS_MAX = 65_536
 LEASE_TTL_MS_MIN = 200
 LEASE_TTL_MS_MAX = 3_600_000
-LEVEL_AFTER_MS = 3_600_000  # all members must have been able for so long before the level rises
+LEVEL_AFTER_MS = 3_600_000  # how long all members must support the next level before it is used
 CLOCK_RATE_ERROR = 0.02  # largest difference of monotonic clock rates that G1 tolerates
 
 
 class LeaseTimes(msgspec.Struct, frozen=True):
-    """Session leases, DESIGN 5.1.
+    """The timing of session leases.
 
-    The TTL is a constant of the cluster, written into its first table: G1 rests on every member
-    counting with the same one.
+    The TTL is a constant of the cluster, stored in its first table: G1 requires all members to use
+    the same value.
     """
 
     ttl_ms: int = 2_000
 
     @property
     def renew_every_ms(self) -> int:
-        """A fifth, so that some renewals may be lost before the lease is."""
+        """The renewal interval: a fifth of the TTL, so that a lease survives a few lost
+        renewals.
+        """
         return self.ttl_ms // 5
 
 
 class RouterLimits(msgspec.Struct, frozen=True):
-    """Bounds of the message path, DESIGN 6."""
+    """Limits of the message path."""
 
     payload_bytes_max: int = 1 << 20
     key_bytes_max: int = 1 << 10
     headers_bytes_max: int = 4 << 10
-    frame_bytes_target: int = 64 << 10  # a frame is closed when it holds so much
+    frame_bytes_target: int = 64 << 10  # a frame is complete when it reaches this size
     frame_items_max: int = 1_024
     default_timeout_ms: int = 30_000
     timeout_ms_max: int = 3_600_000
-    # Origin: what waits for a partition that cannot be served now, and in all.
+    # Origin: messages parked for partitions that are unavailable, per partition and in total.
     parked_messages_per_partition: int = 4_096
     parked_bytes_per_partition: int = 16 << 20
     parked_messages_max: int = 65_536
@@ -49,38 +51,38 @@ class RouterLimits(msgspec.Struct, frozen=True):
     # Origin: unanswered messages of one client stream, and of one partition at its owner.
     client_in_flight_max: int = 4_096
     client_in_flight_bytes_max: int = 64 << 20
-    answers_unread_max: int = 65_536  # of one stream; whoever sends on without reading is cut off
-    # Origin: room for answers that clients have not read, of one stream and in all.
+    answers_unread_max: int = 65_536  # per stream; a sender that exceeds it is disconnected
+    # Origin: buffer space for unread answers, per stream and in total.
     answers_bytes_per_client: int = 64 << 20
     answers_bytes_max: int = 64 << 20
-    first_window: int = 64  # messages of a client on their way before its first answer,
-    first_answer_ms: int = 500  # which may take so long, or more are let go
-    # Of one stream, at the origin and at the owner: beyond it an answer is dropped, and told so.
+    first_window: int = 64  # messages that a client may have in flight before its first answer
+    first_answer_ms: int = 500  # if the first answer takes longer, that window grows
+    # Per stream, at the origin and the owner. Further answers are replaced by an error.
     answers_unread_bytes_max: int = 64 << 20
     partition_window: int = 256
-    # Owner: what waits at the gate, of one partition and in all (messages, bytes).
+    # Owner: messages waiting at the gate, per partition and in total.
     intake_messages_per_partition: int = 4_096
     intake_messages_max: int = 65_536
     intake_bytes_max: int = 64 << 20
-    refusal_retry_ms: int = 100  # when the owner cannot prove ownership but the table stands
+    refusal_retry_ms: int = 100  # delay after an owner's refusal if the table has not changed
     worker_grace_ms: int = 5_000
     worker_silence_ms: int = 5_000  # longer than pauses of a garbage collector
-    handover_ms: int = 10_000  # a worker that does not release in this time is cut off
-    # Before a worker is asked again to take what it gave back; twice as long each time.
-    rest_ms_first: int = 100
-    rest_ms_last: int = 10_000
-    # After so many in a row others are to take it; the member may be tried again much later.
+    handover_ms: int = 10_000  # the epoch is cancelled if the worker takes longer to release it
+    # Backoff before reassigning a partition that the worker failed to start; doubles each time.
+    backoff_ms_first: int = 100
+    backoff_ms_max: int = 10_000
+    # After this many consecutive failures the partition moves, until the failures are forgotten.
     failures_before_moving: int = 3
     failure_retention_ms: int = 600_000
 
 
 class CoordinatorTimes(msgspec.Struct, frozen=True):
-    """Leader's clockwork; what users may change is in the replicated Policy."""
+    """The leader's default timings and limits. The replicated Policy holds the tunable ones."""
 
     coalesce_quiet_ms: int = 200
     coalesce_max_ms: int = 2_000
     partition_cooldown_ms: int = 10_000
-    move_deadline_ms: int = 15_000  # beyond the owner's own handover limit: its session must end
+    move_deadline_ms: int = 15_000  # above `handover_ms`; then the owner's session is ended
     moves_in_flight_max: int = 16
     voter_replace_after_ms: int = 30_000
     commands_per_entry_max: int = 4_096

@@ -1,8 +1,8 @@
-"""Bounds-checked reading of compact binary values, shared by every codec of this package.
+"""Read compact binary values with bounds checks; shared by all codecs of this package.
 
-All numbers are little-endian and of fixed width; texts carry their length in one byte. Whatever
-does not follow the format (too short, too long, not UTF-8, out of range) is refused with
-`MalformedFrameError`: bytes of others never crash us and are never half understood.
+Numbers are little-endian and of fixed width; strings have a one-byte length prefix. Data that
+violates the format (too short, too long, not UTF-8, out of range) raises `MalformedFrameError`, so
+a peer's bytes can neither crash this process nor be partly applied.
 """
 
 from __future__ import annotations
@@ -26,7 +26,9 @@ LeveledT = TypeVar("LeveledT", bound=LeveledEnum)
 
 
 def pack_text(text: str) -> bytes:
-    """Return the text with its length in front; longer ones are refused."""
+    """Return the text as UTF-8 with a length prefix. Raises MalformedFrameError if it is too
+    long.
+    """
     data = text.encode()
     if len(data) > TEXT_BYTES_MAX:
         raise MalformedFrameError(f"text of {len(data)} bytes, the limit is {TEXT_BYTES_MAX}")
@@ -34,8 +36,9 @@ def pack_text(text: str) -> bytes:
 
 
 def known_at(level: int, value: LeveledT) -> LeveledT:
-    """Return the value as it is written at this level. Raises PartiError if it came later and has
-    none that stands for it.
+    """Return the enum value to write at this level: the value itself or its fallback.
+
+    Raises PartiError if the value needs a higher level and has no fallback.
     """
     while value.since > level:
         if value.before is None:
@@ -45,9 +48,9 @@ def known_at(level: int, value: LeveledT) -> LeveledT:
 
 
 class Reader:
-    """Reads one value after the other; `end` refuses what is left over.
+    """Reads values sequentially; `end` rejects trailing bytes.
 
-    `level` is that of the writer, as soon as `written_at` has read it.
+    `level` is the writer's level, once `written_at` has set it.
     """
 
     __slots__ = ("data", "level", "offset")
@@ -58,7 +61,7 @@ class Reader:
         self.level = FIRST_LEVEL
 
     def written_at(self, level: int) -> None:
-        """Take note of the level that the data names; refuse one that is not known here."""
+        """Record the level at which the data was written; reject an unsupported one."""
         if not FIRST_LEVEL <= level <= NEWEST_LEVEL:
             raise MalformedFrameError(
                 f"written at level {level}, this program knows up to {NEWEST_LEVEL}"
@@ -70,7 +73,7 @@ class Reader:
         return shape.unpack_from(self.data, start)
 
     def column(self, code: str, count: int) -> list[int]:
-        """Read `count` numbers of one struct code; refuses before it reserves memory."""
+        """Read `count` numbers of one struct code, checking the length before allocating."""
         width = Struct("<" + code).size
         start = self._advance(width * count)
         return list(Struct(f"<{count}{code}").unpack_from(self.data, start))
@@ -110,7 +113,7 @@ class Reader:
     def _advance(self, size: int) -> int:
         start = self.offset
         if start + size > len(self.data):
-            raise MalformedFrameError(f"ends after {len(self.data)} bytes, {start + size} needed")
+            raise MalformedFrameError(f"truncated: {len(self.data)} bytes, {start + size} needed")
         self.offset = start + size
         return start
 
@@ -125,4 +128,4 @@ def read_enum(kind: type[EnumT], value: int) -> EnumT:
     try:
         return kind(value)
     except ValueError as error:
-        raise MalformedFrameError(f"{value} is no {kind.__name__}") from error
+        raise MalformedFrameError(f"{value} is not a valid {kind.__name__}") from error

@@ -1,9 +1,9 @@
-"""Senders: members that own nothing, never vote, and are taken out when they have been silent.
+"""Senders: members that own nothing, never vote, and are removed when they stop responding.
 
-They run beside programs that come and go without a disk. A sender is known by the end of its name.
-The name is in the table from the entry that admits a member, before it could be given a vote, and
-at every level. Names that people give hold no space, so none of those is mistaken for a sender's,
-and parti 0.1 admits no sender.
+They run beside short-lived programs without a disk. A suffix of the name marks a sender, because
+the name is in the table at every level and from the entry that admits the member, before it could
+be promoted. User-chosen names contain no space, so they cannot end in the suffix. parti 0.1 admits
+no senders.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ SENDERS_MAX: Final = 256  # the leader replicates the log to each of them
 
 
 def sender_name(name: str) -> str:
-    """Return what the table calls the sender of this name."""
+    """Return the name under which the table stores a sender."""
     return name + _MARK
 
 
 def given_name(name: str) -> str:
-    """Return the name that a member was started with."""
+    """Return the member's configured name, without the sender suffix."""
     return name.removesuffix(_MARK)
 
 
 def is_sender(name: str) -> bool:
-    """Whether a name in the table is a sender's."""
+    """Return whether a name in the table belongs to a sender."""
     return name.endswith(_MARK)

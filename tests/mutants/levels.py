@@ -18,7 +18,7 @@ LEVELS: Final = (
         "parti_shard/leader/level_upgrade.py",
         "LevelUpgrade._why_not",
         "if self.is_old(member):",
-        "if self.is_old(member) and not self._said:",
+        "if self.is_old(member) and not self._supported:",
         (_RAISING + "an_old_program_holds_the_level_and_begins_the_time_anew",),
     ),
     Mutant(

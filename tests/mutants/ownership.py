@@ -20,7 +20,7 @@ OWNERSHIP: Final = (
         "unable-application-served-on",
         "more partitions go to a member whose application could not take some",
         "parti_shard/placement/failing_workers.py",
-        "judge_troubled",
+        "cordon_failing",
         "if standing is Standing.RECEIVES and count:",
         "if standing is Standing.SHEDS and count:",
         (_TROUBLED + "a_partition_that_one_application_cannot_take_goes_to_another",),
@@ -96,7 +96,7 @@ OWNERSHIP: Final = (
         "a voter whose disk hangs is never replaced, and as a leader stops all writes",
         "parti_shard/leader/voters.py",
         "Voters._membership",
-        "if active and not self._stands_still(member, progress):",
+        "if active and not self._is_stalled(member, progress):",
         "if active:",
         (
             _VOTERS + "a_voter_whose_disk_hangs_is_replaced_as_a_dead_one",
@@ -271,7 +271,7 @@ OWNERSHIP: Final = (
     ),
     Mutant(
         "silent-partition-orphaned",
-        "expired sessions leave their partitions without an heir",
+        "expired sessions leave their partitions without a successor",
         "parti_shard/leader/coordinator.py",
         "Coordinator._expire",
         "commands.append(self._grant(move.partition, move.target, Cause.EXPIRED))",

@@ -27,5 +27,5 @@ class LevelChecks:
         until_ms = level_upgrade._proposed_until_ms
         if until_ms != self._proposed.get(process, 0):
             self._proposed[process] = until_ms
-            said = {each: level_upgrade._said.get(each, 0) for each in member.table.members}
+            said = {each: level_upgrade._supported.get(each, 0) for each in member.table.members}
             assert min(said.values()) > FIRST_LEVEL, f"raised although somebody cannot: {said}"

@@ -11,7 +11,7 @@ import pytest
 
 from parti_shard.origin.dividing import Dividing
 from parti_shard.origin.lanes import Lane
-from parti_shard.origin.validation import Entrance
+from parti_shard.origin.validation import Ingress
 from parti_shard.state_machine.splits import Splits
 from tests.sim.plan import SPLIT_SEEDS_FROM
 from tests.sim.run import run_seed
@@ -30,7 +30,7 @@ def only_its_own_lane(dividing: Dividing, lane: Lane) -> Lane | None:
 # What is replaced, by what, and the words of the check that has to notice.
 SABOTAGES: dict[str, tuple[type, str, Callable[..., Any], str]] = {
     "children do not wait": (Dividing, "awaited_by", only_its_own_lane, "is delivered after"),
-    "parked keys stay": (Entrance, "sort_anew", lambda *_: None, "wrong partition"),
+    "parked keys stay": (Ingress, "reroute", lambda *_: None, "wrong partition"),
     "only the parent is told": (Splits, "ancestors", lambda *on: _ANCESTORS(*on)[:1], "unfenced"),
 }
 

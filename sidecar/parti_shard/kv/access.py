@@ -1,12 +1,13 @@
-"""One member's access to the replicated store: writes, linearizable reads, keep-alives.
+"""One member's access to the replicated store: writes, linearizable reads and keep-alives.
 
-Any member takes requests. A write goes into the log through the leader, and its answer is found by
-the member that took it when it applies the entry itself: nobody sends answers. A read asks for a
-read index (all reads of a turn share one round) and may look at the store once that is applied.
+Any member accepts requests. A write is forwarded to the leader, and the accepting member obtains
+the result when it applies the entry itself; results are never sent between members. A read requests
+a read index (all reads of one loop iteration share a round) and may read the store once that index
+is applied.
 
-A write is in the log at most once for each attempt that was not refused. So an attempt whose fate
-is open is repeated only if the write belongs to a client session, whose numbers make it count once;
-otherwise it is waited for until its deadline and is then unknown.
+Each attempt that was not refused may put the write into the log once. So an attempt with an unknown
+outcome is retried only if the write belongs to a client session, which deduplicates it. Any other
+write waits until its deadline and then fails with an unknown outcome.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ import msgspec
 
 from parti_kv.codec import decode_command, encode_command
 from parti_kv.commands import (
-    HANDED_OVER,
+    FORWARDABLE,
     CloseSession,
     Configure,
     ExpireSession,
@@ -42,43 +43,43 @@ from parti_shard.protocol.kv_frames import KvKeep, KvKept, KvPropose, KvRefused
 from parti_shard.protocol.member_frames import KvFrame
 from parti_shard.state_machine.cluster_machine import ClusterMachine
 
-REPEAT_MS = 500  # without an answer a write is handed over again
-PENDING_MAX = 4_096  # writes, reads and keep-alives that wait here, each
+RETRY_MS = 500  # an unanswered write is sent to the leader again after this time
+PENDING_MAX = 4_096  # separate limit for pending writes, reads and keep-alives
 PENDING_BYTES_MAX = 64 << 20
-KEEP_TIMEOUT_MS = 1_000  # the client asks again by itself
-TIMEOUT_MS = 10_000  # for callers who name none
+KEEP_TIMEOUT_MS = 1_000  # clients retry keep-alives themselves
+TIMEOUT_MS = 10_000  # default if the caller gives no timeout
 TIMEOUT_MS_MAX = 60_000
 
 _RUNS = 1 << 20
 _OVERLOADED = Failure(Reason.OVERLOADED, Executed.NO, "too many requests wait here")
-_PASSING = frozenset({Reason.NO_LEADER, Reason.PROPOSAL_DROPPED})
+_TRANSIENT = frozenset({Reason.NO_LEADER, Reason.PROPOSAL_DROPPED})
 
 
 class KvTag(msgspec.Struct, frozen=True):
-    """A request that entered here and was proposed here."""
+    """Tags the proposal of a request that this member accepted as the leader."""
 
     request: int
 
 
 class KvRemoteTag(msgspec.Struct, frozen=True):
-    """A request that another member handed over."""
+    """Tags the proposal of a request that another member forwarded."""
 
     member: MemberId
     request: int
 
 
 class KvOwnTag(msgspec.Struct, frozen=True):
-    """A command of the leader itself."""
+    """Tags a proposal that the leader itself originated."""
 
 
 class KvReadTag(msgspec.Struct, frozen=True):
-    """A read that waits for its index."""
+    """Tags a read that waits for its read index."""
 
     read: int
 
 
 class KvKeepTag(msgspec.Struct, frozen=True):
-    """A keep-alive that waits for proof that this member leads."""
+    """Tags a keep-alive that waits for a read round to confirm this member's leadership."""
 
     member: MemberId
     answer: KvKept
@@ -89,8 +90,8 @@ KvRoundTag: TypeAlias = KvReadTag | KvKeepTag
 
 
 @dataclass(slots=True)
-class KvNews:
-    """What a turn has brought to those who asked here."""
+class KvOutcomes:
+    """Outcomes of local requests, collected for the driver."""
 
     answered: list[tuple[Hashable, object]] = field(default_factory=list)
     readable: list[tuple[Hashable, LogIndex]] = field(default_factory=list)
@@ -100,19 +101,19 @@ class KvNews:
 @dataclass(slots=True)
 class _Write:
     tag: Hashable
-    kinds: Sequence[int]  # of its operations
+    kinds: Sequence[int]  # the kind of each operation, for statistics
     command: bytes
     deadline_ms: int
-    repeatable: bool
-    open_attempt: bool = False  # one whose fate is not known
-    again_at_ms: int = 0
+    retryable: bool
+    open_attempt: bool = False  # an attempt with an unknown outcome exists
+    retry_at_ms: int = 0
     sent: int = 0
 
 
 @dataclass(slots=True)
 class _Read:
     tag: Hashable
-    count: int  # of what is read then
+    count: int  # number of read operations, for statistics
     deadline_ms: int
     asked: bool = False
 
@@ -124,7 +125,7 @@ class _Keep(msgspec.Struct, frozen=True):
 
 
 class KvAccess:
-    """See the module's docstring. `send` sends a frame to a member, this one included."""
+    """Tracks this member's store requests. `send` sends a frame to any member, including itself."""
 
     def __init__(
         self,
@@ -146,21 +147,21 @@ class KvAccess:
         self._send = send
         self._origin = origin
         self._bytes_max = bytes_max
-        self._news = KvNews()
-        # Far from those of the run before: an old leader may still refuse one of them.
+        self._outcomes = KvOutcomes()
+        # Start far from the previous run's request numbers: an old leader may still refuse those.
         self._requests = origin % _RUNS << 40
         self._writes: dict[int, _Write] = {}
         self._writes_bytes = 0
         self._reads: dict[int, _Read] = {}
         self._confirmed: list[tuple[LogIndex, int]] = []  # heap: reads whose index is known
         self._keeps: dict[int, _Keep] = {}
-        self._term = 0  # of the leadership in force; 0: none
+        self._term = 0  # the term in which this member leads; 0 if it does not
         self._leader = NO_MEMBER
 
-    # --- what clients ask ------------------------------------------------------------------------
+    # --- client requests ---
 
     def write(self, tag: Hashable, writes: Writes, now_ms: int, timeout_ms: int) -> None:
-        """Do a batch of writes; what is to be done now goes out with the next turn."""
+        """Submit a batch of writes. Its outcome appears in `take_outcomes` under `tag`."""
         writes.origin, writes.request = self._origin, self._requests + 1
         write = _Write(
             tag,
@@ -174,12 +175,12 @@ class KvAccess:
     def open_session(
         self, tag: Hashable, nonce: int, ttl_ms: int, now_ms: int, timeout_ms: int
     ) -> None:
-        """Open a client session; the same nonce again gives the same one."""
+        """Open a client session. Repeating the nonce returns the same session."""
         command = encode_command(
             OpenSession(nonce, ttl_ms, self._origin, self._requests + 1), self.store.level
         )
         deadline_ms = now_ms + _bounded(timeout_ms)
-        write = _Write(tag, (Kind.OPEN_SESSION,), command, deadline_ms, repeatable=True)
+        write = _Write(tag, (Kind.OPEN_SESSION,), command, deadline_ms, retryable=True)
         self._enter(write, now_ms)
 
     def close_session(
@@ -190,11 +191,11 @@ class KvAccess:
             CloseSession(session, self._origin, self._requests + 1), self.store.level
         )
         deadline_ms = now_ms + _bounded(timeout_ms)
-        write = _Write(tag, (Kind.CLOSE_SESSION,), command, deadline_ms, repeatable=True)
+        write = _Write(tag, (Kind.CLOSE_SESSION,), command, deadline_ms, retryable=True)
         self._enter(write, now_ms)
 
     def read(self, tag: Hashable, now_ms: int, timeout_ms: int, count: int = 1) -> None:
-        """Ask when the store may be read such that nothing acknowledged before is missing."""
+        """Request a linearizable read: report `tag` once all earlier writes are applied here."""
         read = _Read(tag, count, now_ms + _bounded(timeout_ms))
         if len(self._reads) >= PENDING_MAX:
             self._fail_read(read, _OVERLOADED)
@@ -204,7 +205,7 @@ class KvAccess:
         self._ask_read(self._requests, read)
 
     def keep_alive(self, tag: Hashable, sessions: tuple[SessionId, ...], now_ms: int) -> None:
-        """Keep client sessions alive; the answer says which of them live on."""
+        """Renew client sessions at the leader; the result tells which are still alive."""
         leader = self._replica.leader
         keep = _Keep(tag, len(sessions), now_ms + KEEP_TIMEOUT_MS)
         if len(self._keeps) >= PENDING_MAX:
@@ -217,10 +218,10 @@ class KvAccess:
             self._keeps[self._requests] = keep
             self._send(leader, KvKeep(self._requests, sessions))
 
-    # --- frames of members ------------------------------------------------------------------------
+    # --- frames from members ---
 
     def receive(self, sender: MemberId, frame: KvFrame, now_ms: int) -> None:
-        """Take a frame; `check_kv_frame` has passed it."""
+        """Handle a frame that `check_kv_frame` has validated."""
         if isinstance(frame, KvPropose):
             if self._replica.is_leader:
                 self._replica.propose(KvRemoteTag(sender, frame.request), frame.command)
@@ -249,17 +250,17 @@ class KvAccess:
             over = Status.SESSION_OVER
             statuses = [Status.OK if lives else over for lives in frame.alive]
             self.stats.answer([Kind.KEEP_ALIVE] * len(statuses), statuses)
-            self._news.answered.append((keep.tag, frame.alive))
+            self._outcomes.answered.append((keep.tag, frame.alive))
         else:
             failure = Failure(frame.reason, Executed.NO, "the leader cannot tell")
             self._fail_keep(keep, failure)
 
-    # --- what the replica gives ------------------------------------------------------------------
+    # --- replica events ---
 
     def dropped(self, tag: KvCommandTag, failure: Failure, now_ms: int) -> None:
-        """A command did not get into the log, or what became of it is not known."""
+        """Handle a proposal that was dropped or whose outcome is unknown."""
         if isinstance(tag, KvOwnTag):
-            return  # decided anew when it is due again
+            return  # `_lead` proposes it again if it is still needed
         if isinstance(tag, KvRemoteTag):
             if failure.executed is Executed.NO:
                 self._send(tag.member, KvRefused(tag.request, failure.reason))
@@ -269,23 +270,23 @@ class KvAccess:
             self._lost(tag.request, failure)
 
     def read_confirmed(self, tag: KvRoundTag, index: LogIndex) -> None:
-        """A majority has confirmed a read round."""
+        """Handle a read round that a quorum has confirmed."""
         if isinstance(tag, KvKeepTag):
             self._send(tag.member, tag.answer)
         elif tag.read in self._reads:
             heapq.heappush(self._confirmed, (index, tag.read))
 
     def read_dropped(self, tag: KvRoundTag) -> None:
-        """Nobody confirmed it; reads are asked for again."""
+        """Handle a lost read round: refuse a keep-alive, or retry a read at the next tick."""
         if isinstance(tag, KvKeepTag):
             self._send(tag.member, KvKept(tag.answer.request, Reason.NO_LEADER))
         elif tag.read in self._reads:
             self._reads[tag.read].asked = False
 
-    # --- turns -----------------------------------------------------------------------------------
+    # --- periodic work ---
 
     def follow(self, now_ms: int) -> None:
-        """Look at what was applied and who leads."""
+        """Complete the writes and reads that are now applied, and track leader changes."""
         for request, answers in self._machine.take_answered():
             self._answered(request, answers)
         applied = self._replica.applied_index
@@ -294,7 +295,7 @@ class KvAccess:
             read = self._reads.pop(number, None)
             if read is not None:
                 self.stats.succeed(Kind.READ, read.count)
-                self._news.readable.append((read.tag, index))
+                self._outcomes.readable.append((read.tag, index))
         self._follow_leader(now_ms)
 
     def _follow_leader(self, now_ms: int) -> None:
@@ -311,11 +312,11 @@ class KvAccess:
             self._leader_changed(now_ms)
 
     def _leader_changed(self, now_ms: int) -> None:
-        """What the old leader was asked for may be lost: ask the new one."""
+        """Resend retryable writes and unconfirmed reads, which the old leader may have lost."""
         if self._leader == NO_MEMBER:
             return
         for number, write in self._writes.items():
-            if write.repeatable or not write.open_attempt:
+            if write.retryable or not write.open_attempt:
                 self._hand_over(number, write, now_ms)
         known = {number for _, number in self._confirmed}
         for number, read in self._reads.items():
@@ -323,11 +324,11 @@ class KvAccess:
                 self._ask_read(number, read)
 
     def tick(self, now_ms: int) -> None:
-        """Time has passed: give up what is too late, ask again, expire silent sessions."""
+        """Fail overdue requests, retry pending ones and, as the leader, expire sessions."""
         for number, write in list(self._writes.items()):
             if now_ms >= write.deadline_ms:
                 self._time_out(number, write)
-            elif now_ms >= write.again_at_ms and (write.repeatable or not write.open_attempt):
+            elif now_ms >= write.retry_at_ms and (write.retryable or not write.open_attempt):
                 self._hand_over(number, write, now_ms)
         for number, read in list(self._reads.items()):
             if now_ms >= read.deadline_ms:
@@ -342,7 +343,7 @@ class KvAccess:
         self._lead(now_ms)
 
     def _lead(self, now_ms: int) -> None:
-        """What only the leader of this term may propose."""
+        """As the leader, propose the configured size limit and the expiry of silent sessions."""
         replica = self._replica
         if not self._term or not replica.is_leader or replica.raw.term != self._term:
             return
@@ -353,22 +354,22 @@ class KvAccess:
         for session in self.keeper.take_silent(now_ms):
             replica.propose(KvOwnTag(), encode_command(ExpireSession(session), self.store.level))
 
-    def take_news(self) -> KvNews | None:
-        """What those who asked are to be told; None for nothing."""
-        news = self._news
-        if not (news.answered or news.readable or news.failed):
+    def take_outcomes(self) -> KvOutcomes | None:
+        """Return the outcomes collected since the last call; None if there are none."""
+        outcomes = self._outcomes
+        if not (outcomes.answered or outcomes.readable or outcomes.failed):
             return None
-        self._news = KvNews()
-        return news
+        self._outcomes = KvOutcomes()
+        return outcomes
 
     def check_invariants(self) -> None:
-        """Assert what must hold between turns; the store itself is checked by its own."""
+        """Assert the bounds and counters of pending requests. The store has its own check."""
         assert len(self._writes) <= PENDING_MAX, len(self._writes)
         assert len(self._reads) <= PENDING_MAX, len(self._reads)
         size_bytes = sum(len(write.command) for write in self._writes.values())
         assert size_bytes == self._writes_bytes, (size_bytes, self._writes_bytes)
 
-    # --- writes under way ------------------------------------------------------------------------
+    # --- pending writes ---
 
     def _enter(self, write: _Write, now_ms: int) -> None:
         size_bytes = self._writes_bytes + len(write.command)
@@ -381,8 +382,8 @@ class KvAccess:
         self._hand_over(self._requests, write, now_ms)
 
     def _hand_over(self, number: int, write: _Write, now_ms: int) -> None:
-        """Begin an attempt, if there is a leader; without one the next news of one does."""
-        write.again_at_ms = now_ms + REPEAT_MS
+        """Send the write to the leader. Without one, it is sent when a leader becomes known."""
+        write.retry_at_ms = now_ms + RETRY_MS
         leader = self._replica.leader
         if leader == NO_MEMBER:
             return
@@ -399,25 +400,25 @@ class KvAccess:
         write = self._forget(number)
         if write is None:
             return
-        again = write.repeatable and write.sent > 1  # else the attempts before were refused
+        again = write.retryable and write.sent > 1  # otherwise all earlier attempts were refused
         if again and max(answers.statuses, default=0) >= Status.SESSION_OVER:
-            # An earlier attempt may have counted, its answer lost to a snapshot. Or a later one
-            # does: there may be room for it by then.
+            # This refusal is not final. An earlier attempt may have been applied and its result
+            # lost to a snapshot, or a later attempt may find room.
             self._fail_write(write, undecided(max(answers.statuses)))
             return
         self.stats.answer(write.kinds, answers.statuses)
-        self._news.answered.append((write.tag, answers))
+        self._outcomes.answered.append((write.tag, answers))
 
     def _refused(self, number: int, reason: Reason, now_ms: int) -> None:
-        """An attempt was refused. For a write that is not repeated it was the only one."""
+        """Handle a refused attempt: retry it, wait for an earlier attempt, or fail the write."""
         write = self._writes.get(number)
         if write is None:
             return
-        if not write.repeatable:
+        if not write.retryable:
             write.open_attempt = False
-        if reason in _PASSING:
-            write.again_at_ms = now_ms  # with the next tick, or when another leader is known
-        elif write.repeatable and write.sent > 1:
+        if reason in _TRANSIENT:
+            write.retry_at_ms = now_ms  # retry at the next tick or leader change
+        elif write.retryable and write.sent > 1:
             pass  # an earlier attempt may still be in the log
         else:
             self._forget(number)
@@ -426,7 +427,7 @@ class KvAccess:
 
     def _lost(self, number: int, failure: Failure) -> None:
         write = self._writes.get(number)
-        if write is not None and not write.repeatable:
+        if write is not None and not write.retryable:
             self._forget(number)
             self._fail_write(write, failure)
 
@@ -447,26 +448,26 @@ class KvAccess:
 
     def _fail_write(self, write: _Write, failure: Failure) -> None:
         self.stats.fail(write.kinds, failure)
-        self._news.failed.append((write.tag, failure))
+        self._outcomes.failed.append((write.tag, failure))
 
     def _fail_read(self, read: _Read, failure: Failure) -> None:
         self.stats.fail([Kind.READ] * read.count, failure)
-        self._news.failed.append((read.tag, failure))
+        self._outcomes.failed.append((read.tag, failure))
 
     def _fail_keep(self, keep: _Keep, failure: Failure) -> None:
         self.stats.fail([Kind.KEEP_ALIVE] * keep.count, failure)
-        self._news.failed.append((keep.tag, failure))
+        self._outcomes.failed.append((keep.tag, failure))
 
 
 def check_kv_frame(frame: KvFrame) -> None:
-    """Check that a member may send this. Raises MalformedFrameError."""
+    """Raise MalformedFrameError if the frame forwards an invalid or leader-only command."""
     if not isinstance(frame, KvPropose):
         return
     try:
         command = decode_command(frame.command, NEWEST_LEVEL)
     except MalformedKvError as error:
         raise MalformedFrameError(str(error)) from error
-    if not isinstance(command, HANDED_OVER):
+    if not isinstance(command, FORWARDABLE):
         raise MalformedFrameError("a command that only a leader may propose was handed over")
 
 

@@ -1,4 +1,4 @@
-"""What those who asked are told when the store refuses an operation."""
+"""The reason and message that a client gets for each refusal by the store."""
 
 from __future__ import annotations
 
@@ -20,6 +20,6 @@ REFUSALS = {
 
 
 def undecided(status: int) -> Failure:
-    """Of a write that was asked again: another attempt may have counted, or count yet."""
+    """Return an unknown-outcome failure for a retried write: another attempt may be applied."""
     reason, text = REFUSALS[Status(status)]
     return Failure(reason, Executed.UNKNOWN, f"{text}; the write was asked more than once")

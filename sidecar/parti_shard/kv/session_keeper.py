@@ -1,11 +1,11 @@
-"""The leader's side of the store: which client sessions are silent for too long.
+"""The leader's tracking of keep-alives, which decides when client sessions expire.
 
-The argument is that of the members' leases (`lease`). A client counts from before it sent its
-keep-alive, for its TTL less 2 %. The leader answers only after a read round that began when the
-keep-alive had arrived, which proves that it led then; it expires a session only when the TTL and
-2 % have passed since the last receipt, and a new leader counts every session as kept alive when it
-takes over. So the session still stands, with its locks, as long as the client's own count says.
-What a client does *after* that is not stopped here: that is what fencing tokens are for.
+The safety argument is that of member leases (`leases/lease.py`). A client trusts its session for
+the TTL minus 2 %, counted from before it sent the keep-alive. The leader answers only after a read
+round that began after the keep-alive arrived, which proves that it was still the leader. It expires
+a session only the TTL plus 2 % after the last receipt, and a new leader treats every session as
+just renewed. So a session and its locks last at least as long as its client assumes. Fencing tokens
+protect against what a client does after that.
 """
 
 from __future__ import annotations
@@ -16,18 +16,20 @@ from parti_kv.store import KvStore
 from parti_kv.values import SessionId
 from parti_shard.leases.lease import keeper_term_ms
 
-SCAN_EVERY_MS = 250  # sessions end this much late at most
-EXPIRIES_MAX = 256  # proposed at once
+SCAN_EVERY_MS = 250  # maximum delay of an expiry
+EXPIRIES_MAX = 256  # proposed per scan
 PROPOSE_AGAIN_MS = 2_000
 
 
 class KvKeeper:
-    """Useless and empty while this member does not lead."""
+    """Tracks the last keep-alive of each client session. Empty while this member is not the
+    leader.
+    """
 
     def __init__(self, store: KvStore) -> None:
         self._store = store
         self._heard_ms: dict[SessionId, int] = {}
-        self._ending: dict[SessionId, int] = {}  # until when it is not proposed again
+        self._ending: dict[SessionId, int] = {}  # expiring session -> when to propose it again
         self._scan_at_ms = 0
         self.expired = 0
 
@@ -38,12 +40,12 @@ class KvKeeper:
         self._scan_at_ms = now_ms
 
     def lost_leadership(self) -> None:
-        """Forget everything: what is known here counts in this term alone."""
+        """Clear all state: it is valid only within one term."""
         self._heard_ms.clear()
         self._ending.clear()
 
     def keep_alive(self, sessions: Sequence[SessionId], now_ms: int) -> tuple[bool, ...]:
-        """Clients have kept these alive; says which of them are not over, or about to be."""
+        """Renew these sessions; return for each whether it is open and not being expired."""
         alive = []
         for session in sessions:
             lives = session in self._store.sessions.open and session not in self._ending
@@ -53,7 +55,7 @@ class KvKeeper:
         return tuple(alive)
 
     def take_silent(self, now_ms: int) -> list[SessionId]:
-        """The sessions to expire now. They are not kept alive any more, whatever comes."""
+        """Return the sessions whose expiry to propose now. They can no longer be renewed."""
         if now_ms < self._scan_at_ms:
             return []
         self._scan_at_ms = now_ms + SCAN_EVERY_MS

@@ -1,7 +1,7 @@
-"""What one member counts of the requests to the store that were made at it.
+"""Counters of the store requests that this member accepted.
 
-A batch is counted as a whole when its fate is known, so an operation costs one step of a counter.
-Requests are counted where they entered: the sum over all members is every request of the cluster.
+A batch is counted at once when its outcome is known, which keeps the cost per operation low. Only
+the accepting member counts a request, so the sum over all members is the cluster's total.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from parti_shard.errors import Executed, Failure, Reason
 
 
 class Kind(IntEnum):
-    """What was asked for; writes have the number of their operation."""
+    """The kind of a request. Writes use the value of their `Op`."""
 
     PUT = Op.PUT
     DELETE = Op.DELETE
@@ -36,25 +36,25 @@ class KvStats:
     """Counters since the start."""
 
     repeated: int = 0  # batches proposed again because no answer came
-    handed_over: int = 0  # batches given to a leader that is another member
+    handed_over: int = 0  # batches forwarded to a remote leader
     answered: Counter[tuple[int, int]] = field(default_factory=Counter)  # by kind and status
     failed: Counter[tuple[int, Reason, Executed]] = field(default_factory=Counter)
 
     def answer(self, kinds: Sequence[int], statuses: Sequence[int]) -> None:
-        """The operations of a batch have these answers."""
+        """Count the operations of a batch by kind and status."""
         self.answered.update(zip(kinds, statuses, strict=True))
 
     def succeed(self, kind: Kind, count: int) -> None:
-        """So many requests got what they asked for."""
+        """Count successful requests of one kind."""
         self.answered[kind, Status.OK] += count
 
     def fail(self, kinds: Sequence[int], failure: Failure) -> None:
-        """The operations of a batch have failed together."""
+        """Count all operations of a batch as failed."""
         for kind, count in Counter(kinds).items():
             self.failed[kind, failure.reason, failure.executed] += count
 
     def by_outcome(self) -> Counter[tuple[str, str]]:
-        """Requests by kind and outcome: the status of what was done, `refused` or `unknown`."""
+        """Return counts by kind and outcome: the status name, `refused` or `unknown`."""
         counts: Counter[tuple[str, str]] = Counter()
         for (kind, status), count in self.answered.items():
             outcome = "refused" if Status(status).refused else Status(status).name.lower()
@@ -65,7 +65,7 @@ class KvStats:
         return counts
 
     def refused_by_reason(self) -> Counter[str]:
-        """Requests that certainly changed nothing, by why."""
+        """Return the counts of requests that certainly changed nothing, by reason."""
         counts: Counter[str] = Counter()
         for (_, status), count in self.answered.items():
             if Status(status).refused:

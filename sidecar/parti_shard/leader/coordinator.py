@@ -1,16 +1,18 @@
-"""The leader's part in ownership: whom to expire, what to grant, revoke and rebalance.
+"""The leader's ownership decisions: which sessions to expire, which partitions to grant or revoke.
 
-It works only at a leader that has applied an entry of its own term, and only proposes: what happens
-is decided by the table when a command is applied. `turn` returns batches, one log entry each, in
-this order: expiries together with the grants that follow from them; grants of what nobody owns and
-of what was released; revokes. Emergencies never wait behind coalescing, cooldowns or the limit on
-moves in flight, drains and manual moves only behind that limit; rebalancing waits for all three and
-for there to be no orphans. A move that waits for a slow handler does not count: it would hold up
-all others, and a member that drains has little time.
+The coordinator runs only on a leader that has applied an entry of its own term. It only proposes;
+the table validates each command when it is applied. `turn` returns batches, one log entry each, in
+this order: expiries with the grants that follow from them; grants of unowned and released
+partitions; revokes.
 
-The batches must enter the log in the term of this leadership or never (see `commands.FORWARDABLE`).
-Releases are believed only of the session that owns the partition under exactly that epoch; the
-member repeats them in its renewals until its table shows that the epoch is over.
+Failover never waits. Drains and manual moves wait only for the limit on moves in flight.
+Rebalancing also waits for coalescing and cooldowns, and until no partition is unowned. A move that
+waits for a slow handler does not count against the limit: it would delay all other moves, and a
+draining member has little time.
+
+The batches must enter the log in this leader's term or never (see `commands.FORWARDABLE`). A
+release is accepted only from the session that owns the partition under exactly that epoch. The
+member repeats it in its renewals until its table shows that the epoch has ended.
 """
 
 from __future__ import annotations
@@ -30,9 +32,13 @@ from parti_shard.leader.load_meter import LoadMeter
 from parti_shard.leader.proposals import GRANTS_AT_ONCE, Proposals, cost, entries, moves_at_once
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, judge, may_be_urgent, receivers
-from parti_shard.placement.failing_workers import Wandering, judge_troubled, taken_by_nobody
+from parti_shard.placement.failing_workers import (
+    FailingEverywhere,
+    cordon_failing,
+    failed_everywhere,
+)
 from parti_shard.placement.item_weights import ItemWeights
-from parti_shard.placement.planning import Circumstances, Plan, PlannedMove, make_plan, may_split
+from parti_shard.placement.planning import Plan, PlanInputs, PlannedMove, make_plan, may_split
 from parti_shard.protocol.member_frames import Renew, RenewRefusal
 from parti_shard.state_machine.commands import Cause, Command, ExpireSession, Grant, Release, Revoke
 from parti_shard.state_machine.table import Phase, Table
@@ -55,7 +61,7 @@ class CoordinatorStats:
 
 
 class Coordinator:
-    """Pure; one per process, idle while another member leads."""
+    """Decides the ownership commands to propose. One per process, idle on followers."""
 
     def __init__(self, table: Table, keeper: LeaseKeeper, store: KvStore | None = None) -> None:
         self._table = table
@@ -67,10 +73,11 @@ class Coordinator:
         self._reasons: dict[MemberId, str] = {}
         self._roster_revision = -1
         self._free: set[PartitionId] = set()
-        self._homes: dict[PartitionId, MemberId] = {}  # the plan, while orphans wait their turn
-        self._revoking: dict[PartitionId, int] = {}  # -> since when, as this leader saw it
+        self._planned_owners: dict[PartitionId, MemberId] = {}  # planned owners of queued orphans
+        self._revoking: dict[PartitionId, int] = {}  # partition -> when this leader saw the revoke
         self._released: dict[PartitionId, tuple[SessionId, Epoch]] = {}
-        self._cooling: dict[PartitionId, int] = {}  # -> since when; ascending
+        # partition -> start of its cooldown; oldest first
+        self._cooling: dict[PartitionId, int] = {}
         self._urgent: deque[PlannedMove] = deque()
         self._urgent_stale = False
         self._improving: deque[PlannedMove] = deque()
@@ -78,39 +85,39 @@ class Coordinator:
         self._proposals = Proposals()
         self._load = LoadMeter()
         self._items = ItemWeights(KvStore() if store is None else store)
-        self.wandering = Wandering()
+        self.failing_everywhere = FailingEverywhere()
         self._event_log: deque[str] = deque(maxlen=EVENT_LOG_LINES_MAX)
         self.stats = CoordinatorStats()
 
     # -- inputs
 
     def became_leader(self, now_ms: int) -> None:
-        """Begin; call it once an entry of the own term is applied."""
+        """Start coordinating. Call it once an entry of this leader's term is applied."""
         self.lost_leadership()
         self._leading = True
         self._keeper.became_leader(now_ms, self._table.sessions)
         self._load.begin(self._table.partitions, now_ms)
-        self._tell(now_ms, "leads")
+        self._log_event(now_ms, "leads")
         for partition in map(PartitionId, range(self._table.partitions)):
             self._follow(partition, now_ms)
         self._standings_changed(now_ms)
 
     def lost_leadership(self) -> None:
-        """Forget everything: it may be wrong by the time this member leads again."""
+        """Clear all state: it may be stale by the time this member leads again."""
         self._leading = False
         self._keeper.lost_leadership()
         self._proposals.clear()
         self._window.clear()
         self._urgent_stale = False
         self._receivers = frozenset()
-        self.wandering.clear()
+        self.failing_everywhere.clear()
         self._items.clear()
         for kept in (
             self._reports,
             self._standings,
             self._reasons,
             self._free,
-            self._homes,
+            self._planned_owners,
             self._revoking,
             self._released,
             self._cooling,
@@ -120,7 +127,9 @@ class Coordinator:
             kept.clear()
 
     def renewal(self, renew: Renew, now_ms: int) -> RenewRefusal | None:
-        """Take a renewal and its report; None means that the keeper's next round answers it."""
+        """Record a renewal and its report. Return a refusal, or None if a read round will
+        answer.
+        """
         refusal = self._keeper.received(
             renew.session, renew.member, renew.seq, renew.acknowledged_seq, now_ms
         )
@@ -137,7 +146,7 @@ class Coordinator:
         )
         before = self._reports.get(renew.member)
         self._reports[renew.member] = report
-        if before is None or _said(before) != _said(report):
+        if before is None or _standing_fields(before) != _standing_fields(report):
             self._standings_changed(now_ms)
         for partition, epoch in renew.released:
             if partition < self._table.partitions:
@@ -146,7 +155,7 @@ class Coordinator:
         return None
 
     def table_changed(self, partitions: Iterable[PartitionId], now_ms: int) -> None:
-        """Follow what was applied; call it after every applied entry or group of entries."""
+        """Update the coordinator's state from the table. Call it after entries are applied."""
         if not self._leading:
             return
         if len(self._load.loads) != self._table.partitions:
@@ -159,7 +168,7 @@ class Coordinator:
             self._standings_changed(now_ms)
 
     def rejected(self, command: Command) -> None:
-        """Note that the table refused a command; it is decided anew."""
+        """Note that the table rejected a command, so that the decision is made again."""
         self.stats.rejected += 1
         self._proposals.failed(command)
 
@@ -189,19 +198,21 @@ class Coordinator:
         return batches
 
     def plan(self) -> list[PlannedMove]:
-        """Return what placement would do if nothing had to wait. Changes nothing."""
+        """Return the moves that placement would make without cooldowns and limits (a dry run)."""
         plan = self._make_plan(respect_cooldown=False)
         moves = plan.orphans + plan.urgent
         return moves + plan.improving if self._table.policy.rebalance else moves
 
     def waiting(self) -> list[PlannedMove]:
-        """Return what would make placement better and waits for a person. Changes nothing."""
+        """Return the rebalancing moves that are not made because the policy disables
+        rebalancing.
+        """
         if self._table.policy.rebalance:
             return []
         return self._make_plan(respect_cooldown=False).improving
 
     def standing(self, member: MemberId) -> tuple[Standing, str] | None:
-        """Return what a member may do now and why; None when this member does not lead."""
+        """Return a member's placement standing and the reason; None on a follower."""
         if member not in self._standings:
             return None
         return self._standings[member], self._reasons[member]
@@ -210,7 +221,7 @@ class Coordinator:
         return self._reports.get(member)
 
     def not_taken_by(self, partition: PartitionId) -> list[MemberId]:
-        """Return the members whose applications have failed to take it."""
+        """Return the members whose workers repeatedly failed to start this partition."""
         return [m for m, report in sorted(self._reports.items()) if partition in report.not_taken]
 
     def under_way(self, partition: PartitionId) -> Command | None:
@@ -229,7 +240,7 @@ class Coordinator:
         return sum(1 for p in self._revoking if targets[p]) + self._proposals.moving
 
     def _quick_moves(self, now_ms: int) -> int:
-        """Moves in flight but for those that take long."""
+        """Count the moves in flight, except those that have taken longer than QUICK_MOVE_MS."""
         targets, begun_ms = self._table.target, now_ms - QUICK_MOVE_MS
         quick = sum(
             1 for p, since_ms in self._revoking.items() if targets[p] and since_ms > begun_ms
@@ -272,13 +283,13 @@ class Coordinator:
             self._cooling.pop(partition, None)
             self._cooling[partition] = now_ms
         else:
-            self._window.note(now_ms)  # what was planned for it may have come to nothing
+            self._window.note(now_ms)  # replan: a move planned for it may be obsolete
         pinned = table.pins.get(partition, owner)
         if pinned != owner or owner not in self._receivers:
             self._urgent_stale = True
 
     def _standings_changed(self, now_ms: int) -> None:
-        """Judge everybody anew and plan anew: urgent moves at once, improvements after quiet."""
+        """Reevaluate every member and replan: urgent moves at once, rebalancing after a delay."""
         self._roster_revision = self._table.roster_revision
         self._reports = {m: r for m, r in self._reports.items() if m in self._table.members}
         judged = {
@@ -289,19 +300,19 @@ class Coordinator:
             )
             for member, record in self._table.members.items()
         }
-        troubled = {member: report.not_taken for member, report in self._reports.items()}
-        self.wandering.follow(taken_by_nobody(judged, troubled), now_ms)
-        judged = judge_troubled(judged, troubled, self.wandering.partitions)
+        failed_by_member = {member: report.not_taken for member, report in self._reports.items()}
+        self.failing_everywhere.follow(failed_everywhere(judged, failed_by_member), now_ms)
+        judged = cordon_failing(judged, failed_by_member, self.failing_everywhere.partitions)
         self._standings = {member: standing for member, (standing, _) in judged.items()}
         self._receivers = receivers(self._standings)
         reasons = {member: reason for member, (_, reason) in judged.items()}
         for member, reason in reasons.items():
             if self._reasons.get(member) != reason:
-                self._tell(now_ms, f"member {member:#x} {reason}")
+                self._log_event(now_ms, f"member {member:#x} {reason}")
         self._reasons = reasons
         self._urgent_stale = True
         self._improving.clear()
-        self._homes.clear()
+        self._planned_owners.clear()
         self._window.note(now_ms)
 
     def _make_plan(
@@ -312,7 +323,7 @@ class Coordinator:
         respect_cooldown: bool = True,
     ) -> Plan:
         self.stats.plans += 1
-        given = Circumstances(
+        given = PlanInputs(
             standings=self._standings,
             ended=ended,
             released=released,
@@ -332,7 +343,7 @@ class Coordinator:
     # -- sessions
 
     def _stop_overdue(self, now_ms: int) -> None:
-        """A holder that does not let go in time loses its session, so that others go on."""
+        """Stop renewing sessions that missed a move's deadline, so that their partitions move."""
         for partition, since_ms in self._revoking.items():
             if now_ms - since_ms < self._table.policy.move_deadline_ms:
                 return
@@ -341,7 +352,7 @@ class Coordinator:
                 continue
             self._keeper.stop(session)
             self.stats.moves_overdue += 1
-            self._tell(now_ms, f"partition {partition} overdue, session {session} is stopped")
+            self._log_event(now_ms, f"partition {partition} overdue, session {session} is stopped")
             self._standings_changed(now_ms)
 
     def _expire(self, now_ms: int) -> list[Command]:
@@ -360,67 +371,71 @@ class Coordinator:
                 commands.append(self._grant(move.partition, move.target, Cause.EXPIRED))
                 room -= cost(self._table, (move.partition,))
                 if room <= 0:
-                    break  # the expiry frees the rest, and they follow as orphans
+                    break  # the expiry frees the rest, which are then granted as orphans
         self.stats.expired += len(over)
-        self._tell(now_ms, f"expires sessions {over} with {len(commands) - len(over)} grants")
+        self._log_event(now_ms, f"expires sessions {over} with {len(commands) - len(over)} grants")
         return commands
 
-    # -- partitions without an owner that serves them
+    # -- released and unowned partitions
 
     def _place(self, now_ms: int) -> list[Command]:
-        """Grant what was released, and what nobody owns."""
+        """Return the commands that grant released and unowned partitions."""
         answers = {
             partition: self._answer_release(partition, now_ms)
             for partition in self._proposals.releases(self._table, self._released)
         }
         commands: list[Command] = [a for a in answers.values() if isinstance(a, Grant)]
-        homeless = {p: cause for p, cause in answers.items() if isinstance(cause, Cause)}
-        if homeless or not self._free:
-            self._homes.clear()
+        unplaced = {p: cause for p, cause in answers.items() if isinstance(cause, Cause)}
+        if unplaced or not self._free:
+            self._planned_owners.clear()
         if self._receivers and self._free:
             free = self._proposals.portion(self._table, self._free)
-            homeless.update(dict.fromkeys(free, Cause.ORPHAN))
-        if homeless:
-            commands.extend(self._house(homeless))
-            self.stats.orphans_placed += len(homeless)
-            self._tell(now_ms, f"places {len(homeless)} partitions")
+            unplaced.update(dict.fromkeys(free, Cause.ORPHAN))
+        if unplaced:
+            commands.extend(self._grant_planned(unplaced))
+            self.stats.orphans_placed += len(unplaced)
+            self._log_event(now_ms, f"places {len(unplaced)} partitions")
             self._window.note(now_ms)
         return commands
 
     def _answer_release(self, partition: PartitionId, now_ms: int) -> Grant | Cause | None:
-        """Return the grant to the heir, the cause for which to look for another owner, or None
-        where nothing is to be done now.
+        """Decide what follows a release.
+
+        Return the grant to the successor, or the cause with which placement must find another
+        owner, or None if there is nothing to do now.
         """
         table = self._table
         session, epoch = self._released[partition]
         if epoch > table.epoch[partition]:
-            return None  # its table is ahead of this one
+            return None  # the reporting member's table is ahead of this one
         if epoch < table.epoch[partition] or session != table.session[partition]:
             del self._released[partition]
             return None
         if self._proposals.of(partition) is not None:
-            return None  # also a revoke: its holder may have applied it sooner than this leader
+            return None  # even a revoke: the owner may have applied it before this leader
         self.stats.releases_answered += 1
         revoking = table.phase[partition] == Phase.REVOKING
-        heir = table.target[partition] if revoking else table.owner[partition]
+        successor = table.target[partition] if revoking else table.owner[partition]
         cause = table.history[partition][-1].cause if revoking else Cause.WORKER_REPLACED
-        if cause is Cause.SPLIT and may_split(self._standings.get(heir)):
-            return self._grant(partition, heir, cause)
-        if heir in self._receivers:
-            next_heir = self.wandering.heir(partition, heir, self._receivers, now_ms)
-            if revoking or next_heir == heir:
-                return self._grant(partition, heir, cause)
-            return self._grant(partition, next_heir, Cause.NO_WORKER)
+        if cause is Cause.SPLIT and may_split(self._standings.get(successor)):
+            return self._grant(partition, successor, cause)
+        if successor in self._receivers:
+            next_successor = self.failing_everywhere.successor(
+                partition, successor, self._receivers, now_ms
+            )
+            if revoking or next_successor == successor:
+                return self._grant(partition, successor, cause)
+            return self._grant(partition, next_successor, Cause.NO_WORKER)
         return cause if revoking else Cause.NO_WORKER
 
-    def _house(self, homeless: Mapping[PartitionId, Cause]) -> list[Command]:
-        """Grant partitions to whom placement gives them; free those that nobody can have."""
-        table, targets = self._table, self._homes
-        if not homeless.keys() <= targets.keys():
-            targets = self._make_plan(released=homeless.keys()).targets
-            self._homes = targets if cost(table, self._free) > GRANTS_AT_ONCE else {}
+    def _grant_planned(self, unplaced: Mapping[PartitionId, Cause]) -> list[Command]:
+        """Grant the partitions to their planned owners; release those that no member can own."""
+        table, targets = self._table, self._planned_owners
+        if not unplaced.keys() <= targets.keys():
+            targets = self._make_plan(released=unplaced.keys()).targets
+            self._planned_owners = targets if cost(table, self._free) > GRANTS_AT_ONCE else {}
         commands: list[Command] = []
-        for partition, cause in homeless.items():
+        for partition, cause in unplaced.items():
             target = targets.get(partition, NO_MEMBER)
             if target in self._receivers:
                 commands.append(self._grant(partition, target, cause))
@@ -448,14 +463,14 @@ class Coordinator:
         for moves in (self._urgent, self._improving):
             while moves and (budget > 0 or moves[0].target == NO_MEMBER):
                 move = moves.popleft()
-                if self._still_stands(move):
+                if self._is_still_valid(move):
                     commands.append(self._revoke(move))
                     budget -= move.target != NO_MEMBER
         self.stats.revokes += len(commands)
         return commands
 
     def _improvement_due_ms(self) -> int | None:
-        """Return when to rebalance; None while something keeps it from being done."""
+        """Return when to rebalance; None while rebalancing is disabled or blocked."""
         policy = self._table.policy
         if not policy.rebalance or self._free or self._urgent or not self._items.complete:
             return None
@@ -472,14 +487,14 @@ class Coordinator:
         self._window.clear()
         self._improving = deque(self._make_plan().improving)
         if self._improving:
-            self._tell(now_ms, f"rebalances {len(self._improving)} partitions")
+            self._log_event(now_ms, f"rebalances {len(self._improving)} partitions")
 
     def _revoke(self, move: PlannedMove) -> Revoke:
         epoch = self._table.epoch[move.partition]
         return Revoke(move.partition, epoch, move.target, move.cause)
 
-    def _still_stands(self, move: PlannedMove) -> bool:
-        """Things may have changed while the move waited for its turn."""
+    def _is_still_valid(self, move: PlannedMove) -> bool:
+        """Return whether a queued move is still valid for the current table."""
         table, partition = self._table, move.partition
         if table.phase[partition] != Phase.OWNED or table.owner[partition] != move.source:
             return False
@@ -489,10 +504,10 @@ class Coordinator:
             return partition in table.splits.pending
         return not move.target or move.target in self._receivers
 
-    def _tell(self, now_ms: int, line: str) -> None:
+    def _log_event(self, now_ms: int, line: str) -> None:
         self._event_log.append(f"{now_ms} ms: {line}")
 
 
-def _said(report: Report) -> Report:
-    """What standings depend on."""
+def _standing_fields(report: Report) -> Report:
+    """Return the report without the fields that do not affect standings."""
     return replace(report, applied_index=LogIndex(0), at_ms=0)

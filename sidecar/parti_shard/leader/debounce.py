@@ -1,10 +1,10 @@
-"""Waits for quiet before acting on causes that come in bursts, but not for ever."""
+"""Debounce bursts of events, with an upper bound on the delay."""
 
 from __future__ import annotations
 
 
 class Coalescing:
-    """Due `quiet_ms` after the last cause, at the latest `longest_ms` after the first."""
+    """Becomes due `quiet_ms` after the last event, or `longest_ms` after the first if earlier."""
 
     __slots__ = ("_first_ms", "_last_ms")
 

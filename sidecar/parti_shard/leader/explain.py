@@ -1,4 +1,4 @@
-"""Who owns a partition and why, in sentences for people."""
+"""The text of `parti explain`: which member owns a partition, and why."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ def explain(
     partition: PartitionId,
     errors: Mapping[MemberId, str] = MappingProxyType({}),
 ) -> str:
-    """Return the state of a partition, its reason, and what keeps it from being better.
+    """Return sentences on the partition's state, its cause, and what blocks a change.
 
-    `errors`: what the applications said that could not take it.
+    `errors` holds the error of each member whose worker failed to start the partition.
     """
     parent = table.splits.unborn.get(partition)
     if parent is not None:
@@ -27,14 +27,14 @@ def explain(
         return f"{waits} {explain(table, coordinator, parent)}"
     sentences = [_state(table, partition)]
     if table.phase[partition] == Phase.FREE:
-        sentences.extend(_why_nobody(table, coordinator))
+        sentences.extend(_why_unowned(table, coordinator))
     pinned = table.pins.get(partition, NO_MEMBER)
     if pinned:
         sentences.append(f"It is pinned to {_name(table, pinned)}.")
         judged = coordinator.standing(pinned)
         if table.owner[partition] != pinned and judged is not None:
             sentences.append(f"{_name(table, pinned)} {judged[1]}.")
-    sentences.extend(_who_could_not(table, coordinator, partition, errors))
+    sentences.extend(_worker_failures(table, coordinator, partition, errors))
     command = coordinator.under_way(partition)
     if command is not None:
         sentences.append(f"A {type(command).__name__.lower()} is on its way through the log.")
@@ -60,7 +60,7 @@ def _state(table: Table, partition: PartitionId) -> str:
     return f"{owner} owns partition {partition} under epoch {epoch} and {goes} {since}."
 
 
-def _why_nobody(table: Table, coordinator: Coordinator) -> list[str]:
+def _why_unowned(table: Table, coordinator: Coordinator) -> list[str]:
     if not coordinator.leading:
         return ["Ask the leader why: this member does not lead."]
     lines = []
@@ -71,7 +71,7 @@ def _why_nobody(table: Table, coordinator: Coordinator) -> list[str]:
     return lines
 
 
-def _who_could_not(
+def _worker_failures(
     table: Table, coordinator: Coordinator, partition: PartitionId, errors: Mapping[MemberId, str]
 ) -> list[str]:
     lines = []
@@ -79,7 +79,7 @@ def _who_could_not(
         error = errors.get(member, "")
         text = f"The application of {_name(table, member)} could not take it"
         lines.append(f"{text}: {error.rstrip('.')}." if error else f"{text}.")
-    if partition in coordinator.wandering.partitions:
+    if partition in coordinator.failing_everywhere.partitions:
         lines.append("No application can: it is tried again, at one member after the other.")
     return lines
 

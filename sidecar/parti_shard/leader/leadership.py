@@ -1,8 +1,8 @@
-"""What a member does for the others while it leads: leases, ownership, membership.
+"""The leader's duties: leases, ownership and membership.
 
-It begins once an entry of the own term is applied, so that the table is complete, and forgets
-everything when leadership is lost. Commands of the coordinator enter the log in the term in which
-they were decided or never: the replica drops what waits as soon as it does not lead.
+Leadership starts once an entry of the leader's own term is applied, so that the table is complete.
+All its state is cleared when leadership is lost. The coordinator's commands enter the log in the
+term in which they were decided, or never: the replica drops queued proposals when it steps down.
 """
 
 from __future__ import annotations
@@ -34,29 +34,29 @@ from parti_shard.state_machine.table import Table
 
 
 class BatchTag(msgspec.Struct, frozen=True):
-    """A batch of the coordinator."""
+    """Tags a batch that the coordinator proposed."""
 
     commands: tuple[Command, ...]
 
 
 class RemoteTag(msgspec.Struct, frozen=True):
-    """A batch that another member handed over."""
+    """Tags a batch that another member forwarded."""
 
     member: MemberId
     request_id: int
 
 
 class RoundTag(msgspec.Struct, frozen=True):
-    """A read round of the lease keeper."""
+    """Tags a read round of the lease keeper."""
 
     context: bytes
 
 
-OwnTag = BatchTag | RemoteTag | VotersTag  # outcomes of these are Leadership's
+OwnTag = BatchTag | RemoteTag | VotersTag  # `Leadership` handles the outcomes of these
 
 
 def check_received(sender: MemberId, frame: Renew | Propose) -> None:
-    """Check that a member may send this to its leader. Raises MalformedFrameError."""
+    """Raise MalformedFrameError for a renewal for another member, or a leader-only command."""
     if isinstance(frame, Renew):
         if frame.member != sender:
             raise MalformedFrameError(f"member {sender:016x} renews for {frame.member:016x}")
@@ -67,7 +67,7 @@ def check_received(sender: MemberId, frame: Renew | Propose) -> None:
 
 
 class Leadership:
-    """One per member, idle while another one leads. `send` sends a frame to a member."""
+    """Runs the leader's duties; idle on followers. `send` sends a frame to a member."""
 
     def __init__(
         self,
@@ -86,17 +86,18 @@ class Leadership:
         self._replica = replica
         self._send = send
         self._wall_unix_ms = wall_unix_ms
-        self._term = 0  # of the leadership that is in force; 0: none
+        self._term = 0  # the term in which this member leads; 0 if it does not
         self._followed_index = LogIndex(0)
         self._attention = False
 
     # --- inputs ----------------------------------------------------------------------------
 
     def follow(self, changed: Sequence[PartitionId], now_ms: int) -> None:
-        """Take note of leadership and of what was applied.
+        """Track leadership changes and pass applied entries on to the coordinator.
 
-        What did not reach the log is decided anew at the next input or tick, never in the same
-        turn: while leadership is handed over nothing gets in, and the turn would not end.
+        A dropped proposal is decided again at the next input or tick, never within the same
+        `Member.turn`: during a leadership transfer every proposal is dropped, so the loop would not
+        end.
         """
         replica = self._replica
         term = replica.raw.term if replica.leads_with_own_entry else 0
@@ -114,17 +115,17 @@ class Leadership:
         self._followed_index = self._table.applied_index
 
     def tick(self) -> None:
-        """Time has passed: deadlines may be due."""
+        """Make the next `act` check its deadlines."""
         self._attention = True
 
     def receive(self, sender: MemberId, frame: Renew | Propose, now_ms: int) -> None:
-        """Take a frame of a member to its leader; `check_received` has passed it."""
+        """Handle a renewal or forwarded proposal that `check_received` has validated."""
         self._attention = True
         if isinstance(frame, Propose):
             self._take_over(sender, frame)
             return
-        # Whoever has applied as much as the sender, leader or not, knows that it was let in once;
-        # who has applied less, as a leader of the past, may not know it yet.
+        # Only a member that has applied as much as the sender can tell that the sender was removed.
+        # One that is behind, such as a deposed leader, may not have seen it join.
         knows_all = self._table.applied_index >= frame.applied_index
         if knows_all and sender not in self._table.members:
             refusal: RenewRefusal | None = RenewRefusal.UNKNOWN_MEMBER
@@ -134,7 +135,7 @@ class Leadership:
             self._send(sender, RenewRefused(frame.seq, frame.session, refusal))
 
     def applied(self, tag: OwnTag, value: object) -> None:
-        """A batch was applied with these outcomes, or a membership change."""
+        """Handle an applied batch, whose outcomes are `value`, or an applied membership change."""
         if isinstance(tag, VotersTag):
             self.voters.settled()
             return
@@ -148,7 +149,7 @@ class Leadership:
                 self.coordinator.rejected(command)
 
     def not_applied(self, tag: OwnTag, failure: Failure) -> None:
-        """It did not reach the log, or what became of it is not known."""
+        """Handle a proposal that was dropped or whose outcome is unknown."""
         if isinstance(tag, VotersTag):
             self.voters.settled()
         elif isinstance(tag, RemoteTag):
@@ -157,21 +158,21 @@ class Leadership:
             self.coordinator.dropped(tag.commands)
 
     def round_confirmed(self, tag: RoundTag, read_index: LogIndex, now_ms: int) -> None:
-        """A majority has confirmed that this member led after the round began."""
+        """Acknowledge the renewals of a read round that a quorum has confirmed."""
         for member, answer in self.keeper.confirmed(tag.context, read_index, now_ms):
             self._send(member, answer)
 
     def round_lost(self, tag: RoundTag) -> None:
-        """Nobody will confirm it any more: others may begin in its place."""
+        """Discard a read round that will not be confirmed, making room for another."""
         self.keeper.round_lost(tag.context)
 
     # --- outputs -----------------------------------------------------------------------------
 
     def act(self, now_ms: int) -> None:
-        """Propose what has to be proposed, ask for the read round that renewals wait for.
+        """Propose pending commands and start the read round that renewals are waiting for.
 
-        What came in since `follow` may have ended the leadership: then nothing more is done in
-        its name, least of all a read round, which would go to the next leader.
+        Does nothing if leadership ended since `follow`. In particular it must not start a read
+        round, which Raft would forward to the next leader.
         """
         if not self._attention or not self._in_force():
             return

@@ -10,7 +10,7 @@ LOAD_WINDOW_MS = 10_000
 
 
 class LoadMeter:
-    """Half of each partition's load is its last window, half what it was before."""
+    """A moving average per partition: half the last window's count, half the previous average."""
 
     __slots__ = ("_began_ms", "_counts", "loads", "measured")
 
@@ -18,7 +18,7 @@ class LoadMeter:
         self._began_ms = 0
         self._counts: list[int] = []
         self.loads: list[int] = []
-        self.measured = False  # a whole window since `begin`; before, the loads say nothing
+        self.measured = False  # true after one full window; until then the loads are meaningless
 
     def begin(self, partitions: int, now_ms: int) -> None:
         self._began_ms = now_ms
@@ -32,7 +32,7 @@ class LoadMeter:
                 self._counts[partition] += count
 
     def turn(self, now_ms: int) -> bool:
-        """Close the window if it is over; True if the loads are new."""
+        """Close the current window if it has ended; return whether the loads were updated."""
         if now_ms - self._began_ms < LOAD_WINDOW_MS:
             return False
         self.loads = [(old + new) // 2 for old, new in zip(self.loads, self._counts, strict=True)]

@@ -1,8 +1,8 @@
-"""What a leader has proposed and not yet seen applied, so that nothing is proposed twice.
+"""Commands that the leader has proposed but not yet applied, tracked to avoid duplicates.
 
-A partition has at most one command under way. It is settled when the table changes there, when
-the command is rejected or dropped, or, as a last resort, after a deadline: proposing again is
-harmless, since every command names the epoch that it expects.
+A partition has at most one pending command. It is settled when the partition's row changes, when
+the command is rejected or dropped, or after a deadline. Proposing it again is harmless, because
+every command names the epoch that it expects.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from parti_shard.state_machine.commands import Command, ExpireSession, Grant, Re
 from parti_shard.state_machine.table_state import TableState
 
 PROPOSAL_DEADLINE_MS = 5_000
-# Every member applies an entry in one turn of its loop, and renews no lease meanwhile.
+# Bounded because a member applies an entry in one loop iteration and renews no lease meanwhile.
 GRANTS_AT_ONCE = 2_048
 
 
 class Proposals:
-    """Commands under way: at most one per partition and one per session."""
+    """Pending commands: at most one per partition and one per session."""
 
     __slots__ = ("_moving", "_partitions", "_sessions", "timeouts")
 
     def __init__(self) -> None:
         self._partitions: dict[PartitionId, tuple[Command, int]] = {}
         self._sessions: dict[SessionId, int] = {}
-        self._moving = 0  # revokes under way that have a target
+        self._moving = 0  # pending revokes that have a target
         self.timeouts = 0
 
     def clear(self) -> None:
@@ -41,7 +41,10 @@ class Proposals:
         return self._moving
 
     def portion(self, table: TableState, free: Iterable[PartitionId]) -> list[PartitionId]:
-        """Return the orphans to grant now. The last may exceed the limit: a parent goes whole."""
+        """Return the partitions to grant now, up to GRANTS_AT_ONCE pending grants.
+
+        The last one may exceed the limit, because a parent is granted with all its children.
+        """
         room = GRANTS_AT_ONCE - cost(table, self._partitions)
         found: list[PartitionId] = []
         if room <= 0:
@@ -55,7 +58,7 @@ class Proposals:
         return found
 
     def releases(self, table: TableState, released: Iterable[PartitionId]) -> list[PartitionId]:
-        """Return the releases to answer now. In a split each grant may make many children."""
+        """Return the releases to answer now; limited in a split, where grants create children."""
         return self.portion(table, released) if table.splits.pending else sorted(released)
 
     def add(self, commands: Iterable[Command], now_ms: int) -> None:
@@ -87,7 +90,7 @@ class Proposals:
                 self.settle(command.partition)
 
     def expire(self, now_ms: int) -> None:
-        """Give up what was not settled in time."""
+        """Drop the pending commands whose deadline has passed."""
         late = takewhile(lambda each: now_ms >= each[1][1], self._partitions.items())
         for partition, _ in list(late):
             self.settle(partition)
@@ -109,7 +112,7 @@ class Proposals:
 
 
 def entries(commands: list[Command]) -> Iterable[list[Command]]:
-    """Cut a batch that is too long for one entry; an expiry stays with the first grants."""
+    """Split commands into log entries. An expiry stays with the first grants."""
     for start in range(0, len(commands), COMMANDS_MAX):
         yield commands[start : start + COMMANDS_MAX]
 
@@ -123,7 +126,7 @@ def cost(table: TableState, partitions: Collection[PartitionId]) -> int:
 
 
 def moves_at_once(table: TableState) -> int:
-    """During a split one move may end in as many grants as the factor says."""
+    """Return the limit on concurrent moves; lower in a split, where each causes many grants."""
     most = table.policy.moves_in_flight_max
     if not table.splits.pending:
         return most

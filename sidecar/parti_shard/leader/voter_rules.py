@@ -1,18 +1,23 @@
-"""The voter controller: which members vote. Pure; asked by the leader, answers one action at most.
+"""Pure rules that decide which members vote. Each call returns at most one action.
 
-Rules, first match wins. A leader that is not live, for its disk hangs, hands leadership over: what
-the others commit it never applies. Nothing more while a change is under way. Members that shall be
-removed go first (a leader hands leadership over before), then voters that have been dead for a
-while are replaced or given up, then the number of voters grows or shrinks to its target, then zones
-are evened out. No action may lead to voters without a live majority.
+The first matching rule wins:
+1. A leader that is not live, because its disk hangs, transfers leadership: it would never apply
+   what the others commit.
+2. Nothing else happens while a change is in progress.
+3. Members marked for removal are removed; a leader transfers leadership first.
+4. Voters that have been dead for a while are replaced or demoted.
+5. The number of voters grows or shrinks to its target.
+6. Voters are spread over zones.
 
-The target is the largest odd number of members that could vote, at most `voters_max`. Members that
-are away never take it below three: two live voters of three lose no acknowledged entry with the
-next failure, a single one could. The number grows and shrinks from odd to odd, by two members in
-one joint change: with two voters the death of either would stop the cluster, also of one that is
-dead already and not missed yet.
+No action may leave the voters without a live majority.
 
-Senders count for none of this. They get no vote, and are removed when they are dead.
+The target is the largest odd number of members that could vote, at most `voters_max`. Absent
+members never reduce it below three: two live voters of three lose no acknowledged entry at the next
+failure, while a single voter could. The number changes from odd to odd, by two members in one joint
+change. With two voters, the failure of either would stop the cluster, and one of them may already
+be dead without having been detected.
+
+Senders are ignored by these rules. They never vote, and are removed when they are dead.
 """
 
 from __future__ import annotations
@@ -36,7 +41,7 @@ class Candidate(msgspec.Struct, frozen=True):
 
     zone: str
     intent: Intent
-    match: LogIndex  # of its log; 0 when it is in no configuration
+    match: LogIndex  # its replicated log index; 0 if it is in no configuration
     heard_ms_ago: int  # since it was last active
     live: bool  # recently active
     session_open: bool
@@ -45,20 +50,20 @@ class Candidate(msgspec.Struct, frozen=True):
 
     @property
     def eligible(self) -> bool:
-        """Whether it may have a vote, if it is well."""
+        """Whether it may be a voter when live: it is neither being removed nor a sender."""
         return self.intent is not Intent.REMOVE and not self.sender
 
 
 class Membership(msgspec.Struct, frozen=True):
-    """What the controller looks at."""
+    """The input of the rules: the Raft configuration and each member's state."""
 
     leader: MemberId
     conf: ConfState
     commit: LogIndex
     members: dict[MemberId, Candidate]
     policy: Policy
-    changing: bool  # a configuration change is under way
-    transferring: bool = False  # leadership is being handed over
+    changing: bool  # a configuration change is in progress
+    transferring: bool = False  # a leadership transfer is in progress
 
 
 class Promote(msgspec.Struct, frozen=True):
@@ -81,13 +86,13 @@ class Replace(msgspec.Struct, frozen=True):
 
 
 class Remove(msgspec.Struct, frozen=True):
-    """Take a member out of the cluster."""
+    """Remove a member from the cluster."""
 
     member: MemberId
 
 
 class TransferLeader(msgspec.Struct, frozen=True):
-    """Hand leadership to another voter."""
+    """Transfer leadership to another voter."""
 
     to: MemberId
 
@@ -96,17 +101,17 @@ Action: TypeAlias = Promote | Demote | Replace | Remove | TransferLeader
 
 
 def is_caught_up(match: LogIndex, commit: LogIndex) -> bool:
-    """Whether a log that matches so far is near enough to vote; 0: nothing is proven yet."""
+    """Return whether a log is close enough to the commit index to vote; false for match 0."""
     return match > 0 and match + CAUGHT_UP_LAG_ENTRIES >= commit
 
 
 def next_action(membership: Membership) -> Action | None:
-    """Return the one thing to do now."""
+    """Return the next membership action, or None if no rule applies."""
     if membership.transferring:
         return None
     leader = membership.members.get(membership.leader)
-    if leader is not None and not leader.live and (heir := _heir(membership)):
-        return TransferLeader(heir)
+    if leader is not None and not leader.live and (successor := _successor(membership)):
+        return TransferLeader(successor)
     if membership.changing or membership.conf.voters_outgoing:
         return None
     for rule in (_leaving, _dead_voter, _grow, _shrink, _spread):
@@ -117,7 +122,7 @@ def next_action(membership: Membership) -> Action | None:
 
 
 def _leaving(given: Membership) -> Action | None:
-    """Demote, then remove, members that shall go; also records left without a configuration."""
+    """Demote, then remove, departing members; also remove records outside the configuration."""
     for member, candidate in sorted(given.members.items()):
         is_voter = member in given.conf.voters
         done = not (candidate.session_open or candidate.owns_partitions)
@@ -164,7 +169,7 @@ def _grow(given: Membership) -> Action | None:
 
 
 def _shrink(given: Membership) -> Action | None:
-    """Fewer voters, because members left or the policy says so; deaths have their own rule."""
+    """Demote surplus voters after members left or `voters_max` fell. See also `_dead_voter`."""
     known = (given.members[member] for member in given.conf.voters if member in given.members)
     if not all(candidate.eligible for candidate in known):
         return None
@@ -189,18 +194,18 @@ def _spread(given: Membership) -> Action | None:
 
 
 def _hand_over(given: Membership) -> Action | None:
-    """Give leadership to another voter; without one, make one first."""
-    heir = _heir(given)
-    if heir:
-        return TransferLeader(heir)
+    """Transfer leadership to another voter; if none is fit, promote a learner first."""
+    successor = _successor(given)
+    if successor:
+        return TransferLeader(successor)
     learner = _best_learner(given)
     if learner and _majority_lives(given, (*given.conf.voters, learner)):
         return Promote((learner,))
     return None
 
 
-def _heir(given: Membership) -> MemberId | None:
-    """Return the voter that is furthest, if one may lead in the leader's place."""
+def _successor(given: Membership) -> MemberId | None:
+    """Return the live, caught-up voter with the longest log, other than the leader."""
     fit = [
         member
         for member in given.conf.voters
@@ -217,7 +222,7 @@ def _retire(given: Membership, member: MemberId) -> Action | None:
 
 
 def _demote(given: Membership, *leaving: MemberId) -> Demote | None:
-    """Down to the next odd number, if that is enough: else by one."""
+    """Demote two voters to keep their number odd, or one if it is even or two are too many."""
     voters = given.conf.voters
     by_two = len(voters) % 2 == 1 and len(voters) - 2 >= _fewest(given)
     chosen = leaving
@@ -227,13 +232,13 @@ def _demote(given: Membership, *leaving: MemberId) -> Demote | None:
             return None
         chosen = (*chosen, member)
     rest = tuple(voter for voter in voters if voter not in chosen)
-    # Those of before must agree, too.
+    # A joint change also needs a majority of the old voters.
     possible = _majority_lives(given, voters) and _majority_lives(given, rest)
     return Demote(chosen) if possible else None
 
 
 def _most_dispensable(given: Membership, leaving: tuple[MemberId, ...]) -> MemberId | None:
-    """Never the leader; whoever leaves or is away first, then one of the most crowded zone."""
+    """Return the non-leader to demote: departing, then absent, then of the most crowded zone."""
     rest = [voter for voter in given.conf.voters if voter not in leaving]
     zones = _zones(given, rest)
 
@@ -246,10 +251,10 @@ def _most_dispensable(given: Membership, leaving: tuple[MemberId, ...]) -> Membe
 
 
 def _fewest(given: Membership) -> int:
-    """So many voters must stay.
+    """Return the minimum number of voters to keep.
 
-    Whoever is away, dead or only silent, voter or learner, may come back: as long as one is,
-    those that vote stay three, or however few of them there are.
+    An absent member, voter or learner, may return. While any is absent, the voters are not reduced
+    below three.
     """
     away = any(_is_away(given, member) for member in (*given.conf.voters, *given.members))
     floor = VOTERS_DESPITE_DEATHS if away else 1

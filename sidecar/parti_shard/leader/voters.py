@@ -1,11 +1,12 @@
-"""Who votes: carries out, at the leader, what `membership` finds right. One change at a time.
+"""Carry out the decisions of `voter_rules` on the leader, one change at a time.
 
-Consensus marks a member as recently active when it answers, and takes the mark back once per
-election timeout; so a member counts as live for a while after it was seen marked. It also marks
-members that it has just added, so only one whose log has been proven to match in this term counts
-at all: a member that never answered must not become a vote that a majority then needs. A member
-whose disk hangs goes on answering, and a leader leading: neither counts as active while its log
-stands still behind what is committed.
+Raft marks a member as recently active when it responds, and clears the mark once per election
+timeout. So a member counts as live for a while after the mark was seen. Raft also marks members
+that it has just added, so a member counts only once its log has matched in this term: one that
+never responded must not become a voter that the quorum needs.
+
+A follower whose disk hangs still responds, and such a leader still leads. Neither counts as active
+while its log is stalled behind the commit index.
 """
 
 from __future__ import annotations
@@ -31,57 +32,59 @@ from parti_shard.senders import is_sender
 from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.table import Table
 
-LOOK_EVERY_MS = 200
+CHECK_EVERY_MS = 200
 LIVE_FOR_MS = 1_500  # after it was last seen active
-CHANGE_DEADLINE_MS = 10_000  # after it, a change that was neither applied nor dropped is forgotten
+CHANGE_DEADLINE_MS = 10_000  # a change that is neither applied nor dropped by then is forgotten
 
 
 class VotersTag(msgspec.Struct, frozen=True):
-    """A membership change of this controller."""
+    """Tags a membership change that this controller proposed."""
 
     action: Action
 
 
 class Voters:
-    """One per member, idle while another one leads."""
+    """Tracks which members are live and proposes voter changes. Idle on followers."""
 
     def __init__(self, table: Table, replica: Replica) -> None:
         self._table = table
         self._replica = replica
         self._active_at_ms: dict[MemberId, int] = {}
-        self._matched: dict[MemberId, int] = {}  # at the last look, as is the next
+        self._matched: dict[MemberId, int] = {}  # this and `_committed` are from the previous check
         self._committed = 0
-        self._snapshots: dict[MemberId, int] = {}  # the first one since the log has moved
-        self._looked_at_ms = 0
+        self._snapshots: dict[MemberId, int] = {}  # first snapshot sent since the log last advanced
+        self._checked_at_ms = 0
         self._changing_until_ms = 0
         self.actions = 0
 
     def became_leader(self, now_ms: int) -> None:
-        """Begin anew: everybody had a moment ago the chance to be heard."""
+        """Reset the state and treat every member as just heard from."""
         self._active_at_ms = dict.fromkeys(self._table.members, now_ms)
         self._matched = {}
         self._committed = 0
         self._snapshots = {}
-        self._looked_at_ms = now_ms
+        self._checked_at_ms = now_ms
         self._changing_until_ms = 0
 
     def act(self, now_ms: int) -> None:
-        """Propose the one change that is right now, if any."""
-        if now_ms - self._looked_at_ms < LOOK_EVERY_MS:
+        """Carry out the next membership action, if any; at most once per CHECK_EVERY_MS."""
+        if now_ms - self._checked_at_ms < CHECK_EVERY_MS:
             return
-        self._looked_at_ms = now_ms
+        self._checked_at_ms = now_ms
         action = next_action(self._membership(now_ms))
         if action is not None:
             self.actions += 1
             self._carry_out(action, now_ms)
 
     def settled(self) -> None:
-        """The change under way was applied, or did not reach the log."""
+        """Note that the pending change was applied or dropped."""
         self._changing_until_ms = 0
 
     def transfer(self, to: MemberId) -> None:
-        """Hand leadership over; NO_MEMBER: to the voter whose log is the longest."""
-        target = to if to != NO_MEMBER else self._best_heir()
+        """Transfer leadership to `to`, or for NO_MEMBER to the active voter with the longest
+        log.
+        """
+        target = to if to != NO_MEMBER else self._best_successor()
         if target != NO_MEMBER:
             self._replica.transfer_leader(target)
 
@@ -89,7 +92,7 @@ class Voters:
         status = self._replica.raw.status()
         for member, progress in status.progress.items():
             active = progress.recent_active or member == self._replica.member
-            if active and not self._stands_still(member, progress):
+            if active and not self._is_stalled(member, progress):
                 self._active_at_ms[member] = now_ms
             self._matched[member] = progress.match_index
         self._committed = self._replica.raw.commit_index
@@ -111,8 +114,11 @@ class Voters:
             transferring=self._replica.raw.transferee != NO_MEMBER,
         )
 
-    def _stands_still(self, member: MemberId, progress: ProgressStatus) -> bool:
-        """One snapshot may take its time; the next one shows that it was not written."""
+    def _is_stalled(self, member: MemberId, progress: ProgressStatus) -> bool:
+        """Return whether the member's log is behind and has not advanced since the last check.
+
+        One snapshot may take any time; a second one shows that the first was not written.
+        """
         match, pending = progress.match_index, progress.pending_snapshot
         if match >= self._committed or match > self._matched.get(member, 0):
             self._snapshots.pop(member, None)
@@ -148,22 +154,22 @@ class Voters:
         change = ConfChangeV2(changes=_changes(action))
         self._replica.propose_conf_change(VotersTag(action), change)
 
-    def _best_heir(self) -> MemberId:
-        heirs = [
+    def _best_successor(self) -> MemberId:
+        successors = [
             (progress.recent_active, progress.match_index, member)
             for member, progress in self._replica.raw.status().progress.items()
             if not progress.is_learner and member != self._replica.member
         ]
-        return max(heirs)[2] if heirs else NO_MEMBER
+        return max(successors)[2] if successors else NO_MEMBER
 
 
 def _proven(progress: ProgressStatus | None) -> bool:
-    """It has answered this leader in this term: before that nothing is known of its log."""
+    """Return whether the member's log has matched the leader's in this term."""
     return progress is not None and progress.match_index > 0
 
 
 def _changes(action: Promote | Demote | Replace | Remove) -> tuple[SingleChange, ...]:
-    """The same in Raft's words; two changes together go through a joint configuration."""
+    """Translate an action into Raft changes. Two changes use a joint configuration."""
     match action:
         case Promote(members):
             return tuple(SingleChange(ChangeType.ADD_VOTER, member) for member in members)

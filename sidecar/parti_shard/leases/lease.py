@@ -32,26 +32,26 @@ from parti_shard.ids import NO_SESSION, LogIndex, MemberId, SessionId
 from parti_shard.limits import CLOCK_RATE_ERROR, LeaseTimes
 from parti_shard.protocol.member_frames import RenewAck, RenewRefusal
 
-RENEWALS_IN_FLIGHT_MAX = 16  # of one holder; older ones are given up
+RENEWALS_IN_FLIGHT_MAX = 16  # per holder; older ones are dropped
 ROUNDS_IN_FLIGHT_MAX = 4
 WAITING_MAX = 4_096  # renewals that wait for a round, at most one per session
-DEAF_TTLS = 5  # a holder whom no answer reaches for so many TTLs is let go
+DEAF_TTLS = 5  # a session that receives no acknowledgement for this many TTLs is stopped
 _RATE_PERCENT = round(CLOCK_RATE_ERROR * 100)
 _CONTEXT = Struct("<cQ")
 
 
 def holder_term_ms(ttl_ms: int) -> int:
-    """Return how long a lease counts, from sending, on the holder's clock. Rounded down."""
+    """Return how long a lease lasts from sending, on the holder's clock. Rounded down."""
     return ttl_ms * (100 - _RATE_PERCENT) // 100
 
 
 def keeper_term_ms(ttl_ms: int) -> int:
-    """Return how long a leader waits from its reading of a receipt. Rounded up, plus one ms."""
+    """Return how long the leader waits after a receipt before expiry. Rounded up, plus 1 ms."""
     return -(-ttl_ms * (100 + _RATE_PERCENT) // 100) + 1
 
 
 class LeaseHolder:
-    """The member's lease. Before it asks for another session, it must `open` NO_SESSION."""
+    """The member's side of a lease. Call `open(NO_SESSION)` before requesting another session."""
 
     __slots__ = (
         "_answered",
@@ -69,7 +69,7 @@ class LeaseHolder:
         self._times = times
         self.session = NO_SESSION
         self.live_until_ms = 0
-        self.acknowledged_seq = 0  # of the newest renewal that counts
+        self.acknowledged_seq = 0  # the newest renewal that has extended the lease
         self._applied_index = LogIndex(0)
         self._next_seq = 1
         self._sent_last_ms: int | None = None
@@ -77,12 +77,12 @@ class LeaseHolder:
         self._answered: dict[int, LogIndex] = {}  # seq -> read index not applied yet
 
     def use(self, times: LeaseTimes) -> None:
-        """Count with the cluster's times from now on; only without a session."""
+        """Set the cluster's lease times. They may change only while no session is open."""
         assert self.session == NO_SESSION or times == self._times, "the TTL never changes"
         self._times = times
 
     def open(self, session: SessionId) -> None:
-        """Begin with another session, without a lease; NO_SESSION gives the present one up."""
+        """Switch to a new session, initially without a lease. NO_SESSION drops the current one."""
         self.session = session
         self.live_until_ms = 0
         self.acknowledged_seq = 0
@@ -97,7 +97,7 @@ class LeaseHolder:
         return last_ms is None or now_ms - last_ms >= self._times.renew_every_ms
 
     def sent(self, now_ms: int) -> int:
-        """Note that a renewal leaves now, at the latest; return its sequence number."""
+        """Record a renewal that is sent at `now_ms` or later; return its sequence number."""
         assert self.session != NO_SESSION, "a renewal without a session"
         seq = self._next_seq
         self._next_seq += 1
@@ -109,7 +109,7 @@ class LeaseHolder:
         return seq
 
     def acknowledged(self, seq: int, session: SessionId, read_index: LogIndex) -> bool:
-        """Take an answer; False if it belongs to nothing that is waited for."""
+        """Record an acknowledgement; return False if it matches no pending renewal."""
         if session != self.session or seq not in self._sent_at_ms:
             return False
         self._answered[seq] = read_index
@@ -150,13 +150,13 @@ class LeaseHolder:
 
 @dataclass(slots=True)
 class _Kept:
-    """What the leader knows of one session."""
+    """The leader's state for one session."""
 
     member: MemberId
     received_at_ms: int
     stopped: bool = False
     acknowledged_seq: int = 0
-    unheard_since_ms: int | None = None  # first answer since the holder last got one
+    unheard_since_ms: int | None = None  # time of the first ack that the holder has not confirmed
 
 
 @dataclass(slots=True)
@@ -180,7 +180,7 @@ class KeeperStats:
 
 
 class LeaseKeeper:
-    """The leader's side. Useless and empty while not leader."""
+    """The leader's side of all leases. Empty while this member is not the leader."""
 
     def __init__(self, times: LeaseTimes) -> None:
         self._ttl_ms = times.ttl_ms
@@ -189,25 +189,25 @@ class LeaseKeeper:
         self._kept: dict[SessionId, _Kept] = {}
         self._waiting: dict[SessionId, int] = {}  # session -> seq of its newest renewal
         self._rounds: dict[bytes, _Round] = {}
-        self._deaf: set[MemberId] = set()  # stopped as such, and no later answer has counted yet
-        self._rounds_begun = 0  # never reset, so that contexts of this process differ
+        self._deaf: set[MemberId] = set()  # stopped for missing acks; none confirmed since
+        self._rounds_begun = 0  # never reset, so that round contexts are unique
         self.stats = KeeperStats()
 
     def use(self, times: LeaseTimes) -> None:
-        """Keep leases with the cluster's times from now on; only while not leading."""
+        """Set the cluster's lease times. They may change only while not leading."""
         assert not self._leading or times.ttl_ms == self._ttl_ms, "the TTL never changes"
         self._ttl_ms = times.ttl_ms
         self._term_ms = keeper_term_ms(times.ttl_ms)
 
     def became_leader(self, now_ms: int, open_sessions: Mapping[SessionId, MemberId]) -> None:
-        """Begin to keep leases; call it once an entry of the own term is applied."""
+        """Treat all sessions as renewed now. Call it once an entry of this term is applied."""
         self.lost_leadership()
         self._leading = True
         for session, member in open_sessions.items():
             self._kept[session] = _Kept(member, received_at_ms=now_ms)
 
     def lost_leadership(self) -> None:
-        """Forget everything: nothing known here may be used in another term."""
+        """Clear all state: it must not be used in another term."""
         self._leading = False
         self._kept.clear()
         self._waiting.clear()
@@ -227,7 +227,7 @@ class LeaseKeeper:
     def received(
         self, session: SessionId, member: MemberId, seq: int, acknowledged_seq: int, now_ms: int
     ) -> RenewRefusal | None:
-        """Take a renewal; None means that it waits for the next round."""
+        """Record a renewal. Return a refusal, or None if it is queued for the next read round."""
         refusal = self._refusal(session, member)
         if refusal is not None:
             self.stats.refused += 1
@@ -242,7 +242,10 @@ class LeaseKeeper:
         return None
 
     def begin_round(self, now_ms: int) -> bytes | None:
-        """Return the context of a read round for all that wait; None if nothing can begin."""
+        """Start a read round for the queued renewals and return its context.
+
+        Return None if no renewal is queued or too many rounds are in flight.
+        """
         self._give_up_old_rounds(now_ms)
         if not self._waiting or len(self._rounds) >= ROUNDS_IN_FLIGHT_MAX:
             return None
@@ -256,7 +259,7 @@ class LeaseKeeper:
     def confirmed(
         self, context: bytes, read_index: LogIndex, now_ms: int
     ) -> list[tuple[MemberId, RenewAck]]:
-        """Return the answers of a round that a majority has confirmed."""
+        """Return the acknowledgements to send for a round that a quorum has confirmed."""
         finished = self._rounds.pop(context, None)
         if finished is None:
             return []
@@ -270,12 +273,14 @@ class LeaseKeeper:
         return answers
 
     def round_lost(self, context: bytes) -> None:
-        """Forget a round that will not be confirmed; the holders renew again by themselves."""
+        """Discard a round that will not be confirmed. The holders retry on their own."""
         if self._rounds.pop(context, None) is not None:
             self.stats.rounds_lost += 1
 
     def stop(self, session: SessionId) -> None:
-        """Answer this session never again; it becomes expirable when its lease must be over."""
+        """Stop acknowledging the session's renewals, so that it expires once its lease has
+        ended.
+        """
         kept = self._kept.get(session)
         if kept is None or kept.stopped:
             return
@@ -284,10 +289,10 @@ class LeaseKeeper:
         self.stats.stopped += 1
 
     def expirable(self, now_ms: int) -> list[SessionId]:
-        """Return the sessions whose lease is over on every clock; they are stopped for good.
+        """Stop and return the sessions whose lease has ended on every clock.
 
-        A holder that sends, but that no answer reaches, has no lease either and would hold its
-        partitions for ever: it is stopped here as well.
+        Also stop sessions whose renewals arrive but whose holder receives no acknowledgement. Such
+        a holder has no lease, and would otherwise keep its partitions forever.
         """
         over = []
         for session, kept in self._kept.items():
@@ -306,7 +311,7 @@ class LeaseKeeper:
         return kept is not None and kept.stopped
 
     def is_deaf(self, member: MemberId) -> bool:
-        """Its last session ended without a lease, and the present one has had none yet."""
+        """Return whether the member was stopped for missing acks and has confirmed none since."""
         return member in self._deaf
 
     def last_heard_ms(self, session: SessionId) -> int | None:
@@ -340,7 +345,7 @@ class LeaseKeeper:
             waiting.renewals.pop(session, None)
 
     def _give_up_old_rounds(self, now_ms: int) -> None:
-        """Drop rounds that nobody confirmed: the leases they could give would be over."""
+        """Drop unconfirmed rounds older than the TTL: their leases would already have ended."""
         for context, begun in list(self._rounds.items()):
             if now_ms - begun.began_at_ms >= self._ttl_ms:
                 del self._rounds[context]

@@ -1,16 +1,16 @@
-"""This member's run as a session: opened, kept alive, reported on, closed.
+"""This member's session: opening it, renewing it with status reports, and closing it.
 
-It follows its own table and says at most one thing to the leader per turn. Everything said is
-repeated until the table or an answer shows that it was heard, so nothing here depends on a message
-arriving. Invariant: another session is asked for only when the table has ended the last one.
+The session follows the local table and yields at most one frame for the leader per call. Every
+request is repeated until the table or a reply confirms it, so lost messages do no harm. Invariant:
+a new session is requested only after the table has ended the previous one.
 
-Only the log ends a session. A grant may be on its way to a member that asks to have its session
-closed: then the table refuses, and the member goes on as the owner it is, renews, hands the
-partition over and asks again. So nobody sends to an owner that has silently stopped to be one.
+Only the log ends a session. A grant may race with a request to close it. The table then rejects the
+request, and the member keeps renewing, hands the partition over and asks again. So origins never
+send to an owner that has silently stopped owning.
 
-A member that shall be removed and owns nothing any more goes on as an origin for its application,
-for `removal_grace_ms`, or until whoever stops it has it closed: the leader takes nobody out of the
-cluster whose session is open.
+A member that is being removed and owns nothing continues as an origin for its application, for
+`removal_grace_ms` or until `close` is called: the leader never removes a member whose session is
+open.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ from parti_shard.state_machine.command_codec import encode_batch
 from parti_shard.state_machine.commands import CloseSession, Command, Intent, OpenSession
 from parti_shard.state_machine.table import Table
 
-REQUEST_AGAIN_MS = 500  # a session that was asked for and did not come is asked for again
-REFUSED_AGAIN_MS = 50  # what a leader refused that does not lead yet, or not any more, likewise
+REQUEST_AGAIN_MS = 500  # retry interval of an unanswered session request
+REFUSED_AGAIN_MS = 50  # retry delay after a refusal by a member that is not the leader (yet)
 
 
 class Profile(msgspec.Struct, frozen=True):
-    """What a member says of itself when it opens a session."""
+    """The attributes that a member announces when it opens a session."""
 
     name: str
     address: str
@@ -41,11 +41,11 @@ class Profile(msgspec.Struct, frozen=True):
     capacity: int = 1
     router_only: bool = False
     version: str = ""
-    level: int = NEWEST_LEVEL  # the newest that this program can
+    level: int = NEWEST_LEVEL  # the newest that this version supports
 
 
 class OwnSession:
-    """See the module's docstring."""
+    """Produces the frames that open, renew and close this member's session."""
 
     def __init__(
         self, me: MemberId, profile: Profile, nonce: int, *, removal_grace_ms: int = 0
@@ -56,14 +56,14 @@ class OwnSession:
         self.refused = 0
         self._profile = profile
         self._removal_grace_ms = removal_grace_ms
-        self._spared_until_ms: int | None = None  # while it shall be removed and owns nothing
-        self._nonce = nonce  # of the session that is wanted or open; the next one takes the next
+        self._grace_until_ms: int | None = None  # end of the grace period of a removal
+        self._nonce = nonce  # of the requested or open session; incremented for the next one
         self._closing = False
         self._ask_again_ms = 0
         self._requests = 0
         self._released: dict[PartitionId, Epoch] = {}
-        self._said = (False, False)  # worker ready, draining: as said last
-        self._renew_from_ms: int | None = None  # wanted earlier than in its turn
+        self._reported = (False, False)  # worker ready and draining, as last reported
+        self._renew_from_ms: int | None = None  # time of a renewal ahead of the regular interval
 
     @property
     def session(self) -> SessionId:
@@ -72,7 +72,7 @@ class OwnSession:
 
     @property
     def is_closed(self) -> bool:
-        """The session was closed on request and is over."""
+        """Whether `close` was called and the session has ended."""
         return self._closing and self.session == NO_SESSION
 
     def close(self) -> None:
@@ -80,14 +80,12 @@ class OwnSession:
         self._closing = True
 
     def leader_changed(self) -> None:
-        """Speak to the new leader at once: it knows nothing of this member, and the election may
-        have used up most of the lease.
-        """
+        """Renew immediately: the new leader has no report yet, and the lease may be nearly over."""
         self._renew_from_ms = 0
         self._ask_again_ms = 0
 
     def follow(self, table: Table) -> None:
-        """Take note of what was applied."""
+        """Update the session and its lease from the applied table."""
         record = table.members.get(self.me)
         mine = record is not None and record.nonce == self._nonce
         current = record.session if record is not None and mine else NO_SESSION
@@ -102,15 +100,15 @@ class OwnSession:
             self._nonce += 1
             self._ask_again_ms = 0
         self.holder.applied(table.applied_index)
-        self._forget_heard(table)
+        self._drop_ended_releases(table)
 
     def released(self, epochs: Iterable[tuple[PartitionId, Epoch]]) -> None:
-        """Report these epochs: nothing will be admitted under them again."""
+        """Queue these epochs to be reported as released: nothing more is admitted under them."""
         self._released.update(epochs)
         self._renew_from_ms = 0
 
     def answered(self, answer: RenewAck | RenewRefused, now_ms: int) -> None:
-        """Take the leader's answer to a renewal."""
+        """Handle the leader's reply to a renewal."""
         if isinstance(answer, RenewAck):
             self.holder.acknowledged(answer.seq, answer.session, answer.read_index)
             return
@@ -119,7 +117,7 @@ class OwnSession:
             self._renew_from_ms = now_ms + REFUSED_AGAIN_MS
 
     def request_refused(self, now_ms: int) -> None:
-        """The request changed nothing, and another one may: ask again soon."""
+        """Schedule an early retry of a session request that was refused."""
         self._ask_again_ms = min(self._ask_again_ms, now_ms + REFUSED_AGAIN_MS)
 
     def next_frame(
@@ -131,7 +129,7 @@ class OwnSession:
         worker_ready: bool,
         load: Mapping[PartitionId, int],
     ) -> Renew | Propose | None:
-        """What to say to the leader now, if anything."""
+        """Return the frame to send to the leader now, if any."""
         record = table.members.get(self.me)
         if record is None:
             return None
@@ -148,28 +146,29 @@ class OwnSession:
         return self._ask(self._open_command(record.last_session), now_ms, wall_unix_ms, table)
 
     def renewal_due(self, now_ms: int, *, worker_ready: bool) -> bool:
-        """Whether a renewal is wanted now: in time, or because there is something to report."""
+        """Return whether to renew now: the interval has passed, or there is a change to report."""
         return self.session != NO_SESSION and (
             (self._renew_from_ms is not None and now_ms >= self._renew_from_ms)
-            or self._said != (worker_ready, self.draining)
+            or self._reported != (worker_ready, self.draining)
             or self.holder.renewal_due(now_ms)
         )
 
     def _close_is_due(self, table: Table, now_ms: int) -> bool:
-        """Whether the session has to end and nothing is left to hand over.
+        """Return whether the session should end now and owns no partitions.
 
-        A member that shall be removed goes on for its application for a while; if it is told to
-        stop meanwhile, until `close`: whoever stops it knows when the application is gone.
+        A member that is being removed first serves its application for the grace period. If it
+        starts to shut down meanwhile, it waits for `close`, whose caller knows when the application
+        has exited.
         """
         removed = table.members[self.me].intent is Intent.REMOVE
         if not (self._closing or removed) or self.me in table.owner:
-            self._spared_until_ms = None
+            self._grace_until_ms = None
             return False
         if self._closing:
             return True
-        if self._spared_until_ms is None:
-            self._spared_until_ms = now_ms + self._removal_grace_ms
-        return now_ms >= self._spared_until_ms and not self.draining
+        if self._grace_until_ms is None:
+            self._grace_until_ms = now_ms + self._removal_grace_ms
+        return now_ms >= self._grace_until_ms and not self.draining
 
     def _renew(
         self,
@@ -182,7 +181,7 @@ class OwnSession:
         if not self.renewal_due(now_ms, worker_ready=worker_ready):
             return None
         self._renew_from_ms = None
-        self._said = (worker_ready, self.draining)
+        self._reported = (worker_ready, self.draining)
         return Renew(
             session=self.session,
             member=self.me,
@@ -211,8 +210,9 @@ class OwnSession:
         )
 
     def _ask_whether_member(self, now_ms: int, table: Table) -> Renew | None:
-        """Learn that the removal is done: a renewal of nothing, refused without an entry of the
-        log. Nobody else tells a member that is out.
+        """Return a renewal without a session, to find out whether this member has been removed.
+
+        The leader refuses it without a log entry. A removed member gets no other notification.
         """
         if now_ms < self._ask_again_ms:
             return None
@@ -236,8 +236,8 @@ class OwnSession:
         self._requests += 1
         return Propose(self._requests, encode_batch(wall_unix_ms, [command], table.level))
 
-    def _forget_heard(self, table: Table) -> None:
-        """Drop reports of epochs that the table shows to be over."""
+    def _drop_ended_releases(self, table: Table) -> None:
+        """Stop reporting the releases of epochs that the table shows have ended."""
         for partition, epoch in list(self._released.items()):
             if table.epoch[partition] != epoch or table.session[partition] != self.session:
                 del self._released[partition]

@@ -1,8 +1,8 @@
-"""What a member asks its driver to do after a batch of events.
+"""The effects that a member asks its driver to perform after a batch of events.
 
-The driver hands jobs to the disk in order, tells outcomes to whoever waits for them, then lets
-frames and snapshots leave. Nothing in `frames` depends on a job of the same turn being on disk:
-what does is held back by the replica.
+The driver passes jobs to the disk in order, delivers outcomes to their waiters, then sends frames
+and snapshots. Nothing in `frames` depends on a job of the same batch being durable: the replica
+holds such messages back.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from parti_shard.levels import FIRST_LEVEL
 
 @dataclass(slots=True)
 class PeerFrame:
-    """Everything one turn says to one member; encoded."""
+    """The encoded messages for one peer from one call of `Member.turn`."""
 
     raft: list[bytes] = field(default_factory=list)
     session: list[bytes] = field(default_factory=list)
 
 
 class Event(msgspec.Struct, frozen=True):
-    """Something worth a log line: rare, never per message."""
+    """An event for the driver to log. Events are rare, never one per message."""
 
     name: str
     details: dict[str, object]
@@ -36,7 +36,7 @@ class Event(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class Effects:
-    """See the module's docstring."""
+    """The output of one `Member.turn`: disk jobs, frames, request outcomes and notifications."""
 
     jobs: list[PersistJob] = field(default_factory=list)
     frames: dict[MemberId, PeerFrame] = field(default_factory=dict)
@@ -44,16 +44,16 @@ class Effects:
     applied: list[tuple[Hashable, object]] = field(default_factory=list)
     failed: list[tuple[Hashable, Failure]] = field(default_factory=list)
     reads: list[tuple[Hashable, LogIndex]] = field(default_factory=list)
-    store_changed: bool = False  # the key-value store has another revision
+    store_changed: bool = False  # the key-value store's revision changed
     locks_changed: list[bytes] = field(default_factory=list)
     changed: list[PartitionId] = field(default_factory=list)
     events: list[Event] = field(default_factory=list)
     members_gone: list[MemberId] = field(default_factory=list)
-    removed: bool = False  # this member was taken out of the cluster
-    level: int = FIRST_LEVEL  # at which something in the jobs may be written
+    removed: bool = False  # this member was removed from the cluster
+    level: int = FIRST_LEVEL  # the highest level of any data in `jobs`
 
     def frame(self, member: MemberId) -> PeerFrame:
-        """The frame to `member`, begun if there is none yet."""
+        """Return the frame for `member`, creating it if needed."""
         frame = self.frames.get(member)
         if frame is None:
             frame = self.frames[member] = PeerFrame()

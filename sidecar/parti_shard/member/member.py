@@ -1,12 +1,11 @@
-"""The heart of a sidecar: Raft replica, table, session, leadership and router as one pure object.
+"""The core of a sidecar: Raft replica, table, session, leadership and router as one pure object.
 
 The asyncio driver and the simulator run this same object. Events go in as method calls, `turn`
-gives the effects. In a turn everything that follows from the events is worked off in this order:
-what this member has to do as the leader, the replica, what was applied (the router learns of the
-table before it sees any other input, and the lease counts only for what is applied), and then the
-frame that this member owes the leader, which so rests on all that is known here.
+returns the effects. It processes, in this order: the leader's duties; the replica; applied entries
+(the router sees table changes before any other input, and a lease counts only once its read index
+is applied); and last the frame for the leader, which therefore reflects all of the above.
 
-Members that are not the leader send it `member_frames`; a leader's own frames take the same way
+Members that are not the leader send it `member_frames`; a leader's own frames take the same path
 without leaving the process. A driver is this loop (`parti_sidecar/driver` adds threads and links):
 
     while True:
@@ -18,7 +17,7 @@ without leaving the process. A driver is this loop (`parti_sidecar/driver` adds 
         for job in effects.jobs:                     # in order; the disk may be another thread
             write(job)
             member.persisted(job)
-        for peer, frame in effects.frames.items():   # only what does not rest on the disk is here
+        for peer, frame in effects.frames.items():   # none of these depends on the jobs above
             send(peer, frame.raft, frame.session)
         answer(effects.applied, effects.failed, effects.reads)
 """
@@ -62,8 +61,8 @@ from parti_shard.state_machine.command_codec import encode_member
 from parti_shard.state_machine.commands import NewMember, Rejection
 from parti_shard.state_machine.table import Table
 
-# A turn goes round until nothing moves; what one round causes, the next works off. Far above
-# what is possible, so that a cycle is a bug and not a hang.
+# `turn` repeats until no step produces input for another. This bound is far above any real case, so
+# that a cycle fails an assertion instead of hanging.
 TURN_ROUNDS_MAX = 1_000
 
 _DROPS = {
@@ -74,12 +73,12 @@ _DROPS = {
     Drop.TOO_LARGE: Reason.INVALID_ARGUMENT,
 }
 
-# What a request about the own session is refused with if this member's table was behind the log.
+# Rejections of a session request that mean that this member's table was behind the log.
 _OUTDATED = (Rejection.WRONG_SESSION, Rejection.OWNS_PARTITIONS, Rejection.WRONG_LEVEL)
 
 
 class Member:
-    """See the module's docstring."""
+    """The state machine of one sidecar. Methods take events; `turn` returns their effects."""
 
     def __init__(
         self,
@@ -119,7 +118,7 @@ class Member:
         self._available_for_ms = settings.available_for_ms
         self._wall_unix_ms = wall_unix_ms
         self._effects = Effects()
-        self._own_frames: list[Frame] = []  # from this member to itself
+        self._own_frames: list[Frame] = []  # frames from this member to itself
         self._revision_seen = self.store.revision
         self._leader_seen = NO_MEMBER
         self._frames_sent = 0
@@ -133,7 +132,7 @@ class Member:
 
     @property
     def is_leader(self) -> bool:
-        """Leads and knows everything that was ever committed."""
+        """Whether this member leads and has applied every entry of earlier terms."""
         return self.replica.leads_with_own_entry
 
     @property
@@ -143,12 +142,12 @@ class Member:
 
     @property
     def draining(self) -> bool:
-        """Asks to be drained because the process is about to end."""
+        """Whether this member asks to be drained because it is shutting down."""
         return self.session.draining
 
     @property
     def available_mode(self) -> bool:
-        """Whether it goes on for a while without a lease."""
+        """Whether this member keeps admitting messages for a while after its lease ends."""
         return self._available_for_ms > 0
 
     @property
@@ -158,40 +157,40 @@ class Member:
 
     @property
     def voters(self) -> tuple[MemberId, ...]:
-        """Who votes. New ones count when the change is over: before, those of old are needed."""
+        """The current voters. During a joint change these are the old ones, which still count."""
         conf = self.replica.conf_state
         return conf.voters_outgoing or conf.voters
 
     @property
     def leads_others(self) -> bool:
-        """Whether it leads although another member could."""
+        """Whether this member leads and another voter exists."""
         voters = self.replica.conf_state.voters
         return self.replica.leader == self.me and any(voter != self.me for voter in voters)
 
     @property
     def may_offer_leadership(self) -> bool:
-        """Leads, and neither a transfer nor a change of the voters is under way."""
+        """Whether this member leads and no transfer or voter change is in progress."""
         raw = self.replica.raw
         free = raw.transferee == NO_MEMBER and not self.replica.conf_state.voters_outgoing
         return free and self.replica.is_leader
 
     @property
     def drained(self) -> bool:
-        """Owns nothing and does not lead, unless nobody else could."""
+        """Whether this member owns nothing and is either not the leader or the only voter."""
         return not self.owns_anything and not self.leads_others
 
     def lease_remaining_ms(self, now_ms: int) -> int:
-        """How long the lease still counts."""
+        """Return the remaining time of this member's lease."""
         return max(0, self.session.holder.live_until_ms - now_ms)
 
     def last_report(self, member: MemberId) -> Report | None:
-        """What a member said of itself last; only the leader knows."""
+        """Return the report in a member's latest renewal; None on followers."""
         return self.coordinator.report(member)
 
     # --- events -----------------------------------------------------------------------------------
 
     def tick(self, now_ms: int) -> None:
-        """Let one tick pass."""
+        """Advance all components by one tick."""
         self.replica.tick()
         self.router.tick(now_ms)
         self.leadership.tick()
@@ -200,7 +199,7 @@ class Member:
     def receive(
         self, sender: MemberId, raft: Sequence[bytes], session: Sequence[bytes], now_ms: int
     ) -> None:
-        """Take one frame of a peer; raises MalformedFrameError, then nothing of it counts."""
+        """Process a peer's frame. Raises MalformedFrameError before applying any part of it."""
         messages = [checked_message(sender, self.me, data) for data in raft]
         frames = [checked_frame(sender, data) for data in session]
         self.replica.receive(messages)
@@ -208,44 +207,44 @@ class Member:
             self._receive_frame(sender, frame, now_ms)
 
     def receive_snapshot(self, message: Message) -> None:
-        """Take a whole snapshot message."""
+        """Process a fully received snapshot message."""
         self.replica.receive([message])
 
     def persisted(self, job: PersistJob) -> None:
-        """A job is on disk; they end in order."""
+        """Note that a job is durable. Jobs must complete in order."""
         self.replica.persisted(job)
 
     def propose(self, tag: Hashable, batch: bytes) -> None:
-        """Ask for an encoded batch of commands; the outcome comes with a turn."""
+        """Propose an encoded batch of commands. A later `turn` returns the outcome under `tag`."""
         self.replica.propose(tag, batch)
 
     def admit(self, tag: Hashable, new: NewMember) -> None:
-        """Ask to take in a new member as a learner; the outcome comes with a turn."""
+        """Propose adding a member as a learner. A later `turn` returns the outcome under `tag`."""
         change = SingleChange(ChangeType.ADD_LEARNER, new.member)
         context = encode_member(new, self.table.level)
         self.replica.propose_conf_change(tag, ConfChangeV2(changes=(change,), context=context))
 
     def transfer_leader(self, to: MemberId) -> None:
-        """Hand leadership over; NO_MEMBER: to the best voter."""
+        """Transfer leadership to `to`, or for NO_MEMBER to the best voter."""
         self.leadership.voters.transfer(to)
 
     def close_session(self, now_ms: int) -> None:
-        """Admit nothing any more, end the session once it owns nothing, open no other."""
+        """Stop admitting messages, close the session once it owns nothing, and open no other."""
         self.router.stop_admitting(now_ms)
         self.session.close()
 
     def collect_router_reports(self, now_ms: int) -> bool:
-        """After messages went through the router: whether the leader must hear of something."""
+        """Pass the router's releases to the session; return whether a renewal is due now."""
         released = self.router.take_released()
         if released:
             self.session.released(released)
         due = self.session.renewal_due(now_ms, worker_ready=self.router.worker_ready)
-        return due and self._listener(now_ms) != NO_MEMBER
+        return due and self._recipient(now_ms) != NO_MEMBER
 
     # --- turns ------------------------------------------------------------------------------------
 
     def turn(self, now_ms: int) -> Effects:
-        """Work until nothing is left to do without outside help."""
+        """Process all pending input and return the resulting effects."""
         for _ in range(TURN_ROUNDS_MAX):
             self.collect_router_reports(now_ms)
             self.leadership.act(now_ms)
@@ -258,11 +257,11 @@ class Member:
             raise AssertionError("a turn does not end")
         effects, self._effects = self._effects, Effects()
         effects.level = max(effects.level, self.table.level)
-        self._collect_store_news(effects)
+        self._collect_store_effects(effects)
         return effects
 
     def check_invariants(self, now_ms: int) -> None:
-        """Assert what must hold between turns; for tests and the simulator."""
+        """Assert what must hold between calls of `turn`; for tests and the simulator."""
         self.table.check_invariants()
         self.session.holder.check_invariants()
         self.coordinator.check_invariants()
@@ -270,22 +269,22 @@ class Member:
         self.replica.raw.check_invariants()
         self.kv.check_invariants()
 
-    def _collect_store_news(self, effects: Effects) -> None:
-        """What the turn has brought to those who asked the store, or watch it."""
+    def _collect_store_effects(self, effects: Effects) -> None:
+        """Add the store's changes and request outcomes to `effects`."""
         if self.store.revision != self._revision_seen:
             self._revision_seen = self.store.revision
             effects.store_changed = True
         effects.locks_changed = self.store.locks.take_changed()
-        news = self.kv.take_news()
-        if news is not None:
-            effects.applied.extend(news.answered)
-            effects.reads.extend(news.readable)
-            effects.failed.extend(news.failed)
+        outcomes = self.kv.take_outcomes()
+        if outcomes is not None:
+            effects.applied.extend(outcomes.answered)
+            effects.reads.extend(outcomes.readable)
+            effects.failed.extend(outcomes.failed)
 
     def _send_due(self, now_ms: int) -> None:
-        """Send the frame that is due to the leader, or to a member that may know of one."""
-        listener = self._listener(now_ms)
-        if listener == NO_MEMBER:
+        """Send the session's next frame, if any, to the member that `_recipient` chooses."""
+        recipient = self._recipient(now_ms)
+        if recipient == NO_MEMBER:
             return
         ready = self.router.worker_ready
         due = self.session.renewal_due(now_ms, worker_ready=ready)
@@ -298,18 +297,18 @@ class Member:
         )
         if frame is not None:
             self._frames_sent += 1
-            self._send(listener, frame)
+            self._send(recipient, frame)
 
-    def _listener(self, now_ms: int) -> MemberId:
-        """The leader. Without one and without a lease: all others in turn.
+    def _recipient(self, now_ms: int) -> MemberId:
+        """Return the leader or, with neither a leader nor a lease, each other member in rotation.
 
-        A leader cannot reach a member that came back at another address, and does not try to
-        reach one that was removed. Being asked, it learns the address, or says that it is over.
-        It may be one that had no vote when this member last heard.
+        A leader cannot reach a member that restarted at a new address, and does not contact a
+        removed one. When contacted, it learns the address or reports the removal. Learners are
+        included, because one may have become the leader since this member last heard.
         """
         leader = self.replica.leader
         if leader == self.me and not self.is_leader:
-            return NO_MEMBER  # it would refuse itself
+            return NO_MEMBER  # it would refuse its own renewal
         if leader != NO_MEMBER or self.session.holder.is_live(now_ms):
             return leader
         others = [member for member in self.table.members if member != self.me]
@@ -345,19 +344,19 @@ class Member:
                 self.kv.receive(sender, frame, now_ms)
 
     def _receive_proposed(self, answer: Proposed, now_ms: int) -> None:
-        """Take the leader's answer to a request about this member's session."""
+        """Handle the leader's reply to a request to open or close this member's session."""
         if answer.reason is Reason.UNKNOWN_MEMBER and answer.index >= self.table.applied_index:
-            # This member was taken out and is told nothing more. A sender that has applied less,
-            # as a leader of the past, may not know yet that this member was let in.
+            # This member was removed and gets no further messages. The index check excludes a
+            # deposed leader that has not yet seen this member join.
             self._effects.removed = True
         elif answer.reason is not Reason.OK or answer.rejection in _OUTDATED:
-            # Either it did not reach the log, or this table was not complete when it was asked.
+            # The request did not reach the log, or was based on an outdated table.
             self.session.request_refused(now_ms)
 
-    # --- what the replica gives -----------------------------------------------------------------
+    # --- replica output ---
 
     def _take(self, turn: Turn, now_ms: int) -> bool:
-        """Pass on what came out; True if something here may follow from it."""
+        """Dispatch the replica's output; return whether it may have caused more local work."""
         effects = self._effects
         effects.jobs.extend(turn.jobs)
         for job in turn.jobs:
@@ -365,7 +364,7 @@ class Member:
                 effects.level = max(effects.level, level_of_snapshot(job.snapshot.data))
         for message in turn.messages:
             if message.sender != self.me:
-                continue  # a read of another member, who asks the new leader by itself
+                continue  # another member's read request; that member retries at the new leader
             if message.type is MessageType.SNAP:
                 effects.snapshots.append(message)
             else:
@@ -388,7 +387,7 @@ class Member:
             if isinstance(tag, OwnTag):
                 own = True
                 self.leadership.applied(tag, value)
-            elif not isinstance(tag, KvCommandTag):  # the machine keeps the store's answers
+            elif not isinstance(tag, KvCommandTag):  # `ClusterMachine` collects the results
                 self._effects.applied.append((tag, value))
         for tag, why in turn.dropped:
             own |= self._fail(tag, Failure(_DROPS[why], Executed.NO, why.value), now_ms)
@@ -414,7 +413,7 @@ class Member:
         return False
 
     def _follow(self, now_ms: int) -> bool:
-        """Let every part see what was applied, and who leads."""
+        """Notify all components of applied entries and leader changes; return whether any exist."""
         changed = self.table.take_changed()
         applied = self.replica.applied_index != self._followed_index
         led = self.replica.leader != self._leader_seen
@@ -473,12 +472,12 @@ class Member:
             self._event("member removed", id=_hex(member))
             self._effects.members_gone.append(member)
         if self.table.partitions and self.me not in members:
-            self._effects.removed = True  # also when this run begins with such a table
+            self._effects.removed = True  # also if the member starts with such a table
         self._members_seen = members
         if self.table.level != self._level_seen:
             self._level_seen = self.table.level
             self._event("cluster is at another level", level=self.table.level)
-            self.replica.write_commit_index(always=True)  # the disk says so before anything else
+            self.replica.write_commit_index(always=True)  # persist the new level first
 
     def _event(self, sentence: str, /, **details: object) -> None:
         self._effects.events.append(Event(sentence, details))

@@ -1,7 +1,7 @@
-"""What the router shows to those who measure or trace messages: whole frames, as they pass.
+"""Hooks through which metrics and tracing see whole frames as they pass through the router.
 
-An observer decides nothing. The only thing it may change is the value of a header, for one of the
-same length. Without observers a frame costs a look at an empty list.
+An observer makes no decisions. It may only replace a header's value with one of the same length.
+Without observers, the cost per frame is iterating over an empty list.
 """
 
 from __future__ import annotations
@@ -15,21 +15,21 @@ from parti_shard.origin.lanes import Outgoing
 
 
 class Observer(Protocol):
-    """`kind` is CLIENT, INBOUND or WORKER; `stream` is the id of that stream or worker."""
+    """Router callbacks. `kind` is CLIENT, INBOUND or WORKER; `stream` is that stream's id."""
 
     def entered(self, stream: int, batch: SendBatch, in_flight: Mapping[int, Outgoing]) -> None:
-        """A client sent these, and none has left yet. Those not in flight were refused."""
+        """Observe a client's batch before it is sent. Messages not in `in_flight` were refused."""
 
     def passing(self, kind: str, stream: int, batch: ForwardBatch) -> None:
-        """These come from an origin, not yet checked, or go to the worker."""
+        """Observe a batch that arrives from an origin, still unchecked, or goes to the worker."""
 
     def answered(
         self, kind: str, stream: int, ids: Sequence[int], failures: Mapping[int, Failure]
     ) -> None:
-        """These have their outcome; `failures` is by position."""
+        """Observe the outcomes of these messages. `failures` is keyed by position."""
 
     def abandoned(self, stream: int, client_id: int) -> None:
-        """A client no longer waits for this message."""
+        """Note that a client no longer waits for this message."""
 
     def closed(self, kind: str, stream: int) -> None:
-        """Nothing more is answered on this stream."""
+        """Note that the stream has closed and gets no more answers."""

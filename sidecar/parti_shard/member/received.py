@@ -1,4 +1,4 @@
-"""What a member takes of another one: everything else is refused before any of it counts."""
+"""Decode and validate what peers send, before any of it is applied."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from parti_shard.protocol.member_frames import Frame, KvFrame, Propose, Renew, d
 
 
 def checked_message(sender: MemberId, me: MemberId, data: bytes) -> Message:
-    """Return a message of Raft from `sender` to `me`. Raises MalformedFrameError."""
+    """Decode a Raft message and check its sender and recipient. Raises MalformedFrameError."""
     try:
         message = decode_message(data)
     except MalformedMessageError as error:
@@ -21,13 +21,13 @@ def checked_message(sender: MemberId, me: MemberId, data: bytes) -> Message:
         raise MalformedFrameError(
             f"a message {message.sender:016x}->{message.to:016x} came from {sender:016x}"
         )
-    if message.type is MessageType.PROP:  # nobody has checked what it holds
+    if message.type is MessageType.PROP:  # its commands would bypass validation
         raise MalformedFrameError("members do not forward proposals of Raft")
     return message
 
 
 def checked_frame(sender: MemberId, data: bytes) -> Frame:
-    """Return a frame that `sender` may send. Raises MalformedFrameError."""
+    """Decode a frame and check that `sender` may send it. Raises MalformedFrameError."""
     frame = decode_frame(data)
     if isinstance(frame, Renew | Propose):
         check_received(sender, frame)

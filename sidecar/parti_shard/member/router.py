@@ -1,9 +1,9 @@
-"""The message path of one member: origin, gate and intake behind one door.
+"""The message path of one member: a facade over origin, gate and intake.
 
-Frames in, frames out, no I/O and no clock: whoever drives it says what time it is (`now_ms`, the
-clock of leases) and takes the frames that wait for a destination when that destination's writer is
-free. `take_dirty` tells which destinations got something. Messages of this member for partitions
-it owns go from the origin to the intake within the same call; their answers come back likewise.
+The router does no I/O and reads no clock. The driver passes the time (`now_ms`, on the lease clock)
+and takes a destination's frames when its writer is free. `take_dirty` returns the destinations that
+have output. Messages for locally owned partitions pass from the origin to the intake within one
+call, and their answers return the same way.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ __all__ = ["Destination", "Router", "RouterStats"]
 
 
 class Router:
-    """One per process. `table` is live and read-only here; see `table_changed`."""
+    """Routes one member's messages. It only reads `table`; call `table_changed` after updates."""
 
     def __init__(self, me: MemberId, table: TableView, limits: RouterLimits) -> None:
         self._core = Core(me, table, limits)
@@ -41,19 +41,20 @@ class Router:
         self._intake = Intake(self._core, self._gate)
         self._owner = Owner(self._core, self._gate, self._intake)
         self._origin = Origin(self._core)
-        self.worker_follows_splits = False  # until one says so; it holds while that one is away
+        self.worker_follows_splits = False  # as announced by the last worker that attached
         self.worker_item_sets: frozenset[str] | None = None  # of the newest worker; None: unknown
         self.observers: list[Observer] = []
 
     def take_dirty(self) -> list[Destination]:
-        """Who got something to take since the last call, in that order: replays depend on it."""
+        """Return the destinations with new output, in order; replays depend on that order."""
         dirty = list(self._core.dirty)
         self._core.dirty.clear()
         return dirty
 
     def _run_local(self, now_ms: int) -> None:
-        """Own messages to the own intake and back, until nothing moves. A refusal holds its lane
-        until later or until the table moves, so this ends.
+        """Pass local messages to the intake and their results back, until none are left.
+
+        This terminates because a refusal pauses its lane until a delay passes or the table changes.
         """
         dispatch, outbox = self._origin.dispatch, self._intake.local.outbox
         while dispatch.local.queue or outbox.ids:
@@ -81,14 +82,14 @@ class Router:
         self._run_local(now_ms)
 
     def abandon(self, stream: StreamId, client_id: int, now_ms: int) -> None:
-        """Forget one message of a client."""
+        """Abandon a message for which its client no longer waits."""
         self._origin.abandon(stream, client_id, now_ms)
         for observer in self.observers:
             observer.abandoned(stream, client_id)
         self._run_local(now_ms)
 
     def client_frame(self, stream: StreamId, batch: SendBatch, now_ms: int) -> None:
-        """Raises MalformedFrameError: the stream must end."""
+        """Accept a client's messages. On MalformedFrameError the caller closes the stream."""
         self._origin.frame(stream, batch, now_ms)
         for observer in self.observers:
             observer.entered(stream, batch, self._origin.clients[stream].in_flight)
@@ -122,16 +123,16 @@ class Router:
         return batch
 
     def peer_results(self, member: MemberId, batch: ResultBatch, now_ms: int) -> None:
-        """Raises MalformedFrameError: the link must end."""
+        """Process an owner's results. On MalformedFrameError the caller closes the link."""
         self._origin.results(member, batch, now_ms)
         self._run_local(now_ms)
 
     def peers_wanted(self) -> set[MemberId]:
-        """Owners to hold a link to: something waits for them, or they owe answers."""
+        """Return the owners to stay connected to: those with waiting or unanswered messages."""
         return self._origin.dispatch.wanted()
 
     def awaits_answers(self, member: MemberId) -> bool:
-        """Whether somebody here waits for what a peer was sent."""
+        """Return whether a client is waiting for a message that was sent to this peer."""
         return self._origin.dispatch.awaits_answers(member)
 
     # -- links from origins
@@ -140,14 +141,15 @@ class Router:
         self._intake.open_stream(stream, origin)
         self._owner.wake_for_messages()
 
-    def close_inbound(self, stream: StreamId, now_ms: int) -> None:  # noqa: ARG002 - as its like
+    # like `close_client`
+    def close_inbound(self, stream: StreamId, now_ms: int) -> None:  # noqa: ARG002
         self._intake.close_stream(stream)
         for observer in self.observers:
             observer.closed(INBOUND, stream)
         self._owner.wake_for_messages()
 
     def inbound_frame(self, stream: StreamId, batch: ForwardBatch, now_ms: int) -> None:
-        """Raises MalformedFrameError: the stream must end."""
+        """Accept an origin's messages. On MalformedFrameError the caller closes the stream."""
         for observer in self.observers:
             observer.passing(INBOUND, stream, batch)
         self._intake.arrive(stream, batch, now_ms)
@@ -177,7 +179,7 @@ class Router:
         *,
         follows_splits: bool = True,
     ) -> None:
-        """Cuts off a previous one. Raises MalformedFrameError if it offers no credits."""
+        """Attach a worker, replacing any other. Raises MalformedFrameError if it has no credits."""
         self._owner.attach(worker, name, credits, partition_credits, now_ms)
         self.worker_follows_splits = follows_splits
         self.worker_item_sets = None
@@ -190,7 +192,7 @@ class Router:
         self._run_local(now_ms)
 
     def worker_input(self, worker: WorkerId, frame: WorkerInput, now_ms: int) -> None:
-        """Raises MalformedFrameError: the stream must end."""
+        """Process a worker's frame. On MalformedFrameError the caller closes the stream."""
         self._owner.input(worker, frame, now_ms)
         if frame.results is not None:
             for observer in self.observers:
@@ -198,7 +200,7 @@ class Router:
         self._run_local(now_ms)
 
     def take_worker(self, worker: WorkerId, now_ms: int) -> WorkerOutput | None:
-        """Messages are admitted here and nowhere else."""
+        """Return the worker's next frame, if any. This is the only place that admits messages."""
         out = self._owner.take(worker, now_ms)
         if out is not None and out.deliver is not None:
             for observer in self.observers:
@@ -209,7 +211,7 @@ class Router:
     # -- the member
 
     def table_changed(self, partitions: Iterable[PartitionId], now_ms: int) -> None:
-        """After entries were applied, before any other input: the rows of these changed."""
+        """Process these changed rows. Call it after applying entries, before any other input."""
         changed = list(partitions)
         self._origin.dispatch.dividing.notice(changed)
         self._owner.table_changed(changed, now_ms)
@@ -220,25 +222,26 @@ class Router:
     def set_lease(
         self, session: SessionId, live_until_ms: int, now_ms: int, *, overtime_from_ms: int = 0
     ) -> None:
-        """Session 0: none. `overtime_from_ms`: from then on admissions count as overtime."""
+        """Set the session (0: none) and lease. Admissions from `overtime_from_ms` are overtime."""
         self._owner.set_lease(session, live_until_ms, now_ms, overtime_from_ms)
         self._run_local(now_ms)
 
     def stop_admitting(self, now_ms: int) -> None:
-        """Every gate shuts for good."""
+        """Close the gate permanently for all partitions."""
         self._owner.stop_admitting(now_ms)
         self._run_local(now_ms)
 
     def tick(self, now_ms: int) -> None:
-        """The owner first: it knows of its own member's messages that they were not executed."""
+        """Check deadlines. The owner goes first: it knows which local messages did not run."""
         self._owner.tick(now_ms)
         self._run_local(now_ms)
         self._origin.tick(now_ms)
         self._run_local(now_ms)
 
     def take_released(self) -> list[tuple[PartitionId, Epoch]]:
-        """Epochs never admitted under again. Each is told once; the member repeats it to the
-        leader until the table shows that it was heard.
+        """Return the epochs released since the last call; nothing more is admitted under them.
+
+        The member repeats them to the leader until the table shows that they have ended.
         """
         released, self._owner.released = self._owner.released, []
         return released
@@ -253,15 +256,15 @@ class Router:
         return self._owner.worker_ready and self._owner.current is not None
 
     def assignment_failures(self) -> dict[PartitionId, AssignmentFailure]:
-        """Partitions that the application here failed to take several times in a row."""
+        """Return the partitions that the local worker failed to start several times in a row."""
         return self._owner.assignment_failures.lasting()
 
     def report(self, *, load_aware: bool) -> dict[PartitionId, int]:
-        """What a renewal tells: the load, and 0 for what the application could not take."""
+        """Return the load for a renewal, with 0 for each partition that the worker cannot start."""
         return dict.fromkeys(self.assignment_failures(), 0) | (self.load() if load_aware else {})
 
     def load(self) -> dict[PartitionId, int]:
-        """Messages admitted since the last call, per partition."""
+        """Return the number of messages admitted per partition since the last call."""
         return self._owner.take_load()
 
     @property

@@ -1,4 +1,4 @@
-"""What must always hold inside a router; run after every event in tests and in the simulator."""
+"""The router's invariants, which tests and the simulator check after every event."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def check_origin(origin: Origin, core: Core, now_ms: int) -> None:
         assert message.parked_ms <= now_ms, f"message {message.seq} comes from the future"
         assert message in message.timer, f"message {message.seq} has no deadline"
     assert all(message.state == DONE for message in places), "a message without a client waits"
-    assert len(origin.entrance.wheel) == len(in_flight), "the wheel holds others"
+    assert len(origin.ingress.wheel) == len(in_flight), "the wheel and the clients disagree"
     for client in origin.clients.values():
         size_bytes = sum(message.size_bytes for message in client.in_flight.values())
         assert size_bytes == client.in_flight_bytes
@@ -28,7 +28,7 @@ def check_origin(origin: Origin, core: Core, now_ms: int) -> None:
 
 
 def _places(origin: Origin) -> dict[Outgoing, int]:
-    """Every message that parking and links hold, and the state it must have there."""
+    """Return every queued, parked or sent message, with the state that its location implies."""
     places: dict[Outgoing, int] = {}
 
     def put(message: Outgoing, state: int) -> None:
@@ -39,7 +39,7 @@ def _places(origin: Origin) -> dict[Outgoing, int]:
         for message in client.waiting:
             put(message, WAITING)
         assert bool(client.waiting) == (client in origin.pace.held)
-    for lane in origin.entrance.lanes.values():
+    for lane in origin.ingress.lanes.values():
         for message in lane.parked:
             put(message, PARKED)
     for link in origin.dispatch.links.values():
@@ -60,7 +60,7 @@ def _check_lanes(origin: Origin, core: Core) -> None:
             assert message.epoch == lane.epoch, "unsettled under two epochs"
             assert lane.via is link, "unsettled over two links"
     messages, size_bytes = 0, 0
-    for lane in origin.entrance.lanes.values():
+    for lane in origin.ingress.lanes.values():
         messages += len(lane.parked)
         size_bytes += lane.parked_bytes
         _check_lane(lane, unsettled.get(lane, 0), core)
@@ -80,7 +80,7 @@ def _check_lane(lane: Lane, unsettled: int, core: Core) -> None:
     sequence = [message.seq for message in lane.parked]
     assert sequence == sorted(sequence), f"lane {lane.partition} is parked out of order"
     most = limits.parked_messages_per_partition + limits.partition_window
-    assert len(sequence) <= most * len(core.table.splits.counts)  # each ancestor hands down its own
+    assert len(sequence) <= most * len(core.table.splits.counts)  # each ancestor adds its own
     shut = bool(lane.parked) or lane.held or lane.probing
     assert lane.link is None or not shut, f"lane {lane.partition} overtakes"
     if lane.link is not None:
@@ -90,7 +90,7 @@ def _check_lane(lane: Lane, unsettled: int, core: Core) -> None:
 def check_intake(intake: Intake, owner: Owner, core: Core) -> None:
     messages, size_bytes = 0, 0
     ring, worker = list(intake.ring), owner.current
-    assert len(ring) == len(set(ring)), "a partition has two turns"
+    assert len(ring) == len(set(ring)), "a partition is in the ring twice"
     for holding in intake.holdings.values():
         messages += len(holding.queue)
         size_bytes += sum(item.size_bytes for item in holding.queue)

@@ -1,4 +1,4 @@
-"""How a member behaves, as the pure code takes it."""
+"""The settings that the pure `Member` needs."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from parti_shard.limits import LEVEL_AFTER_MS, RouterLimits
 
 
 class MemberSettings(msgspec.Struct, frozen=True):
-    """How a member behaves."""
+    """A member's profile, limits and timings."""
 
     profile: Profile
     router: RouterLimits = msgspec.field(default_factory=RouterLimits)
     replica: ReplicaLimits = msgspec.field(default_factory=ReplicaLimits)
-    available_for_ms: int = 0  # mode Available: admit so long after the lease; gives up G1
-    removal_grace_ms: int = 0  # being removed, go on as an origin for so long
-    store_bytes_max: int = STORE_BYTES_MAX  # what the key-value store may hold, if it leads
-    level_after_ms: int = LEVEL_AFTER_MS  # so long all must have been able before the level rises
+    available_for_ms: int = 0  # admit this long after the lease ends; above 0 gives up G1
+    removal_grace_ms: int = 0  # how long a member being removed continues as an origin
+    store_bytes_max: int = STORE_BYTES_MAX  # the store's size limit, applied when this member leads
+    level_after_ms: int = LEVEL_AFTER_MS  # how long all must support a level before it is used

@@ -1,8 +1,8 @@
-"""The one small record that stands for a message at its owner.
+"""The record of a message at its owner.
 
-A message of this member for a partition of this member is one record in both roles (`Outgoing`): it
-goes from the origin to the intake without passing through frames. Constructors set every field by
-hand: they run once per message.
+A message for a locally owned partition uses one record for both roles (the subclass `Outgoing`) and
+passes from the origin to the intake without a frame. Constructors set every field directly, because
+they run once per message.
 """
 
 from __future__ import annotations

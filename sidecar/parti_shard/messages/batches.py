@@ -23,7 +23,7 @@ class SendBatch:
     timeouts_ms: list[int]
     idempotent_at: list[int] = field(default_factory=list)
     headers: dict[int, bytes] = field(default_factory=dict)  # position -> serialized Headers
-    # Position -> partitions that wait for its reply, with the words to refuse it if it is for them.
+    # Position -> {partition that waits for its reply: error text if it is addressed to that one}.
     waiting: dict[int, dict[int, str]] = field(default_factory=dict)
     ping_at: list[int] = field(default_factory=list)
 
@@ -59,29 +59,30 @@ class WorkerResults:
     ids: list[int]
     payloads: list[bytes]
     failures: dict[int, Failure] = field(default_factory=dict)
-    by_sidecar: bool = False  # it has judged the failures itself: they are passed on as they are
+    by_sidecar: bool = False  # the sidecar created the failures, so they are passed on unchanged
 
 
 @dataclass(slots=True)
 class WorkerInput:
-    """One frame from a worker; its parts count in the order of the fields."""
+    """One frame from a worker. Its fields are processed in declaration order."""
 
     started: list[tuple[int, int]] = field(default_factory=list)  # (partition, epoch)
     results: WorkerResults | None = None
     released: list[tuple[int, int]] = field(default_factory=list)
     closing: bool = False
-    errors: dict[int, str] = field(default_factory=dict)  # why a released partition was not taken
+    errors: dict[int, str] = field(default_factory=dict)  # partition -> why it failed to start
 
 
 @dataclass(slots=True)
 class WorkerOutput:
-    """One frame to a worker; its parts count in the order of the fields."""
+    """One frame to a worker. Its fields are processed in declaration order."""
 
     lease_until_ms: int = 0  # on the lease clock; 0: unchanged
-    taken_ms: int = 0  # when this was said, on the same clock
+    taken_ms: int = 0  # when this frame was created, on the same clock
     assign: list[tuple[int, int]] = field(default_factory=list)
     deliver: ForwardBatch | None = None
     cancel: list[tuple[int, int]] = field(default_factory=list)
-    revoke: list[tuple[int, int, int]] = field(default_factory=list)  # + within_ms
+    # with the ms left to finish
+    revoke: list[tuple[int, int, int]] = field(default_factory=list)
     closed: str = ""
     closed_reason: Reason = Reason.OK

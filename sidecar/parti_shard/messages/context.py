@@ -1,4 +1,4 @@
-"""What all parts of the router share: identity, the table, limits, counters, who is to be woken."""
+"""State that all parts of the router share: identity, table, limits, counters and dirty set."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class TableView(Protocol):
     def splits(self) -> Splits: ...
 
 
-# Everything that `RouterStats.hit` is told.
+# The limit names that are passed to `RouterStats.hit`.
 LIMITS: Final = (
     "parked_messages_per_partition",
     "parked_bytes_per_partition",
@@ -73,33 +73,33 @@ class RouterStats:
     # Origin.
     accepted: int = 0  # messages from clients
     succeeded: int = 0
-    failed: dict[Reason, int] = field(default_factory=dict)  # outcomes told to clients
+    failed: dict[Reason, int] = field(default_factory=dict)  # failures returned to clients
     abandoned: int = 0  # their client went away
     forwarded: int = 0  # sent to another member
     sent_locally: int = 0
     parked: int = 0
     put_back: int = 0  # refused by an owner or not sent, and parked again
-    sent_again: int = 0  # idempotent, parked again although they may have run
-    results_late: int = 0  # for messages that have been given up
+    sent_again: int = 0  # idempotent messages retried after an unknown outcome
+    results_late: int = 0  # results for messages that timed out or were abandoned
     parked_messages: int = 0  # gauge
     parked_bytes: int = 0  # gauge
     # Owner.
     arrived: int = 0
     admitted: int = 0
-    admitted_overtime: int = 0  # of them after the lease, mode Available
+    admitted_overtime: int = 0  # admitted after the lease ended, in available mode
     pings: int = 0
     refused: dict[Reason, int] = field(default_factory=dict)
     answers_dropped: int = 0  # the origin's stream was gone
-    frames_superseded: int = 0  # from a stream in whose place the origin has opened another
-    worker_results_late: int = 0  # of epochs that have been cut off
-    worker_frames_stale: int = 0  # started or released of an epoch that is over
+    frames_superseded: int = 0  # from a stream that its origin has replaced
+    worker_results_late: int = 0  # results for cancelled epochs
+    worker_frames_stale: int = 0  # start or release reports for an epoch that has ended
     workers_attached: int = 0
     workers_lost: int = 0
     handovers_cut_off: int = 0
-    given_back: int = 0  # partitions that the worker did not take
+    given_back: int = 0  # assignments that the worker released without a revoke
     intake_messages: int = 0  # gauge
     intake_bytes: int = 0  # gauge
-    # Names of limits that were hit.
+    # How often each limit was hit, by name.
     limits_hit: dict[str, int] = field(default_factory=dict)
 
     def fail(self, reason: Reason) -> None:
@@ -113,7 +113,7 @@ class RouterStats:
 
 
 class Core:
-    """Shared by origin and owner of one router."""
+    """State shared by the origin and owner sides of one router."""
 
     __slots__ = ("_event_logs", "dirty", "limits", "me", "stats", "table")
 
@@ -122,11 +122,11 @@ class Core:
         self.table = table
         self.limits = limits
         self.stats = RouterStats()
-        self.dirty: dict[Destination, None] = {}  # in the order they got something
+        self.dirty: dict[Destination, None] = {}  # destinations with new output, oldest first
         self._event_logs: dict[PartitionId, deque[str]] = {}
 
     def note(self, partition: PartitionId, now_ms: int, text: str) -> None:
-        """Remember a rare event of a partition; never called per message."""
+        """Add a line to the partition's bounded event log. Never call it per message."""
         event_log = self._event_logs.get(partition)
         if event_log is None:
             event_log = self._event_logs[partition] = deque(maxlen=EVENT_LOG_LINES_MAX)

@@ -1,8 +1,7 @@
-"""Deadlines of many messages without a timer for each: buckets of messages, swept by the tick.
+"""A timer wheel: message deadlines in buckets that the tick sweeps, without a timer per message.
 
-A message is put into the bucket of its deadline and takes itself out when it is done, so the wheel
-never holds more than what is under way. Messages keep a reference to their bucket: leaving costs
-one deletion.
+A message is added to the bucket of its deadline and removed when it completes, so the wheel holds
+only messages in flight. Each message references its bucket, so removal is one deletion.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ class DeadlineWheel(Generic[Item]):
         return bucket
 
     def due(self, now_ms: int) -> list[Item]:
-        """All with deadline <= now. The caller finishes each, which takes it out of its bucket."""
+        """Return the messages whose deadline has passed. The caller must complete each one."""
         last = now_ms >> BUCKET_SHIFT
         buckets = self._buckets
         due: list[Item] = []

@@ -1,4 +1,4 @@
-"""Checks of frames as a whole: what is wrong here ends the stream. And of one message's target."""
+"""Frame validation, whose errors close the stream, and failures for single invalid messages."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def check_send(batch: SendBatch, in_flight: Mapping[int, object]) -> None:
 
 
 def check_forward(batch: ForwardBatch, last_id: int) -> list[int]:
-    """Positions before which the rising ids leave a gap."""
+    """Validate a forwarded frame; return the positions that follow a gap in the ids."""
     ids = batch.ids
     count = len(ids)
     keys, timeouts_ms, epochs = batch.keys, batch.timeouts_ms, batch.epochs
@@ -66,7 +66,7 @@ def check_results(batch: ResultBatch | WorkerResults) -> None:
 
 
 def target_problem(partition: int, key: bytes, partitions: int, limits: RouterLimits) -> Failure:
-    """Why a message names no partition. Only asked when it does not."""
+    """Return the failure for a message that is known to have an invalid key or partition."""
     if len(key) > limits.key_bytes_max:
         return Failure(
             Reason.PAYLOAD_TOO_LARGE,
@@ -83,7 +83,7 @@ def target_problem(partition: int, key: bytes, partitions: int, limits: RouterLi
 
 
 def size_problem(payload: bytes, headers: bytes, limits: RouterLimits) -> Failure:
-    """Why a message is too large. Only asked when it is."""
+    """Return the failure for a message that is known to be too large."""
     if len(payload) > limits.payload_bytes_max:
         text = f"payload of {len(payload)} bytes, limit {limits.payload_bytes_max}"
     else:

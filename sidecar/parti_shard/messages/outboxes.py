@@ -1,7 +1,7 @@
-"""Where frames leave the router: destinations, the answers waiting for them, and streams.
+"""The router's output side: destinations, their pending answers, and inbound streams.
 
-Answers wait as parallel lists, the very lists that become the next frame, so that taking a frame
-of ordinary size copies nothing.
+Answers are buffered in the parallel lists that become the next frame, so taking a frame of ordinary
+size copies nothing.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ LOCAL_STREAM = StreamId(0)
 
 
 class Destination(NamedTuple):
-    """A writer the driver runs: kind is one of CLIENT, PEER, INBOUND, WORKER."""
+    """Identifies one of the driver's writers. `kind` is CLIENT, PEER, INBOUND or WORKER."""
 
     kind: str
     id: int
@@ -49,7 +49,7 @@ class ResultOutbox:
         self.size_bytes += len(payload)
 
     def fail(self, item_id: int, epoch: int, failure: Failure) -> None:
-        """The epoch is told only if it ran: otherwise 0, as `app.proto` says."""
+        """Append a failure. Its epoch is 0 unless the message ran, as `app.proto` specifies."""
         self.failures[len(self.ids)] = failure
         self.ids.append(item_id)
         self.epochs.append(epoch if failure.executed is Executed.YES else NO_EPOCH)
@@ -80,7 +80,7 @@ class ResultOutbox:
 
 
 def answer_dropped(size_bytes: int, unread_bytes: int) -> Failure:
-    """What is said in place of an answer for which there is no room any more."""
+    """Return the failure that replaces an answer which no longer fits into the outbox."""
     text = (
         f"it ran, but its answer of {size_bytes} bytes was dropped: "
         f"{unread_bytes} bytes of answers before it are not read"
@@ -89,11 +89,11 @@ def answer_dropped(size_bytes: int, unread_bytes: int) -> Failure:
 
 
 class InboundStream:
-    """A stream that messages of one origin arrive on.
+    """A stream on which one origin's messages arrive.
 
-    `fenced` keeps G4 where a refused epoch may admit again later (lease renewed, worker attached):
-    after such a refusal the later messages of that partition and epoch are refused as well, until
-    the origin starts anew. It says so by a gap in the ids, which rise by one otherwise.
+    `fenced` preserves order (G4) after a transient refusal, such as an expired lease or a missing
+    worker. Later messages of that partition and epoch are refused too, until the origin restarts
+    the lane. The origin signals that with a gap in the ids, which otherwise increase by one.
     """
 
     __slots__ = ("destination", "fenced", "id", "last_id", "open", "origin", "outbox")

@@ -1,9 +1,9 @@
-"""From lanes to links: which messages may leave now, and what becomes of them when a link ends.
+"""Move messages from lanes to links, and settle them when a link or session ends.
 
-A lane sends only while its partition is owned, the link to the owner is open, nothing older is
-parked, and all its unsettled messages bear the epoch of the table (G4). A refusal stops the lane
-until all that was sent is settled; it is tried again when the table has moved on or, where the
-table stands, after a pause, by one message first.
+A lane sends only while its partition is owned, the link to the owner is open, no older message is
+parked, and all its unsettled messages carry the table's epoch (G4). A refusal pauses the lane until
+all sent messages are settled. The lane resumes when the epoch changes or, failing that, after a
+delay with a single probe message.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from parti_shard.origin.dividing import Dividing
 from parti_shard.origin.lanes import DONE, QUEUED, SENT, Lane, Outgoing, OwnerLink
 from parti_shard.origin.outcomes import Outcomes
 from parti_shard.origin.parking import Parking
-from parti_shard.origin.validation import Entrance
+from parti_shard.origin.validation import Ingress
 from parti_shard.state_machine.table_state import OWNED, REVOKING
 
 NOT_SENT_IN_TIME: Final = Failure(
@@ -36,23 +36,23 @@ _OWNER_LOST: Final = Failure(
 
 
 class Dispatch:
-    """Routes lanes over links. `links` are the open ones; `local` leads to the own intake."""
+    """Routes lanes to links. `links` holds the open ones; `local` leads to this member's intake."""
 
-    def __init__(self, core: Core, outcomes: Outcomes, entrance: Entrance) -> None:
+    def __init__(self, core: Core, outcomes: Outcomes, ingress: Ingress) -> None:
         self._core = core
         self._outcomes = outcomes
-        self._lanes = entrance.lanes
+        self._lanes = ingress.lanes
         self.local = OwnerLink(core.me)
         self.links: dict[MemberId, OwnerLink] = {core.me: self.local}
         self.parking = Parking(core)
-        self.dividing = Dividing(core, entrance, self.parking)
+        self.dividing = Dividing(core, ingress, self.parking)
         self.held: dict[Lane, None] = {}
         self.probing: dict[Lane, None] = {}
 
     # -- lanes
 
     def refresh(self, lane: Lane, now_ms: int) -> None:
-        """Find the way of a lane anew and send what waits for it."""
+        """Recompute the lane's route and queue as many parked messages as its window allows."""
         lane.link = None
         parent = self.dividing.awaited_by(lane) if self.dividing.lanes else None
         if parent is not None:
@@ -96,7 +96,11 @@ class Dispatch:
         return link
 
     def hold(self, lane: Lane, failure: Failure, now_ms: int) -> None:
-        """Stop a lane after a refusal. A lapsed lease says nothing about the table."""
+        """Pause a lane after a refusal.
+
+        The lane also waits for the owner's table index, unless the cause is an expired lease, which
+        does not imply a table change.
+        """
         if not lane.held:
             lane.hold_index = LogIndex(0)
             who = f"member {lane.via.member if lane.via else NO_MEMBER}"
@@ -156,7 +160,7 @@ class Dispatch:
         self.parking.put_back(message.lane, message, now_ms)
 
     def settle_unknown(self, message: Outgoing, failure: Failure, now_ms: int) -> None:
-        """It may have run: tell so, unless it may run again."""
+        """Retry a message that may have run if it is idempotent; otherwise fail it as unknown."""
         if message.idempotent:
             self._core.stats.sent_again += 1
             self.parking.put_back(message.lane, message.for_another_attempt(), now_ms)
@@ -185,7 +189,7 @@ class Dispatch:
     def _lose(
         self, link: OwnerLink, ids: list[int], unsent: list[Outgoing], failure: Failure, now_ms: int
     ) -> None:
-        """Settle what will not be answered on this link; what was not sent is parked again."""
+        """Settle messages that this link will never answer; park the unsent ones again."""
         lost = [link.unanswered.pop(item_id) for item_id in ids]
         for message in unsent:
             message.lane.unsettled -= 1
@@ -198,7 +202,10 @@ class Dispatch:
         self.refresh_all({message.lane: None for message in (*lost, *unsent)}, now_ms)
 
     def _notice_ended_sessions(self, now_ms: int) -> None:
-        """Whoever's session ended will not answer in order any more; after a release he does."""
+        """Settle messages sent to an owner whose session ended.
+
+        After a mere release this is unnecessary, because replies still arrive in order.
+        """
         members = self._core.table.members
         for link in list(self.links.values()):
             record = members.get(link.member)
@@ -214,7 +221,7 @@ class Dispatch:
             self._lose(link, ids, unsent, _OWNER_LOST, now_ms)
 
     def wanted(self) -> set[MemberId]:
-        """Owners, present or to come, of what waits here; and those that owe answers."""
+        """Return the current or next owners of parked messages, and owners with unsettled ones."""
         table = self._core.table
         members = {link.member for link in self.links.values() if link.unanswered or link.queue}
         for lane in self.parking.lanes:
@@ -226,7 +233,7 @@ class Dispatch:
         return members - {NO_MEMBER, self._core.me}
 
     def awaits_answers(self, member: MemberId) -> bool:
-        """Whether a message that was sent there has no outcome yet."""
+        """Return whether a message that was sent to this member has no outcome yet."""
         link = self.links.get(member)
         return link is not None and any(sent.state != DONE for sent in link.unanswered.values())
 
@@ -259,7 +266,7 @@ class Dispatch:
         return batch
 
     def _take_messages(self, link: OwnerLink, now_ms: int) -> list[Outgoing]:
-        """Sent from here on, except those whose deadline has passed in the queue."""
+        """Dequeue one frame of messages and mark them SENT; fail those past their deadline."""
         limits, queue = self._core.limits, link.queue
         room, room_bytes = limits.frame_items_max, limits.frame_bytes_target
         messages: list[Outgoing] = []
@@ -285,7 +292,7 @@ class Dispatch:
         self.refresh_all({message.lane: None for message in late}, now_ms)
 
     def _number(self, link: OwnerLink, messages: list[Outgoing]) -> list[int]:
-        """Ids rise by one; a gap before a message says that its lane starts anew there."""
+        """Assign consecutive ids, skipping one before each message that restarts its lane."""
         first = link.last_id + 1
         ids = list(range(first, first + len(messages)))
         if link.restarts:
@@ -300,7 +307,7 @@ class Dispatch:
         return ids
 
     def take_local(self, now_ms: int) -> list[Outgoing]:
-        """Messages for this member's own intake, which hands them on in this same turn."""
+        """Return the queued messages for the local intake, which the caller passes on at once."""
         messages = self._take_messages(self.local, now_ms)
         if messages:
             ids = self._number(self.local, messages)

@@ -1,9 +1,8 @@
-"""Order across a split (G4): the lanes of children wait for the lane of their parent.
+"""Preserve order across a split (G4): the children's lanes wait for their parent's lane.
 
-What was sent to a parent before it was divided may still be refused and come back. It is older
-than everything that has entered the children's lanes since. So the whole family stands still until
-the parent's lane is settled; then its parked messages go to the lanes of their keys, each to its
-place in the order.
+A message sent to the parent before the split may still be refused and return. It is older than
+anything in the children's lanes. So parent and children pause until the parent's lane is settled.
+Its parked messages then move to the lanes of their keys, in sequence order.
 """
 
 from __future__ import annotations
@@ -14,31 +13,31 @@ from parti_shard.ids import PartitionId
 from parti_shard.messages.context import Core
 from parti_shard.origin.lanes import Lane
 from parti_shard.origin.parking import Parking
-from parti_shard.origin.validation import Entrance
+from parti_shard.origin.validation import Ingress
 
 
 class Dividing:
-    """`lanes`: those that may hold keys which the table has given to other partitions."""
+    """Tracks the `lanes` that may hold messages whose keys a split moved to other partitions."""
 
-    __slots__ = ("_core", "_entrance", "_parking", "lanes")
+    __slots__ = ("_core", "_ingress", "_parking", "lanes")
 
-    def __init__(self, core: Core, entrance: Entrance, parking: Parking) -> None:
+    def __init__(self, core: Core, ingress: Ingress, parking: Parking) -> None:
         self._core = core
-        self._entrance = entrance
+        self._ingress = ingress
         self._parking = parking
         self.lanes: dict[int, Lane] = {}
 
     def notice(self, changed: Iterable[PartitionId]) -> None:
-        """Shut the lanes of divided partitions, before anything is routed by the new table."""
+        """Pause the lanes of split partitions, before any message is routed by the new table."""
         splits = self._core.table.splits
         for partition in changed:
-            lane = self._entrance.lanes.get(partition)
+            lane = self._ingress.lanes.get(partition)
             if lane is not None and lane.modulus != splits.modulus(partition):
                 lane.link = None
                 self.lanes[partition] = lane
 
     def awaited_by(self, lane: Lane) -> Lane | None:
-        """The lane, perhaps this one, that may still hold older messages of this lane's keys."""
+        """Return the lane, possibly this one, that may hold older messages for this lane's keys."""
         for count in self._core.table.splits.counts:
             ancestor = self.lanes.get(lane.partition % count)
             if ancestor is not None and ancestor.modulus == count:
@@ -46,14 +45,14 @@ class Dividing:
         return None
 
     def divide(self, parent: Lane, now_ms: int) -> list[Lane]:
-        """Deal out what a settled lane has parked; return the lanes that have waited for it."""
+        """Redistribute a settled lane's parked messages; return the lanes that waited for it."""
         assert not parent.unsettled, f"lane {parent.partition} is not settled"
         parking, before = self._parking, parent.modulus
         del self.lanes[parent.partition]
         parent.modulus = self._core.table.splits.modulus(parent.partition)
         messages = [parking.pop(parent, now_ms) for _ in range(len(parent.parked))]
         for message in reversed(messages):  # so most go to the front, which is cheap
-            self._entrance.sort_anew(message)
+            self._ingress.reroute(message)
             parking.put_back(message.lane, message, now_ms)
         waiting = (*self.lanes.values(), *parking.lanes)
         return [lane for lane in waiting if lane.partition % before == parent.partition]

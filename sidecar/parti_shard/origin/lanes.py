@@ -1,9 +1,9 @@
-"""State of the origin: one lane per partition, one link per owner.
+"""The origin's data structure: messages, client streams, a lane per partition, a link per owner.
 
-Invariants of a lane: all its unsettled messages (queued or sent, also those given up whose result
-is still out) were sent under one epoch over one link; every unsettled one that was not put back is
-older than every parked one. `link` is the way for new messages and is None as soon as anything
-keeps them from being sent at once, so that the hot path tests one field.
+Invariants of a lane: all its unsettled messages (queued or sent, including abandoned ones whose
+result is outstanding) use one epoch and one link. Every unsettled message that was not put back is
+older than every parked one. `link` is the route for new messages. It is None whenever they cannot
+be sent at once, so that the hot path tests a single field.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from parti_shard.ids import (
 from parti_shard.messages.arrival import Arrival
 from parti_shard.messages.outboxes import CLIENT, PEER, Destination, ResultOutbox
 
-# Where a message of the origin is.
-PARKED: Final = 0  # in the parking of its lane
-QUEUED: Final = 1  # in the queue of its lane's link, not taken by the writer: not executed
+# The states of a message at its origin.
+PARKED: Final = 0  # in its lane's parked queue
+QUEUED: Final = 1  # in its link's queue, not yet taken by the writer: not executed
 SENT: Final = 2  # taken, unanswered: may have been executed
-WAITING: Final = 4  # with its client, which has no room for more answers
-DONE: Final = 3  # its client has an outcome (or is gone); if it was sent, it is still counted
+WAITING: Final = 4  # held back because its client has no room for more answers
+DONE: Final = 3  # completed or abandoned; if it was sent, its lane counts it until the result
 
 
 class Outgoing(Arrival):
-    """A message at its origin. `seq` rises over all messages of this router: the order of G4."""
+    """A message at its origin. `seq` increases over all messages and defines the order of G4."""
 
     __slots__ = (
         "client",
@@ -47,7 +47,7 @@ class Outgoing(Arrival):
         "uncertain",
     )
 
-    def __init__(  # noqa: PLR0913, PLR0917 - every field at once, see module
+    def __init__(  # noqa: PLR0913, PLR0917  # sets every field directly, for speed
         self,
         client: ClientStream,
         client_id: int,
@@ -63,7 +63,7 @@ class Outgoing(Arrival):
         self.client_id = client_id
         self.lane = lane
         self.seq = seq
-        self.parked_ms = 0  # parked: since when; else how long it was, negative
+        self.parked_ms = 0  # while parked: since when; otherwise: minus the time spent parked
         self.idempotent = False
         self.uncertain = False  # an earlier attempt may have run
         self.state = QUEUED
@@ -81,7 +81,7 @@ class Outgoing(Arrival):
         self.intake_timer = None
 
     def for_another_attempt(self) -> Outgoing:
-        """A new record in place of this one, which a worker of this process may still hold."""
+        """Replace this record with a copy for a retry: a local worker may still hold this one."""
         parts = self.key, self.payload, self.headers  # `copy` cannot make a compiled class
         again = Outgoing(
             self.client, self.client_id, self.lane, self.seq, *parts, self.deadline_ms, self.timer
@@ -97,7 +97,7 @@ class Outgoing(Arrival):
 
 
 class ClientStream:
-    """`in_flight` has the messages without an outcome; of them, `waiting` those not let go yet."""
+    """A client's stream. `in_flight` holds its unanswered messages, `waiting` those held back."""
 
     __slots__ = (
         "answer_bytes",
@@ -115,16 +115,16 @@ class ClientStream:
         self.in_flight_bytes = 0
         self.outbox = ResultOutbox()
         self.waiting: deque[Outgoing] = deque()
-        self.window = window  # messages on their way, until the size of an answer is known
-        self.answer_bytes = 0  # about the size of those that were taken lately; 0: not known
+        self.window = window  # limit on sent messages until the answer size is known
+        self.answer_bytes = 0  # estimated size of an answer; 0 if unknown
 
     def answers_taken(self, count: int, size_bytes: int) -> None:
-        """Learn how large they are; larger ones are remembered for a while."""
+        """Update the estimated answer size. It rises at once and decays slowly."""
         self.answer_bytes = max(size_bytes // count, self.answer_bytes * 7 // 8, 1)
 
 
 class OwnerLink:
-    """An open stream to one owner, or the way to the own intake. `unanswered` goes by id."""
+    """An open stream to one owner, or the route to the local intake. `unanswered` is by id."""
 
     __slots__ = (
         "destination",
@@ -139,14 +139,14 @@ class OwnerLink:
     def __init__(self, member: MemberId) -> None:
         self.member = member
         self.destination = Destination(PEER, member)
-        self.session: SessionId | None = None  # the owner's, as last looked at in the table
+        self.session: SessionId | None = None  # the owner's, as last read from the table
         self.queue: deque[Outgoing] = deque()
         self.unanswered: dict[int, Outgoing] = {}
         self.last_id = 0
-        self.restarts: set[Outgoing] = set()  # queued ones that try a refused epoch once more
+        self.restarts: set[Outgoing] = set()  # queued probes that retry a refused epoch
 
     def forget_unqueued(self) -> None:
-        """Drop those that were given up or parked again."""
+        """Remove the messages that are no longer QUEUED from the queue."""
         self.queue = deque(message for message in self.queue if message.state == QUEUED)
         self.restarts.intersection_update(self.queue)
 
@@ -173,20 +173,20 @@ class Lane:
 
     def __init__(self, partition: PartitionId, window: int, modulus: int) -> None:
         self.partition = partition
-        self.modulus = modulus  # by which its oldest messages were sorted in; see `dividing.py`
+        self.modulus = modulus  # partition count that routed its oldest messages; see `dividing.py`
         self.link: OwnerLink | None = None
         self.window = window
         self.unsettled = 0
-        # Of the unsettled messages, or of the last ones.
+        # The route of the unsettled messages or, if there are none, of the last ones.
         self.epoch: Epoch = NO_EPOCH
         self.session: SessionId = NO_SESSION
         self.via: OwnerLink | None = None
         self.parked: deque[Outgoing] = deque()
         self.parked_bytes = 0
-        # After a refusal: nothing is sent until all is settled and this index or time is reached.
+        # After a refusal, nothing is sent until all is settled and this index or time is reached.
         self.held = False
         self.hold_index = LogIndex(0)
         self.hold_until_ms = 0
-        # One message tries the refused epoch again; the others wait for its result, or until
-        # `hold_until_ms`: a refusal would have come by then.
+        # One probe message retries the refused epoch. The others wait for its result or until
+        # `hold_until_ms`, by which time a refusal would have arrived.
         self.probing = False

@@ -1,14 +1,14 @@
-"""The origin: messages of this member's applications on their way to the owners and back.
+"""The origin: sends the messages of this member's clients to their owners and returns the answers.
 
-Each message is in exactly one place: waiting with its client, parked in its lane, queued for its
-owner's link, or sent and unanswered. It leaves with one outcome for its client: the owner's answer,
-or what this side knows. Not sent means that it was not executed; sent and not answered means
-unknown, never failed.
+Each message is in exactly one place: held back with its client, parked in its lane, queued on its
+owner's link, or sent and unanswered. Its client gets exactly one outcome: the owner's answer or a
+local failure. An unsent message was not executed. A sent but unanswered one has an unknown outcome
+and is never reported as not executed.
 
-An owner never forwards, and the origin never sends one attempt twice. A refused message goes back
-to its place in the order; only idempotent ones get another attempt when the outcome is unknown.
-A message that is given up after it was sent stays counted in its lane until its result comes or
-its link ends, since it still occupies the owner.
+An owner never forwards, and the origin never sends one attempt twice. A refused message returns to
+its position in the order. After an unknown outcome, only idempotent messages are retried. A message
+that is abandoned after it was sent counts in its lane until its result arrives or its link closes,
+because it still occupies the owner.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from parti_shard.origin.lanes import (
 )
 from parti_shard.origin.outcomes import Outcomes
 from parti_shard.origin.pace import Pace
-from parti_shard.origin.validation import Entrance
+from parti_shard.origin.validation import Ingress
 
 # Refusals after which a message is tried again.
 PUT_BACK: Final = frozenset(
@@ -59,23 +59,23 @@ _PARKED_TOO_LONG: Final = Failure(
     "parked longer than parked_age_ms_max, and nobody has served its partition: is a worker "
     "attached? See `parti members`.",
 )
-_NOT_LET_GO: Final = Failure(
+_HELD_BACK_TOO_LONG: Final = Failure(
     Reason.DEADLINE_EXCEEDED,
     Executed.NO,
     "waited until its deadline, for its client has not read the answers to earlier messages",
 )
-_GIVEN_UP: Final = {SENT: _NOT_ANSWERED_IN_TIME, WAITING: _NOT_LET_GO}  # by state
+_GIVEN_UP: Final = {SENT: _NOT_ANSWERED_IN_TIME, WAITING: _HELD_BACK_TOO_LONG}  # by state
 
 
 class Origin:
-    """Clients of one member, and the way of their messages."""
+    """Accepts client messages, queues them for their owners and delivers the outcomes."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
         self._outcomes = Outcomes(core)
         self.clients: dict[StreamId, ClientStream] = {}
-        self.entrance = Entrance(core)
-        self.dispatch = Dispatch(core, self._outcomes, self.entrance)
+        self.ingress = Ingress(core)
+        self.dispatch = Dispatch(core, self._outcomes, self.ingress)
         self.parking = self.dispatch.parking
         self.pace = Pace(core)
 
@@ -95,7 +95,7 @@ class Origin:
         self._remove(messages, states, now_ms)
 
     def abandon(self, stream: StreamId, client_id: int, now_ms: int) -> None:
-        """Nobody waits for this message any more; what was sent has its effect."""
+        """Drop a message for which its client no longer waits. If it was sent, it may still run."""
         message = self.clients[stream].in_flight.get(client_id)
         if message is not None:
             self._core.stats.abandoned += 1
@@ -104,27 +104,27 @@ class Origin:
             self._remove([message], [state], now_ms)
 
     def frame(self, stream: StreamId, batch: SendBatch, now_ms: int) -> None:
-        """Take messages in, and let them go if their client has room for the answers."""
+        """Accept a client's frame; send its messages if the client has room for the answers."""
         client = self.clients[stream]
-        messages = self.entrance.messages_of(client, batch, now_ms)
+        messages = self.ingress.messages_of(client, batch, now_ms)
         if client.waiting or self.pace.room(client) < 0:
             self.pace.hold(client, messages, now_ms)
-            self._let_go(client, now_ms)
+            self._send_held(client, now_ms)
         else:
             self._send(messages, now_ms)
 
-    def _let_go(self, client: ClientStream, now_ms: int) -> None:
-        """Those that waited enter only now: what came from others meanwhile is before them."""
+    def _send_held(self, client: ClientStream, now_ms: int) -> None:
+        """Send held-back messages that now fit. They are ordered after all messages sent so far."""
         messages = self.pace.take(client)
         for message in messages:
-            message.seq, message.state = self.entrance.next_seq(), QUEUED
+            message.seq, message.state = self.ingress.next_seq(), QUEUED
         if self._core.table.splits.born:
             for message in messages:
-                self.entrance.sort_anew(message)
+                self.ingress.reroute(message)
         self._send(messages, now_ms)
 
     def _send(self, messages: list[Outgoing], now_ms: int) -> None:
-        """The hot path: a message is queued at once if nothing is in its way."""
+        """Queue each message on its lane's link if the lane is open (the hot path)."""
         dirty = self._core.dirty
         for message in messages:
             lane = message.lane
@@ -139,7 +139,7 @@ class Origin:
             link.queue.append(message)
 
     def _wait(self, lane: Lane, message: Outgoing, now_ms: int) -> None:
-        """The lane is shut, full or has not been asked yet: send if it can, else park."""
+        """Handle a message whose lane is closed, full or new: queue, park or refuse it."""
         dispatch = self.dispatch
         if not lane.parked:
             dispatch.refresh(lane, now_ms)
@@ -159,7 +159,7 @@ class Origin:
             dispatch.refresh(lane, now_ms)
 
     def results(self, member: MemberId, batch: ResultBatch, now_ms: int) -> None:
-        """Answers of an owner. After the link's end they find nothing and count as late."""
+        """Process an owner's results. Results that arrive after the link closed count as late."""
         check_results(batch)
         link = self.dispatch.links.get(member)
         if link is None:
@@ -170,10 +170,10 @@ class Origin:
         else:
             self._successes(link, batch, now_ms)
         for client in list(self.pace.held):
-            self._let_go(client, now_ms)
+            self._send_held(client, now_ms)
 
     def _successes(self, link: OwnerLink, batch: ResultBatch, now_ms: int) -> None:
-        """The hot path of answers."""
+        """Deliver a batch of results without failures (the hot path)."""
         unanswered, stats, dirty = link.unanswered, self._core.stats, self._core.dirty
         late, unread_max = 0, self._core.limits.answers_unread_bytes_max
         waiting: dict[Lane, None] = {}
@@ -265,7 +265,7 @@ class Origin:
             self._outcomes.fail(message, failure, epoch)
 
     def tick(self, now_ms: int) -> None:
-        due = self.entrance.wheel.due(now_ms)
+        due = self.ingress.wheel.due(now_ms)
         if due:
             self._give_up(due, NOT_SENT_IN_TIME, now_ms)
         oldest_ms = now_ms - self._core.limits.parked_age_ms_max
@@ -276,7 +276,7 @@ class Origin:
         self.dispatch.tick(now_ms)
         self.pace.tick(self.clients.values(), now_ms)
         for client in list(self.pace.held):
-            self._let_go(client, now_ms)
+            self._send_held(client, now_ms)
 
     def _give_up(self, messages: list[Outgoing], unsent: Failure, now_ms: int) -> None:
         states = [message.state for message in messages]
@@ -286,7 +286,7 @@ class Origin:
         self._remove(messages, states, now_ms)
 
     def _remove(self, messages: list[Outgoing], states: list[int], now_ms: int) -> None:
-        """Take finished messages out of parking and queues; sent ones stay counted."""
+        """Remove completed messages from all queues. Sent ones still count in their lanes."""
         parked: dict[Lane, None] = {}
         queued: dict[Lane, None] = {}
         waiting: dict[ClientStream, None] = {}

@@ -1,4 +1,4 @@
-"""The one place where a message of a client gets its outcome, and leaves what counts it."""
+"""Complete a client's message: deliver its outcome and remove it from the in-flight state."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from parti_shard.origin.lanes import DONE, Outgoing
 
 
 class Outcomes:
-    """Tells clients. The hot path of success is inlined in `origin.py`."""
+    """Completes messages. The hot path for successes is inlined in `origin.py`."""
 
     __slots__ = ("_core",)
 
@@ -27,7 +27,7 @@ class Outcomes:
         del message.timer[message]
 
     def fail(self, message: Outgoing, failure: Failure, epoch: int = NO_EPOCH) -> None:
-        """Not executed in this attempt does not mean never, if an earlier one may have run."""
+        """Fail the message, with an unknown outcome if an earlier attempt may have run."""
         if message.uncertain and failure.executed is Executed.NO:
             failure = replace(failure, executed=Executed.UNKNOWN)
         self.finish(message)

@@ -1,12 +1,12 @@
-"""How many messages of a client may be on their way: as many as there is room for their answers.
+"""Flow control: limit a client's sent messages to those whose answers can be buffered.
 
-Messages are small and answers need not be. A client that reads late, or not at all, would have its
-answers pile up here; so what goes beyond the room waits with the client, unsent. It certainly did
-not run, and neither other clients nor partitions wait behind it.
+Small messages may have large answers, which would pile up here if the client reads slowly or not at
+all. So excess messages are held back per client, unsent. They certainly have not run, and they
+block neither other clients nor partitions.
 
-How large answers are is seen from those that came. Before the first one few messages are let go.
-If it takes long to come, the others follow all the same, twice as many at each tick: handlers may
-take their time. Clients that do not read share the room such that some is left for the next one.
+The answer size is estimated from earlier answers. Until the first one arrives, only a small window
+is sent. If it is slow to arrive, the window doubles at each tick, because handlers may legitimately
+be slow. Clients that do not read share the buffer so that some remains for the next client.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from parti_shard.origin.lanes import WAITING, ClientStream, Outgoing
 
 
 class Pace:
-    """`held`: the clients of which messages wait, and since when."""
+    """Flow control for clients. `held` maps each client with held-back messages to since when."""
 
     __slots__ = ("_core", "_unread_bytes", "held")
 
@@ -28,7 +28,7 @@ class Pace:
         self.held: dict[ClientStream, int] = {}
 
     def room(self, client: ClientStream) -> int:
-        """How many more messages may go; negative if too many are on their way."""
+        """Return how many more messages the client may send; negative if it has sent too many."""
         outbox, limits = client.outbox, self._core.limits
         if outbox.ids:
             answer_bytes = max(client.answer_bytes, outbox.size_bytes // len(outbox.ids))
@@ -42,14 +42,14 @@ class Pace:
         return (max(room_bytes, answer_bytes) - outbox.size_bytes) // answer_bytes - on_the_way
 
     def hold(self, client: ClientStream, messages: Iterable[Outgoing], now_ms: int) -> None:
-        """Have messages wait behind those that do."""
+        """Append messages to the client's held-back queue."""
         for message in messages:
             message.state = WAITING
             client.waiting.append(message)
         self.held.setdefault(client, now_ms)
 
     def take(self, client: ClientStream) -> list[Outgoing]:
-        """The messages that may go now."""
+        """Remove and return the held-back messages that may be sent now."""
         waiting = client.waiting
         count = min(self.room(client), len(waiting))
         messages = [waiting.popleft() for _ in range(count)]
@@ -58,7 +58,7 @@ class Pace:
         return messages
 
     def forget_done(self, client: ClientStream) -> None:
-        """Drop those that were given up."""
+        """Remove completed messages from the client's held-back queue."""
         kept = [message for message in client.waiting if message.state == WAITING]
         client.waiting.clear()
         client.waiting.extend(kept)
@@ -66,7 +66,7 @@ class Pace:
             self.held.pop(client, None)
 
     def tick(self, clients: Iterable[ClientStream], now_ms: int) -> None:
-        """Look at what is not read, and open the windows of clients that wait for an answer."""
+        """Recount the unread bytes, and double the window of clients that have waited long."""
         self._unread_bytes = sum(client.outbox.size_bytes for client in clients)
         for client, since_ms in self.held.items():
             if now_ms - since_ms >= self._core.limits.first_answer_ms:

@@ -1,8 +1,8 @@
-"""The waiting room of messages whose partition cannot take them now.
+"""Queues of messages whose partition cannot accept them now.
 
-Bounded in messages and bytes, per partition and in all. A message that was refused or not sent
-comes back to its old place by sequence number; it was counted in the window before, so it is taken
-back beyond the limits (at most `partition_window` per partition) rather than lost.
+They are bounded in messages and bytes, per partition and in total. A refused or unsent message
+returns to its position by sequence number. It is accepted even beyond the limits, because the
+window has already counted it; that adds at most `partition_window` messages per partition.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _seq = attrgetter("seq")
 
 
 class Parking:
-    """Parked messages of all lanes. `lanes`: those with any, in the order they began to wait."""
+    """The parked messages of all lanes. `lanes` holds the lanes that have any, oldest first."""
 
     __slots__ = ("_core", "lanes")
 
@@ -27,7 +27,7 @@ class Parking:
         self.lanes: dict[Lane, None] = {}
 
     def limit_hit(self, lane: Lane, size_bytes: int) -> str:
-        """Name of the limit that keeps a message of this size out, or nothing."""
+        """Return the name of the limit that a message of this size would exceed, or nothing."""
         limits, stats = self._core.limits, self._core.stats
         if len(lane.parked) >= limits.parked_messages_per_partition:
             return "parked_messages_per_partition"
@@ -40,14 +40,14 @@ class Parking:
         return ""
 
     def park(self, lane: Lane, message: Outgoing, now_ms: int) -> None:
-        """Behind all others. The caller has asked for the limits."""
+        """Append a message to the lane's parked queue. The caller has checked the limits."""
         message.parked_ms += now_ms
         lane.parked.append(message)
         self._core.stats.parked += 1
         self._count(lane, message)
 
     def put_back(self, lane: Lane, message: Outgoing, now_ms: int) -> None:
-        """To its place in the order."""
+        """Park a returned message at its position in sequence order."""
         message.parked_ms += now_ms
         parked = lane.parked
         if parked and parked[0].seq < message.seq:
@@ -66,7 +66,7 @@ class Parking:
         self.lanes[lane] = None
 
     def pop(self, lane: Lane, now_ms: int) -> Outgoing:
-        """The oldest, to be queued."""
+        """Remove and return the lane's oldest parked message, marked as QUEUED."""
         message = lane.parked.popleft()
         message.state = QUEUED
         message.parked_ms -= now_ms
@@ -74,7 +74,7 @@ class Parking:
         return message
 
     def forget_done(self, lane: Lane) -> None:
-        """Drop those that were given up."""
+        """Remove completed messages from the lane's parked queue."""
         count, size_bytes = len(lane.parked), lane.parked_bytes
         lane.parked = deque(message for message in lane.parked if message.state == PARKED)
         left_bytes = sum(message.size_bytes for message in lane.parked)
@@ -89,7 +89,7 @@ class Parking:
             self.lanes.pop(lane, None)
 
     def older_than(self, parked_ms: int) -> list[Outgoing]:
-        """Messages that wait since that moment or longer; none before those in front of it."""
+        """Return the messages at the front of each lane that were parked by `parked_ms`."""
         old: list[Outgoing] = []
         for lane in self.lanes:
             for message in lane.parked:

@@ -1,7 +1,7 @@
-"""From frames of clients to messages: every message is checked here, and answered if it is wrong.
+"""Validate client frames and convert them to messages.
 
-A wrong message costs its sender an answer with the reason; the stream and the other messages of the
-frame go on. Only a frame that cannot be read item by item ends the stream (`frames.py`).
+An invalid message gets a failure, and the stream and the frame's other messages continue. Only a
+structurally invalid frame closes the stream (`messages/frame_checks.py`).
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from parti_shard.origin.lanes import ClientStream, Lane, Outgoing
 _NO_TABLE: Final = Failure(Reason.NOT_READY, Executed.NO, "this member has no table yet")
 
 
-class Entrance:
-    """Makes messages, with their lane, order and deadline. `lanes` come into being here."""
+class Ingress:
+    """Creates messages with their lane, sequence number and deadline; creates lanes on demand."""
 
     __slots__ = ("_core", "_seq", "lanes", "wheel")
 
@@ -34,7 +34,7 @@ class Entrance:
         self.wheel: DeadlineWheel[Outgoing] = DeadlineWheel()
 
     def messages_of(self, client: ClientStream, batch: SendBatch, now_ms: int) -> list[Outgoing]:
-        """The messages of a frame that may go on; they are in flight from here."""
+        """Return the frame's valid messages, now registered as in flight; refuse the others."""
         check_send(batch, client.in_flight)
         if len(client.outbox.ids) > self._core.limits.answers_unread_max:
             self._core.stats.hit("answers_unread_max")
@@ -112,8 +112,8 @@ class Entrance:
             lane = self.lanes[partition] = Lane(partition, window, splits.modulus(partition))
         return lane
 
-    def sort_anew(self, message: Outgoing) -> None:
-        """Give a message that has waited the lane of its key, which a split may have changed."""
+    def reroute(self, message: Outgoing) -> None:
+        """Reassign a waiting message to its key's lane, which a split may have changed."""
         if message.key:
             message.partition = self._core.table.splits.holder(
                 xxhash.xxh3_64_intdigest(message.key)
@@ -121,7 +121,7 @@ class Entrance:
             message.lane = self.lane(message.partition)
 
     def next_seq(self) -> int:
-        """The place behind all messages that are on their way."""
+        """Return a sequence number above that of every existing message."""
         self._seq += 1
         return self._seq
 

@@ -1,1 +1,1 @@
-"""The owning side of the message path: who may run a message, in which order and epoch."""
+"""The owning side of the message path: admits messages to the worker, in order and by epoch."""

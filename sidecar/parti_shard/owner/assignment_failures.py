@@ -1,12 +1,13 @@
-"""Partitions that the attached application could not take, and what it said.
+"""Track the partitions that the attached worker failed to start, and its errors.
 
-One that fails again and again is told to the leader, with every renewal, so that another member
-gets it. It stays told until the application takes it, another process attaches, or much time has
-passed: nobody else remembers it.
+A partition that fails repeatedly is reported in every renewal, so that the leader moves it. Only
+this member remembers that, so the report continues until the worker starts the partition, another
+process attaches, or `failure_retention_ms` passes.
 
-An application may also die of loading a partition. If it is restarted within its grace each time,
-the member never lacks a worker. So these failures are counted across processes. That includes a
-process that ends before it has failed often enough: an HTTP server's death fails its request first.
+An application may also crash while loading a partition. If it always restarts within the grace
+period, the member never lacks a worker, so these failures are counted across processes. That
+includes a process that exits before reaching the failure threshold: when an HTTP worker dies, its
+request fails first.
 """
 
 from __future__ import annotations
@@ -18,32 +19,32 @@ import msgspec
 from parti_shard.ids import PartitionId
 from parti_shard.limits import RouterLimits
 
-TOLD_MAX = 4_096  # of one member, in each of its renewals
+REPORTED_MAX = 4_096  # partitions reported per renewal
 ERROR_CHARACTERS_MAX = 1_000
 LOST_WHILE_LOADING = "the worker ended or froze while it loaded the partition"
 
 
 class AssignmentFailure(msgspec.Struct, frozen=True):
-    """How often in a row a partition was not taken, and why the last time."""
+    """A partition's count of consecutive failures to start, and the last error."""
 
     failures: int
     error: str
-    until_ms: int  # then it is forgotten
+    until_ms: int  # when the record is dropped
 
 
 class AssignmentFailures:
-    """See the module's docstring."""
+    """Counts failed starts per partition, including workers that crash while loading it."""
 
     def __init__(self, limits: RouterLimits) -> None:
         self._limits = limits
         self._known: dict[
             PartitionId, AssignmentFailure
-        ] = {}  # the one that failed last comes last
-        self._deaths: dict[PartitionId, int] = {}  # workers in a row that were lost loading it
-        self._failures: dict[PartitionId, int] = {}  # in a row, of the newest worker alone
+        ] = {}  # ordered by the time of the last failure
+        self._deaths: dict[PartitionId, int] = {}  # consecutive workers lost while loading it
+        self._failures: dict[PartitionId, int] = {}  # consecutive, of the newest worker only
 
     def not_taken(self, partition: PartitionId, error: str, now_ms: int) -> None:
-        """The application gave it back without starting it."""
+        """Record that the worker released the partition without starting it."""
         self._failures[partition] = self._failures.get(partition, 0) + 1
         before = self._known.pop(partition, None)
         failures = 1 if before is None else before.failures + 1
@@ -51,19 +52,19 @@ class AssignmentFailures:
         self._known[partition] = AssignmentFailure(failures, error[:ERROR_CHARACTERS_MAX], until_ms)
 
     def taken(self, partition: PartitionId) -> None:
-        """It serves this partition."""
+        """Clear the partition's failures: the worker has started it."""
         self._known.pop(partition, None)
         self._deaths.pop(partition, None)
         self._failures.pop(partition, None)
 
     def worker_lost(self, loading: Iterable[PartitionId]) -> None:
-        """The application is gone, and had not started these. All other counts end."""
+        """Count a crash for each partition that was loading or just failed; reset the others."""
         enough = self._limits.failures_before_moving
         lost = [*loading, *(each for each, count in self._failures.items() if count < enough)]
         self._deaths = {partition: self._deaths.get(partition, 0) + 1 for partition in lost}
 
     def worker_attached(self, now_ms: int, *, restarted: bool) -> None:
-        """Another process may be able to take all, unless it is one more of a crash loop."""
+        """Reset the failures for a new worker, except for partitions that cause a crash loop."""
         if not restarted:
             self._deaths.clear()
         self._failures.clear()
@@ -75,20 +76,20 @@ class AssignmentFailures:
         }
 
     def forget(self, now_ms: int) -> None:
-        """Let go of what is long ago: it may be tried here again."""
+        """Drop expired records, so that those partitions may be tried here again."""
         while self._known:
-            partition, trouble = next(iter(self._known.items()))
-            if now_ms < trouble.until_ms:
+            partition, failure = next(iter(self._known.items()))
+            if now_ms < failure.until_ms:
                 return
             del self._known[partition]
 
     def lasting(self) -> dict[PartitionId, AssignmentFailure]:
-        """What the leader has to know, the newest first."""
+        """Return the partitions that reached the failure threshold, newest first."""
         enough = self._limits.failures_before_moving
         found: dict[PartitionId, AssignmentFailure] = {}
-        for partition, trouble in reversed(self._known.items()):
-            if trouble.failures >= enough:
-                found[partition] = trouble
-                if len(found) == TOLD_MAX:
+        for partition, failure in reversed(self._known.items()):
+            if failure.failures >= enough:
+                found[partition] = failure
+                if len(found) == REPORTED_MAX:
                     break
         return found

@@ -1,4 +1,4 @@
-"""One attachment of an application process: what it holds and what waits to be told to it."""
+"""The state of one attached worker: what it holds, and what is queued to be sent to it."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ from parti_shard.owner.held_partition import Holding, Stage
 
 
 class Worker:
-    """`held`: epochs handed to it. `delivered`: what it has not answered; each costs a credit.
+    """An attached worker. `held` has its assigned epochs, `delivered` its unanswered messages.
 
-    An entry of `delivered` whose `stream` is None was given up here (its epoch was cut off); it
-    keeps its credit until the worker answers, since it may still run there.
+    Each delivered message uses one credit. One whose `stream` is None has already been failed
+    because its epoch was cancelled. It keeps its credit until the worker answers, because it may
+    still be running.
     """
 
     __slots__ = (
@@ -30,7 +31,7 @@ class Worker:
         "held",
         "id",
         "last_delivery",
-        "lease_told_ms",
+        "lease_sent_ms",
         "name",
         "partition_credits",
         "revoke",
@@ -46,18 +47,19 @@ class Worker:
         self.held: dict[PartitionId, Holding] = {}
         self.delivered: dict[int, Arrival] = {}
         self.last_delivery = 0
-        self.lease_told_ms = 0
-        self.assign: dict[PartitionId, Epoch] = {}  # not taken by the writer yet
+        self.lease_sent_ms = 0
+        self.assign: dict[PartitionId, Epoch] = {}  # not sent yet
         self.cancel: list[tuple[int, int]] = []
-        self.cut: set[tuple[int, int]] = set()  # cancelled epochs of which messages may still run
-        self.revoke: dict[PartitionId, Epoch] = {}  # not taken by the writer yet
-        self.revoking: dict[PartitionId, Holding] = {}  # until it has finished, or its time is up
+        # cancelled epochs whose messages may still be running
+        self.cut: set[tuple[int, int]] = set()
+        self.revoke: dict[PartitionId, Epoch] = {}  # not sent yet
+        self.revoking: dict[PartitionId, Holding] = {}  # until released or past the deadline
         self.closing = False
         self.closed = ""
         self.closed_reason = Reason.OK
 
-    def let_go(self, reason: Reason, text: str) -> None:
-        """It is told so with its last frame."""
+    def close_with(self, reason: Reason, text: str) -> None:
+        """Set the reason and text with which the next frame closes the worker's stream."""
         self.closed_reason, self.closed = reason, text
 
     def assign_epoch(self, holding: Holding) -> None:
@@ -66,7 +68,7 @@ class Worker:
         holding.move_to(Stage.ASSIGNED)
 
     def loading(self) -> list[PartitionId]:
-        """The partitions that it was told to take and has not started."""
+        """Return the partitions whose assignment was sent but which the worker has not started."""
         return [
             partition
             for partition, holding in self.held.items()
@@ -74,7 +76,7 @@ class Worker:
         ]
 
     def take_back(self, holding: Holding) -> bool:
-        """Take back an assignment that it has not been told; says whether that was so."""
+        """Withdraw an assignment if it has not been sent yet; return whether it was withdrawn."""
         if self.assign.pop(holding.partition, None) is None:
             return False
         del self.held[holding.partition]
@@ -82,18 +84,18 @@ class Worker:
         return True
 
     def forget(self, holding: Holding) -> None:
-        """It does not hold this epoch any more."""
+        """Remove the partition from the worker's held and revoking sets."""
         del self.held[holding.partition]
         self.revoke.pop(holding.partition, None)
         self.revoking.pop(holding.partition, None)
 
     def take_orders(self, out: WorkerOutput, live_until_ms: int, items_max: int) -> bool:
-        """Everything but deliveries, into a frame. Says whether there is anything."""
-        if live_until_ms != self.lease_told_ms:
-            out.lease_until_ms = self.lease_told_ms = live_until_ms
+        """Move lease, assignments, cancellations and closing to `out`; return whether any exist."""
+        if live_until_ms != self.lease_sent_ms:
+            out.lease_until_ms = self.lease_sent_ms = live_until_ms
         for partition in list(self.assign)[:items_max]:
             out.assign.append((partition, self.assign.pop(partition)))
         out.cancel, self.cancel = self.cancel, []
         out.closed, out.closed_reason = self.closed, self.closed_reason
-        self.let_go(Reason.OK, "")
+        self.close_with(Reason.OK, "")
         return bool(out.lease_until_ms or out.assign or out.cancel or out.closed)

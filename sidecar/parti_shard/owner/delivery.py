@@ -1,9 +1,9 @@
-"""Admission and its results: from the intake to the worker and back to whoever waits.
+"""Admit messages from the intake to the worker, and route the results back to their streams.
 
-A message is admitted at the moment the worker's writer takes it, and the gate is asked then. So
-nothing leaves after a lapse of the lease or a revoke, however long a writer was blocked. Partitions
-take turns (round-robin, QUANTUM messages a visit), and one partition has at most
-`partition_credits` messages in the worker: a slow partition never holds up another.
+A message is admitted when the worker's writer takes it, and the gate is checked at that moment. So
+nothing is delivered after the lease ends or the partition is revoked, however long the writer was
+blocked. Partitions are served round-robin, QUANTUM messages at a time, and each has at most
+`partition_credits` messages in the worker, so a slow partition never delays another.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from parti_shard.owner.held_partition import Holding, Stage
 from parti_shard.owner.intake import LATE, Intake
 
 QUANTUM: Final = 16
-ERROR_TEXT_MAX: Final = 1_000  # characters of what an application says of its failure
+ERROR_TEXT_MAX: Final = 1_000  # characters kept of an application's error text
 
-# What a worker may say of a message it did not start.
+# The reasons that a worker may give for a message that it did not start.
 _NOT_STARTED: Final = frozenset(
     {
         Reason.LEASE_EXPIRED,
@@ -49,7 +49,7 @@ class Delivery:
         self._intake = intake
 
     def admit(self, worker: Worker, now_ms: int) -> ForwardBatch | None:
-        """A frame of messages that pass the gate now."""
+        """Return a frame of the messages that pass the gate now; None if there are none."""
         gate, ring = self._gate, self._intake.ring
         if not gate.live(now_ms):
             return None
@@ -64,7 +64,7 @@ class Delivery:
             if holding.stage is not Stage.STARTED:
                 continue
             if not gate.admits(holding.partition, holding.epoch, now_ms):
-                continue  # the review of this partition will refuse what waits
+                continue  # `Owner._review` will refuse its waiting messages
             visit_ends = len(items) + QUANTUM
             room = min(QUANTUM, limits.frame_items_max - len(items))
             room_bytes -= self._admit_from(holding, worker, room, room_bytes, items, now_ms)
@@ -82,7 +82,7 @@ class Delivery:
         items: list[Arrival],
         now_ms: int,
     ) -> int:
-        """Take messages of one partition; says how many bytes."""
+        """Move admitted messages of one partition into `items`; return their size in bytes."""
         intake, queue, epoch = self._intake, holding.queue, holding.epoch
         room = min(room, worker.credits, worker.partition_credits - holding.in_worker)
         count, size_bytes = 0, 0
@@ -120,12 +120,12 @@ class Delivery:
             {position: item.headers for position, item in enumerate(items) if item.headers},
         )
         for item in items:
-            if type(item) is Arrival:  # nobody sends it again from here
+            if type(item) is Arrival:  # a remote message is never resent from here
                 item.payload = b""
         return batch
 
     def results(self, worker: Worker, results: WorkerResults) -> None:
-        """Each gives its credit back; who still waits is told, even if the epoch is over."""
+        """Return each result's credit and pass the result on, even if its epoch has ended."""
         check_results(results)
         failures, payload_max = results.failures, self._core.limits.payload_bytes_max
         delivered, intake, dirty = worker.delivered, self._intake, self._core.dirty
@@ -181,20 +181,20 @@ class Delivery:
         if failure.reason is not Reason.LEASE_EXPIRED:
             self._intake.answer_failure(item, failure)
             return
-        # The worker's clock says the lease is over. G4: nothing later may overtake this message.
+        # The lease has ended on the worker's clock. G4: no later message may overtake this one.
         self._intake.refuse(item, self._gate.refusal(Reason.LEASE_EXPIRED, item.partition))
         if holding.epoch == item.epoch:
             self._intake.refuse_all(holding, Reason.LEASE_EXPIRED)
 
     def lose(self, worker: Worker) -> None:
-        """The worker is gone: nobody will ever answer what it holds."""
+        """Fail every message in a lost worker with an unknown outcome."""
         for item in worker.delivered.values():
             if item.stream is not None:
                 self._intake.answer_failure(item, _WORKER_LOST)
         worker.delivered.clear()
 
     def free_epoch(self, worker: Worker, partition: PartitionId, epoch: Epoch) -> None:
-        """The worker runs nothing of this epoch any more: its credits come back, too."""
+        """Fail the unanswered messages of an epoch that the worker released; free their credits."""
         holding = self._intake.holdings[partition]
         if holding.epoch == epoch and not holding.in_worker:
             return
@@ -211,7 +211,7 @@ class Delivery:
             holding.in_worker = 0
 
     def lose_epoch(self, worker: Worker, partition: PartitionId, epoch: Epoch) -> int:
-        """The epoch was cut off in the worker, which keeps its credits until it answers."""
+        """Fail an epoch's unanswered messages and return their count. Their credits stay in use."""
         lost = [
             item
             for item in worker.delivered.values()
@@ -222,12 +222,16 @@ class Delivery:
         return len(lost)
 
 
-def _of_application(said: Failure, *, epoch_is_over: bool) -> Failure:
-    """What a worker says of a message, without what only members may say of it."""
-    text = said.message[:ERROR_TEXT_MAX]
-    if said.executed is Executed.NO and said.reason in _NOT_STARTED:
-        return Failure(said.reason, Executed.NO, text, partitions=said.partitions)
-    if epoch_is_over and said.executed is Executed.UNKNOWN and said.reason is Reason.OWNER_LOST:
+def _of_application(reported: Failure, *, epoch_is_over: bool) -> Failure:
+    """Sanitize a worker's failure: a reason that only members may give becomes HANDLER_FAILED."""
+    text = reported.message[:ERROR_TEXT_MAX]
+    if reported.executed is Executed.NO and reported.reason in _NOT_STARTED:
+        return Failure(reported.reason, Executed.NO, text, partitions=reported.partitions)
+    if (
+        epoch_is_over
+        and reported.executed is Executed.UNKNOWN
+        and reported.reason is Reason.OWNER_LOST
+    ):
         return Failure(Reason.OWNER_LOST, Executed.UNKNOWN, text)
-    executed = Executed.YES if said.executed is Executed.NO else said.executed
+    executed = Executed.YES if reported.executed is Executed.NO else reported.executed
     return Failure(Reason.HANDLER_FAILED, executed, text)

@@ -1,8 +1,8 @@
-"""The gate: may a message of this partition and epoch be admitted here, now? It fails closed.
+"""The gate decides whether a message of a partition and epoch may be admitted. It fails closed.
 
-G1 rests on this module: a message is admitted only while my applied table names me with my present
-session as owner in phase OWNED, under exactly the epoch the message bears, and while my lease is
-live. It is asked with the time of the admission itself, when the frame to the worker is made.
+G1 depends on this module. A message is admitted only while the applied table names this member's
+current session as the owner, in phase OWNED and under exactly the message's epoch, and while the
+lease is live. The check uses the time of admission, when the worker's frame is built.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from parti_shard.ids import NO_SESSION, Epoch, PartitionId, SessionId
 from parti_shard.messages.context import Core
 from parti_shard.state_machine.table_state import OWNED
 
-# Refusals of an epoch that may admit again later.
+# Refusals after which the same epoch may admit messages again.
 TRANSIENT: Final = frozenset({Reason.LEASE_EXPIRED, Reason.NO_WORKER})
 
 
 class Gate:
-    """The table as far as it concerns this member, its session and its lease."""
+    """Checks this member's ownership against the table, its session and its lease."""
 
     __slots__ = ("_core", "live_until_ms", "overtime_from_ms", "session", "stopped")
 
@@ -27,14 +27,14 @@ class Gate:
         self._core = core
         self.session = NO_SESSION
         self.live_until_ms = 0
-        self.overtime_from_ms = 0  # mode Available: admissions from here on are counted
+        self.overtime_from_ms = 0  # available mode: admissions from then on count as overtime
         self.stopped = False
 
     def live(self, now_ms: int) -> bool:
         return now_ms < self.live_until_ms and self.session != NO_SESSION and not self.stopped
 
     def mine(self, partition: PartitionId) -> bool:
-        """The table names me, in this session, whatever the phase."""
+        """Return whether the table names this member's current session as owner, in any phase."""
         table = self._core.table
         return (
             table.owner[partition] == self._core.me
@@ -43,7 +43,10 @@ class Gate:
         )
 
     def admits(self, partition: PartitionId, epoch: Epoch, now_ms: int) -> bool:
-        """`live`, `mine`, owned and of this epoch; spelt out, since it is asked most of all."""
+        """Return whether the lease is live and this session owns the partition under `epoch`.
+
+        Inlines `live` and `mine`, because this is the hot path.
+        """
         table, session = self._core.table, self.session
         return (
             now_ms < self.live_until_ms
@@ -56,7 +59,9 @@ class Gate:
         )
 
     def verdict(self, partition: PartitionId, epoch: Epoch, now_ms: int) -> Reason:
-        """OK: it may pass or, where its epoch is above the table's, wait for the table."""
+        """Return why to refuse a message; OK if it may pass, or wait because the table is
+        behind.
+        """
         table = self._core.table
         if self.stopped:
             return Reason.DRAINING
@@ -66,12 +71,13 @@ class Gate:
             return Reason.STALE_EPOCH
         if table.owner[partition] != self._core.me or table.phase[partition] != OWNED:
             return Reason.NOT_OWNER
-        # Mine, but perhaps of a session whose lease has not been told here yet: that may pass.
+        # This member owns it, but the gate may not have that session's lease yet: a transient
+        # refusal.
         proven = self.mine(partition) and now_ms < self.live_until_ms
         return Reason.OK if proven else Reason.LEASE_EXPIRED
 
     def refusal(self, reason: Reason, partition: PartitionId) -> Failure:
-        """Names what the refusal rests on, so that the origin knows when to try again."""
+        """Return a refusal with the table's state, so that the origin knows when to retry."""
         core, table = self._core, self._core.table
         return Failure(
             reason,

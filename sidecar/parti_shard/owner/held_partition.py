@@ -1,17 +1,17 @@
-"""What this member holds of one partition: the epoch it was granted and the messages at its gate.
+"""The owner's state for one partition: its granted epoch and the messages waiting at the gate.
 
-The stages of an epoch, without the ways that lead straight to OVER:
+The stages of an epoch, omitting the direct transitions to OVER:
 
     NONE -> GRANTED -> ASSIGNED -> STARTED -> REVOKING -> OVER
                           |           |
                           +-> LOST <--+   the worker went away; OVER when the next one comes
 
-`TRANSITIONS` has all that may happen; anything else is a mistake of ours and ends the process. An
+`TRANSITIONS` lists all transitions; any other is a bug and terminates the process. An
 epoch that is OVER is never admitted under again here, even if the table still shows it. An epoch
 that has been handed to one worker is never handed to another, since the old process may be alive.
 
-A worker may give an epoch back without starting it. The partition gets a new one, which stays
-GRANTED for a while before that worker is asked again: every epoch costs an entry of the log.
+A worker may release an epoch without starting it. The partition gets a new epoch, which stays
+GRANTED during a backoff before it is assigned again, because every epoch costs a log entry.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from parti_shard.messages.arrival import Arrival
 
 
 class Stage(IntEnum):
-    """Where an epoch is in its life, see module."""
+    """The stage of an epoch at its owner; `TRANSITIONS` lists the allowed changes."""
 
     NONE = 0
     GRANTED = 1
@@ -39,12 +39,12 @@ class Stage(IntEnum):
 TRANSITIONS: Final = {
     Stage.NONE: {Stage.GRANTED},
     Stage.GRANTED: {Stage.ASSIGNED, Stage.OVER},
-    # Back to GRANTED: the worker has not been told yet, and never will be.
+    # Back to GRANTED: the assignment was withdrawn before it was sent.
     Stage.ASSIGNED: {Stage.GRANTED, Stage.STARTED, Stage.REVOKING, Stage.LOST, Stage.OVER},
     Stage.STARTED: {Stage.REVOKING, Stage.LOST, Stage.OVER},
     Stage.REVOKING: {Stage.OVER},
     Stage.LOST: {Stage.OVER},
-    # GRANTED begins the next epoch. OVER again: the leader is told once more.
+    # GRANTED begins the next epoch. OVER again: the release is reported once more.
     Stage.OVER: {Stage.GRANTED, Stage.OVER},
 }
 WITH_WORKER: Final = frozenset({Stage.ASSIGNED, Stage.STARTED, Stage.REVOKING})
@@ -55,14 +55,14 @@ class Holding:
 
     __slots__ = (
         "accepts",
+        "backoff_ms",
+        "backoff_until_ms",
         "epoch",
         "in_worker",
         "load",
         "partition",
         "queue",
         "ready",
-        "rest_ms",
-        "rests_until_ms",
         "revoke_by_ms",
         "stage",
     )
@@ -76,8 +76,8 @@ class Holding:
         self.ready = False  # in the ring of partitions with something to deliver
         self.in_worker = 0  # delivered under this epoch and not answered
         self.revoke_by_ms = 0
-        self.rest_ms = 0  # how long it rested when the worker gave it back last, 0 since a start
-        self.rests_until_ms = 0
+        self.backoff_ms = 0  # the last backoff after a failed start; 0 after a successful one
+        self.backoff_until_ms = 0
         self.load = 0  # admitted since the last report
 
     def begin(self, epoch: Epoch) -> None:

@@ -1,10 +1,11 @@
-"""The intake of the owner: messages that wait at the gate, in one bounded queue per partition.
+"""The owner's intake: messages waiting at the gate, in one bounded queue per partition.
 
-A message waits while its epoch has been granted here but not started, while its epoch is above the
-table's (this member lags), or for credits. Whatever closes the gate empties the queue with refusals
-so that the origins can park. No worker has seen anything that is in here: all is executed NO.
+A message waits while its epoch is granted but not started, while its epoch is above the table's
+(this member lags), or for credits. When the gate closes, the queued messages are refused so that
+their origins can park them. No worker has seen a message in the intake, so every refusal is
+`Executed.NO`.
 
-G4 across refusals that may pass (lease, worker): see `InboundStream.fenced`.
+`InboundStream.fenced` preserves order (G4) across transient refusals.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ LATE: Final = Failure(
 
 
 class Intake:
-    """Streams from origins, queues of partitions, and the ring of those that can deliver."""
+    """Holds the inbound streams, the partitions' queues, and the ring of those that can deliver."""
 
     def __init__(self, core: Core, gate: Gate) -> None:
         self._core = core
@@ -47,7 +48,7 @@ class Intake:
     # -- streams
 
     def open_stream(self, stream: StreamId, origin: MemberId) -> None:
-        """An origin has one stream: what older ones left at the gate nobody waits for."""
+        """Open an origin's stream, dropping its older streams and their queued messages."""
         assert stream not in self.streams, f"inbound stream {stream} is open"
         assert stream != LOCAL_STREAM
         for older in self.streams.values():
@@ -92,7 +93,7 @@ class Intake:
             self.put(items, now_ms)
 
     def put(self, items: Sequence[Arrival], now_ms: int) -> None:
-        """The hot path: an item of a live epoch is queued for the worker."""
+        """Queue messages of live epochs for the worker (the hot path); check the others in full."""
         holdings, live = self.holdings, self._gate.live(now_ms)
         self._core.stats.arrived += len(items)
         for item in items:
@@ -111,7 +112,7 @@ class Intake:
     def _arrive_fenced(
         self, stream: InboundStream, items: list[Arrival], restarts: frozenset[int], now_ms: int
     ) -> None:
-        """Slow path of a stream of which something was refused that might pass now."""
+        """Accept messages on a fenced stream: refuse those of a fenced epoch until its restart."""
         for position, item in enumerate(items):
             fenced = stream.fenced.get(item.partition)
             if fenced is not None and (position in restarts or item.epoch != fenced):
@@ -124,7 +125,9 @@ class Intake:
                 self._refuse_for_now(item)
 
     def _refuse_for_now(self, item: Arrival) -> None:
-        """Ownership cannot be proven yet. A table that lags behind a split lacks the partition."""
+        """Refuse a message as retryable. After a split, the table may not have its partition
+        yet.
+        """
         if item.partition < self._core.table.partitions:
             failure = self._gate.refusal(Reason.LEASE_EXPIRED, item.partition)
         else:
@@ -134,7 +137,7 @@ class Intake:
         self.refuse(item, failure)
 
     def _consider(self, item: Arrival, now_ms: int) -> None:
-        """Not plainly admissible: refuse, answer (a ping), or let it wait."""
+        """Handle a message outside the hot path: refuse it, answer it if a ping, or queue it."""
         partition = item.partition
         if partition >= PARTITIONS_MAX:
             text = f"partition {partition}, cluster has {self._core.table.partitions}"
@@ -148,7 +151,7 @@ class Intake:
             self._enqueue(holding, item)
 
     def _may_wait(self, holding: Holding, item: Arrival, now_ms: int) -> bool:
-        """Whether it may wait in the queue; otherwise it has been refused or, a ping, answered."""
+        """Return True if the message may be queued; otherwise refuse it, or answer it if a ping."""
         partition, epoch = holding.partition, item.epoch
         reason = self._verdict(holding, epoch, now_ms, ping=item.ping)
         if reason is not Reason.OK:
@@ -160,7 +163,7 @@ class Intake:
         return True
 
     def _verdict(self, holding: Holding, epoch: Epoch, now_ms: int, *, ping: bool) -> Reason:
-        """OK: may wait here. A ping needs no worker, but the gate."""
+        """Return why to refuse a message, or OK if it may wait. A ping needs no worker."""
         partition = holding.partition
         reason = self._gate.verdict(partition, epoch, now_ms)
         if reason is not Reason.OK or epoch != holding.epoch:
@@ -201,7 +204,7 @@ class Intake:
         self.refuse(item, Failure(Reason.OVERLOADED, Executed.NO, text, retry_ms))
 
     def make_ready(self, holding: Holding, *, first: bool = False) -> None:
-        """Into the ring, if it has something to deliver and may; first: its turn goes on."""
+        """Add the partition to the ring if it can deliver; with `first`, at the front."""
         if (
             holding.queue
             and not holding.ready
@@ -218,7 +221,7 @@ class Intake:
     # -- out of the queue
 
     def _forget(self, item: Arrival) -> None:
-        """Uncount an item that leaves its queue."""
+        """Remove a dequeued message from the deadline wheel and the counters."""
         timer, stats = item.intake_timer, self._core.stats
         if timer is not None:
             del timer[item]
@@ -252,7 +255,7 @@ class Intake:
             stream.outbox.fail(item.id, item.epoch, failure)
 
     def waiting_stream(self, item: Arrival) -> InboundStream | None:
-        """The stream that still waits for this answer; it gets no second one."""
+        """Detach and return the message's stream, so that it is answered once; None if closed."""
         stream, item.stream = item.stream, None
         if stream is None or not stream.open:
             self._core.stats.answers_dropped += 1
@@ -260,8 +263,8 @@ class Intake:
         self._core.dirty[stream.destination] = None
         return stream
 
-    def sift(self, holding: Holding, now_ms: int) -> None:
-        """The gate of this partition moved: refuse what cannot pass it any more."""
+    def recheck(self, holding: Holding, now_ms: int) -> None:
+        """Recheck the partition's queued messages and refuse those that can no longer pass."""
         if not holding.queue:
             return
         items, holding.queue = holding.queue, deque()
@@ -276,9 +279,9 @@ class Intake:
         for item in items:
             self.refuse(item, failure)
 
-    def sift_all(self, now_ms: int) -> None:
+    def recheck_all(self, now_ms: int) -> None:
         for holding in self.holdings.values():
-            self.sift(holding, now_ms)
+            self.recheck(holding, now_ms)
 
     def expire(self, now_ms: int) -> None:
         due = self.wheel.due(now_ms)

@@ -1,11 +1,10 @@
-"""Life of epochs and workers at the owner: grant, assign, start, revoke, release, loss.
+"""The lifecycle of epochs and workers at the owner: grant, assign, start, revoke, release, loss.
 
-Follows the table (`table_changed`) and the worker's frames; `held_partition.py` shows the stages.
-Three verbs end an epoch: the owner *revokes* it (the worker may finish), *cancels* it (the worker
-has to stop at once) and *releases* it. What is put on `released` is a promise to the leader:
-nothing will be admitted under that epoch here any more, so the partition may be granted again. The
-promise is given only when the gate is shut for that epoch and its worker has said that it finished,
-has been told to stop, or is gone.
+The owner follows the table (`table_changed`) and the worker's frames; `held_partition.py` shows the
+stages. It ends an epoch in three ways: it *revokes* it (the worker may finish), *cancels* it (the
+worker must stop at once) and *releases* it. An entry in `released` promises the leader that nothing
+more is admitted under that epoch, so the partition may be granted again. It is added only when the
+gate is closed for the epoch and the worker has finished, has been ordered to stop, or is gone.
 """
 
 from __future__ import annotations
@@ -33,11 +32,11 @@ class Owner:
         self._gate = gate
         self._intake = intake
         self._delivery = Delivery(core, gate, intake)
-        self.workers: dict[WorkerId, Worker] = {}  # the attached one and those not told `closed`
+        self.workers: dict[WorkerId, Worker] = {}  # the current one, and those awaiting `closed`
         self.current: Worker | None = None
-        self.grace_until_ms: int | None = None  # a lost worker may come back until then
+        self.grace_until_ms: int | None = None  # a lost worker may reattach until then
         self.assignment_failures = AssignmentFailures(core.limits)
-        self._resting: dict[PartitionId, Holding] = {}  # the worker is asked again later
+        self._backing_off: dict[PartitionId, Holding] = {}  # in backoff after a failed start
         self.released: list[tuple[PartitionId, Epoch]] = []
 
     @property
@@ -70,13 +69,13 @@ class Owner:
             self._owned(holding, now_ms)
         elif mine and table.phase[partition] == REVOKING:
             self._revoke(holding, now_ms)
-        self._intake.sift(holding, now_ms)
+        self._intake.recheck(holding, now_ms)
 
     def _owned(self, holding: Holding, now_ms: int) -> None:
         if holding.stage is Stage.OVER:
             self._release(holding, now_ms)  # the leader may have missed it
-        elif holding.stage is Stage.GRANTED and now_ms < holding.rests_until_ms:
-            self._resting[holding.partition] = holding
+        elif holding.stage is Stage.GRANTED and now_ms < holding.backoff_until_ms:
+            self._backing_off[holding.partition] = holding
         elif holding.stage is Stage.GRANTED and self.current is not None:
             self._assign(holding, self.current)
 
@@ -85,7 +84,7 @@ class Owner:
             worker.assign_epoch(holding)
 
     def _revoke(self, holding: Holding, now_ms: int) -> None:
-        """Let a worker that knows the epoch finish; without one it is over at once."""
+        """Ask the worker to finish the epoch; release it at once if no worker has received it."""
         if holding.stage is Stage.REVOKING:
             return
         worker = self.current
@@ -95,7 +94,7 @@ class Owner:
         holding.move_to(Stage.REVOKING)
         handover_ms = self._core.limits.handover_ms
         deadline_ms = self._core.table.policy.move_deadline_ms
-        if handover_ms >= deadline_ms:  # too late for the leader, who would end the session
+        if handover_ms >= deadline_ms:  # the leader would end the session first
             handover_ms = deadline_ms * 2 // 3
         holding.revoke_by_ms = now_ms + handover_ms
         worker.revoke[holding.partition] = holding.epoch
@@ -103,7 +102,9 @@ class Owner:
         self._core.note(holding.partition, now_ms, f"handover begins, epoch {holding.epoch}")
 
     def _cancel(self, holding: Holding, now_ms: int, why: str) -> None:
-        """The epoch is over, and the worker has to stop; its answers are still awaited."""
+        """End the epoch and order the worker to stop. Its outstanding answers are still
+        accepted.
+        """
         if holding.stage in (Stage.NONE, Stage.OVER):
             return
         worker = self.current
@@ -121,7 +122,7 @@ class Owner:
         self.released.append((holding.partition, holding.epoch))
         self._core.note(holding.partition, now_ms, f"released, epoch {holding.epoch}")
 
-    # -- lease and end
+    # -- lease and shutdown
 
     def set_lease(
         self, session: SessionId, live_until_ms: int, now_ms: int, overtime_from_ms: int
@@ -138,7 +139,7 @@ class Owner:
 
     def stop_admitting(self, now_ms: int) -> None:
         self._gate.stopped = True
-        self._intake.sift_all(now_ms)
+        self._intake.recheck_all(now_ms)
 
     # -- the worker
 
@@ -152,7 +153,7 @@ class Owner:
         if old is not None:
             self._core.stats.workers_lost += not old.closing
             self._lose(old, now_ms)
-            old.let_go(Reason.CONFLICT, f"replaced by {name}")
+            old.close_with(Reason.CONFLICT, f"replaced by {name}")
             self._core.dirty[old.destination] = None
         self._release_all(now_ms, Stage.LOST)
         self.assignment_failures.worker_attached(now_ms, restarted=self.grace_until_ms is not None)
@@ -162,9 +163,9 @@ class Owner:
         )
         self._intake.partition_credits = partition_credits
         self._core.stats.workers_attached += 1
-        self._resting.clear()
+        self._backing_off.clear()
         for holding in self._intake.holdings.values():
-            holding.rests_until_ms = 0  # another process may be able to take it
+            holding.backoff_until_ms = 0  # another process may be able to take it
             self._offer_again(holding, self.current)
         self._wake_worker()
 
@@ -186,19 +187,19 @@ class Owner:
             self.grace_until_ms = now_ms + self._core.limits.worker_grace_ms
 
     def _lose(self, worker: Worker, now_ms: int) -> None:
-        """This worker gets and says nothing more; what it held is not admitted to any more."""
+        """Detach the current worker: fail its messages and stop admitting to its epochs."""
         self.current = None
         self._intake.partition_credits = 0
         self._delivery.lose(worker)
         for holding in list(worker.held.values()):
             if worker.take_back(holding):
-                pass  # never told to this worker: the next one may have it
+                pass  # never sent to this worker, so the next one may have the epoch
             elif holding.stage is Stage.REVOKING:
                 self._release(holding, now_ms)
             else:
                 holding.move_to(Stage.LOST)
                 self._core.note(holding.partition, now_ms, f"worker {worker.name} lost")
-            self._intake.sift(holding, now_ms)
+            self._intake.recheck(holding, now_ms)
         worker.held.clear()
         worker.revoking.clear()
 
@@ -206,7 +207,7 @@ class Owner:
         for holding in self._intake.holdings.values():
             if holding.stage in stages:
                 self._release(holding, now_ms)
-                self._intake.sift(holding, now_ms)
+                self._intake.recheck(holding, now_ms)
 
     def input(self, worker_id: WorkerId, frame: WorkerInput, now_ms: int) -> None:
         worker = self.workers.get(worker_id)
@@ -233,7 +234,7 @@ class Owner:
             raise MalformedFrameError(f"partition {partition} started before it was assigned")
         else:
             holding.move_to(Stage.STARTED)
-            holding.rest_ms = 0
+            holding.backoff_ms = 0
             self.assignment_failures.taken(partition)
             self._intake.make_ready(holding)
 
@@ -250,26 +251,28 @@ class Owner:
             return
         self._delivery.free_epoch(worker, partition, epoch)
         if holding.stage is not Stage.REVOKING:
-            self._rest(holding, now_ms)
+            self._back_off(holding, now_ms)
             if not worker.closing:
                 self.assignment_failures.not_taken(partition, error, now_ms)
         worker.forget(holding)
         self._close_if_drained(worker)
         self._release(holding, now_ms)
-        self._intake.sift(holding, now_ms)
+        self._intake.recheck(holding, now_ms)
 
-    def _rest(self, holding: Holding, now_ms: int) -> None:
-        """It cannot be served, says the worker, and may say so again at once."""
+    def _back_off(self, holding: Holding, now_ms: int) -> None:
+        """Start or double the backoff of a partition that the worker failed to serve."""
         limits = self._core.limits
-        holding.rest_ms = min(max(2 * holding.rest_ms, limits.rest_ms_first), limits.rest_ms_last)
-        holding.rests_until_ms = now_ms + holding.rest_ms
+        holding.backoff_ms = min(
+            max(2 * holding.backoff_ms, limits.backoff_ms_first), limits.backoff_ms_max
+        )
+        holding.backoff_until_ms = now_ms + holding.backoff_ms
         self._core.stats.given_back += 1
-        text = f"given back by the worker, epoch {holding.epoch}: rests for {holding.rest_ms} ms"
+        text = f"given back by the worker, epoch {holding.epoch}: rests for {holding.backoff_ms} ms"
         self._core.note(holding.partition, now_ms, text)
 
     def _close_if_drained(self, worker: Worker) -> None:
         if worker.closing and not worker.held:
-            worker.let_go(Reason.DRAINING, "drained")
+            worker.close_with(Reason.DRAINING, "drained")
 
     def _wake_worker(self) -> None:
         worker = self.current
@@ -278,13 +281,13 @@ class Owner:
             or worker.cancel
             or worker.revoke
             or worker.closed
-            or worker.lease_told_ms != self._gate.live_until_ms
+            or worker.lease_sent_ms != self._gate.live_until_ms
             or (self._intake.ring and worker.credits > 0)
         ):
             self._core.dirty[worker.destination] = None
 
     def wake_for_messages(self) -> None:
-        """After arrivals: the hot path's short form of `_wake_worker`."""
+        """Mark the worker dirty if messages can be delivered; a cheaper `_wake_worker`."""
         worker = self.current
         if worker is not None and self._intake.ring and worker.credits > 0:
             self._core.dirty[worker.destination] = None
@@ -312,7 +315,7 @@ class Owner:
     def tick(self, now_ms: int) -> None:
         self._intake.expire(now_ms)
         if self._core.stats.intake_messages and not self._gate.live(now_ms):
-            self._intake.sift_all(now_ms)
+            self._intake.recheck_all(now_ms)
         if self.grace_until_ms is not None and now_ms >= self.grace_until_ms:
             self.grace_until_ms = None
             self._release_all(now_ms, Stage.LOST, Stage.GRANTED)
@@ -320,24 +323,24 @@ class Owner:
         worker = self.current
         if worker is not None:
             self._end_handovers(worker, now_ms)
-            self._end_rests(worker, now_ms)
+            self._end_backoffs(worker, now_ms)
         self._wake_worker()
 
-    def _end_rests(self, worker: Worker, now_ms: int) -> None:
-        for holding in list(self._resting.values()):
-            if now_ms >= holding.rests_until_ms:
-                del self._resting[holding.partition]
+    def _end_backoffs(self, worker: Worker, now_ms: int) -> None:
+        for holding in list(self._backing_off.values()):
+            if now_ms >= holding.backoff_until_ms:
+                del self._backing_off[holding.partition]
                 self._offer_again(holding, worker)
 
     def _end_handovers(self, worker: Worker, now_ms: int) -> None:
-        """Of partitions that the worker did not hand over in time."""
+        """Cancel and release the revoked partitions whose handover deadline has passed."""
         for holding in list(worker.revoking.values()):
             if now_ms >= holding.revoke_by_ms:
                 self._core.stats.handovers_cut_off += 1
                 lost = self._delivery.lose_epoch(worker, holding.partition, holding.epoch)
                 self._cancel(holding, now_ms, f"handover cut off, {lost} messages unknown")
                 self._release(holding, now_ms)
-                self._intake.sift(holding, now_ms)
+                self._intake.recheck(holding, now_ms)
 
     def take_load(self) -> dict[PartitionId, int]:
         load = {}

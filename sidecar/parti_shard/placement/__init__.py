@@ -1,1 +1,1 @@
-"""Pure answers to one question: which member should own which partition."""
+"""Pure functions that decide which member should own which partition."""

@@ -1,9 +1,9 @@
 """Balanced placement by count, with the fewest moves.
 
-First how many partitions each member shall have (`quotas`): its share by capacity, rounded by
-largest remainder, so equal capacities differ by at most one. Only the rounding leaves a choice,
-and it goes to those that hold the most already. Given the quotas, a member gives up exactly what it
-holds beyond its own, which is the fewest moves possible; tests compare with brute force.
+Each member's quota is its share by capacity, rounded by largest remainder, so equal capacities
+differ by at most one partition. Ties in rounding favour the members that already hold the most. A
+member then gives up exactly the partitions beyond its quota, which is the fewest moves possible;
+tests compare this with brute force.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from parti_shard.ids import MemberId
 class Slots(msgspec.Struct, frozen=True):
     """A placement to be completed; lists are parallel, one element per partition."""
 
-    chosen: list[MemberId]  # decided already (pins), 0: open
+    chosen: list[MemberId]  # fixed in advance (pins); 0 if still to be placed
     current: list[MemberId]
     last: list[MemberId]
     capacity: dict[MemberId, int]
@@ -41,10 +41,10 @@ def quotas(
     pinned: dict[MemberId, int],
     held: dict[MemberId, int],
 ) -> dict[MemberId, int]:
-    """Return how many of `total` partitions each member shall have.
+    """Return how many of `total` partitions each member should own.
 
-    A member with more pinned partitions than its share has exactly those; the rest is shared by
-    the others.
+    A member with more pinned partitions than its share gets exactly those; the others share the
+    rest.
     """
     quota: dict[MemberId, int] = {}
     sharing = dict(capacity)
@@ -68,7 +68,7 @@ def quotas(
 
 
 def _room(slots: Slots) -> dict[MemberId, int]:
-    """Return how many open partitions each member shall take."""
+    """Return how many unpinned partitions each member should own."""
     held: Counter[MemberId] = Counter()
     pinned: Counter[MemberId] = Counter()
     for chosen, current in zip(slots.chosen, slots.current, strict=True):
@@ -99,7 +99,7 @@ def _return_to_last(slots: Slots, placed: list[MemberId], room: dict[MemberId, i
 
 
 def _interleaved(room: dict[MemberId, int]) -> Iterator[MemberId]:
-    """Yield members with room in turn, so that neighbours do not crowd onto one member."""
+    """Yield members with room round-robin, so that adjacent partitions are spread out."""
     left = {member: count for member, count in room.items() if count}
     while left:
         for member in list(left):

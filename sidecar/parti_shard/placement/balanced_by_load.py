@@ -1,11 +1,12 @@
 """Balanced placement by measured load: few moves, and none for a small gain.
 
-Orphans go first, heaviest first, each to the member that is lightest for its capacity. Then, while
-the heaviest member carries more than 1.15 of its fair share, the largest partition moves to the
-lightest member that neither takes the one below its share nor the other beyond that band; every
-move costs the same, so the largest is the best ratio of benefit to churn. A budget bounds the moves
-of one plan. Each partition weighs a tenth of the mean more than its load, so that idle ones spread
-too, and never less than `IDLE_MESSAGES` more: a trickle is chance, and no reason to move anything.
+Unowned partitions are placed first, heaviest first, each on the member with the least load per
+capacity. Then, while the heaviest member carries more than 115 % of its fair share, a partition
+moves to the lightest member. It is the largest one that leaves the source at or above its share and
+the target within 115 %, because all moves cost the same. A budget limits the moves per plan.
+
+Each partition weighs its load plus a tenth of the mean, so that idle partitions spread too. That
+addition is at least `IDLE_MESSAGES`, so that random light traffic moves nothing.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from parti_shard.placement.balanced import Slots
 
 HOT_PERCENT = 115
 BUDGET_PERCENT = 9  # of all partitions, moved by one plan
-IDLE_SHARE = 10  # an idle partition weighs one such part of the mean
+IDLE_SHARE = 10  # an idle partition weighs the mean load divided by this
 IDLE_MESSAGES = 10
 _SCALE = 1_000
 
@@ -66,7 +67,7 @@ def _even_out(
             movable[member].append((weights[slot], slot))
     for pieces in movable.values():
         pieces.sort()
-    stuck: set[MemberId] = set()  # too hot, but none of its partitions fits anywhere
+    stuck: set[MemberId] = set()  # overloaded, but none of its partitions fits elsewhere
     budget = max(len(placed) * BUDGET_PERCENT // 100, 1)
     while budget and len(stuck) < len(carried):
         hot = max(carried.keys() - stuck, key=lambda m: (carried[m] * _SCALE // fair[m], m))

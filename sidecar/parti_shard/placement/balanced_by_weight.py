@@ -1,9 +1,9 @@
 """Balanced placement by the declared weights of items.
 
 Partitions with items are placed first, by weight. The others then even out the counts, so that a
-few items do not crowd all other keys onto one member. Weights have no noise, so the band is
-narrower than that of measured load. Every move leaves both members lighter than the giver was:
-placement comes to rest and never swings back.
+few items do not push all other keys onto one member. Weights have no noise, so the tolerance is
+narrower than for measured load. Every move leaves both members lighter than the source was, so
+placement converges and never oscillates.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.placement.balanced import Slots, balance
 
-UNEVEN_PERCENT = 105  # of the lightest member: up to here nothing moves
-MOVES_MAX = 2_048  # of one plan, which runs on the leader's loop; the next plan goes on
+UNEVEN_PERCENT = 105  # nothing moves from members within this percentage of the lightest
+MOVES_MAX = 2_048  # per plan, because planning blocks the leader's loop; the next plan continues
 
 _Pieces = dict[MemberId, list[tuple[int, int]]]  # the weight and the slot of each partition
 
@@ -39,18 +39,18 @@ def balance_weights(slots: Slots, weights: list[int], reluctant: list[bool]) -> 
             placed[slot] = member
         else:
             movable[member].append((weight, slot))
-    scales = _Scales(slots.capacity, carried, movable)
+    loads = _MemberLoads(slots.capacity, carried, movable)
     for slot in sorted(orphans, key=lambda slot: -weights[slot]):
-        scales.put(scales.lightest(), weights[slot], slot)
-    scales.even_out()
-    for member, pieces in scales.movable.items():
+        loads.put(loads.lightest(), weights[slot], slot)
+    loads.even_out()
+    for member, pieces in loads.movable.items():
         for _, slot in pieces:
             placed[slot] = member
     return balance(replace(slots, chosen=placed), reluctant)
 
 
-class _Scales:
-    """What each member carries, and the members in the order of that per capacity."""
+class _MemberLoads:
+    """The weight on each member, and the members sorted by weight per capacity."""
 
     def __init__(
         self, capacity: dict[MemberId, int], carried: dict[MemberId, int], movable: _Pieces
@@ -83,7 +83,7 @@ class _Scales:
             self.put(taker, weight, slot)
 
     def _next_move(self, taker: MemberId) -> tuple[MemberId, int]:
-        """Find the heaviest member that has a partition worth moving."""
+        """Return the heaviest member that has a partition worth moving, and that one's index."""
         for level, _, giver in reversed(self._order):
             if level * 100 <= self._level(taker) * UNEVEN_PERCENT:
                 break
@@ -93,7 +93,7 @@ class _Scales:
         return NO_MEMBER, 0
 
     def _offers(self, giver: MemberId, taker: MemberId) -> list[tuple[float, int]]:
-        """The two partitions nearest to what makes both equal, with the higher level afterwards."""
+        """Return (higher load after the move, index) for the two partitions that equalize best."""
         pieces, gives, takes = self.movable[giver], self._capacity[giver], self._capacity[taker]
         ideal = (self._carried[giver] * takes - self._carried[taker] * gives) // (gives + takes)
         above = bisect_left(pieces, (ideal + 1, 0))

@@ -1,4 +1,4 @@
-"""What each member may do with partitions now, and why, as the leader sees it."""
+"""Decide whether each member may receive, keep or must give up partitions, and why."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from parti_shard.state_machine.table_state import TableState
 
 
 class Standing(IntEnum):
-    """A member's part in placement."""
+    """Whether a member may receive and keep partitions."""
 
     RECEIVES = 0  # may be given partitions
     UNHEARD = 1  # keeps what it has until it reports to this leader, or its session ends
-    CORDONED = 2  # keeps what it has, receives what nobody else can own
-    KEEPS = 3  # stays with what it has, receives none
-    SHEDS = 4  # what it has moves away
+    CORDONED = 2  # keeps what it has; receives only what no other member can own
+    KEEPS = 3  # keeps what it has and receives nothing
+    SHEDS = 4  # its partitions are moved away
 
     @property
     def keeps(self) -> bool:
@@ -27,22 +27,22 @@ class Standing(IntEnum):
 
 
 class Report(msgspec.Struct, frozen=True):
-    """What a member said of itself in its newest renewal."""
+    """The status that a member reported in its latest renewal."""
 
     session: SessionId
     worker_ready: bool
     draining: bool
     applied_index: LogIndex
     at_ms: int
-    deaf: bool = False  # it sends, but has had no lease for long
-    not_taken: frozenset[PartitionId] = frozenset()  # its application failed to, several times
+    deaf: bool = False  # its renewals arrive, but it has long had no lease
+    not_taken: frozenset[PartitionId] = frozenset()  # its worker repeatedly failed to start these
 
 
 def judge(record: MemberRecord, report: Report | None, *, stopped: bool) -> tuple[Standing, str]:
-    """Return a member's standing and the reason, as the end of a sentence about it.
+    """Return a member's standing, and the reason as a phrase to follow the member's name.
 
-    A member that has not reported to this leader yet keeps what it has: not knowing is no reason
-    to move anything.
+    A member that has not reported to this leader yet keeps its partitions: missing information is
+    no reason to move anything.
     """
     if not record.session:
         return Standing.KEEPS, "has no open session"
@@ -66,10 +66,10 @@ def judge(record: MemberRecord, report: Report | None, *, stopped: bool) -> tupl
 
 
 def receivers(standings: Mapping[MemberId, Standing]) -> frozenset[MemberId]:
-    """Return who may be given partitions.
+    """Return the members that may be granted partitions.
 
-    A partition without an owner is worse than a cordon that is not kept: where nobody else can own
-    partitions, cordoned members do. A member that has not reported yet may be that somebody.
+    An unowned partition is worse than an ignored cordon, so cordoned members qualify if no other
+    does. They do not while any member has yet to report, because that member may qualify.
     """
     found = frozenset(m for m, standing in standings.items() if standing is Standing.RECEIVES)
     if found or Standing.UNHEARD in standings.values():
@@ -78,7 +78,7 @@ def receivers(standings: Mapping[MemberId, Standing]) -> frozenset[MemberId]:
 
 
 def may_be_urgent(table: TableState, standings: Mapping[MemberId, Standing]) -> bool:
-    """Whether a plan could hold a manual move, a drain or a split; far cheaper than making one."""
+    """Return whether a plan could contain a manual move, drain or split, without planning."""
     shedding = {member for member, standing in standings.items() if standing is Standing.SHEDS}
     pinned_away = any(table.owner[partition] != member for partition, member in table.pins.items())
     return pinned_away or bool(table.splits.pending) or not shedding.isdisjoint(table.owner)

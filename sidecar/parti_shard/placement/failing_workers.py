@@ -1,8 +1,8 @@
-"""Members whose applications cannot take some partitions.
+"""Placement rules for members whose workers fail to start some partitions.
 
-Such a member is treated as cordoned: it keeps what it serves, and what it cannot take goes to
-others. A partition that no application can take speaks against nobody. It stays where it is for a
-while, is tried there again and again, and then goes on to the next member.
+Such a member is treated as cordoned: it keeps what it serves, and the failing partitions move to
+others. A partition that fails on every member counts against none of them. It is retried at its
+owner for a while, and then moves to the next member.
 """
 
 from __future__ import annotations
@@ -13,57 +13,57 @@ from typing import TypeAlias
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.placement.eligibility import Standing
 
-HAND_ON_MS = 30_000
+ROTATE_AFTER_MS = 30_000
 
 Judged: TypeAlias = Mapping[MemberId, tuple[Standing, str]]
 
 
-def taken_by_nobody(
-    judged: Judged, troubled: Mapping[MemberId, frozenset[PartitionId]]
+def failed_everywhere(
+    judged: Judged, failed_by_member: Mapping[MemberId, frozenset[PartitionId]]
 ) -> frozenset[PartitionId]:
-    """The partitions that every member that may own some has failed to take."""
+    """Return the partitions that every eligible member has failed to start."""
     candidates = [m for m, (standing, _) in judged.items() if standing is Standing.RECEIVES]
     if not candidates:
         return frozenset()
-    return frozenset.intersection(*(troubled.get(m, frozenset()) for m in candidates))
+    return frozenset.intersection(*(failed_by_member.get(m, frozenset()) for m in candidates))
 
 
-def judge_troubled(
+def cordon_failing(
     judged: Judged,
-    troubled: Mapping[MemberId, frozenset[PartitionId]],
-    nobodys: frozenset[PartitionId],
+    failed_by_member: Mapping[MemberId, frozenset[PartitionId]],
+    everywhere: frozenset[PartitionId],
 ) -> dict[MemberId, tuple[Standing, str]]:
-    """Hold back the members that cannot take what others can."""
+    """Return the standings, cordoning members that fail partitions which others may start."""
     found = dict(judged)
     for member, (standing, _) in judged.items():
-        count = len(troubled.get(member, frozenset()) - nobodys)
+        count = len(failed_by_member.get(member, frozenset()) - everywhere)
         if standing is Standing.RECEIVES and count:
             text = f"has an application that could not take {count} partition{'s'[: count > 1]}"
             found[member] = Standing.CORDONED, text
     return found
 
 
-class Wandering:
-    """Partitions that no application can take, on their way from member to member."""
+class FailingEverywhere:
+    """Rotates the partitions that fail on every member from one member to the next."""
 
     def __init__(self) -> None:
         self.partitions: frozenset[PartitionId] = frozenset()
-        self._since_ms: dict[PartitionId, int] = {}  # with the present member
+        self._since_ms: dict[PartitionId, int] = {}  # since when it is at its current member
 
     def follow(self, partitions: frozenset[PartitionId], now_ms: int) -> None:
-        """These they are now."""
+        """Set the partitions that currently fail everywhere."""
         self.partitions = partitions
         self._since_ms = {p: self._since_ms.get(p, now_ms) for p in partitions}
 
     def clear(self) -> None:
-        """There are none, or this member does not lead any more."""
+        """Forget all partitions."""
         self.follow(frozenset(), 0)
 
-    def heir(
+    def successor(
         self, partition: PartitionId, owner: MemberId, receivers: Iterable[MemberId], now_ms: int
     ) -> MemberId:
-        """Who gets it when its owner has failed again: the owner, or after a while the next one."""
-        if partition not in self.partitions or now_ms - self._since_ms[partition] < HAND_ON_MS:
+        """Return the next owner after a failure: the same one, or after a while the next by id."""
+        if partition not in self.partitions or now_ms - self._since_ms[partition] < ROTATE_AFTER_MS:
             return owner
         self._since_ms[partition] = now_ms
         members = sorted(receivers)

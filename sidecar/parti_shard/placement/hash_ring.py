@@ -1,8 +1,8 @@
-"""Consistent hashing, as others have it: owners depend on the set of members alone.
+"""Classic consistent hashing: owners depend only on the set of members.
 
-Each member stands on a ring at many points; a partition belongs to the first point at or after its
-hash. The bounded form weighs points by capacity and passes a partition on when a member has
-its share and a quarter more, so that chance cannot overload anybody.
+Each member has many points on a ring; a partition belongs to the first point at or after its hash.
+The bounded variant weights the points by capacity, and skips a member that already has 125 % of its
+share, so that chance cannot overload a member.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def place_on_ring(
 def place_on_bounded_ring(
     partitions: list[PartitionId], chosen: list[MemberId], capacity: dict[MemberId, int]
 ) -> list[MemberId]:
-    """Return the same with points by capacity and a bound on what each member carries."""
+    """Return ring owners, with points weighted by capacity and a bound on each member's count."""
     total = sum(capacity.values())
     points = {
         member: min(max(POINTS_PER_MEMBER * own * len(capacity) // total, 1), POINTS_PER_MEMBER_MAX)

@@ -1,7 +1,7 @@
-"""The weights of named items, summed per partition, as the leader reads them from its store.
+"""The weights of items, summed per partition, which the leader reads from its store.
 
 The sums are not replicated: each leader reads all items once and then follows the store's changes.
-Both happen in bounded steps, so that 100,000 items never hold up a lease.
+Both happen in bounded steps, so that 100,000 items never delay a lease renewal.
 """
 
 from __future__ import annotations
@@ -28,11 +28,12 @@ _decode = msgspec.json.Decoder(_Value).decode
 
 
 class ItemWeights:
-    """Pure; it only reads the store."""
+    """Incrementally maintains the item weight of each partition. Only reads the store."""
 
     def __init__(self, store: KvStore) -> None:
         self._store = store
-        self._weights: dict[bytes, int] = {}  # a deletion does not say what the item weighed
+        # kept because a deletion does not carry the old weight
+        self._weights: dict[bytes, int] = {}
         self._sums: list[int] = []
         self._followed = NO_REVISION
         self._read_to: bytes | None = None
@@ -44,14 +45,14 @@ class ItemWeights:
         return self._sums if self._weights else None
 
     def clear(self) -> None:
-        """Forget everything; the next step begins to read."""
+        """Clear all state; the next step starts reading again."""
         self._weights = {}
         self._sums = []
         self._read_to = None
         self.complete = False
 
     def step(self, partitions: int) -> bool:
-        """Come closer to the store; tell whether a sum may have changed."""
+        """Do one bounded step of catching up with the store; return whether a sum changed."""
         store = self._store
         same = len(self._sums) == partitions
         if same and self.complete and self._followed == store.revision:
@@ -63,19 +64,22 @@ class ItemWeights:
             self._sums = [0] * partitions
         if self._weights:
             changed |= self._follow()
-        else:  # one look for a first item is cheaper than a look at every change
+        else:  # without items, one range read is cheaper than scanning every change
             self._followed, self._read_to, self.complete = store.revision, None, False
         if not self.complete:
             changed |= self._read()
         return changed
 
     def _follow(self) -> bool:
-        """Changes older than a page that was read do no harm: the newer ones follow them."""
+        """Apply a bounded batch of store changes; return whether a sum changed.
+
+        Changes older than an already read page do no harm, because the newer ones follow.
+        """
         store = self._store
         changed: list[bool] = []
         while self._followed < store.revision and len(changed) < STEP_KEYS:
             changes, reached = store.history.after(self._followed, PREFIX, STEP_KEYS)
-            # A lock takes a revision and is no change.
+            # Acquiring a lock uses a revision without adding a change to the history.
             self._followed = store.revision if reached == self._followed else reached
             changed += [self._set(change.key, change.value) for change in changes]
         return any(changed)
@@ -99,7 +103,7 @@ class ItemWeights:
 
 
 def _weight_of(value: bytes) -> int:
-    """Any client can write the key, and nothing that it writes may end the leader."""
+    """Return the item's weight, or 1 if invalid: a client's bad value must not crash the leader."""
     try:
         return _decode(value).weight
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):

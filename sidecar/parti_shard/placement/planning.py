@@ -1,6 +1,4 @@
-"""From the table and the members' standings to what has to move: the one path for acting and for
-the dry run.
-"""
+"""Compute the required moves from the table and the members' standings, also for dry runs."""
 
 from __future__ import annotations
 
@@ -17,7 +15,7 @@ from parti_shard.state_machine.table_state import REVOKING
 
 
 class PlannedMove(msgspec.Struct, frozen=True, gc=False):
-    """A partition that should go from one member (0: nobody) to another (0: nobody may)."""
+    """A partition's move from `source` (0: unowned) to `target` (0: no member can own it)."""
 
     partition: PartitionId
     source: MemberId
@@ -26,27 +24,27 @@ class PlannedMove(msgspec.Struct, frozen=True, gc=False):
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """What placement wants. `targets` holds every partition that it may decide about."""
+    """The moves that placement wants. `targets` has the owner of every partition that it placed."""
 
     targets: dict[PartitionId, MemberId]
     orphans: list[PlannedMove]
-    urgent: list[PlannedMove]  # manual moves, drains and splits: limited
-    improving: list[PlannedMove]  # rebalancing: coalesced, limited
+    urgent: list[PlannedMove]  # manual moves, drains and splits; rate-limited
+    improving: list[PlannedMove]  # rebalancing; debounced and rate-limited
 
 
-class Circumstances(msgspec.Struct, frozen=True):
+class PlanInputs(msgspec.Struct, frozen=True):
     """What a plan depends on besides the table."""
 
     standings: dict[MemberId, Standing]
-    ended: AbstractSet[SessionId] = frozenset()  # about to expire: theirs count as free
-    released: AbstractSet[PartitionId] = frozenset()  # by owners that cannot have them again
-    cooling: frozenset[PartitionId] = frozenset()  # moved lately
+    ended: AbstractSet[SessionId] = frozenset()  # about to expire; their partitions count as free
+    released: AbstractSet[PartitionId] = frozenset()  # by owners that cannot own them again
+    cooling: frozenset[PartitionId] = frozenset()  # moved recently
     load: list[int] | None = None
     weights: list[int] | None = None  # of named items
 
 
-def make_plan(table: Table, given: Circumstances) -> Plan:
-    """Return the moves from what is to what should be."""
+def make_plan(table: Table, given: PlanInputs) -> Plan:
+    """Return the moves that lead from the current owners to the desired ones."""
     problem = _problem(table, given)
     placed = place(table.policy.strategy, problem)
     targets = dict(zip(problem.partitions, placed, strict=True))
@@ -54,18 +52,18 @@ def make_plan(table: Table, given: Circumstances) -> Plan:
     owners, sessions, ended = table.owner, table.session, given.ended
     for partition, target in targets.items():
         if not target or owners[partition] != target or sessions[partition] in ended:
-            _sort_in(table, given, plan, partition, target)
+            _classify(table, given, plan, partition, target)
     plan.urgent.extend(_splits(table, given, {move.partition for move in plan.urgent}))
     return plan
 
 
 def may_split(standing: Standing | None) -> bool:
-    """A split gives an owner no keys that it did not have, so a cordon does not forbid it."""
+    """Return whether an owner may split its partitions. A cordoned one may: it gains no keys."""
     return standing in (Standing.RECEIVES, Standing.CORDONED)
 
 
-def _splits(table: Table, given: Circumstances, moving: set[PartitionId]) -> list[PlannedMove]:
-    """Move each parent to its own owner, unless it moves anyway: every grant divides it."""
+def _splits(table: Table, given: PlanInputs, moving: set[PartitionId]) -> list[PlannedMove]:
+    """Return a move of each unsplit parent to its current owner: any grant splits a parent."""
     return [
         PlannedMove(parent, table.owner[parent], table.owner[parent], Cause.SPLIT)
         for parent in sorted(table.splits.pending - moving)
@@ -73,10 +71,11 @@ def _splits(table: Table, given: Circumstances, moving: set[PartitionId]) -> lis
     ]
 
 
-def _problem(table: Table, given: Circumstances) -> Problem:
-    """Leave out what stays where it is: partitions of members that keep, unless pinned away.
+def _problem(table: Table, given: PlanInputs) -> Problem:
+    """Build the placement input, without the partitions that stay with a non-receiving owner.
 
-    Of members that keep and yet receive, theirs count, so that what comes to them comes evenly.
+    Partitions of a cordoned member that does receive are included as pins, so that new partitions
+    are spread evenly.
     """
     standings = given.standings
     receives = receivers(standings)
@@ -114,7 +113,7 @@ def _problem(table: Table, given: Circumstances) -> Problem:
 def _weights(
     table: Table, sums: list[int] | None, partitions: list[PartitionId]
 ) -> list[int] | None:
-    """A parent carries the items of its children until it is split."""
+    """Return each partition's item weight, counting unborn children towards their parent."""
     if sums is None or len(sums) != table.partitions:  # a split has just begun
         return None
     carried = list(sums)
@@ -123,8 +122,8 @@ def _weights(
     return [carried[partition] for partition in partitions]
 
 
-def _sort_in(
-    table: Table, given: Circumstances, plan: Plan, partition: PartitionId, target: MemberId
+def _classify(
+    table: Table, given: PlanInputs, plan: Plan, partition: PartitionId, target: MemberId
 ) -> None:
     owner = table.owner[partition]
     if table.phase[partition] == Phase.FREE:
@@ -140,7 +139,7 @@ def _sort_in(
             plan.improving.append(move)
 
 
-def _cause(table: Table, given: Circumstances, partition: PartitionId, target: MemberId) -> Cause:
+def _cause(table: Table, given: PlanInputs, partition: PartitionId, target: MemberId) -> Cause:
     if target != NO_MEMBER and table.pins.get(partition) == target:
         return Cause.MANUAL
     if given.standings[table.owner[partition]] is Standing.SHEDS:

@@ -1,8 +1,8 @@
-"""Placement: who should own each partition. A pure function over plain values.
+"""Placement strategies: pure functions that choose an owner for each partition.
 
-`place` answers for every partition of a `Problem`; the same problem always gets the same answer, at
-any leader. Pinned partitions go to their member, all others are placed round them. What is
-done about the answer, when and how fast, is the coordinator's business.
+`place` is deterministic, so every leader gets the same answer for the same `Problem`. Pinned
+partitions go to their member and the others are placed around them. The coordinator decides when
+and how fast to act on the result.
 """
 
 from __future__ import annotations
@@ -18,24 +18,24 @@ from parti_shard.placement.balanced_by_weight import balance_weights
 from parti_shard.placement.hash_ring import place_on_bounded_ring, place_on_ring
 from parti_shard.state_machine.policy import Strategy
 
-LOAD_OF_WEIGHT = 10  # load is counted over ten seconds: a weight is a message a second
+LOAD_OF_WEIGHT = 10  # load is counted per ten seconds; weight 1 is one message a second
 
 
 class Problem(msgspec.Struct, frozen=True):
-    """What placement may look at. All lists are parallel, one element per partition."""
+    """The input of placement. All lists are parallel, with one element per partition."""
 
     partitions: list[PartitionId]  # the ones to be placed, ascending
     current: list[MemberId]  # the owner, 0: none
-    last: list[MemberId]  # who had it last, to prefer among equals
+    last: list[MemberId]  # the previous owner, preferred in a tie
     capacity: dict[MemberId, int]  # the members that may own partitions, each at least 1
     pins: dict[PartitionId, MemberId] = msgspec.field(default_factory=dict)
     load: list[int] | None = None  # messages per time; None: all partitions weigh the same
-    reluctant: frozenset[PartitionId] = frozenset()  # moved lately: others move first
+    reluctant: frozenset[PartitionId] = frozenset()  # moved recently, so others move first
     weights: list[int] | None = None  # the sums of named items; None: there are none
 
 
 def place(strategy: Strategy, problem: Problem) -> list[MemberId]:
-    """Return the member that should own each partition of the problem; 0 if nobody may."""
+    """Return the member that should own each partition; 0 if no member may own any."""
     if not problem.capacity:
         return [NO_MEMBER] * len(problem.partitions)
     chosen = [problem.pins.get(partition, NO_MEMBER) for partition in problem.partitions]

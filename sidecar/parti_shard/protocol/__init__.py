@@ -1,1 +1,1 @@
-"""What members say to each other besides Raft's own messages."""
+"""The frames that members exchange in addition to Raft messages."""

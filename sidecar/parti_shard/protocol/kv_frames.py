@@ -1,4 +1,4 @@
-"""What members say to each other about the key-value store. `wire` gives these their kinds."""
+"""Frames between members for the key-value store. `member_frames` assigns their kind bytes."""
 
 from __future__ import annotations
 
@@ -20,28 +20,28 @@ _KEPT = Struct("<QBI")
 
 
 class KvPropose(msgspec.Struct, frozen=True):
-    """A member hands an encoded command of the store to the leader."""
+    """Forwards an encoded store command to the leader."""
 
     request: int
     command: bytes
 
 
 class KvRefused(msgspec.Struct, frozen=True):
-    """That command certainly did not get into the log through this member."""
+    """Reports that the forwarded command certainly did not enter the log through this member."""
 
     request: int
     reason: Reason
 
 
 class KvKeep(msgspec.Struct, frozen=True):
-    """Clients of this member keep their sessions alive."""
+    """Asks the leader to renew these client sessions."""
 
     request: int
     sessions: tuple[SessionId, ...]
 
 
 class KvKept(msgspec.Struct, frozen=True):
-    """Which of them live on. A reason other than OK: nothing is known of any."""
+    """Reports which of the sessions are alive. Unless `reason` is OK, their state is unknown."""
 
     request: int
     reason: Reason

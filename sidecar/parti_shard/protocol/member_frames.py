@@ -1,7 +1,7 @@
-"""What members say to each other besides Raft: renewals, and commands on their way to the leader.
+"""Frames between members in addition to Raft messages: renewals and forwarded commands.
 
-A frame is a kind byte, the level it was written at and fixed-width fields. Everything that does not
-follow is refused with `MalformedFrameError`, what is left over as well.
+A frame is a kind byte, the level at which it was written, and fixed-width fields. Invalid data and
+trailing bytes raise `MalformedFrameError`.
 """
 
 from __future__ import annotations
@@ -37,33 +37,33 @@ PROPOSAL_BYTES_MAX = 64 << 10
 
 
 class Renew(msgspec.Struct, frozen=True):
-    """A member keeps its session alive and reports what the leader has to know."""
+    """Renews a member's session and reports its status to the leader."""
 
     session: SessionId
     member: MemberId
     seq: int
-    acknowledged_seq: int  # the newest of its renewals that counts at the member; 0: no lease now
+    acknowledged_seq: int  # the newest renewal that extended the member's lease; 0: no lease now
     applied_index: LogIndex
     worker_ready: bool
     draining: bool
-    released: tuple[tuple[PartitionId, Epoch], ...] = ()  # never admitted under again
-    # Messages since the last report. A 0, which counts as nothing, is said of a partition that the
-    # application could not take: version 0.1 has no other place for it.
+    released: tuple[tuple[PartitionId, Epoch], ...] = ()  # epochs that admit nothing more
+    # Messages per partition since the last report. A count of 0 marks a partition that the worker
+    # failed to start: the format of version 0.1 has no other field for that.
     load: tuple[tuple[PartitionId, int], ...] = ()
 
 
 class RenewRefusal(LeveledEnum):
-    """Why a renewal is not answered with a lease."""
+    """Why the leader refuses a renewal."""
 
-    NOT_LEADER = 1  # or not yet one that has applied an entry of its own term
-    UNKNOWN_SESSION = 2  # final only once the member's own table says that it is over
+    NOT_LEADER = 1  # or it has not yet applied an entry of its own term
+    UNKNOWN_SESSION = 2  # final only once the member's own table shows that the session ended
     SESSION_STOPPED = 3  # it is about to expire; open another one
     OVERLOADED = 4
-    UNKNOWN_MEMBER = 5  # it was taken out of the cluster, and nobody else tells it
+    UNKNOWN_MEMBER = 5  # the member was removed; this is its only notification
 
 
 class RenewAck(msgspec.Struct, frozen=True):
-    """The answer to a renewal: it counts once `read_index` is applied."""
+    """Acknowledges a renewal. The lease is extended once the member has applied `read_index`."""
 
     seq: int
     session: SessionId
@@ -71,7 +71,7 @@ class RenewAck(msgspec.Struct, frozen=True):
 
 
 class RenewRefused(msgspec.Struct, frozen=True):
-    """This renewal gives no lease."""
+    """Refuses a renewal; the lease is not extended."""
 
     seq: int
     session: SessionId
@@ -79,15 +79,17 @@ class RenewRefused(msgspec.Struct, frozen=True):
 
 
 class Propose(msgspec.Struct, frozen=True):
-    """A member hands an encoded batch of forwardable commands to the leader."""
+    """Forwards an encoded batch of `FORWARDABLE` commands to the leader."""
 
     request_id: int
     batch: bytes
 
 
 class Proposed(msgspec.Struct, frozen=True):
-    """What became of it: a `reason` other than OK means that it did not reach the log, or that
-    this is not known; `rejection` and `value` are the table's answer to its last command.
+    """The reply to `Propose`.
+
+    A `reason` other than OK means that the batch did not reach the log, or that its outcome is
+    unknown. `rejection` and `value` are the outcome of its last command.
     """
 
     request_id: int
@@ -111,9 +113,7 @@ _PROPOSED_FIELDS = Struct("<QBBQQ")
 
 
 def encode_frame(frame: Frame, level: int) -> bytes:
-    """Return the bytes, as a cluster of this level knows them. Raises PartiError for a frame that
-    came with a later one.
-    """
+    """Encode a frame for this level. Raises PartiError if the frame needs a higher one."""
     kind, since, encoder = _ENCODERS[type(frame)]
     if since > level:
         refuse_above(level, since, type(frame).__name__)
@@ -121,7 +121,7 @@ def encode_frame(frame: Frame, level: int) -> bytes:
 
 
 def decode_frame(data: bytes) -> Frame:
-    """Return the frame; `MalformedFrameError` if it is none."""
+    """Decode a frame. Raises MalformedFrameError."""
     reader = Reader(data)
     kind, level = reader.fields(_HEAD)
     reader.written_at(level)
@@ -178,7 +178,7 @@ def _read_pairs(reader: Reader, count: int) -> tuple[list[PartitionId], list[int
         raise MalformedFrameError(f"a report on {count} partitions")
     partitions = reader.column("I", count)
     if max(partitions, default=0) >= PARTITIONS_MAX:
-        raise MalformedFrameError(f"{max(partitions)} is no partition")
+        raise MalformedFrameError(f"invalid partition {max(partitions)}")
     return list(map(PartitionId, partitions)), reader.column("Q", count)
 
 
@@ -230,7 +230,7 @@ def _decode_proposed(reader: Reader) -> Proposed:
     )
 
 
-# The kind, and since which level it is known.
+# Frame type -> (kind byte, first level that supports it, encoder).
 _ENCODERS: dict[type[Frame], tuple[int, int, Callable[[Any, int], bytes]]] = {
     Renew: (_RENEW, 1, _encode_renew),
     RenewAck: (_ACK, 1, _encode_ack),

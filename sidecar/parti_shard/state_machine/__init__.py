@@ -1,1 +1,1 @@
-"""Everything that the Raft log drives, and how it is written as bytes."""
+"""The replicated state that the Raft log drives, and its encoding."""

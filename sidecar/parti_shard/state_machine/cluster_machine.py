@@ -1,8 +1,8 @@
-"""Everything that the one log drives: the table of owners and the key-value store.
+"""The cluster's state machine: the ownership table and the key-value store, driven by one log.
 
-An entry may hold commands of both, told apart by their first byte. A snapshot is the table and the
-store's chunks; one that holds a table alone, as the founding of a cluster writes it, leaves the
-store empty.
+An entry may hold commands for both; their first byte distinguishes them. A snapshot is the table
+followed by the store's chunks. The snapshot that founds a cluster holds only a table, and leaves
+the store empty.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from parti_shard.state_machine.table import Table
 from parti_shard.state_machine.table_codec import level_of_state
 from parti_shard.state_machine.table_machine import TableMachine
 
-SNAPSHOT_MARK = 0x50  # never the format of a table
+SNAPSHOT_MARK = 0x50  # differs from every format byte of a table
 _HEAD = Struct("<BQ")  # mark, length of the table
 
 
 class ClusterMachine:
-    """See the module's docstring. `origin` is this run of this member."""
+    """Dispatches log entries to the table or the store. `origin` identifies this process's run."""
 
     def __init__(
         self, table: Table, store: KvStore, origin: int, newest_level: int = NEWEST_LEVEL
@@ -39,12 +39,12 @@ class ClusterMachine:
         self._answered: list[tuple[int, Answers]] = []
 
     def take_answered(self) -> list[tuple[int, Answers]]:
-        """Answers to requests that entered the store here, by their numbers."""
+        """Return the new results of this member's store requests, with their request numbers."""
         answered, self._answered = self._answered, []
         return answered
 
     def apply(self, index: LogIndex, commands: Sequence[bytes]) -> Sequence[object]:
-        """Apply one entry; gives the outcomes of each batch of table commands."""
+        """Apply one entry; return the outcomes of each table batch, and None per store command."""
         outcomes: list[object] = []
         for command in commands:
             if is_kv(command):
@@ -63,26 +63,26 @@ class ClusterMachine:
             self._answered.append(applied[1:])
 
     def configured(self, index: LogIndex, change: ConfChange, conf: ConfState) -> None:
-        """Only the table knows members."""
+        """Apply a Raft configuration change to the table."""
         self._table.configured(index, change, conf)
 
     def freeze(self) -> Iterator[bytes]:
-        """Both states as they are now, in chunks to be taken at any later time."""
+        """Return a point-in-time snapshot of table and store, as chunks to be consumed later."""
         table = self._table.snapshot()
         head = _HEAD.pack(SNAPSHOT_MARK, len(table)) + table
         return chain((head,), self._store.freeze())
 
     def snapshot(self) -> bytes:
-        """Both states at once."""
+        """Return a complete snapshot of table and store."""
         return b"".join(self.freeze())
 
     def restore(self, index: LogIndex, data: bytes) -> None:
-        """Become what a snapshot holds."""
+        """Replace the table and the store with a snapshot's content."""
         if data[:1] != bytes((SNAPSHOT_MARK,)):
             self._table.restore(index, data)
             return
         if len(data) < _HEAD.size:
-            raise MalformedFrameError("a snapshot without its head")
+            raise MalformedFrameError("snapshot header is truncated")
         _, table_bytes = _HEAD.unpack_from(data)
         end = _HEAD.size + table_bytes
         self._table.restore(index, data[_HEAD.size : end])

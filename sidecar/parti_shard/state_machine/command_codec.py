@@ -1,9 +1,9 @@
-"""Bytes of a batch of commands: what one normal log entry holds.
+"""Encode and decode batches of table commands, the content of normal log entries.
 
-A batch is a header (the level it was written at, the proposer's wall clock in unix ms, how many
-commands) and the commands one behind the other, each a kind byte and fixed-width fields. Grants and
-revokes are the bulk and take 30 and 22 bytes. Decoding refuses what it does not know entirely: a
-member must never apply half an entry, since the others would apply the whole.
+A batch is a header (its level, the proposer's wall clock in Unix ms, the number of commands)
+followed by the commands, each a kind byte and fixed-width fields. Most are grants and revokes, of
+30 and 22 bytes. Decoding rejects anything that it does not fully understand: a member must never
+apply part of an entry that other members apply whole.
 """
 
 from __future__ import annotations
@@ -60,8 +60,9 @@ _MEMBER_FIELDS = Struct("<BQ")  # level, member
 
 
 def encode_batch(at_unix_ms: int, commands: Sequence[Command], level: int) -> bytes:
-    """Return the data of one entry, as a cluster of this level knows it; the caller keeps to
-    `COMMANDS_MAX`. Raises PartiError for a command that came with a later level.
+    """Encode at most `COMMANDS_MAX` commands for this level.
+
+    Raises PartiError if a command needs a higher level.
     """
     assert 0 < len(commands) <= COMMANDS_MAX, f"a batch of {len(commands)} commands"
     parts = [_HEADER.pack(level, at_unix_ms, len(commands))]
@@ -91,7 +92,7 @@ def decode_batch(data: bytes) -> tuple[int, list[Command]]:
 
 
 def encode_member(member: NewMember, level: int) -> bytes:
-    """Return what rides in the context of the configuration change that adds the member."""
+    """Encode a new member's record for the context of the configuration change that adds it."""
     texts = (member.name, member.address, member.zone)
     return _MEMBER_FIELDS.pack(level, member.member) + b"".join(map(pack_text, texts))
 
@@ -123,12 +124,12 @@ def encode_policy(policy: Policy) -> bytes:
 
 
 def read_policy(reader: Reader) -> Policy:
-    """Read a policy as it is stored; whether it makes sense is the table's question."""
+    """Decode a policy without validating it; the table does that."""
     strategy, rebalance, moves, cooldown, quiet, longest, voters, replace, deadline, load = (
         reader.fields(_POLICY_FIELDS)
     )
     if strategy >= len(STRATEGIES):
-        raise MalformedFrameError(f"{strategy} is no strategy")
+        raise MalformedFrameError(f"unknown strategy {strategy}")
     return Policy(
         strategy=STRATEGIES[strategy],
         rebalance=read_flag(rebalance),
@@ -152,8 +153,8 @@ def _encode_open(command: OpenSession, level: int) -> bytes:
         command.router_only,
     )
     texts = (command.name, command.address, command.zone, command.version)
-    said = bytes((command.level,)) if level >= 2 else b""
-    return bytes((_OPEN,)) + fields + b"".join(map(pack_text, texts)) + said
+    level_byte = bytes((command.level,)) if level >= 2 else b""
+    return bytes((_OPEN,)) + fields + b"".join(map(pack_text, texts)) + level_byte
 
 
 def _decode_open(reader: Reader) -> OpenSession:
@@ -267,11 +268,11 @@ def _decode_policy(reader: Reader) -> SetPolicy:
 
 def _partition(value: int) -> PartitionId:
     if value >= PARTITIONS_MAX:
-        raise MalformedFrameError(f"{value} is no partition")
+        raise MalformedFrameError(f"invalid partition {value}")
     return PartitionId(value)
 
 
-# Since which level each is known.
+# Command type -> (first level that supports it, encoder).
 _ENCODERS: dict[type[Command], tuple[int, Callable[[Any, int], bytes]]] = {
     OpenSession: (1, _encode_open),
     CloseSession: (1, lambda command, _: _SESSION.pack(_CLOSE, command.session)),
@@ -284,7 +285,7 @@ _ENCODERS: dict[type[Command], tuple[int, Callable[[Any, int], bytes]]] = {
     Require: (1, lambda command, _: _REQUIRE_FIELDS.pack(_REQUIRE, command.config_index)),
     Pin: (1, lambda command, _: _PIN_FIELDS.pack(_PIN, command.partition, command.member)),
     SetPolicy: (1, lambda command, _: bytes((_POLICY,)) + encode_policy(command.policy)),
-    Raise: (1, _encode_raise),  # ahead of its level, see there
+    Raise: (1, _encode_raise),  # written at the old level; see `Raise`
     Split: (2, lambda command, _: _SPLIT_FIELDS.pack(_SPLIT, command.partitions)),
 }
 

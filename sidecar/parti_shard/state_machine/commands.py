@@ -1,10 +1,10 @@
-"""The commands of the replicated log: every change of the table is one of these.
+"""The log commands that change the table.
 
-Each names what it expects (epoch, session), and is checked again when it is applied, so a late or
-repeated command is harmless. `FORWARDABLE` lists the kinds that any member may hand to the leader.
-All others rest on what the proposing leader alone knows (receipts of renewals, releases): they may
-enter the log only through that leader, in its own term, and must never be forwarded. An expiry that
-a deposed leader hands to its successor could end a session whose lease the successor has renewed.
+Each names the epoch or session that it expects and is checked when it is applied, so a late or
+repeated command is harmless. `FORWARDABLE` lists the kinds that any member may forward to the
+leader. The others depend on the proposing leader's local knowledge of renewals and releases. They
+may enter the log only through that leader, in its own term: an expiry that a deposed leader
+forwarded could end a session whose lease its successor has renewed.
 """
 
 from __future__ import annotations
@@ -19,24 +19,24 @@ from parti_shard.state_machine.policy import Policy
 
 
 class Intent(LeveledEnum):
-    """What people want of a member; each includes the ones before it."""
+    """What an administrator has requested for a member. Each value includes the previous ones."""
 
     NONE = 0
     CORDON = 1  # receives no more partitions
     DRAIN = 2  # hands all its partitions over
-    REMOVE = 3  # drained, then taken out of the cluster; opens no more sessions
+    REMOVE = 3  # drained, then removed from the cluster; opens no more sessions
 
 
 class Cause(LeveledEnum):
-    """Why a partition changed hands: a closed list, told to people in `label`s."""
+    """Why a partition changed owner. Users see its `label`."""
 
-    ORPHAN = 1  # nobody owned it
+    ORPHAN = 1  # it had no owner
     EXPIRED = 2  # its owner's session expired
     CLOSED = 3  # its owner was started again
     REBALANCE = 4
     DRAIN = 5  # its owner is drained, by intent or because it shuts down
     NO_WORKER = 6  # its owner has no worker
-    MANUAL = 7  # pinned by a person
+    MANUAL = 7  # pinned by an administrator
     WORKER_REPLACED = 8  # same owner, but another worker process needs another epoch
     SPLIT = 9, 2  # same owner, but some of its keys go to its children
 
@@ -46,23 +46,24 @@ class Cause(LeveledEnum):
 
 
 class OpenSession(msgspec.Struct, frozen=True):
-    """Begin a run of a member. The member must no longer use the previous session."""
+    """Open a session for a member, which must have stopped using its previous one."""
 
     member: MemberId
-    previous_session: SessionId  # the member's latest one, open or over; it ends with this
-    nonce: int  # the same request again gives the same session
+    previous_session: SessionId  # the member's latest one; this command ends it if it is open
+    nonce: int  # repeating the nonce returns the same session
     name: str
     address: str
     zone: str = ""
     capacity: int = 1
     router_only: bool = False
     version: str = ""
-    level: int = FIRST_LEVEL  # the newest that the program can; written since level 2
+    level: int = FIRST_LEVEL  # the newest that the member supports; encoded from level 2
 
 
 class CloseSession(msgspec.Struct, frozen=True):
-    """End a session on its member's own wish, unless it owns partitions: one may just have been
-    granted to it.
+    """Close a session at its member's request. Rejected while it owns partitions.
+
+    A partition may have been granted after the member sent the request.
     """
 
     session: SessionId
@@ -75,11 +76,11 @@ class ExpireSession(msgspec.Struct, frozen=True):
 
 
 class Grant(msgspec.Struct, frozen=True):
-    """Give a partition to a session under epoch `expect_epoch` + 1.
+    """Grant a partition to a session under epoch `expect_epoch` + 1.
 
-    For a partition that is not FREE it may be proposed only after its holder has released exactly
-    `expect_epoch`. A partition that waits for a split is divided by its next grant, whatever the
-    cause: its children go to the same session under the same epoch.
+    Unless the partition is FREE, this may be proposed only after its owner has released exactly
+    `expect_epoch`. Any grant of a partition with a pending split also splits it: its children go to
+    the same session under the same epoch.
     """
 
     partition: PartitionId
@@ -90,7 +91,7 @@ class Grant(msgspec.Struct, frozen=True):
 
 
 class Revoke(msgspec.Struct, frozen=True):
-    """Ask the owner to let go; `target` is who shall have it next, 0 for nobody."""
+    """Ask the owner to release a partition. `target` is the next owner, or 0 for none."""
 
     partition: PartitionId
     expect_epoch: Epoch
@@ -99,7 +100,7 @@ class Revoke(msgspec.Struct, frozen=True):
 
 
 class Release(msgspec.Struct, frozen=True):
-    """The holder has let go and nobody shall have it next: the partition becomes FREE."""
+    """Make a released partition FREE, because it has no next owner."""
 
     partition: PartitionId
     epoch: Epoch
@@ -107,15 +108,16 @@ class Release(msgspec.Struct, frozen=True):
 
 
 class SetIntent(msgspec.Struct, frozen=True):
-    """Cordon, drain or remove a member, or take that back."""
+    """Cordon, drain or remove a member, or cancel that."""
 
     member: MemberId
     intent: Intent
 
 
 class DescribeMember(msgspec.Struct, frozen=True):
-    """Facts that an operator knows better than the member. They win over what the member says of
-    itself, also when it says it anew; an empty one (0) is again what the member says.
+    """Override the zone and capacity that a member announces, also in its later sessions.
+
+    An empty zone or a capacity of 0 removes that override.
     """
 
     member: MemberId
@@ -124,7 +126,7 @@ class DescribeMember(msgspec.Struct, frozen=True):
 
 
 class Pin(msgspec.Struct, frozen=True):
-    """Keep a partition at a member while that is eligible; 0: automatic placement again."""
+    """Pin a partition to a member while that member is eligible; member 0 removes the pin."""
 
     partition: PartitionId
     member: MemberId
@@ -137,23 +139,26 @@ class SetPolicy(msgspec.Struct, frozen=True):
 
 
 class Require(msgspec.Struct, frozen=True):
-    """The commands after it in the same batch count only if members, voters, intents, facts, pins
-    and the policy have not changed since `config_index`: a plan made from older ones cannot win.
+    """Reject the rest of the batch if the configuration has changed since `config_index`.
+
+    The configuration is the members, voters, intents, overrides, pins and policy. This keeps a plan
+    that was based on stale data from being applied.
     """
 
     config_index: LogIndex
 
 
 class Raise(msgspec.Struct, frozen=True):
-    """Raise the cluster's level by one, to this. It goes ahead of its level: the leader proposes it
-    only when every member can read it.
+    """Raise the cluster's level by one, to `level`.
+
+    It is written at the old level, so the leader proposes it only when every member can read it.
     """
 
     level: int
 
 
 class Split(msgspec.Struct, frozen=True):
-    """Begin to multiply the partitions, to this number. See `splits.py` and `Grant`."""
+    """Start a split to this number of partitions. See `splits.py` and `Grant`."""
 
     partitions: int
 
@@ -178,29 +183,29 @@ FORWARDABLE = (OpenSession, CloseSession, SetIntent, DescribeMember, Pin, SetPol
 
 
 class Rejection(LeveledEnum):
-    """Why a command changed nothing."""
+    """Why the table rejected a command without any change."""
 
     NONE = 0
     BAD_PARTITION = 1
     UNKNOWN_MEMBER = 2
     UNKNOWN_SESSION = 3  # never opened, or over
-    WRONG_SESSION = 4  # not the session that was named; the value is the right one
+    WRONG_SESSION = 4  # the outcome's value is the correct session
     WRONG_EPOCH = 5
     WRONG_PHASE = 6
     SESSION_OVER = 7  # the session that this request opened has ended already
     MEMBER_LEAVING = 8  # intent REMOVE: opens no more sessions
-    SESSION_OPEN = 9  # a member with an open session cannot be taken out
+    SESSION_OPEN = 9  # a member with an open session cannot be removed
     BAD_POLICY = 10
     BAD_CAPACITY = 11
-    CONFIG_CHANGED = 12  # since the index that was required; the value is the index of the change
-    OWNS_PARTITIONS = 13  # a session hands over what it owns before it is closed
-    WRONG_LEVEL = 14, 2  # not the next one, or a program that cannot the one of the value
+    CONFIG_CHANGED = 12  # since the required index; the value is the index of the change
+    OWNS_PARTITIONS = 13  # a session must hand over its partitions before it closes
+    WRONG_LEVEL = 14, 2  # not the next level, or the member does not support the cluster's
     SPLIT_UNDER_WAY = 15, 2
     NOT_A_MULTIPLE = 16, 2
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """What became of one command; `value` is the session id of OpenSession."""
+    """The result of one command. For OpenSession, `value` is the session id."""
 
     rejection: Rejection = Rejection.NONE
     value: int = 0
@@ -211,7 +216,7 @@ class Outcome(msgspec.Struct, frozen=True):
 
 
 class NewMember(msgspec.Struct, frozen=True):
-    """What a configuration change says of the member that it adds."""
+    """The record that a configuration change carries for the member that it adds."""
 
     member: MemberId
     name: str
@@ -224,10 +229,10 @@ class MemberRecord(msgspec.Struct, frozen=True):
 
     name: str
     address: str
-    said_zone: str = ""  # by the member itself
+    said_zone: str = ""  # announced by the member
     said_capacity: int = 1
-    set_zone: str = ""  # by an operator; empty: as the member says
-    set_capacity: int = 0  # likewise, 0
+    set_zone: str = ""  # set by `DescribeMember`; empty if not overridden
+    set_capacity: int = 0  # likewise; 0 if not overridden
     router_only: bool = False
     version: str = ""
     session: SessionId = NO_SESSION  # the open one
@@ -238,10 +243,10 @@ class MemberRecord(msgspec.Struct, frozen=True):
 
     @property
     def zone(self) -> str:
-        """The failure domain that counts."""
+        """The effective zone: the override, or else the announced one."""
         return self.set_zone or self.said_zone
 
     @property
     def capacity(self) -> int:
-        """The share that counts."""
+        """The effective capacity: the override, or else the announced one."""
         return self.set_capacity or self.said_capacity

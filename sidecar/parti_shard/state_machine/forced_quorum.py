@@ -1,14 +1,13 @@
-"""How one survivor becomes the whole of its cluster, when the quorum is lost for good.
+"""Rebuild a cluster from one surviving member after the quorum is permanently lost.
 
-Its log counts as it stands: what is committed, and the tail behind it, of which nobody can say any
-more whether the majority that is gone had it. All of it is applied, and the result is the first
-state of a cluster in which the survivor alone votes. The others are in no configuration any more;
-their records and sessions stay in the table, so that each session ends by its lease like that of
-any dead member (G1), and the leader then takes them out. The majority that is gone may have granted
-epochs of which the survivor has never heard: it grants far higher ones (G2).
+The survivor applies its whole log, including the uncommitted tail, since it is unknown whether the
+lost majority committed that. The result is the first state of a cluster with the survivor as its
+only voter. The other members leave the Raft configuration but stay in the table, so that their
+sessions expire by lease like those of any dead member (G1); the leader then removes them. The lost
+majority may have granted epochs that the survivor never saw, so all epochs jump far ahead (G2).
 
-Members that took part in the old quorum must be kept from meeting again under the new one: that is
-the caller's duty (`Identity.incarnation`, checked in every handshake).
+The caller must keep members of the old quorum out of the new one (`Identity.incarnation`, checked
+in every handshake).
 """
 
 from __future__ import annotations
@@ -21,15 +20,15 @@ from parti_shard.ids import MemberId
 from parti_shard.state_machine.cluster_machine import ClusterMachine
 from parti_shard.state_machine.table import Table
 
-EPOCHS_SKIPPED = 1 << 32  # no partition is granted as often between two moments of a log
+EPOCHS_SKIPPED = 1 << 32  # more than the lost majority can have granted for one partition
 
 
 class CannotSurviveError(Exception):
-    """This member cannot be the one that goes on."""
+    """This member cannot be the survivor of a forced quorum."""
 
 
 def survivor(me: MemberId, restored: RestoredState) -> tuple[HardState, Snapshot]:
-    """The first state of the cluster that `me` alone is. Raises CannotSurviveError."""
+    """Return the initial state of a cluster whose only voter is `me`. Raises CannotSurviveError."""
     last_index, last_term = restored.floor_index, restored.floor_term
     if restored.entries:
         last_index, last_term = restored.entries[-1].index, restored.entries[-1].term

@@ -1,6 +1,7 @@
-"""The last changes of each partition, bounded, part of the replicated table.
+"""The most recent changes of each partition, as a bounded part of the replicated table.
 
-They answer "since when, and why" at any member, also after every process has restarted.
+Any member can use them to explain since when and why a partition has its owner, also after
+restarts.
 """
 
 from __future__ import annotations
@@ -29,10 +30,10 @@ class Change(IntEnum):
 
 
 class PartitionChange(NamedTuple):
-    """One change; `member` is the owner, for a revoke the one that has to let go."""
+    """One change of a partition. `member` is the owner; for a revoke, the one that must release."""
 
     at_index: LogIndex
-    at_unix_ms: int  # the proposer's wall clock: for people, never for decisions
+    at_unix_ms: int  # the proposer's wall clock; for display, never for decisions
     change: Change
     member: MemberId
     epoch: Epoch

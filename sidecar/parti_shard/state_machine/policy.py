@@ -1,7 +1,6 @@
-"""What operators may tune while the cluster runs. Replicated, so every leader decides alike.
+"""Settings that can change while the cluster runs. Replicated, so that all leaders decide alike.
 
-A policy that contradicts itself is refused as a whole with every contradiction named; values are
-never clamped silently.
+An invalid policy is rejected as a whole, with all its errors listed. Values are never clamped.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ import msgspec
 from parti_shard.limits import CoordinatorTimes
 
 _TIMES = CoordinatorTimes()
-_MS_MAX = 86_400_000  # a day: anything longer is a unit mixed up
+_MS_MAX = 86_400_000  # one day; a longer value is probably in the wrong unit
 MOVES_IN_FLIGHT_LIMIT = 4_096
 VOTERS_ALLOWED = (1, 3, 5, 7)
 
@@ -45,7 +44,7 @@ class Policy(msgspec.Struct, frozen=True):
     load_aware: bool = False
 
     def validate(self) -> list[str]:
-        """Return every contradiction, as sentences for the person who wrote the policy."""
+        """Return a message for every invalid or contradictory value."""
         found = self._out_of_range()
         if self.voters_max not in VOTERS_ALLOWED:
             found.append(f"voters_max is {self.voters_max}, it must be 1, 3, 5 or 7")

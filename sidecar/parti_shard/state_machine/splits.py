@@ -15,7 +15,7 @@ from parti_shard.limits import PARTITIONS_MAX
 
 
 class Ancestor(NamedTuple):
-    """A partition that held another one's keys, as one of `partitions`, before `epoch`."""
+    """A partition that held another's keys before `epoch`, when the count was `partitions`."""
 
     partition: PartitionId
     epoch: Epoch
@@ -23,7 +23,7 @@ class Ancestor(NamedTuple):
 
 
 def split_problem(before: int, after: int) -> str:
-    """Say why `before` partitions cannot be split into `after`; empty if they can."""
+    """Return why `before` partitions cannot be split into `after`; empty if they can."""
     if after > PARTITIONS_MAX:
         return f"a cluster has at most {PARTITIONS_MAX} partitions, not {after}"
     if after <= before or after % before:
@@ -32,7 +32,7 @@ def split_problem(before: int, after: int) -> str:
 
 
 class Splits:
-    """`counts` are all numbers of partitions that the cluster has had, oldest first."""
+    """The history and progress of splits. `counts` lists every partition count, oldest first."""
 
     __slots__ = ("born", "counts", "pending", "unborn")
 
@@ -40,10 +40,10 @@ class Splits:
         self.counts = [partitions]
         self.born: dict[PartitionId, Epoch] = {}  # the first epoch of each child
         self.pending: set[PartitionId] = set()  # parents that are not divided yet
-        self.unborn: dict[int, PartitionId] = {}  # their children -> the parent
+        self.unborn: dict[int, PartitionId] = {}  # child of a pending parent -> that parent
 
     def begin(self, partitions: int) -> None:
-        """Make every partition a parent that waits to be divided."""
+        """Start a split: mark every partition as a pending parent, with unborn children."""
         before = self.counts[-1]
         assert not self.pending, "one split at a time"
         assert not split_problem(before, partitions), (before, partitions)
@@ -52,7 +52,7 @@ class Splits:
         self.unborn = {child: PartitionId(child % before) for child in range(before, partitions)}
 
     def divide(self, parent: PartitionId, epoch: Epoch) -> list[PartitionId]:
-        """Return the children, which hold their keys from `epoch` on."""
+        """Complete a parent's split; return its children, which hold their keys from `epoch` on."""
         before, after = self.counts[-2:]
         self.pending.remove(parent)
         children = list(map(PartitionId, range(parent + before, after, before)))
@@ -67,7 +67,7 @@ class Splits:
         return self.unborn.get(partition, partition)
 
     def modulus(self, partition: PartitionId) -> int:
-        """Return the number by which hashes of this partition's keys are divided now."""
+        """Return the partition count that currently maps key hashes to this partition."""
         return self.counts[-2 if partition in self.pending else -1]
 
     def counts_of(self, partition: PartitionId) -> list[int]:
@@ -75,7 +75,7 @@ class Splits:
         return self.counts[:-1] if partition in self.pending else self.counts[:]
 
     def ancestors(self, partition: PartitionId) -> list[Ancestor]:
-        """Return the other partitions that held the keys of one that is born, its parent first."""
+        """Return the partitions that previously held this partition's keys, its parent first."""
         found = []
         for count in reversed(self.counts):
             if partition >= count:

@@ -1,20 +1,20 @@
-"""The replicated table: members, their sessions, and who owns each partition.
+"""The replicated table: members, their sessions, and the owner of each partition.
 
-Every member applies the same commands in the same order and so holds the same table. Each command
-is checked against the epoch, phase and session it expects; one that does not fit changes nothing
-and is counted. Invariants:
+Every member applies the same commands in the same order and so holds the same table. A command
+whose expected epoch, phase or session does not match changes nothing and is counted. Invariants:
 
-- The epoch of a partition never falls, and rises by one with each grant (G2); by nothing else, but
-  that a cluster which goes on without its quorum skips those that it cannot know of.
+- A partition's epoch never falls. It rises by one with each grant (G2), and otherwise only when a
+  forced quorum skips the epochs that it cannot know about.
 - A child of a split begins above every epoch under which its parent held its keys.
-- FREE has no owner, session and target. OWNED and REVOKING belong to the open session of exactly
-  one member. Only REVOKING has a target.
-- A member has at most one open session, and session ids are never used twice.
-- The level never falls. Rules that came with a level ask for it, never for what a program knows:
-  all members must decide alike.
+- FREE has no owner, session or target. OWNED and REVOKING belong to the open session of exactly one
+  member. Only REVOKING has a target.
+- A member has at most one open session, and session ids are never reused.
+- The level never falls. Rules that were added with a level check the cluster's level, never the
+  program's version, so that all members decide alike.
 
-The table cannot know leases and releases: that a session is over before it expires, and that a
-holder let go before its partition is granted again, is the proposing leader's duty.
+The table knows nothing of leases and releases. The proposing leader must ensure that a lease has
+ended before its session expires, and that an owner has released a partition before it is granted
+again.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ _OK = Outcome()
 
 
 class Table(TableState):
-    """Parallel lists indexed by partition, and the members. Changed by `apply` alone."""
+    """The table's state with the rules that change it. Only log entries and snapshots do so."""
 
     __slots__ = ("_at_unix_ms", "_changed", "rejections", "roster_revision")
 
@@ -80,8 +80,9 @@ class Table(TableState):
         lease_ttl_ms: int = LeaseTimes().ttl_ms,
     ) -> None:
         super().__init__(cluster_id, partitions, policy, lease_ttl_ms)
-        # Local, not replicated: what readers of this process have not seen yet, and counts.
-        self.roster_revision = 0  # moves with members, sessions, intents, pins and policy
+        # Local state, not replicated: change tracking for readers, and counters.
+        # incremented when members, sessions, intents, pins or policy change
+        self.roster_revision = 0
         self.rejections: dict[Rejection, int] = dict.fromkeys(Rejection, 0)
         self._changed: set[PartitionId] = set()
         self._at_unix_ms = 0
@@ -122,7 +123,7 @@ class Table(TableState):
         self.applied_index = index
 
     def member_added(self, index: LogIndex, new: NewMember) -> Outcome:
-        """Take in a member that a configuration change added; a known one keeps its session."""
+        """Record a member that a configuration change added. A known member keeps its session."""
         assert new.member != NO_MEMBER, "a member has an id"
         self.advance(index)
         known = self.members.get(new.member)
@@ -134,15 +135,15 @@ class Table(TableState):
         return _OK
 
     def configured(self, index: LogIndex) -> None:
-        """Note a configuration change: who votes is part of what plans are made from."""
+        """Note a Raft configuration change, which makes earlier `Require` indexes stale."""
         self.advance(index)
         self._config_changed()
 
     def member_removed(self, index: LogIndex, member: MemberId) -> Outcome:
-        """Forget a member that a configuration change took out.
+        """Delete the record of a member that a configuration change removed.
 
-        Whoever proposes the change waits for the end of its session. Should one be open all the
-        same, the record stays, so that the session ends by its lease like any other.
+        The proposer waits for the member's session to end. If one is open anyway, the record stays,
+        so that the session expires by its lease like any other.
         """
         self.advance(index)
         record = self.members.get(member)
@@ -161,7 +162,7 @@ class Table(TableState):
         return _OK
 
     def skip_epochs(self, count: int) -> None:
-        """Grant no epoch of the next `count` of any partition: somebody else may have."""
+        """Advance every epoch by `count`, past those that a lost quorum may have granted."""
         self.epoch[:] = [Epoch(epoch + count) for epoch in self.epoch]
 
     def take_changed(self) -> list[PartitionId]:
@@ -174,10 +175,10 @@ class Table(TableState):
         return encode_state(self)
 
     def restore(self, data: bytes) -> None:
-        """Become the table of a snapshot, in place; every partition counts as changed.
+        """Replace the table in place with a snapshot, and mark every partition as changed.
 
-        Refuses damaged bytes, another cluster, an older table and epochs that would fall (G2);
-        the table is then unchanged.
+        Raises, leaving the table unchanged, for damaged data, another cluster, an older table or a
+        falling epoch (G2).
         """
         other = decode_state(data)
         refuse_rollback(self, other)
@@ -206,7 +207,7 @@ class Table(TableState):
         self.roster_revision += 1
 
     def _configure(self, member: MemberId, record: MemberRecord) -> None:
-        """Set a record in a way that makes plans old, if it is another one."""
+        """Store a member's record, and advance `config_index` if the record changed."""
         if self.members.get(member) != record:
             self._config_changed()
             self._set_member(member, record)
@@ -228,7 +229,7 @@ class Table(TableState):
         self._changed.add(partition)
 
     def _free(self, partition: PartitionId, change: Change, cause: Cause) -> None:
-        """Take a partition from its owner; the epoch stays, the history keeps the owner."""
+        """Make a partition FREE. Its epoch stays, and the history records the last owner."""
         self._note(partition, change, cause)
         self.owner[partition] = NO_MEMBER
         self.session[partition] = NO_SESSION
@@ -260,7 +261,7 @@ class Table(TableState):
         if command.capacity < 1:
             return Outcome(Rejection.BAD_CAPACITY)
         if self.level >= 2 and command.level < self.level:
-            # It ends as soon as it reads what it does not know: partitions would have to wait.
+            # The member would exit at the first entry that it cannot read, stalling its partitions.
             return Outcome(Rejection.WRONG_LEVEL, self.level)
         if record.session:
             self._end_session(record.session, Change.CLOSED, Cause.CLOSED)
@@ -312,7 +313,7 @@ class Table(TableState):
         self._note(partition, Change.GRANTED, cause)
 
     def _divide(self, parent: PartitionId, command: Grant) -> None:
-        """Keys that were pinned to a member stay pinned to it."""
+        """Grant the parent's children to the same session; they inherit the parent's pin."""
         for child in self.splits.divide(parent, self.epoch[parent]):
             self._give(child, command, Cause.SPLIT)
             if parent in self.pins:

@@ -1,7 +1,7 @@
-"""Bytes of the whole table, for snapshots: column by column, so that thousands pack fast.
+"""Encode and decode the whole table for snapshots, by column for speed.
 
-Equal tables give equal bytes (members and pins are sorted), so a digest of the bytes compares
-members. What is read back is checked as a whole; a damaged snapshot is refused, never repaired.
+Equal tables give equal bytes (members and pins are sorted), so a digest can compare members. A
+decoded table is checked as a whole; a damaged snapshot is rejected, never repaired.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from parti_shard.state_machine.history import CHANGES_KEPT, Change, PartitionCha
 from parti_shard.state_machine.splits import Splits, split_problem
 from parti_shard.state_machine.table_state import Phase, TableState
 
-_FORMAT_OF_LEVEL_1 = 2  # and one more with each level: a snapshot says at which it was written
+_FORMAT_OF_LEVEL_1 = 2  # each later level adds one, so the format byte gives the level
 
 # format, applied index, config index, next session, partitions, members, lease TTL
 _HEADER = Struct("<BQQQIII")
-# id, session, last, nonce, joined, capacity said and set, router only, intent
+# id, session, last, nonce, joined, announced and overridden capacity, router only, intent
 _MEMBER = Struct("<QQQQQIIBB")
 _PIN = Struct("<IQ")
 _COLUMNS = "QQQBQ"  # owner, session, epoch, phase, target
@@ -33,7 +33,7 @@ _CHANGE_COLUMNS = "QQBQQB"  # index, at_unix_ms, change, member, epoch, cause
 
 
 class RollbackError(PartiError):
-    """A snapshot would take the table back, or belongs to another cluster."""
+    """A snapshot is older than the table, or belongs to another cluster."""
 
     def __init__(self, message: str) -> None:
         super().__init__(Failure(Reason.INTERNAL, message=message))
@@ -77,7 +77,7 @@ def encode_state(state: TableState) -> bytes:
 
 
 def decode_state(data: bytes) -> TableState:
-    """Return the table of these bytes, proven consistent; `MalformedFrameError` if damaged."""
+    """Decode a table and check its invariants. Raises MalformedFrameError."""
     reader = Reader(data)
     format_, applied, config, next_session, partitions, members, lease_ttl_ms = reader.fields(
         _HEADER
@@ -101,12 +101,12 @@ def decode_state(data: bytes) -> TableState:
     if reader.level >= 2:
         state.splits = _read_splits(reader, partitions)
     reader.end()
-    _prove(state, members)
+    _check_decoded(state, members)
     return state
 
 
 def level_of_state(data: bytes) -> int:
-    """Return the level of the table that begins here, without reading on."""
+    """Return the level of an encoded table from its first byte."""
     return max(FIRST_LEVEL, _level_of(data[0])) if data else FIRST_LEVEL
 
 
@@ -115,7 +115,7 @@ def _level_of(format_: int) -> int:
 
 
 def refuse_rollback(mine: TableState, other: TableState) -> None:
-    """Refuse a snapshot that would make a member forget what it has applied."""
+    """Raise RollbackError if restoring `other` would undo anything that `mine` has applied."""
     if not mine.cluster_id:
         return
     if (mine.cluster_id, mine.splits.counts[0]) != (other.cluster_id, other.splits.counts[0]):
@@ -172,7 +172,7 @@ def _read_member(reader: Reader) -> tuple[MemberId, MemberRecord]:
 
 
 def _encode_splits(splits: Splits) -> bytes:
-    """The former counts, then for each split the epoch at which each parent was divided, or 0."""
+    """Encode the former counts, then per split the epoch at which each parent was divided, or 0."""
     former = splits.counts[:-1]
     parts = [bytes((len(former),)), _pack("I", former)]
     for count in former:
@@ -186,7 +186,7 @@ def _read_splits(reader: Reader, partitions: int) -> Splits:
     splits = Splits(counts[0])
     for before, after in pairwise(counts):
         if not before or split_problem(before, after) or splits.pending:
-            raise MalformedFrameError(f"a split from {before} to {after} that cannot be")
+            raise MalformedFrameError(f"invalid split from {before} to {after} partitions")
         splits.begin(after)
         for parent, epoch in enumerate(reader.column("Q", before)):
             if epoch:
@@ -198,7 +198,7 @@ def _read_pins(reader: Reader, state: TableState) -> None:
     for _ in range(reader.int32()):
         partition, member = reader.fields(_PIN)
         if partition >= state.partitions:
-            raise MalformedFrameError(f"{partition} is pinned, but is no partition")
+            raise MalformedFrameError(f"pin of unknown partition {partition}")
         state.pins[PartitionId(partition)] = MemberId(member)
 
 
@@ -238,11 +238,11 @@ def _change(
     )
 
 
-def _prove(state: TableState, members: int) -> None:
-    """What holds for every table must hold for one that was read."""
+def _check_decoded(state: TableState, members: int) -> None:
+    """Raise MalformedFrameError if a decoded table violates an invariant."""
     try:
         assert len(state.members) == members, "a member is there twice"
         assert not state.policy.validate(), state.policy
         state.check_invariants()
     except AssertionError as error:
-        raise MalformedFrameError(f"a table that cannot be: {error}") from error
+        raise MalformedFrameError(f"inconsistent table: {error}") from error

@@ -1,8 +1,8 @@
-"""The table as the state machine that the log drives.
+"""Adapts the table to the replica's state machine interface.
 
-An entry holds batches of commands (`codec.encode_batch`); the value of a batch is the list of its
-commands' outcomes. A member that cannot read a committed batch must not go on: the error leaves
-`apply` and ends the process.
+An entry holds batches of commands (`command_codec.encode_batch`), and a batch's result is the list
+of its commands' outcomes. A member that cannot read a committed batch must stop: the error
+propagates from `apply` and terminates the process.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ _ADDS = (ChangeType.ADD_VOTER, ChangeType.ADD_LEARNER)
 
 
 class TableMachine:
-    """Applies entries to one table. Beyond `newest_level` this program knows nothing."""
+    """Applies entries to one table. Raises ClusterTooNewError for levels above `newest_level`."""
 
     def __init__(self, table: Table, newest_level: int = NEWEST_LEVEL) -> None:
         self.table = table
         self._newest_level = newest_level
 
     def apply(self, index: LogIndex, commands: Sequence[bytes]) -> Sequence[object]:
-        """Apply the batches of one entry; gives the outcomes of each."""
+        """Apply the batches of one entry; return the outcomes of each."""
         self.table.advance(index)
         return [self._apply_batch(index, batch) for batch in commands]
 
     def _apply_batch(self, index: LogIndex, batch: bytes) -> list[Outcome]:
-        """Apply the commands in order; what a batch requires and does not find ends it."""
+        """Apply the commands in order. A failed `Require` rejects the rest of the batch."""
         at_unix_ms, commands = decode_batch(batch)
         outcomes: list[Outcome] = []
         for command in commands:
@@ -47,9 +47,9 @@ class TableMachine:
         return outcomes
 
     def configured(self, index: LogIndex, change: ConfChange, conf: ConfState) -> None:
-        """Take in and forget members; a role change alone leaves the table as it is.
+        """Add and remove members' records. A role change only advances `config_index`.
 
-        The record of a new member rides in the change's context.
+        A new member's record is in the change's context.
         """
         self.table.configured(index)
         change = as_v2(change)
@@ -58,14 +58,14 @@ class TableMachine:
                 self.table.member_added(index, decode_member(change.context))
             elif single.type is ChangeType.REMOVE:
                 self.table.member_removed(index, single.member)
-        del conf  # who votes is Raft's own knowledge
+        del conf  # only Raft tracks the voters
 
     def snapshot(self) -> bytes:
-        """The whole table."""
+        """Return the encoded table."""
         return self.table.snapshot()
 
     def restore(self, index: LogIndex, data: bytes) -> None:
-        """Become the table of a snapshot."""
+        """Replace the table with a snapshot."""
         level = level_of_state(data)
         if level > self._newest_level:
             raise ClusterTooNewError(level, self._newest_level)

@@ -1,4 +1,4 @@
-"""The values that make up the replicated table, and what always holds between them."""
+"""The data of the replicated table, and its invariants."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from parti_shard.state_machine.splits import Splits
 
 
 class Phase(IntEnum):
-    """Where a partition stands in its life."""
+    """A partition's ownership phase."""
 
     FREE = 0
     OWNED = 1
@@ -68,10 +68,10 @@ class TableState:
         self.splits = Splits(partitions)
         self.policy = policy
         self.lease_ttl_ms = lease_ttl_ms
-        self.level = FIRST_LEVEL  # what may be written; every cluster is founded at the first one
+        self.level = FIRST_LEVEL  # the formats in use; every cluster is founded at the first level
         self.applied_index = LogIndex(0)
-        # Of the last change of members, voters, intents, facts, pins or the policy; never 0, which
-        # says in requests that nothing is required.
+        # Index of the last change of members, voters, intents, overrides, pins or policy. Never 0,
+        # which in requests means that nothing is required.
         self.config_index = LogIndex(1)
         self.owner: list[MemberId] = [NO_MEMBER] * partitions
         self.session: list[SessionId] = [NO_SESSION] * partitions
@@ -98,7 +98,7 @@ class TableState:
         return self.phase.count(Phase.FREE) - len(self.splits.unborn)
 
     def last_owner(self, partition: PartitionId) -> MemberId:
-        """Return the owner, or for a FREE partition the one it had last; 0 if it never had any."""
+        """Return the owner, or the last owner of a FREE partition; 0 if it never had one."""
         history = self.history[partition]
         return history[-1].member if history else NO_MEMBER
 
@@ -128,17 +128,19 @@ class TableState:
         ]
 
     def _check_partition(self, partition: PartitionId) -> None:
-        def told() -> tuple[PartitionId, list[str]]:
+        def context() -> tuple[PartitionId, list[str]]:
             return partition, self.history_lines(partition)
 
         phase, owner = self.phase[partition], self.owner[partition]
         session, target = self.session[partition], self.target[partition]
         if phase == Phase.FREE:
-            assert owner == NO_MEMBER, told()
-            assert session == NO_SESSION, told()
+            assert owner == NO_MEMBER, context()
+            assert session == NO_SESSION, context()
         else:
-            assert owner != NO_MEMBER, told()
-            assert self.sessions.get(session) == owner, told()
-            assert self.epoch[partition] > NO_EPOCH, told()
-        assert target == NO_MEMBER or (phase == Phase.REVOKING and target in self.members), told()
-        assert len(self.history[partition]) <= CHANGES_KEPT, told()
+            assert owner != NO_MEMBER, context()
+            assert self.sessions.get(session) == owner, context()
+            assert self.epoch[partition] > NO_EPOCH, context()
+        assert target == NO_MEMBER or (phase == Phase.REVOKING and target in self.members), (
+            context()
+        )
+        assert len(self.history[partition]) <= CHANGES_KEPT, context()

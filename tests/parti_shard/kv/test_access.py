@@ -162,7 +162,7 @@ def test_a_refusal_of_a_write_that_was_asked_again_leaves_its_outcome_open(world
     world.cut = {B, C}
     write(world, A, "w", put(b"k", bytes(300)), session=session)
     write(world, A, "delete", delete(b"big"))
-    world.run(access.REPEAT_MS + 60)
+    world.run(access.RETRY_MS + 60)
     world.cut = set()
     world.wait(lambda: outcome(world, A, "w") is not None)
     assert failure(world, A, "w") == (Reason.STORE_FULL, Executed.UNKNOWN)

@@ -7,7 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from parti_shard.leader.explain import explain
-from parti_shard.placement.failing_workers import HAND_ON_MS
+from parti_shard.placement.failing_workers import ROTATE_AFTER_MS
 from parti_shard.state_machine.commands import Cause, Command, Grant, SetPolicy
 from tests.parti_shard.leader.test_coordinator import POLICY, Scene, settled
 
@@ -18,12 +18,12 @@ def gives_back(scene: Scene, partition: Any) -> None:
     scene.renew(owner, ((partition, epoch),), load=[(partition, 0)])
 
 
-def wait(scene: Scene, wait_ms: int, *troubled: int) -> list[Command]:
+def wait(scene: Scene, wait_ms: int, *failing: int) -> list[Command]:
     """Let time pass; these members go on saying that they cannot take partition 0."""
     done: list[Command] = []
     for _ in range(wait_ms // 500):
         for member in (1, 2):
-            scene.renew(member, load=[(0, 0)] if member in troubled else [])
+            scene.renew(member, load=[(0, 0)] if member in failing else [])
         done += scene.settle(after_ms=500)
     return done
 
@@ -68,7 +68,7 @@ def test_a_partition_that_no_application_can_take_rests_and_goes_round() -> None
         assert standing is not None
         assert standing[1] == "may own partitions", "it speaks against nobody"
     assert "No application can" in explain(scene.table, scene.coordinator, 0)
-    wait(scene, HAND_ON_MS, first, second)
+    wait(scene, ROTATE_AFTER_MS, first, second)
     gives_back(scene, 0)
     (grant,) = scene.settle()
     assert isinstance(grant, Grant)

@@ -234,16 +234,16 @@ def test_a_round_that_is_under_way_when_leadership_ends_gives_no_lease(world: Wo
 
 def test_a_leader_does_nothing_before_it_knows_all_that_was_committed(world: World) -> None:
     world.crash(A)
-    heir = world.up(C)
-    world.wait(lambda: heir.replica.is_leader)
-    assert not heir.is_leader
-    assert not heir.coordinator.leading
+    successor = world.up(C)
+    world.wait(lambda: successor.replica.is_leader)
+    assert not successor.is_leader
+    assert not successor.coordinator.leading
     tell(world, C, B, renewal(world, B), Propose(4, batch(SetIntent(B, Intent.CORDON))))
-    assert answers(heir, B, world.clock(C))[-2:] == [
+    assert answers(successor, B, world.clock(C))[-2:] == [
         RenewRefused(1_000, world.session(B), RenewRefusal.NOT_LEADER),
         Proposed(4, Reason.NO_LEADER),
     ]
-    assert not heir.coordinator.leading
+    assert not successor.coordinator.leading
 
 
 def test_a_batch_that_did_not_reach_the_log_is_decided_anew(

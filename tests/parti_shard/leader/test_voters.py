@@ -12,8 +12,8 @@ from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.leader.voter_rules import Promote
 from parti_shard.leader.voters import (
     CHANGE_DEADLINE_MS,
+    CHECK_EVERY_MS,
     LIVE_FOR_MS,
-    LOOK_EVERY_MS,
     Voters,
     VotersTag,
 )
@@ -283,7 +283,7 @@ def test_what_became_of_a_change_lets_the_next_one_begin() -> None:
     controller = world.up(A).leadership.voters
     controller._changing_until_ms = world.clock(A) + CHANGE_DEADLINE_MS
     world.up(A).replica._out.unknown.append(VotersTag(Promote((B,))))
-    world.run(LOOK_EVERY_MS)
+    world.run(CHECK_EVERY_MS)
     assert not controller._membership(world.clock(A)).changing
 
 

@@ -17,7 +17,7 @@ def fails(bench: Bench, times: int, error: str = "no database") -> None:
     """Partition 0 is granted again and again, and the application raises each time."""
     for _ in range(times):
         bench.grant(0, ME)
-        bench.tick(LIMITS.rest_ms_last)
+        bench.tick(LIMITS.backoff_ms_max)
         row = (0, bench.table.epoch[0])
         assert bench.orders().assign == [row]
         bench.says(WorkerInput(released=[row], errors={0: error}))
@@ -33,7 +33,7 @@ def test_what_the_application_failed_to_take_three_times_is_told_with_its_words(
 
 
 def taken(bench: Bench) -> None:
-    bench.tick(LIMITS.rest_ms_last)
+    bench.tick(LIMITS.backoff_ms_max)
     bench.serve(0)
 
 

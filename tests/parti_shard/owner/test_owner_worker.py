@@ -232,12 +232,12 @@ def cannot_take(bench: Bench) -> None:
 
 
 def test_a_worker_that_cannot_take_a_partition_is_asked_again_later_each_time() -> None:
-    bench = serving(RouterLimits(rest_ms_first=100, rest_ms_last=300))
+    bench = serving(RouterLimits(backoff_ms_first=100, backoff_ms_max=300))
     cannot_take(bench)
-    for rest_ms in (100, 200, 300, 300):
+    for backoff_ms in (100, 200, 300, 300):
         bench.grant(0, ME)
         row = (0, bench.table.epoch[0])
-        bench.tick(rest_ms - 1)
+        bench.tick(backoff_ms - 1)
         assert bench.orders().assign == []
         bench.tick(1)
         assert bench.orders().assign == [row]

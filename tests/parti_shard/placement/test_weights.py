@@ -17,7 +17,7 @@ from parti_shard.leader.coordinator import Coordinator
 from parti_shard.placement import item_weights
 from parti_shard.placement.eligibility import Standing
 from parti_shard.placement.item_weights import ItemWeights
-from parti_shard.placement.planning import Circumstances, make_plan
+from parti_shard.placement.planning import PlanInputs, make_plan
 from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.commands import Split
 from parti_shard.state_machine.policy import Strategy
@@ -154,8 +154,8 @@ def test_a_parent_weighs_what_its_unborn_children_will() -> None:
     scene.table.level = 2
     scene.apply([Split(8)])
     standings = dict.fromkeys(scene.table.members, Standing.RECEIVES)
-    plan = make_plan(scene.table, Circumstances(standings, weights=[1, 1, 1, 1, 50, 0, 0, 0]))
+    plan = make_plan(scene.table, PlanInputs(standings, weights=[1, 1, 1, 1, 50, 0, 0, 0]))
     first, *others = plan.targets.values()
     assert first not in others
-    outdated = make_plan(scene.table, Circumstances(standings, weights=[51, 1, 1, 1]))
+    outdated = make_plan(scene.table, PlanInputs(standings, weights=[51, 1, 1, 1]))
     assert len(outdated.targets) == 4
