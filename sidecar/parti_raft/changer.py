@@ -35,7 +35,9 @@ class Changer:
         check_configuration(configuration, self._progress)
 
     def change(self, change: ConfChangeV2) -> Changed:
-        """Apply a change the way it asks for."""
+        """Return the result of a change, made as a simple change or by entering or leaving
+        joint.
+        """
         if change.leaves_joint:
             return self.leave_joint()
         if change.enters_joint:

@@ -53,17 +53,17 @@ class ConfChangeV2(msgspec.Struct, frozen=True):
 
     @property
     def leaves_joint(self) -> bool:
-        """This change leaves a joint configuration."""
+        """Whether this change leaves a joint configuration."""
         return self.transition is Transition.AUTO and not self.changes
 
     @property
     def enters_joint(self) -> bool:
-        """This change needs, or asks for, a joint configuration."""
+        """Whether this change needs, or requests, a joint configuration."""
         return self.transition is not Transition.AUTO or len(self.changes) > 1
 
     @property
     def auto_leave(self) -> bool:
-        """The joint configuration, if one is entered, is left without further proposals."""
+        """Whether the joint configuration, if entered, is left without a further proposal."""
         return self.transition is not Transition.JOINT_EXPLICIT
 
 
@@ -87,7 +87,7 @@ CHANGES_COUNT_MAX = (1 << 16) - 1
 
 
 def as_v2(change: ConfChange) -> ConfChangeV2:
-    """Either form in the newer one."""
+    """Return the change as a `ConfChangeV2`."""
     return change.as_v2() if isinstance(change, ConfChangeV1) else change
 
 
@@ -119,7 +119,7 @@ def decode_conf_change(kind: EntryType, data: bytes) -> ConfChange:
 
 def _decode_v2(data: bytes) -> ConfChangeV2:
     if len(data) < _HEADER.size:
-        raise ValueError("the header is cut")
+        raise ValueError("the header is truncated")
     transition, count = _HEADER.unpack_from(data)
     end = _HEADER.size + count * _CHANGE.size
     changes = tuple(_single(data, at) for at in range(_HEADER.size, end, _CHANGE.size))
@@ -128,6 +128,6 @@ def _decode_v2(data: bytes) -> ConfChangeV2:
 
 def _single(data: bytes, at: int) -> SingleChange:
     if len(data) < at + _CHANGE.size:
-        raise ValueError("a change is cut")
+        raise ValueError("a change is truncated")
     kind, member = _CHANGE.unpack_from(data, at)
     return SingleChange(ChangeType(kind), MemberId(member))

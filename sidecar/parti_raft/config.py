@@ -9,7 +9,7 @@ from enum import Enum
 from parti_raft.errors import ConfigError
 from parti_raft.types import APPEND_THREAD, APPLY_THREAD, NO_MEMBER, MemberId
 
-# Inclusive bounds in, a number between them out; a new draw at every change of role.
+# Returns a random number within inclusive bounds. Called at every change of role.
 RandomTimeout = Callable[[int, int], int]
 
 LOCAL_TARGETS = frozenset({APPEND_THREAD, APPLY_THREAD})

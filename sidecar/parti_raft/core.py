@@ -1,13 +1,12 @@
 """State of one member's Raft core and its transitions between roles.
 
-The other modules of the core are functions over this state: `elections`, `replication`, `reads`,
-`membership`, the three roles (`follower`, `candidate`, `leader`), and `stepping`, which routes
-messages to them. Nothing here does I/O: messages to send and state to persist pile up until the
-driver takes them as a `Ready`.
+The modules in `roles/` are functions over this state, and `stepping` routes messages to them.
+Nothing here does I/O: messages to send and state to persist accumulate until the driver takes them
+as a `Ready`.
 
-Durability rule: a vote or an acknowledgement of entries is a promise, so these messages go to
-`messages_after_append` and leave only after everything that was unstable when they were made is
-on disk. The leader's own acknowledgement and the candidate's own vote take the same way.
+Durability rule: a vote or an acknowledgement of entries is a promise. These messages go to
+`messages_after_append` and are sent only after everything that was unstable when they were created
+is on disk. The same applies to the leader's own acknowledgement and the candidate's own vote.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ _OWN_TERM = frozenset(
         MessageType.PRE_VOTE_RESP,
     }
 )
-# Requests on behalf of a client hold in any term.
+# Client requests are valid in any term.
 _TERMLESS = frozenset({MessageType.PROP, MessageType.READ_INDEX})
 
 
@@ -126,7 +125,7 @@ class Core:
     # Views.
 
     def hard_state(self) -> HardState:
-        """What must be on disk before promises leave."""
+        """Return the term, vote and commit index, which must be durable before responding."""
         return HardState(self.term, self.vote, LogIndex(self.log.committed))
 
     def soft_state(self) -> SoftState:
@@ -140,7 +139,7 @@ class Core:
 
     @property
     def promotable(self) -> bool:
-        """This member is a voter with a complete log, so it may become leader."""
+        """Whether this member may become leader: it is a voter without a pending snapshot."""
         progress = self.own_progress
         return (
             progress is not None and not progress.is_learner and self.log.unstable.snapshot is None
@@ -148,13 +147,13 @@ class Core:
 
     @property
     def committed_in_term(self) -> bool:
-        """An entry of the current term is committed, so the commit index is up to date."""
+        """Whether an entry of the current term is committed, so the commit index is current."""
         return self.log.term(self.log.committed) == self.term
 
     # Sending.
 
     def send(self, message: Message) -> None:
-        """Queue a message; promises wait for the storage."""
+        """Queue a message. Votes and append responses are held until the storage is synced."""
         kind = message.type
         if message.sender == NO_MEMBER:
             message.sender = self.id
@@ -177,14 +176,14 @@ class Core:
         self.role = Role.FOLLOWER
 
     def become_pre_candidate(self) -> None:
-        """Ask whether an election could be won; term and vote stay as they are."""
+        """Become a pre-candidate, without changing the term or the vote."""
         assert self.role is not Role.LEADER
         self.tracker.votes = {}
         self.leader = NO_MEMBER
         self.role = Role.PRE_CANDIDATE
 
     def become_candidate(self) -> None:
-        """Open a new term and vote for oneself."""
+        """Become a candidate: start a new term and vote for this member."""
         assert self.role is not Role.LEADER
         self._reset(Term(self.term + 1))
         self.vote = self.id
@@ -200,7 +199,7 @@ class Core:
         assert progress is not None
         progress.become_replicate()
         progress.recent_active = True
-        # An unapplied change may hide anywhere in the log: waiting for all of it is always safe.
+        # The log may hold an unapplied configuration change anywhere, so wait for all of it.
         self.pending_conf_index = self.log.last_index()
         accepted = self.append_own((Entry(Term(0), LogIndex(0)),))
         assert accepted, "an empty entry is never refused"
@@ -233,7 +232,7 @@ class Core:
             tracker.progress[member] = fresh
 
     def draw_election_timeout(self) -> None:
-        """Choose anew how long to wait for a leader, so that members rarely collide."""
+        """Draw a new random election timeout, so that members rarely campaign at once."""
         low = self.config.election_tick
         self.election_timeout = self.config.random_timeout(low, 2 * low - 1)
 
@@ -264,6 +263,6 @@ class Core:
         return True
 
     def release_uncommitted(self, entries: Sequence[Entry]) -> None:
-        """Give the bytes of applied entries back to the limit on uncommitted ones."""
+        """Subtract the size of applied entries from the uncommitted bytes."""
         if self.uncommitted_bytes:
             self.uncommitted_bytes = max(0, self.uncommitted_bytes - payloads_size(entries))

@@ -1,6 +1,6 @@
-"""Errors the outside world can cause; a violated internal invariant is an `AssertionError`.
+"""Errors with external causes. A violated internal invariant is an `AssertionError` instead.
 
-Every error carries a reason that code can branch on; the text is for people.
+Code should branch on an error's type or reason; the text is for users.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ class ConfigError(RaftError):
 
 
 class LogDamagedError(RaftError):
-    """The durable log misses or contradicts entries it has acknowledged: stop, never go on."""
+    """The durable log lacks or contradicts entries that it acknowledged. The member must stop."""
 
 
 class CompactedError(RaftError):

@@ -37,7 +37,7 @@ def _check_role(core: Core) -> None:
     stored, _ = core.storage.initial_state()
     assert core.term >= stored.term, "the term fell behind the disk"
     if core.log.unstable.entries:
-        # A member booted from a snapshot may hold a term it has not heard of; it took no entries.
+        # Only with entries: a member booted from a snapshot may hold a log term above its own.
         assert core.log.last_term() <= core.term, "an entry is of a term that has not begun"
     if stored.term == core.term and stored.vote != NO_MEMBER:
         assert core.vote == stored.vote, "two votes in one term"

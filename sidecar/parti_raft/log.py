@@ -76,11 +76,11 @@ class RaftLog:
             return None
 
     def matches(self, index: int, term: int) -> bool:
-        """The entry at `index` is of `term`, so both logs agree up to it."""
+        """Return whether the entry at `index` has `term`, so that both logs agree up to it."""
         return self.term(index) == term
 
     def is_up_to_date(self, last_index: int, last_term: int) -> bool:
-        """A log that ends so holds everything that may be committed here."""
+        """Return whether a log with this last entry is at least as up to date as this one."""
         own_term = self.last_term()
         return last_term > own_term or (last_term == own_term and last_index >= self.last_index())
 
@@ -198,13 +198,13 @@ class RaftLog:
     # Applying.
 
     def max_appliable_index(self, *, allow_unstable: bool) -> int:
-        """How far may be applied: committed, and on own disk unless that may be skipped."""
+        """Return the last index that may be applied: committed and, unless waived, durable here."""
         if allow_unstable:
             return self.committed
         return min(self.committed, self.unstable.offset - 1)
 
     def has_next_committed(self, *, allow_unstable: bool) -> bool:
-        """There is something to apply that may be applied now."""
+        """Return whether committed entries are ready to be applied."""
         if self._applying_paused or self.unstable.snapshot is not None:
             return False
         return self.applying < self.max_appliable_index(allow_unstable=allow_unstable)
@@ -220,7 +220,7 @@ class RaftLog:
         return self.slice(self.applying + 1, high, budget)
 
     def accept_applying(self, entries: Sequence[Entry], *, allow_unstable: bool) -> None:
-        """The driver has been told to apply `entries`."""
+        """Record that `entries` were passed to the driver to be applied."""
         index = entries[-1].index
         assert self.applying < index <= self.committed
         self.applying = index
@@ -234,7 +234,7 @@ class RaftLog:
         )
 
     def applied_to(self, index: int, size_bytes: int) -> None:
-        """Everything up to `index` has been applied."""
+        """Record that everything up to `index` has been applied."""
         assert self.applied <= index <= self.committed, "applied out of order"
         self.applied = index
         self.applying = max(self.applying, index)

@@ -41,7 +41,7 @@ class Inflights:
 
     @property
     def full(self) -> bool:
-        """No further message may be sent."""
+        """Whether the window is full, so that no further message may be sent."""
         return len(self._window) >= self._max_messages or self._size_bytes >= self._max_bytes
 
     def add(self, last_index: int, size_bytes: int) -> None:
@@ -79,18 +79,21 @@ class Progress:
 
     def __init__(self, next_index: int, inflights: Inflights, *, is_learner: bool) -> None:
         """Start probing at `next_index`."""
-        self.match_index = 0
-        self.next_index = next_index
+        self.match_index = 0  # the member's log is known to match the leader's up to here
+        self.next_index = next_index  # the first entry of the next append
+        # The commit index last sent to the member; avoids empty appends that would repeat it.
         self.sent_commit = 0
         self.state = ProgressState.PROBE
-        self.pending_snapshot = 0
-        self.recent_active = False
+        self.pending_snapshot = 0  # the index of the snapshot being sent; 0 in other states
+        self.recent_active = False  # has responded since the leader's last quorum check
+        # No appends are sent while a probe is unanswered, the window is full, or a snapshot has
+        # just been sent. A heartbeat response clears it, so a lost message cannot stall the member.
         self.append_paused = False
-        self.inflights = inflights
-        self.is_learner = is_learner
+        self.inflights = inflights  # unacknowledged appends; used only in the replicate state
+        self.is_learner = is_learner  # receives the log but does not count towards a quorum
 
     def clone(self) -> Progress:
-        """Copy the fields; the window is shared, as only one of the two lives on."""
+        """Return a copy. It shares the window, because only one of the two stays in use."""
         twin = Progress(self.next_index, self.inflights, is_learner=self.is_learner)
         twin.match_index = self.match_index
         twin.sent_commit = self.sent_commit
@@ -102,7 +105,7 @@ class Progress:
 
     @property
     def paused(self) -> bool:
-        """No entries may be sent now."""
+        """Whether sending entries to this member is currently paused."""
         return self.append_paused or self.state is ProgressState.SNAPSHOT
 
     def _enter(self, state: ProgressState) -> None:
@@ -112,14 +115,14 @@ class Progress:
         self.inflights.reset()
 
     def become_probe(self) -> None:
-        """Find the position again, from the match or from a snapshot known to be installed."""
+        """Enter the probe state, starting after the match index or an installed snapshot."""
         base = max(self.match_index, self.pending_snapshot)
         self._enter(ProgressState.PROBE)
         self.next_index = base + 1
         self.sent_commit = min(self.sent_commit, base)
 
     def become_replicate(self) -> None:
-        """Stream from the match."""
+        """Enter the replicate state, streaming from the entry after the match index."""
         self._enter(ProgressState.REPLICATE)
         self.next_index = self.match_index + 1
 
@@ -144,11 +147,11 @@ class Progress:
             self.append_paused = True
 
     def can_bump_commit(self, index: int) -> bool:
-        """Sending commit `index` may move the member's commit forward."""
+        """Return whether sending commit `index` could advance the member's commit index."""
         return index > self.sent_commit and self.sent_commit < self.next_index - 1
 
     def maybe_update(self, index: int) -> bool:
-        """Take an acknowledgement up to `index`; False if it tells nothing new."""
+        """Record an acknowledgement up to `index`; return False if it is stale."""
         if index <= self.match_index:
             return False
         self.match_index = index
@@ -157,7 +160,7 @@ class Progress:
         return True
 
     def maybe_decrease(self, rejected: int, match_hint: int) -> bool:
-        """Take the rejection of an append at `rejected`; False if it is stale."""
+        """Lower `next_index` after a rejected append; return False if the rejection is stale."""
         if self.state is ProgressState.REPLICATE:
             if rejected <= self.match_index:
                 return False

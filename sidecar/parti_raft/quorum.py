@@ -1,8 +1,8 @@
-"""Majority and joint quorums: what is committed, who has won.
+"""Majority and joint quorums: compute the commit index and the result of a vote.
 
-A joint quorum is two sets of voters of which each must agree on its own. An empty set agrees
-to everything, so a plain majority is a joint quorum whose second set is empty. All results are
-computed from scratch: no sorted prefix or counter is kept that could go stale.
+A joint quorum is two sets of voters, each of which must agree on its own. An empty set agrees to
+everything, so a plain majority is a joint quorum whose second set is empty. All results are
+computed from scratch, so no cached state can go stale.
 """
 
 from __future__ import annotations

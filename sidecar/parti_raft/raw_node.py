@@ -108,7 +108,7 @@ class RawNode:
     # Input.
 
     def tick(self) -> None:
-        """One tick of time has passed."""
+        """Advance the logical clock by one tick."""
         tick(self._core)
 
     def step(self, message: Message) -> None:
@@ -171,37 +171,39 @@ class RawNode:
         step(self._core, Message(MessageType.TRANSFER_LEADER, sender=to))
 
     def forget_leader(self) -> None:
-        """Let a follower grant (pre-)votes although it has heard of its leader lately."""
+        """Forget the known leader, so that this follower grants votes without waiting."""
         step(self._core, Message(MessageType.FORGET_LEADER))
 
     @property
     def silent_ticks(self) -> int:
-        """How long a follower has not heard of its leader."""
+        """The number of ticks since this follower last heard from its leader."""
         return self._core.election_elapsed
 
     @property
-    def follows_in_vain(self) -> bool:
-        """No word of its leader has come for an election timeout, and it cannot campaign, which
-        would make it forget the leader: a learner, or a member that is out.
+    def has_stale_leader(self) -> bool:
+        """Whether the leader has been silent for an election timeout and this member cannot
+        campaign.
+
+        Campaigning makes a voter forget its leader; a learner or a removed member never does.
         """
         core = self._core
         silent = core.election_elapsed >= core.election_timeout
         return silent and not core.promotable and core.leader not in (NO_MEMBER, core.id)
 
     def report_unreachable(self, member: MemberId) -> None:
-        """The last messages to a member were not delivered."""
+        """Report that the last messages to a member were not delivered."""
         if self._core.role is Role.LEADER:
             report_unreachable(self._core, member)
 
     def report_snapshot(self, member: MemberId, ok: bool) -> None:  # noqa: FBT001
-        """Sending a snapshot to a member has ended."""
+        """Report whether sending a snapshot to a member succeeded."""
         if self._core.role is Role.LEADER:
             report_snapshot(self._core, member, installed=ok)
 
     # Output.
 
     def has_ready(self) -> bool:
-        """There is work for the driver."""
+        """Return whether there is work for the driver."""
         core = self._core
         log = core.log
         return bool(
@@ -216,7 +218,7 @@ class RawNode:
         )
 
     def ready(self) -> Ready:
-        """Take the work for the driver; it must be done."""
+        """Return the pending work, which the driver must then perform."""
         core = self._core
         log = core.log
         ready = Ready(
@@ -284,7 +286,7 @@ class RawNode:
             self._steps_on_advance.append(storage_apply_response(core, ready.committed_entries))
 
     def advance(self) -> None:
-        """The work of the last `Ready` is done (synchronous form only)."""
+        """Report that the work of the last `Ready` is done (synchronous form only)."""
         assert not self._async, "advance is not used with asynchronous storage writes"
         steps, self._steps_on_advance = self._steps_on_advance, []
         for message in steps:
@@ -314,17 +316,17 @@ class RawNode:
 
     @property
     def is_leader(self) -> bool:
-        """This member leads."""
+        """Whether this member is the leader."""
         return self._core.role is Role.LEADER
 
     @property
     def committed_in_term(self) -> bool:
-        """An entry of the current term is committed."""
+        """Whether an entry of the current term is committed."""
         return self._core.committed_in_term
 
     @property
     def transferee(self) -> MemberId:
-        """Who is asked to take over leadership, or NO_MEMBER."""
+        """The target of a leadership transfer in progress, or NO_MEMBER."""
         return self._core.transferee
 
     @property
@@ -352,11 +354,11 @@ class RawNode:
         return self._core.tracker.configuration.conf_state()
 
     def status(self) -> Status:
-        """Everything worth showing, with the progress of all members if this one leads."""
+        """Return this member's state and, on the leader, the progress of all members."""
         return status(self._core)
 
     def basic_status(self) -> BasicStatus:
-        """The cheap part of `status`."""
+        """Return this member's own state, without configuration and progress."""
         return basic_status(self._core)
 
     def check_invariants(self) -> None:

@@ -43,13 +43,13 @@ class ReadOnly:
         self._unconfirmed.append(UnconfirmedRead(request, commit_index))
 
     def heartbeat_context(self) -> bytes:
-        """What a heartbeat carries to confirm all reads queued so far."""
+        """Return the heartbeat context that confirms all reads queued so far."""
         if not self._unconfirmed:
             return b""
         return (self._confirmed + len(self._unconfirmed)).to_bytes(_POSITION_BYTES, "big")
 
     def receive_ack(self, member: MemberId, context: bytes) -> None:
-        """A member has answered the heartbeat that carried `context`."""
+        """Record that a member has answered the heartbeat that carried `context`."""
         if len(context) == _POSITION_BYTES:
             position = int.from_bytes(context, "big")
             self._acks[member] = max(self._acks.get(member, 0), position)

@@ -35,7 +35,7 @@ class BasicStatus(msgspec.Struct, frozen=True):
 
 
 class Status(msgspec.Struct, frozen=True):
-    """A member's own state, its configuration and, on the leader, everybody's progress."""
+    """A member's own state, its configuration and, on the leader, every member's progress."""
 
     basic: BasicStatus
     configuration: Configuration
@@ -43,7 +43,7 @@ class Status(msgspec.Struct, frozen=True):
 
 
 def basic_status(core: Core) -> BasicStatus:
-    """The cheap part."""
+    """Return the member's own state, without configuration and progress."""
     return BasicStatus(
         id=core.id,
         hard_state=core.hard_state(),
@@ -54,7 +54,7 @@ def basic_status(core: Core) -> BasicStatus:
 
 
 def status(core: Core) -> Status:
-    """The whole."""
+    """Return the member's state, configuration and, on the leader, every member's progress."""
     progress = core.tracker.progress if core.role is Role.LEADER else {}
     return Status(
         basic=basic_status(core),

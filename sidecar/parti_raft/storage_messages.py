@@ -26,7 +26,7 @@ from parti_raft.types import (
 
 
 def storage_append(core: Core, ready: Ready) -> Message:
-    """Ask the storage to write entries, hard state and snapshot, in this order of need."""
+    """Return the message that asks the storage to write entries, hard state and snapshot."""
     message = Message(
         MessageType.STORAGE_APPEND,
         to=APPEND_THREAD,
@@ -47,7 +47,7 @@ def storage_append(core: Core, ready: Ready) -> Message:
 
 
 def storage_append_response(core: Core, ready: Ready) -> Message | None:
-    """Acknowledge everything unstable; None if there is nothing the core must hear of."""
+    """Return the acknowledgement of all unstable entries and the snapshot; None if none exist."""
     log = core.log
     unstable_entries = bool(log.unstable.entries)
     if not unstable_entries and ready.snapshot is None:
@@ -77,5 +77,5 @@ def storage_apply(core: Core, entries: tuple[Entry, ...]) -> Message:
 
 
 def storage_apply_response(core: Core, entries: tuple[Entry, ...]) -> Message:
-    """Acknowledge applied entries; committed entries belong to no term, nor does this."""
+    """Return the acknowledgement of applied entries. It has no term: it is valid in any."""
     return Message(MessageType.STORAGE_APPLY_RESP, to=core.id, sender=APPLY_THREAD, entries=entries)

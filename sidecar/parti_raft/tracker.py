@@ -18,10 +18,10 @@ ProgressMap = dict[MemberId, Progress]
 
 
 class Configuration(msgspec.Struct, frozen=True):
-    """Who votes and who learns; joint while `voters_outgoing` is not empty.
+    """The voters and learners. The configuration is joint while `voters_outgoing` is not empty.
 
-    A voter that is to become a learner stays a voter (in the outgoing half) until the joint
-    configuration is left, and waits in `learners_next`: nobody is voter and learner at once.
+    A voter that is being demoted stays in the outgoing half, and is listed in `learners_next`,
+    until the joint configuration is left. So no member is a voter and a learner at once.
     """
 
     voters: frozenset[MemberId] = frozenset()
@@ -32,7 +32,7 @@ class Configuration(msgspec.Struct, frozen=True):
 
     @property
     def joint(self) -> bool:
-        """Two majorities must agree."""
+        """Whether the configuration is joint, so that two majorities must agree."""
         return bool(self.voters_outgoing)
 
     @property
@@ -81,7 +81,7 @@ class Tracker:
 
     @property
     def is_singleton(self) -> bool:
-        """One voter decides alone."""
+        """Whether the configuration has exactly one voter."""
         configuration = self.configuration
         return len(configuration.voters) == 1 and not configuration.voters_outgoing
 
@@ -98,7 +98,7 @@ class Tracker:
         )
 
     def quorum_active(self) -> bool:
-        """A quorum has been heard of lately."""
+        """Return whether a quorum has been active recently."""
         active = {
             member: progress.recent_active
             for member, progress in self.progress.items()

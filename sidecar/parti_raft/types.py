@@ -1,4 +1,4 @@
-"""The words of consensus: identifiers, log entries, messages, states.
+"""Raft's value types: identifiers, log entries, messages, states.
 
 Everything here is a plain value. Terms, indexes and member ids are integers; 0 means "none"
 for each of them. Names follow the Raft paper (Ongaro & Ousterhout 2014, extended version) and

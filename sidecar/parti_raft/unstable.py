@@ -53,7 +53,7 @@ class Unstable:
         return None if self.snapshot_in_progress else self.snapshot
 
     def accept_in_progress(self) -> None:
-        """Everything here has been handed to the storage."""
+        """Record that all entries and the snapshot have been passed to the storage."""
         self.in_progress = self.offset + len(self.entries)
         if self.snapshot is not None:
             self.snapshot_in_progress = True
@@ -77,7 +77,7 @@ class Unstable:
             self.snapshot_in_progress = False
 
     def restore(self, snapshot: Snapshot) -> None:
-        """Begin anew from a received snapshot."""
+        """Replace everything with a received snapshot."""
         self.offset = snapshot.index + 1
         self.in_progress = self.offset
         self.entries = []

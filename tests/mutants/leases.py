@@ -341,7 +341,7 @@ LEASES: Final = (
         "a learner goes on believing in a leader that is silent",
         "parti_raft/replica/leader_watch.py",
         "LeaderWatch.tick",
-        "if lost or raw.follows_in_vain:",
+        "if lost or raw.has_stale_leader:",
         "if lost:",
         (
             "tests/parti_raft/replica/test_leader_watch.py::test_a_learner_forgets_a_leader_that_is_silent",

@@ -256,7 +256,7 @@ OWNERSHIP: Final = (
         "a move that came to nothing is not planned again",
         "parti_shard/leader/coordinator.py",
         "Coordinator._follow_owned",
-        "self._window.note(now_ms)  # what was planned for it may have come to nothing",
+        "self._window.note(now_ms)  # replan: a move planned for it may be obsolete",
         "pass",
         (_COORDINATOR + "a_move_that_came_to_nothing_is_planned_again",),
     ),

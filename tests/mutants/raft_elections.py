@@ -288,7 +288,7 @@ RAFT_ELECTIONS: Final = (
         "after a split vote both candidates try again at the same time",
         "parti_raft/roles/elections.py",
         "_end_split_vote",
-        "if core.id > rival:",
+        "if core.id > other:",
         "if core.id:",
         (_ELECTIONS + "after_a_split_vote_one_of_the_two_soon_tries_again",),
     ),

@@ -13,7 +13,7 @@ _COUNT = Struct("<I")
 
 
 class MalformedEntryError(ValueError):
-    """A committed entry cannot be read: this program must not go on applying."""
+    """A committed entry cannot be decoded. The member must stop applying."""
 
 
 def pack_commands(commands: Sequence[bytes]) -> bytes:

@@ -1,9 +1,9 @@
-"""When a follower gives its leader up before its election timeout has passed.
+"""Detect a dead leader before the election timeout has passed.
 
-Whoever sends to a process that died is told at once: its connections are closed. A leader that
-cannot be reached and leaves out a heartbeat, too, is most likely gone, and a follower that waited
-for its election timeout would only lengthen the pause. If it is wrong, little happens: the others,
-who hear of their leader, refuse the pre-vote (Raft thesis, section 9.6).
+The connections of a process that died are closed, so senders notice at once. A leader that is
+unreachable and also misses a heartbeat is most likely gone, and waiting for the election timeout
+would only lengthen the outage. A false alarm is harmless: members that still hear the leader reject
+the pre-vote (Raft thesis, section 9.6).
 """
 
 from __future__ import annotations
@@ -13,28 +13,28 @@ from parti_raft.types import NO_MEMBER, MemberId
 
 
 class LeaderWatch:
-    """The doubts of one member about its leader."""
+    """Makes a follower campaign early when its leader is both unreachable and silent."""
 
     def __init__(self, raw: RawNode, heartbeat_ticks: int) -> None:
         self._raw = raw
-        self._silent_ticks = heartbeat_ticks + 1  # so one heartbeat at least is missing
+        self._silent_ticks = heartbeat_ticks + 1  # so that at least one heartbeat was missed
         self._ticks = 0
         self._unreached_at = -1  # the tick when a message to the leader was last known to be lost
 
     def unreachable(self, member: MemberId) -> None:
-        """Messages to this member may be lost."""
+        """Record that messages to this member may have been lost."""
         if member == self._raw.leader:
             self._unreached_at = self._ticks
 
     def tick(self) -> None:
-        """One tick of time has passed, of which Raft knows already."""
+        """Forget the leader if it seems dead, and campaign. Call it after Raft's own tick."""
         raw = self._raw
         self._ticks += 1
         if raw.leader in (NO_MEMBER, raw.id):
             return
         heard_at = self._ticks - raw.silent_ticks
         lost = raw.silent_ticks >= self._silent_ticks and self._unreached_at >= heard_at
-        if lost or raw.follows_in_vain:
+        if lost or raw.has_stale_leader:
             raw.forget_leader()
         if lost:
             raw.campaign()

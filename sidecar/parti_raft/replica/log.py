@@ -11,7 +11,7 @@ from parti_raft.types import HardState, LogIndex, Snapshot
 
 
 class ReplicaLog(MemoryLog):
-    """The stable log; a snapshot for a lagging member is made of the state when it is asked for."""
+    """The stable log in memory. Snapshots for lagging members are created on demand."""
 
     __slots__ = ("_make_snapshot",)
 
@@ -38,12 +38,12 @@ class ReplicaLog(MemoryLog):
     def compactable_to(
         self, index: LogIndex, limits: ReplicaLimits, held: Iterable[int]
     ) -> LogIndex:
-        """How much of the log may go, with a snapshot at `index`.
+        """Return the last index that may be compacted, given a snapshot at `index`.
 
-        Some entries stay for members that lag a little. More stay if a member that is heard has
-        less (`held`: the last entry of each) and still can be brought forward by them: it may just
-        be getting a snapshot, and without what follows it would need another one, without end.
-        What stays is bounded in number and, because it is in memory, in bytes.
+        Some entries are kept for members that lag slightly. More are kept if an active member still
+        needs them (`held` is the last index of each): it may be receiving a snapshot, and without
+        the following entries it would need one snapshot after another. The kept entries are bounded
+        in number and, because they are in memory, in bytes.
         """
         compact_to = self._all_but(index, limits.keep_entries, limits.keep_bytes)
         floor = self.first_index() - 1

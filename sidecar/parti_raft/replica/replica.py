@@ -1,20 +1,20 @@
 """A replicated state machine: one member's Raft core, its log, and the batching around them.
 
-What it does:
-- packs all commands waiting at a turn into one log entry (several entries if it grows too large),
-  so that a command costs no message, no sync and no task of its own;
-- lets one read round confirm all reads that wait (ReadIndex, Raft thesis 6.4);
-- applies committed entries to a `StateMachine` and tells each proposer what became of its command;
-- takes snapshots, in slices, and compacts the log;
-- carries the asynchronous storage form: a `PersistJob` goes to disk while the loop goes on, and
-  answers that promise durability leave only after `persisted(job)`.
+The replica:
+- packs all waiting commands into one log entry (or several if too large), so that a command needs
+  no message, sync or task of its own;
+- confirms all waiting reads with one read round (ReadIndex, Raft thesis 6.4);
+- applies committed entries to a `StateMachine` and reports each command's outcome;
+- takes snapshots incrementally and compacts the log;
+- writes asynchronously: a `PersistJob` goes to disk while the loop continues, and responses that
+  promise durability are sent only after `persisted(job)`.
 
-How it is driven: feed events (`tick`, `receive`, `propose`, `read`, `persisted`, ...), then call
-`turn()` and execute what it returns, in this order: hand `jobs` to the disk (in order), send
-`messages`, deliver outcomes. Nothing here does I/O, reads a clock or draws a random number.
+To drive it, feed events (`tick`, `receive`, `propose`, `read`, `persisted`, ...), then call
+`turn()` and execute its result in this order: pass `jobs` to the disk (in order), send `messages`,
+deliver outcomes. Nothing here does I/O, reads a clock or draws a random number.
 
-Outcomes of a command are exact: `applied` (with the machine's value), `dropped` (certainly not and
-never executed) or `unknown` (a snapshot replaced the entries it would have been in).
+A command's outcome is `applied` (with the machine's value), `dropped` (certainly never executed) or
+`unknown` (a snapshot replaced the entries that may have held it).
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ from parti_raft.types import (
 
 
 class Replica:
-    """See the module's docstring."""
+    """Drives a `RawNode` and a `StateMachine`. Methods take events; `turn` returns the work."""
 
     def __init__(
         self,
@@ -87,7 +87,7 @@ class Replica:
         self.messages_refused = 0
         self._jobs: deque[PersistJob] = deque()
         self._compacting = False
-        self._installing = False  # a snapshot of the leader is on its way to the disk
+        self._installing = False  # a snapshot from the leader is being written
         self._bytes_since_snapshot = 0
         self.conf_state = restored.snapshot.conf_state
         self.applied_index, self.applied_term = restored.snapshot.index, restored.snapshot.term
@@ -118,7 +118,7 @@ class Replica:
             random_timeout=random_timeout,
         )
 
-    # --- what is asked from outside -------------------------------------------------------
+    # --- inputs and views ---
 
     @property
     def is_leader(self) -> bool:
@@ -127,7 +127,9 @@ class Replica:
 
     @property
     def leads_with_own_entry(self) -> bool:
-        """Leads, and has applied an entry of its own term: its state is complete."""
+        """Whether this member leads and has applied an entry of its term, so its state is
+        current.
+        """
         return self.is_leader and self.applied_term == self.raw.term
 
     @property
@@ -146,19 +148,19 @@ class Replica:
             self._give_up_reads(older_than=self._ticks - self.limits.read_ticks_max)
 
     def receive(self, messages: Sequence[Message]) -> None:
-        """Take messages of peers; those that a peer may not send now are counted and dropped."""
+        """Process peers' messages. Invalid ones are counted and dropped."""
         for message in messages:
             self._step(message)
 
     def _step(self, message: Message) -> None:
-        """A message may come too late: from a removed member, from this one after its removal."""
+        """Pass a message to Raft, counting a refusal; late messages after a removal cause those."""
         try:
             self.raw.step(message)
         except (InvalidMessageError, DroppedError):
             self.messages_refused += 1
 
     def propose(self, tag: Tag, command: bytes) -> None:
-        """Ask for a command to be committed and applied; the outcome comes with a turn."""
+        """Propose a command. A later `turn` returns its outcome under `tag`."""
         limits = self.limits
         if len(command) > limits.command_bytes_max:
             self._out.dropped.append((tag, Drop.TOO_LARGE))
@@ -172,7 +174,7 @@ class Replica:
             self._waiting_bytes += len(command)
 
     def propose_conf_change(self, tag: Tag, change: ConfChange) -> None:
-        """Ask for a membership change; one at a time, refused while another is under way."""
+        """Propose a membership change. It is dropped while another one is in progress."""
         if not self.is_leader:
             self._out.dropped.append((tag, Drop.NOT_LEADER))
             return
@@ -189,9 +191,9 @@ class Replica:
         self._expect(LogIndex(before + 1), [tag])
 
     def read(self, tag: Tag) -> None:
-        """Ask for an index such that state applied up to it holds all that was ever acknowledged.
+        """Request a read index: state applied up to it includes every acknowledged write.
 
-        The round that confirms it begins after this call (linearizable, Raft thesis 6.4).
+        The read round starts after this call, so the read is linearizable (Raft thesis 6.4).
         """
         if len(self._reads_waiting) >= self.limits.reads_waiting_max:
             self._out.reads_dropped.append(tag)
@@ -203,22 +205,24 @@ class Replica:
         self.raw.transfer_leader(to)
 
     def report_unreachable(self, member: MemberId) -> None:
-        """Messages to this member may be lost."""
+        """Report that messages to this member may have been lost."""
         self.raw.report_unreachable(member)
         self._leader_watch.unreachable(member)
 
     def report_snapshot(self, member: MemberId, *, ok: bool) -> None:
-        """A snapshot stream to this member has ended."""
+        """Report whether sending a snapshot to this member succeeded."""
         self.raw.report_snapshot(member, ok)
 
     def persisted(self, job: PersistJob) -> None:
-        """The disk has this job; jobs end in the order in which turns gave them."""
+        """Report that a job is durable. Jobs must complete in the order in which they were
+        issued.
+        """
         expected = self._jobs.popleft()
         assert job is expected, "jobs end in order"
         self._settle_job(job)
 
     def turn(self) -> Turn:
-        """Work until nothing is left to do without outside help; gives what is to be done."""
+        """Process all pending input and return the resulting work."""
         while self._propose_waiting() or self._begin_read_round() or self.raw.has_ready():
             self._handle_ready()
         self._snapshot_when_due()
@@ -246,10 +250,10 @@ class Replica:
         return True
 
     def _expect(self, index: LogIndex, tags: list[Tag]) -> None:
-        """Remember who proposed the entry at `index`.
+        """Record the tags that wait for the entry at `index`.
 
-        Proposals of an earlier term at or after `index` are gone: this leader's log holds all
-        that is committed, and it does not hold them.
+        Proposals of an earlier term at or after `index` are dropped: this leader's log holds
+        everything that is committed, and it does not hold them.
         """
         for stale in [i for i in self._pending if i >= index]:
             _, lost = self._pending.pop(stale)
@@ -320,8 +324,10 @@ class Replica:
                 self._out.messages.append(message)
 
     def _persist(self, message: Message, asked: list[Message]) -> None:
-        """Write, and answer then. Votes are asked for then, too: the others may be a majority
-        without this member, and a leader whose term a crash takes back could lead it once more.
+        """Queue a write, and hold its responses and vote requests until it is durable.
+
+        Vote requests must wait because the other members may form a majority without this one: a
+        leader that loses its term in a crash could otherwise lead the same term twice.
         """
         responses = [*message.responses, *asked]
         assert message.type is MessageType.STORAGE_APPEND, f"{message.type.name} to the disk"
@@ -347,19 +353,20 @@ class Replica:
         )
 
     def _is_new_vote(self, state: HardState | None) -> bool:
-        """Whether the step changes term or vote, which must be on disk before it is told."""
+        """Return whether term or vote changed, which must be durable before it is announced."""
         if state is None or (state.term, state.vote) == self._voted:
             return False
         self._voted = (state.term, state.vote)
         return True
 
     def _persist_nothing(self, state: HardState | None, responses: list[Message]) -> None:
-        """Only the commit index moved: no write of its own, but its place in the order.
+        """Handle a step that changes only the commit index: defer the write, but keep the order.
 
-        A restart may find an older commit index; it is learned again. But an entry must never be
-        on disk without the commit index that was known when it came: whoever holds a membership
-        change knows by that index that the change before it is in force. Without it a restart
-        could campaign in a membership two changes old, whose majority need not meet the present.
+        After a restart an older commit index is simply learned again. But an entry must never be on
+        disk without the commit index that was known when it arrived: a member that holds a
+        membership change knows from that index that the previous change is in force. Otherwise it
+        could restart and campaign in a configuration two changes old, whose majority need not
+        overlap the current one.
         """
         if state is not None:
             self._unwritten = state
@@ -372,8 +379,9 @@ class Replica:
             self._settle_job(PersistJob(hard_state=state, responses=responses))
 
     def write_commit_index(self, *, always: bool = False) -> None:
-        """A membership in force is not left to the next entry: a restart would not know of it.
-        `always`: have a job also if there is nothing to write.
+        """Write a deferred commit index now, so that a restart knows the current membership.
+
+        With `always`, submit a job even if there is nothing to write.
         """
         state, self._unwritten = self._unwritten, None
         if always or state is not None:
@@ -448,13 +456,13 @@ class Replica:
     # --- snapshots -------------------------------------------------------------------------------
 
     def _begin_snapshot(self, *, compacts: bool) -> Snapshot | None:
-        """Freeze the state and take a first slice; gives the snapshot if that was all of it."""
+        """Freeze the state and encode a first slice; return the snapshot if it is complete."""
         head = Snapshot(self.applied_index, self.applied_term, self.conf_state)
         self._taker.begin(head, self._machine.freeze(), compacts=compacts)
         return self._take_slice()
 
     def _take_slice(self) -> Snapshot | None:
-        taken = self._taker.go_on(self._ticks)
+        taken = self._taker.take_slice(self._ticks)
         if taken is None:
             return None
         snapshot, compacts = taken
@@ -466,7 +474,7 @@ class Replica:
         return snapshot
 
     def _snapshot_for_member(self) -> Snapshot:
-        """For a member that lags behind the log. Raises SnapshotUnavailableError: ask again."""
+        """Return a snapshot for a lagging member. Raises SnapshotUnavailableError until ready."""
         floor = LogIndex(self._log.first_index() - 1)
         snapshot = self._taker.offered(self.conf_state, floor)
         if snapshot is None and not self._taker.busy:
@@ -477,7 +485,7 @@ class Replica:
         return snapshot
 
     def _give_up_snapshots(self) -> None:
-        """A newer state than any taken here is on its way to the disk, which takes none back."""
+        """Abandon local snapshots: a newer one from the leader must not be overwritten on disk."""
         self._installing = True
         if self._taker.busy:
             self._taker.abandon()

@@ -1,11 +1,11 @@
-"""Takes the state of a machine as a snapshot, a slice at each tick.
+"""Take a snapshot of a state machine incrementally, one slice per tick.
 
-Encoding a large state at once would hold the member for longer than its heartbeats and leases can
-bear. The machine only copies references when it is frozen; the chunks are made later, a few at a
-time, while the machine goes on. A small state is done within the first slice.
+Encoding a large state at once would block the member long enough to miss heartbeats and lease
+renewals. Freezing the machine only copies references; the chunks are encoded later, a few at a
+time, while the machine keeps running. A small state fits into the first slice.
 
-A finished snapshot goes to the disk if it was taken to compact the log, and is offered to members
-that lag, if any has asked meanwhile. It is offered for a short time only, since it takes memory.
+A finished snapshot is written to disk if it was taken to compact the log, and is offered to lagging
+members if any has requested it. It is kept only briefly, because it uses memory.
 """
 
 from __future__ import annotations
@@ -40,16 +40,18 @@ class SnapshotTaker:
 
     @property
     def busy(self) -> bool:
-        """Whether one is being taken."""
+        """Whether a snapshot is being taken."""
         return self._taking is not None
 
     def begin(self, head: Snapshot, chunks: Iterator[bytes], *, compacts: bool) -> None:
-        """Begin to take the state at an index: `head` without its data, and its chunks."""
+        """Start a snapshot from its metadata (`head`) and its lazily encoded chunks."""
         assert self._taking is None, "one snapshot is taken at a time"
         self._taking = _Taking(head, chunks, compacts, asked=not compacts)
 
-    def go_on(self, ticks: int) -> tuple[Snapshot, bool] | None:
-        """Take a slice; when it was the last gives the snapshot, and whether it is to compact."""
+    def take_slice(self, ticks: int) -> tuple[Snapshot, bool] | None:
+        """Encode one slice. After the last, return the snapshot and whether it is for
+        compaction.
+        """
         taking = self._taking
         if taking is None:
             return None
@@ -68,22 +70,24 @@ class SnapshotTaker:
         return snapshot, taking.compacts
 
     def offered(self, conf_state: ConfState, floor: LogIndex) -> Snapshot | None:
-        """What a member can be sent: with it in the members, and the log going on behind it."""
+        """Return the offered snapshot if its membership is current and the log continues from
+        it.
+        """
         offered = self._offered
         if offered is None or offered.conf_state != conf_state or offered.index < floor:
             return None
         return offered
 
     def ask(self) -> None:
-        """A member waits for what is being taken."""
+        """Mark the snapshot in progress as requested by a member."""
         assert self._taking is not None, "nothing is being taken"
         self._taking.asked = True
 
     def tick(self, ticks: int) -> None:
-        """Let go of what nobody has fetched in time."""
+        """Discard the offered snapshot when its time is up."""
         if self._offered is not None and ticks >= self._offered_until:
             self._offered = None
 
     def abandon(self) -> None:
-        """The state is being replaced: what is taken of the old one must not reach the disk."""
+        """Discard the snapshot in progress, because the state is being replaced."""
         self._taking = None

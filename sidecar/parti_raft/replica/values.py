@@ -29,7 +29,7 @@ class StateMachine(Protocol):
     """What the log drives; deterministic, the same on every member."""
 
     def apply(self, index: LogIndex, commands: Sequence[bytes]) -> Sequence[object]:
-        """Apply one entry's commands; gives a value for each."""
+        """Apply one entry's commands; return a value for each."""
         ...
 
     def configured(self, index: LogIndex, change: ConfChange, conf: ConfState) -> None:
@@ -37,9 +37,9 @@ class StateMachine(Protocol):
         ...
 
     def freeze(self) -> Iterator[bytes]:
-        """The whole state as it is now, as chunks that are made when they are taken.
+        """Return a point-in-time snapshot as lazily encoded chunks.
 
-        Making one takes well under a millisecond, and freezing not much longer.
+        Encoding one chunk must take well under a millisecond, and freezing not much longer.
         """
         ...
 
@@ -67,17 +67,17 @@ class ReplicaLimits(msgspec.Struct, frozen=True):
     uncommitted_bytes_max: int = 64 << 20
     snapshot_every_entries: int = 10_000
     snapshot_every_bytes: int = 16 << 20
-    snapshot_chunks_per_slice: int = 8  # made at a tick: a few ms at most
+    snapshot_chunks_per_slice: int = 8  # encoded per tick: a few ms at most
     snapshot_offered_ticks: int = 40  # how long one is kept for members that lag
-    keep_entries: int = 2_000  # stay behind a snapshot for members that lag a little,
-    keep_bytes: int = 16 << 20  # if they are not larger together
-    lagging_entries: int = 20_000  # stay if a member that is heard needs them,
-    lagging_bytes: int = 64 << 20  # likewise
+    keep_entries: int = 2_000  # kept after compaction for members that lag slightly
+    keep_bytes: int = 16 << 20  # limit on the size of those entries
+    lagging_entries: int = 20_000  # kept if an active member still needs them
+    lagging_bytes: int = 64 << 20  # limit on the size of those entries
 
 
 @dataclass(slots=True, eq=False)
 class PersistJob:
-    """One durable step. `responses` leave, and `notes` count, only once it is on disk."""
+    """One durable write. `responses` and `commit_notes` take effect only once it is on disk."""
 
     hard_state: HardState | None = None
     entries: tuple[Entry, ...] = ()
@@ -90,7 +90,7 @@ class PersistJob:
 
 @dataclass(slots=True)
 class Turn:
-    """What is to be done after a batch of events."""
+    """The output of `Replica.turn`: disk jobs, messages, and the outcomes of commands and reads."""
 
     jobs: list[PersistJob] = field(default_factory=list)
     messages: list[Message] = field(default_factory=list)

@@ -1,7 +1,7 @@
-"""A candidate or pre-candidate: it counts votes, and gives way to a leader of its term.
+"""A candidate or pre-candidate: it counts votes, and steps down for a leader of its term.
 
-The two differ only in the answers they count: answers to the pre-vote that still arrive during
-the election belong to a question nobody asks any more.
+The two differ only in which responses they count: a candidate ignores late responses to its
+pre-vote.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from parti_raft.types import NO_MEMBER, Message, MessageType, Role
 
 
 def on_propose(_core: Core, _message: Message) -> None:
-    """Nobody can take a proposal during an election."""
+    """Drop the proposal: there is no leader during an election."""
     raise ProposalDropped(DropReason.NO_LEADER)
 
 
 def on_vote_response(core: Core, message: Message) -> None:
     """Count an answer; act when the outcome is certain."""
     if learn_commit(core, message):
-        # Other voters decide from here on: no election goes on across that.
+        # A configuration change is committed, so the voters differ: abandon this election.
         core.become_follower(core.term, NO_MEMBER)
         return
     core.tracker.record_vote(message.sender, granted=not message.reject)
@@ -38,19 +38,19 @@ def on_vote_response(core: Core, message: Message) -> None:
             broadcast_append(core)
 
 
-def _giving_way(handler: Handler) -> Handler:
-    def give_way(core: Core, message: Message) -> None:
+def _stepping_down(handler: Handler) -> Handler:
+    def step_down(core: Core, message: Message) -> None:
         core.become_follower(message.term, message.sender)
         handler(core, message)
 
-    return give_way
+    return step_down
 
 
 _BOTH: dict[MessageType, Handler] = {
     MessageType.PROP: on_propose,
-    MessageType.APP: _giving_way(on_append),
-    MessageType.HEARTBEAT: _giving_way(on_heartbeat),
-    MessageType.SNAP: _giving_way(on_snapshot),
+    MessageType.APP: _stepping_down(on_append),
+    MessageType.HEARTBEAT: _stepping_down(on_heartbeat),
+    MessageType.SNAP: _stepping_down(on_snapshot),
 }
 CANDIDATE_HANDLERS: dict[MessageType, Handler] = {**_BOTH, MessageType.VOTE_RESP: on_vote_response}
 PRE_CANDIDATE_HANDLERS: dict[MessageType, Handler] = {

@@ -16,7 +16,7 @@ from parti_raft.types import (
     Term,
 )
 
-# In this time the winner of an election has been heard of, if there is one.
+# If an election has a winner, the other members hear from it within this time.
 SPLIT_VOTE_TICKS = 2
 
 # Marks the vote request of a member that the leader itself asked to take over: voters grant it
@@ -34,11 +34,11 @@ class Campaign(Enum):
 
     PRE_ELECTION = "pre-election"
     ELECTION = "election"
-    TRANSFER = "transfer"  # without pre-vote: the leader gives way on purpose
+    TRANSFER = "transfer"  # without pre-vote: the leader steps down on purpose
 
 
 def start_election(core: Core) -> None:
-    """The election timeout has passed, or the driver asks for a campaign."""
+    """Start a campaign, with a pre-vote if that is enabled."""
     start_campaign(core, Campaign.PRE_ELECTION if core.config.pre_vote else Campaign.ELECTION)
 
 
@@ -63,7 +63,7 @@ def _has_unapplied_conf_change(core: Core) -> bool:
 
 
 def campaign(core: Core, kind: Campaign) -> None:
-    """Become (pre-)candidate and ask all voters, oneself by way of the storage."""
+    """Become a (pre-)candidate and request all votes. The self-vote waits for the storage."""
     if kind is Campaign.PRE_ELECTION:
         core.become_pre_candidate()
         request, term = MessageType.PRE_VOTE, Term(core.term + 1)
@@ -89,7 +89,7 @@ def campaign(core: Core, kind: Campaign) -> None:
 
 
 def in_leader_lease(core: Core) -> bool:
-    """A live leader was heard of within the minimum election timeout: do not disturb it."""
+    """Return whether a leader was heard from within the minimum election timeout."""
     return (
         core.config.check_quorum
         and core.leader != NO_MEMBER
@@ -113,30 +113,30 @@ def on_vote_request(core: Core, message: Message) -> None:
         if core.role is Role.CANDIDATE and not is_pre_vote:
             _end_split_vote(core, message.sender)
         return
-    # The term of the request, not the own one: a pre-candidate drops answers of other terms.
+    # Use the request's term, not this member's: a pre-candidate drops responses of other terms.
     answer(core, message, message.term, reject=False)
     if not is_pre_vote:
         core.election_elapsed = 0
         core.vote = message.sender
 
 
-def _end_split_vote(core: Core, rival: MemberId) -> None:
-    """Two candidates of one term, each with its own vote: most likely neither wins.
+def _end_split_vote(core: Core, other: MemberId) -> None:
+    """Shorten the election timeout of one of two candidates that have split the vote.
 
-    One of the two tries again soon, and not an election timeout later. Which one does not matter:
-    after their pre-votes both have logs that a majority voted for.
+    The one with the higher id retries soon. Either would do: after their pre-votes, both have logs
+    that a majority accepts.
     """
-    if core.id > rival:
+    if core.id > other:
         soon = core.election_elapsed + SPLIT_VOTE_TICKS
         core.election_timeout = min(core.election_timeout, soon)
 
 
 def answer(core: Core, request: Message, term: Term, *, reject: bool) -> None:
-    """Answer a vote request, and tell the candidate the last entry known to be committed.
+    """Respond to a vote request, including the last entry known to be committed.
 
-    A candidate that has not heard that a configuration change is committed asks by the old
-    configuration. Those who know may be unable to vote for it, their logs being longer, and to
-    lead themselves, being no voters any more: without this word nobody would ever lead.
+    A candidate that does not know that a configuration change is committed campaigns in the old
+    configuration. The members that know may be unable to vote for it (their logs are longer) and
+    unable to lead (they are no longer voters). Without this hint no leader would ever be elected.
     """
     response = Message(_RESPONSE_TYPES[request.type], to=request.sender, term=term, reject=reject)
     if core.config.votes_tell_commit:
@@ -146,9 +146,9 @@ def answer(core: Core, request: Message, term: Term, *, reject: bool) -> None:
 
 
 def learn_commit(core: Core, response: Message) -> bool:
-    """Take a voter's word for what is committed; True if a configuration change is among it.
+    """Adopt a voter's commit index; return whether it commits an unapplied configuration change.
 
-    What is committed stays so: the word is true however late it comes.
+    Committed entries stay committed, so even a late response is valid.
     """
     known = core.log.maybe_commit(response.index, response.log_term)
     return known and _has_unapplied_conf_change(core)

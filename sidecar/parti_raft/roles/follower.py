@@ -53,7 +53,7 @@ def on_append(core: Core, message: Message) -> None:
 
 
 def on_heartbeat(core: Core, message: Message) -> None:
-    """Take a sign of life, and the commit index, from the leader of this term."""
+    """Handle a heartbeat from the leader of this term: reset the timeout, advance the commit."""
     _heard_of_leader(core, message)
     take_heartbeat(core, message)
 
@@ -76,7 +76,7 @@ def _check_contiguous(message: Message) -> None:
 
 
 def take_entries(core: Core, message: Message) -> None:
-    """Append what is new and acknowledge, or say where the logs may match."""
+    """Append new entries and acknowledge, or reject with a hint where the logs may match."""
     log = core.log
     response = Message(MessageType.APP_RESP, to=message.sender)
     if message.index < log.committed:
@@ -107,7 +107,7 @@ def take_heartbeat(core: Core, message: Message) -> None:
 
 
 def take_snapshot(core: Core, message: Message) -> None:
-    """Install a snapshot, or say how far this log goes without it."""
+    """Install a snapshot unless it is obsolete, and respond with the resulting match index."""
     snapshot = message.snapshot or Snapshot()
     installed = _restore(core, snapshot)
     index = core.log.last_index() if installed else LogIndex(core.log.committed)
@@ -133,18 +133,18 @@ def _restore(core: Core, snapshot: Snapshot) -> bool:
 
 
 def on_forget_leader(core: Core, _message: Message) -> None:
-    """Stop believing in the leader, so that this member may vote; not under a lease."""
+    """Forget the leader so that this member may vote, unless reads are lease-based."""
     if core.config.read_only_option is not ReadOnlyOption.LEASE_BASED:
         core.leader = NO_MEMBER
 
 
 def on_timeout_now(core: Core, _message: Message) -> None:
-    """The leader asks this member to take over."""
+    """Campaign at once, because the leader is transferring leadership to this member."""
     start_campaign(core, Campaign.TRANSFER)
 
 
 def on_read_index_response(core: Core, message: Message) -> None:
-    """The leader has confirmed a read of this member."""
+    """Record the read index that the leader has confirmed for this member."""
     core.read_states.append(ReadState(message.index, message.context))
 
 

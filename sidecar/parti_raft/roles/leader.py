@@ -1,7 +1,6 @@
-"""A leader: it appends proposals, replicates, commits, and hands leadership over.
+"""A leader: it appends proposals, replicates, commits, and transfers leadership.
 
-`HANDLERS` needs nothing to be known about the sender; `PEER_HANDLERS` get the sender's progress,
-and messages of senders without progress are ignored.
+A `PeerHandler` gets the sender's progress; messages from senders without progress are ignored.
 """
 
 from __future__ import annotations
@@ -89,7 +88,7 @@ def check_quorum(core: Core) -> None:
 
 
 def on_append_response(core: Core, message: Message, progress: Progress) -> None:
-    """A member has acknowledged or rejected an append."""
+    """Update a member's progress from its append response, then commit and send what follows."""
     progress.recent_active = True
     if message.reject:
         _on_rejection(core, message, progress)
@@ -142,7 +141,7 @@ def _resume(core: Core, progress: Progress, index: int) -> None:
 
 
 def on_heartbeat_response(core: Core, message: Message, progress: Progress) -> None:
-    """A member is alive: try again to send if it is behind or being probed."""
+    """Mark the member as active, resume sending if it is behind, and confirm reads."""
     progress.recent_active = True
     progress.append_paused = False
     if progress.match_index < core.log.last_index() or progress.state is ProgressState.PROBE:
@@ -152,7 +151,7 @@ def on_heartbeat_response(core: Core, message: Message, progress: Progress) -> N
 
 
 def report_snapshot(core: Core, member: MemberId, *, installed: bool) -> None:
-    """The driver tells how sending a snapshot ended."""
+    """Return a member to the probe state after a snapshot was sent or failed."""
     progress = core.tracker.progress.get(member)
     if progress is None or progress.state is not ProgressState.SNAPSHOT:
         return
@@ -164,7 +163,7 @@ def report_snapshot(core: Core, member: MemberId, *, installed: bool) -> None:
 
 
 def report_unreachable(core: Core, member: MemberId) -> None:
-    """The driver could not deliver: what was streamed is probably lost."""
+    """Return a member to the probe state, because streamed appends were probably lost."""
     progress = core.tracker.progress.get(member)
     if progress is not None and progress.state is ProgressState.REPLICATE:
         progress.become_probe()
@@ -192,7 +191,7 @@ def _send_timeout_now(core: Core, member: MemberId) -> None:
 
 
 def on_beat(core: Core) -> None:
-    """The heartbeat timeout has passed."""
+    """Broadcast a heartbeat; called when the heartbeat timeout has passed."""
     broadcast_heartbeat(core)
 
 

@@ -21,8 +21,8 @@ def apply_conf_change(core: Core, change: ConfChangeV2) -> ConfState:
 def _adjust_leader(core: Core) -> None:
     progress = core.own_progress
     if progress is None or progress.is_learner:
-        # A leader that is no voter any more leads on until the others have taken over, or
-        # steps down at once if so configured.
+        # A leader that is no longer a voter keeps leading until another takes over, or steps down
+        # at once if so configured.
         if core.config.step_down_on_removal:
             core.become_follower(core.term, NO_MEMBER)
         return

@@ -15,7 +15,7 @@ from parti_raft.types import NO_MEMBER, LogIndex, Message, MessageType, ReadStat
 
 
 def on_read_index(core: Core, message: Message) -> None:
-    """The leader receives a read request, its own or a forwarded one."""
+    """Start confirming a read request, or queue it until this term's first commit."""
     if len(core.pending_reads) + len(core.read_only) >= core.config.max_pending_reads:
         raise ReadDropped(DropReason.READ_LIMIT)
     if not core.committed_in_term:
@@ -25,7 +25,7 @@ def on_read_index(core: Core, message: Message) -> None:
 
 
 def release_pending(core: Core) -> None:
-    """The commit index has advanced: start what waited for the first commit of this term."""
+    """Start confirming the reads that waited for this term's first commit."""
     if not core.pending_reads or not core.committed_in_term:
         return
     waiting, core.pending_reads = core.pending_reads, []
@@ -34,7 +34,7 @@ def release_pending(core: Core) -> None:
 
 
 def on_heartbeat_ack(core: Core, message: Message) -> None:
-    """A member has answered a heartbeat that asked to confirm reads."""
+    """Record a heartbeat response and answer the reads that a quorum has now confirmed."""
     core.read_only.receive_ack(message.sender, message.context)
     for read in core.read_only.take_confirmed(core.tracker.configuration):
         _answer(core, read.request, read.index)

@@ -53,7 +53,7 @@ def send_append(core: Core, member: MemberId, *, even_empty: bool = True) -> boo
 
 
 def _send_snapshot(core: Core, member: MemberId, progress: Progress) -> bool:
-    # A member that does not answer would only make the snapshot pile up on the way to it.
+    # Snapshots for an unresponsive member would only pile up in the transport.
     if not progress.recent_active:
         return False
     try:
@@ -67,14 +67,14 @@ def _send_snapshot(core: Core, member: MemberId, progress: Progress) -> bool:
 
 
 def broadcast_append(core: Core) -> None:
-    """Send the next entries, or at least the commit index, to everybody else."""
+    """Send the next entries, or at least the commit index, to all other members."""
     for member in core.tracker.progress:
         if member != core.id:
             send_append(core, member)
 
 
 def broadcast_heartbeat(core: Core, *, voters_only: bool = False) -> None:
-    """Tell everybody that this leader is alive, and ask to confirm the waiting reads."""
+    """Send a heartbeat, which also confirms waiting reads, to the other members or voters."""
     context = core.read_only.heartbeat_context()
     for member, progress in core.tracker.progress.items():
         if member == core.id or (voters_only and progress.is_learner):
@@ -88,5 +88,5 @@ def broadcast_heartbeat(core: Core, *, voters_only: bool = False) -> None:
 
 
 def maybe_commit(core: Core) -> bool:
-    """Commit what a quorum holds; only entries of the own term are counted."""
+    """Commit what a quorum holds, counting only entries of the current term."""
     return core.log.maybe_commit(core.tracker.committed_index(), core.term)

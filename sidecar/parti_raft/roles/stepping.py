@@ -129,7 +129,7 @@ _HANDLERS: dict[Role, dict[MessageType, follower.Handler]] = {
 
 
 def tick(core: Core) -> None:
-    """One tick of time has passed."""
+    """Advance the election and heartbeat timers by one tick."""
     core.election_elapsed += 1
     if core.role is Role.LEADER:
         _tick_leader(core)

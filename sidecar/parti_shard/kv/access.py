@@ -51,7 +51,9 @@ TIMEOUT_MS = 10_000  # default if the caller gives no timeout
 TIMEOUT_MS_MAX = 60_000
 
 _RUNS = 1 << 20
-_OVERLOADED = Failure(Reason.OVERLOADED, Executed.NO, "too many requests wait here")
+_OVERLOADED = Failure(
+    Reason.OVERLOADED, Executed.NO, "too many store requests are pending; retry later"
+)
 _TRANSIENT = frozenset({Reason.NO_LEADER, Reason.PROPOSAL_DROPPED})
 
 
@@ -252,7 +254,9 @@ class KvAccess:
             self.stats.answer([Kind.KEEP_ALIVE] * len(statuses), statuses)
             self._outcomes.answered.append((keep.tag, frame.alive))
         else:
-            failure = Failure(frame.reason, Executed.NO, "the leader cannot tell")
+            failure = Failure(
+                frame.reason, Executed.NO, "the leader could not confirm the keep-alive; retry"
+            )
             self._fail_keep(keep, failure)
 
     # --- replica events ---
@@ -468,7 +472,7 @@ def check_kv_frame(frame: KvFrame) -> None:
     except MalformedKvError as error:
         raise MalformedFrameError(str(error)) from error
     if not isinstance(command, FORWARDABLE):
-        raise MalformedFrameError("a command that only a leader may propose was handed over")
+        raise MalformedFrameError("a command that only a leader may propose was forwarded")
 
 
 def _bounded(timeout_ms: int) -> int:

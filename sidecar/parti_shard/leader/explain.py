@@ -80,7 +80,7 @@ def _worker_failures(
         text = f"The application of {_name(table, member)} could not take it"
         lines.append(f"{text}: {error.rstrip('.')}." if error else f"{text}.")
     if partition in coordinator.failing_everywhere.partitions:
-        lines.append("No application can: it is tried again, at one member after the other.")
+        lines.append("No application can start it; it is retried on each member in rotation.")
     return lines
 
 

@@ -63,7 +63,7 @@ def check_received(sender: MemberId, frame: Renew | Propose) -> None:
         return
     _, commands = decode_batch(frame.batch)
     if not all(isinstance(command, FORWARDABLE) for command in commands):
-        raise MalformedFrameError("a command that only a leader may propose was handed over")
+        raise MalformedFrameError("a command that only a leader may propose was forwarded")
 
 
 class Leadership:

@@ -112,4 +112,4 @@ class LevelUpgrade:
             if is_sender(self._table.members[member].name):
                 return ""  # senders are short-lived and hold no data
             return "is away: start it, or remove it from the cluster"
-        return "" if member in self._supported else "has not said yet which level it can"
+        return "" if member in self._supported else "has not announced its level yet"

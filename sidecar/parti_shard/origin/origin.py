@@ -56,13 +56,13 @@ _NOT_ANSWERED_IN_TIME: Final = Failure(
 _PARKED_TOO_LONG: Final = Failure(
     Reason.PARKING_FULL,
     Executed.NO,
-    "parked longer than parked_age_ms_max, and nobody has served its partition: is a worker "
+    "parked longer than parked_age_ms_max, and its partition is still unavailable: is a worker "
     "attached? See `parti members`.",
 )
 _HELD_BACK_TOO_LONG: Final = Failure(
     Reason.DEADLINE_EXCEEDED,
     Executed.NO,
-    "waited until its deadline, for its client has not read the answers to earlier messages",
+    "waited until its deadline because its client has not read earlier answers",
 )
 _GIVEN_UP: Final = {SENT: _NOT_ANSWERED_IN_TIME, WAITING: _HELD_BACK_TOO_LONG}  # by state
 

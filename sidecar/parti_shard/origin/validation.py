@@ -38,7 +38,7 @@ class Ingress:
         check_send(batch, client.in_flight)
         if len(client.outbox.ids) > self._core.limits.answers_unread_max:
             self._core.stats.hit("answers_unread_max")
-            raise MalformedFrameError("the client sends on without reading its answers")
+            raise MalformedFrameError("the client keeps sending without reading its answers")
         if not self._core.table.partitions:
             for client_id in batch.ids:
                 self.refuse(client, client_id, _NO_TABLE)

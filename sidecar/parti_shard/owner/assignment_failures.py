@@ -21,7 +21,7 @@ from parti_shard.limits import RouterLimits
 
 REPORTED_MAX = 4_096  # partitions reported per renewal
 ERROR_CHARACTERS_MAX = 1_000
-LOST_WHILE_LOADING = "the worker ended or froze while it loaded the partition"
+LOST_WHILE_LOADING = "the worker exited or froze while it loaded the partition"
 
 
 class AssignmentFailure(msgspec.Struct, frozen=True):

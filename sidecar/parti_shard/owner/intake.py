@@ -80,7 +80,7 @@ class Intake:
         gaps = check_forward(batch, stream.last_id)
         if len(stream.outbox.ids) > self._core.limits.answers_unread_max:
             self._core.stats.hit("answers_unread_max")
-            raise MalformedFrameError("the origin sends on without reading its answers")
+            raise MalformedFrameError("the origin keeps sending without reading its answers")
         if batch.ids:
             stream.last_id = batch.ids[-1]
         if not stream.open:

@@ -267,7 +267,9 @@ class Owner:
         )
         holding.backoff_until_ms = now_ms + holding.backoff_ms
         self._core.stats.given_back += 1
-        text = f"given back by the worker, epoch {holding.epoch}: rests for {holding.backoff_ms} ms"
+        text = (
+            f"given back by the worker, epoch {holding.epoch}: backoff of {holding.backoff_ms} ms"
+        )
         self._core.note(holding.partition, now_ms, text)
 
     def _close_if_drained(self, worker: Worker) -> None:

@@ -51,7 +51,7 @@ def survivor(me: MemberId, restored: RestoredState) -> tuple[HardState, Snapshot
     replica.turn()
     assert replica.applied_index == last_index, f"{replica.applied_index} of {last_index} applied"
     if me not in table.members:
-        raise CannotSurviveError("this member is none of its cluster: it was removed, or is new")
+        raise CannotSurviveError("this member is not in its cluster: it was removed, or is new")
     index = LogIndex(last_index + 1)
     term = Term(max(restored.hard_state.term, last_term) + 1)
     table.configured(index)

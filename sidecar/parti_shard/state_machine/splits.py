@@ -27,7 +27,7 @@ def split_problem(before: int, after: int) -> str:
     if after > PARTITIONS_MAX:
         return f"a cluster has at most {PARTITIONS_MAX} partitions, not {after}"
     if after <= before or after % before:
-        return f"{before} partitions can only grow by a whole factor, and {after} is not that"
+        return f"{before} partitions can only grow by a whole factor, not to {after}"
     return ""
 
 

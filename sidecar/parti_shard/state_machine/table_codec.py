@@ -121,7 +121,7 @@ def refuse_rollback(mine: TableState, other: TableState) -> None:
     if (mine.cluster_id, mine.splits.counts[0]) != (other.cluster_id, other.splits.counts[0]):
         raise RollbackError(f"a snapshot of cluster {other.cluster_id}, this is {mine.cluster_id}")
     if other.applied_index < mine.applied_index:
-        raise RollbackError(f"a snapshot of index {other.applied_index}, behind mine")
+        raise RollbackError(f"a snapshot of index {other.applied_index}, behind the table")
     if other.splits.counts[: len(mine.splits.counts)] != mine.splits.counts:
         raise RollbackError(f"a snapshot that lacks the split to {mine.partitions} partitions")
     if any(theirs < own for own, theirs in zip(mine.epoch, other.epoch, strict=False)):

@@ -62,7 +62,7 @@ def test_an_old_program_holds_the_level_and_begins_the_time_anew(table: Table) -
 def test_whoever_is_away_or_silent_holds_the_level_but_not_the_time(table: Table) -> None:
     level_upgrade = leader(table, B, after_ms=1_000)
     level_upgrade.turn(0)
-    assert level_upgrade.blockers() == [Blocker(C, "has not said yet which level it can")]
+    assert level_upgrade.blockers() == [Blocker(C, "has not announced its level yet")]
     assert not proposed(level_upgrade, 2_000)
     level_upgrade.record_level(C, 2)
     session = table.members[B].session

@@ -140,8 +140,8 @@ def test_noise_is_refused_or_read_but_never_crashes(noise: bytes) -> None:
         (9, 0, "commands"),
         (12, 255, "commands"),
         (13, 99, "no command"),
-        (16, 1, "no partition"),
-        (len(ONE_GRANT) - 1, 77, "no Cause"),
+        (16, 1, "invalid partition"),
+        (len(ONE_GRANT) - 1, 77, "valid Cause"),
     ],
 )
 def test_values_out_of_range_are_refused(at: int, value: int, why: str) -> None:

@@ -73,7 +73,7 @@ async def test_who_cannot_follow_is_refused_in_words(world: DriverHarness) -> No
 
 async def test_an_order_to_rise_names_who_cannot_follow(world: DriverHarness) -> None:
     run = await world.found(2)
-    with pytest.raises(PartiError, match="m2 has not said yet which level it can") as refused:
+    with pytest.raises(PartiError, match="m2 has not announced its level yet") as refused:
         raise_ordered(run.member)
     assert refused.value.failure.reason is Reason.CONFLICT
     run.driver.peer_heard(hello(ME, TWO, 1))

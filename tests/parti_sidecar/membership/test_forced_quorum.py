@@ -203,7 +203,7 @@ def test_a_member_that_is_none_cannot_survive() -> None:
     stored = storage.load()
     named = Identity("c", ONE)
     storage.set_identity(named)
-    with pytest.raises(OrderRefusedError, match="none of its cluster"):
+    with pytest.raises(OrderRefusedError, match="not in its cluster"):
         execute_order(storage, replace(stored, identity=named), FIRST)
     with pytest.raises(OrderRefusedError, match="for another member"):
         execute_order(storage, stored, FIRST)

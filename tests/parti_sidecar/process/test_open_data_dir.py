@@ -92,7 +92,7 @@ def test_an_order_that_is_refused_keeps_no_later_start(
     storage.close()
     if not by_flag:
         write_order(config.data_dir, Order("c", 1))
-    with pytest.raises(OrderRefusedError, match="none of its cluster"):
+    with pytest.raises(OrderRefusedError, match="not in its cluster"):
         open_storage(config, "c" if by_flag else "")
     assert opened(config).identity == Identity("c", ME)
 
