@@ -25,7 +25,7 @@ MODULES = [name for names in _PROJECT["tool"]["parti"]["compiled"].values() for 
 PLAIN_ONLY = (
     "tests/parti/test_sidecar_streams.py::test_the_end_is_told_and_the_words_of_a_bug_are_not",
     "tests/parti_raft/test_exhaustive.py",  # pickles members
-    "tests/sim/test_sim.py::test_a_guard_taken_away_is_noticed",
+    "tests/sim/test_sim.py::test_the_simulator_detects_a_removed_guard",
 )
 
 

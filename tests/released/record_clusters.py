@@ -24,10 +24,11 @@ from parti_sidecar.storage.base import Identity, WriteBatch
 from parti_sidecar.storage.memory import MemoryStorage
 from parti_sidecar.storage.sqlite import SqliteStorage
 from tests.released.finding import found
-from tests.sim import run, world
+from tests.sim import run
 from tests.sim.raft_checks import Canon
 
 pack_commands = found("parti_raft", "pack_commands")
+_CLASS_NAME: Final = "Simulation" if hasattr(run, "Simulation") else "World"  # up to 0.2
 
 CLUSTERS: Final = 60
 ENTRIES_MAX: Final = 400  # longer logs hold more of the same
@@ -42,6 +43,7 @@ class Recorder:
 
     def __init__(self, canon: Canon, first: Snapshot) -> None:
         self._machine = canon.machine
+        self.cluster = canon.table.cluster_id
         self._conf = first.conf_state
         self._end = LogIndex(first.index + ENTRIES_MAX)
         self.snapshots = [first]
@@ -68,7 +70,7 @@ class Recorder:
             self.snapshots.append(Snapshot(index, TERM, self._conf, state))
 
 
-class RecordedWorld(world.World):
+class RecordedSimulation(getattr(run, _CLASS_NAME)):
     """A simulated cluster; `recorder` is that of the last one."""
 
     recorder: Recorder
@@ -77,9 +79,9 @@ class RecordedWorld(world.World):
         canon = super()._found()
         storage = MemoryStorage(self.machines[0].disk, MemberId(1))
         storage.load()
-        RecordedWorld.recorder = Recorder(canon, storage.read_snapshot())
+        RecordedSimulation.recorder = Recorder(canon, storage.read_snapshot())
         storage.close()
-        canon.machine = RecordedWorld.recorder  # type: ignore[assignment]
+        canon.machine = RecordedSimulation.recorder  # type: ignore[assignment]
         return canon
 
 
@@ -98,14 +100,14 @@ def store(folder: Path, snapshot: Snapshot, entries: Sequence[Entry], cluster: s
 def record(folder: Path, clusters: int = CLUSTERS) -> None:
     """Simulate clusters, and store each in a folder of its own."""
     for seed in range(clusters):
-        with patch.object(run, "World", RecordedWorld):
+        with patch.object(run, _CLASS_NAME, RecordedSimulation):
             result = run.run_seed(seed)
         assert not result.error, f"seed {seed}: {result.error}"
-        recorder = RecordedWorld.recorder
+        recorder = RecordedSimulation.recorder
         snapshot = recorder.snapshots[-1 if seed % 2 else 0]
         entries = [entry for entry in recorder.entries if entry.index > snapshot.index]
         place = folder / f"{seed:02}"
-        store(place / "data", snapshot, entries, world.CLUSTER)
+        store(place / "data", snapshot, entries, recorder.cluster)
         (place / "digest").write_text(recorder.digest)
 
 

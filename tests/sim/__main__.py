@@ -18,7 +18,7 @@ CORPUS = Path(__file__).with_name("corpus.txt")
 
 
 def corpus_seeds() -> list[int]:
-    """Seeds that once showed a bug."""
+    """Return the seeds that once exposed a bug."""
     if not CORPUS.exists():
         return []
     lines = (line.partition("#")[0].split() for line in CORPUS.read_text().splitlines())
@@ -30,9 +30,9 @@ def parse_range(text: str) -> range:
     return range(int(first), int(last or first) + 1)
 
 
-def tell_failure(result: Result) -> None:
+def print_failure(result: Result) -> None:
     print(f"\nseed {result.seed} FAILS: {result.error}")
-    print("\n".join(result.story))
+    print("\n".join(result.event_log))
     print(f"replay: python -m tests.sim --replay {result.seed} --verbose\n", flush=True)
 
 
@@ -45,7 +45,7 @@ def _results(seeds: Iterable[int], jobs: int) -> Iterator[Result]:
 
 
 def run_many(seeds: list[int], jobs: int) -> int:
-    """Say how many failed."""
+    """Run the seeds, print a summary, and return the number of failures."""
     begun = time.perf_counter()
     counts: Counter[str] = Counter()
     cells: Cells = Counter()
@@ -58,7 +58,7 @@ def run_many(seeds: list[int], jobs: int) -> int:
         events += result.events
         if result.error:
             failed.append((result.seed, result.error))
-            tell_failure(result)
+            print_failure(result)
     seconds = time.perf_counter() - begun
     for name, count in sorted(counts.items()):
         if count:
@@ -76,9 +76,9 @@ def run_many(seeds: list[int], jobs: int) -> int:
 def replay(seed: int, *, verbose: bool) -> int:
     result = run_seed(seed)
     if result.error:
-        tell_failure(result)
+        print_failure(result)
     elif verbose:
-        print("\n".join(result.story))
+        print("\n".join(result.event_log))
     print(
         f"seed {seed}: {result.error.splitlines()[0] if result.error else 'no violation'};"
         f" {result.virtual_us / 1e6:.1f} s of virtual time, {result.events} events,"

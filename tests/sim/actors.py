@@ -1,4 +1,4 @@
-"""Whatever runs on a machine: alive or not, frozen or not; what comes in meanwhile waits."""
+"""Simulated programs: they can be paused or killed, and input waits while they are paused."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from tests.sim.machine import Machine
 
 WRITE_STALL_US = 10 * S
-INTERRUPTED = 0.3  # how often something comes between two writes of a task
+INTERRUPTED = 0.3  # probability that other events run between two writes of a task
 
 
 class Actor:
@@ -25,8 +25,8 @@ class Actor:
 
     def __init__(self, machine: Machine, rng: Random) -> None:
         self.machine = machine
-        self.world = machine.world
-        self._timeline = machine.world.timeline
+        self.sim = machine.sim
+        self._timeline = machine.sim.timeline
         self.rng = rng
         self.alive = True
         self.paused = False
@@ -34,7 +34,7 @@ class Actor:
         self._backlog: deque[Callable[[], object]] = deque()
 
     def enter(self, action: Callable[[], object]) -> None:
-        """Something happens to this program: now, or when it runs again."""
+        """Run the action in this program now, or on resume if it is paused; drop it if dead."""
         if not self.alive:
             return
         if self.paused:
@@ -43,7 +43,7 @@ class Actor:
             action()
 
     def after(self, delay_us: int, action: Callable[[], object]) -> None:
-        """Plan by the clock of its machine."""
+        """Schedule an action after a delay on this machine's clock."""
         real_us = delay_us * MILLION // (MILLION + self.machine.clock.rate_ppm)
         self._timeline.after(real_us, partial(self.enter, action))
 
@@ -54,13 +54,13 @@ class Actor:
         self.paused = True
 
     def resume(self) -> None:
-        """Go on: everything that waited happens now, one after the other."""
+        """Resume the program and run the actions that were queued while it was paused."""
         self.paused = False
         while self._backlog and self.alive and not self.paused:
             self._backlog.popleft()()
 
     def die(self, *, quietly: bool = False) -> None:
-        """The end of the run, without any last words of its own."""
+        """Kill the program without cleanup. With `quietly`, its peers are not notified."""
         if self.alive:
             self.alive = False
             self._backlog.clear()
@@ -69,24 +69,24 @@ class Actor:
 
 
 class Pump:
-    """The writer of a stream: takes until nothing is left, waits while the stream is full.
+    """A stream's writer: sends frames until none are left, and waits while the stream is full.
 
-    It takes at once when it is woken, but once in a round of the loop, as `FrameStream` does. One
-    that is not `prompt` takes in the next round, and others may come between any two frames: it is
-    a task that waits for each write.
+    A `prompt` pump writes as soon as it is woken, at most once per loop iteration, like
+    `FrameStream`. Otherwise it writes in the next iteration and other events may run between
+    frames, like a task that awaits each write.
     """
 
     def __init__(
         self, loop: ActorLoop, end: End, take: Callable[[], object | None], *, prompt: bool
     ) -> None:
         self._actor = end.process
-        self._timeline = end.process.world.timeline
+        self._timeline = end.process.sim.timeline
         self._loop = loop
         self._end = end
         self._take = take
         self._prompt = prompt
         self._planned = False
-        self._free_us = 0  # when it may take again
+        self._free_us = 0  # the earliest time of its next write
         self._written = 0
         self._plan()
 

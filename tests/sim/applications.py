@@ -1,4 +1,4 @@
-"""Worker and client machines' programs: they speak the app protocol in its bytes."""
+"""Simulated workers and clients, which speak the application protocol in its real encoding."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from tests.sim.machine import Machine
     from tests.sim.process import Process
 
-AGAIN_US = 100 * MS  # a lost stream is opened again after about so long
+AGAIN_US = 100 * MS  # approximate delay before reopening a lost stream
 EXECUTED_NO = 0
-BY_KEY = 0.2  # of the messages; they have headers, too
+BY_KEY = 0.2  # share of messages that are sent by key, and with headers
 NO_PARTITION = 0xFFFFFFFF
 
 Row = tuple[int, int]  # partition, epoch
@@ -42,20 +42,20 @@ class Application(Actor, ABC):
 
     @abstractmethod
     def _accept(self, server: Process, end: End) -> bool:
-        """Open the stream at the sidecar; False: it refuses."""
+        """Open the stream at the sidecar; return False if it refuses."""
 
     def _opened(self) -> None:
-        """The stream is open."""
+        """Handle the opening of the stream."""
 
     def _lost(self) -> None:
-        """The stream is over."""
+        """Handle the loss of the stream."""
 
     @abstractmethod
     def _read(self, data: bytes) -> None:
-        """Take a frame of the sidecar."""
+        """Handle a frame from the sidecar."""
 
     def _connect(self) -> None:
-        self.world.network.connect(
+        self.sim.network.connect(
             self, self.machine.process, self._accept, self._open, lambda _refused: self._again()
         )
 
@@ -74,13 +74,13 @@ class Application(Actor, ABC):
 
 
 @dataclass
-class Manners:
+class WorkerBehaviour:
     """How a worker behaves."""
 
     handle_us: tuple[int, int] = (0, 3 * MS)
     start_us: tuple[int, int] = (0, 5 * MS)
     hangs: float = 0.0  # share of messages that never end
-    cannot_start: float = 0.0  # share of assignments that it gives back
+    cannot_start: float = 0.0  # share of assignments that it fails to start
     never_releases: bool = False
 
 
@@ -99,9 +99,11 @@ class Epoch:
 class Worker(Application):
     """Handles the messages of each partition one after the other, like the SDK's worker."""
 
-    def __init__(self, machine: Machine, rng: Random, name: str, manners: Manners) -> None:
+    def __init__(
+        self, machine: Machine, rng: Random, name: str, behaviour: WorkerBehaviour
+    ) -> None:
         super().__init__(machine, rng, name)
-        self.manners = manners
+        self.behaviour = behaviour
         self._moduli: dict[Row, int] = {}
         self._epochs: dict[Row, Epoch] = {}
         self._lease_until_ms = 0
@@ -123,7 +125,7 @@ class Worker(Application):
         for assign in frame.assign:
             self._assign((assign.partition, assign.epoch))
             self._moduli[assign.partition, assign.epoch] = assign.partitions
-            self.world.fence_checks.assigned(assign, self.world.raft_checks.canon.table)
+            self.sim.fence_checks.assigned(assign, self.sim.raft_checks.canon.table)
         if frame.HasField("deliver"):
             self._deliver(frame.deliver)
         for cancel in frame.cancel:
@@ -132,7 +134,7 @@ class Worker(Application):
             self._end_epoch((revoke.partition, revoke.epoch), cut=False)
 
     def _prolong(self, lease_until_ms: int) -> None:
-        """What waited for a lease goes on, like what comes behind it."""
+        """Extend the lease, and resume the messages that waited for it."""
         lapsed = self._lapsed()
         self._lease_until_ms = lease_until_ms
         if lapsed:
@@ -140,18 +142,18 @@ class Worker(Application):
                 self._run(epoch)
 
     def _lapsed(self) -> bool:
-        return self.world.workers_check_lease and self.now_ms() >= self._lease_until_ms
+        return self.sim.workers_check_lease and self.now_ms() >= self._lease_until_ms
 
     def _assign(self, row: Row) -> None:
         assert row not in self._epochs, f"{row} assigned twice"
         epoch = self._epochs[row] = Epoch(row)
-        self.after(self.rng.randint(*self.manners.start_us), partial(self._started, epoch))
+        self.after(self.rng.randint(*self.behaviour.start_us), partial(self._started, epoch))
 
     def _started(self, epoch: Epoch) -> None:
         if epoch.cut:
             return
-        if self.manners.cannot_start and self.rng.random() < self.manners.cannot_start:
-            self.world.counts["fault: partition given back"] += 1
+        if self.behaviour.cannot_start and self.rng.random() < self.behaviour.cannot_start:
+            self.sim.counts["fault: partition given back"] += 1
             self._give_back(epoch)
             return
         epoch.started = True
@@ -160,7 +162,7 @@ class Worker(Application):
         else:
             frame = app_pb2.WorkerFrame()
             frame.started.add(partition=epoch.row[0], epoch=epoch.row[1])
-            self._say(frame)
+            self._send_frame(frame)
 
     def _deliver(self, deliver: app_pb2.Deliver) -> None:
         rows = zip(deliver.id, deliver.partition, deliver.epoch, deliver.payload, strict=True)
@@ -186,22 +188,22 @@ class Worker(Application):
                 self._refuse(item_id, Reason.STALE_EPOCH)
             else:
                 epoch.running = True
-                self.world.message_checks.executed(self.name, uid, epoch.row[1])
-                if self.rng.random() < self.manners.hangs:
-                    self.world.counts["fault: message hangs"] += 1
+                self.sim.message_checks.executed(self.name, uid, epoch.row[1])
+                if self.rng.random() < self.behaviour.hangs:
+                    self.sim.counts["fault: message hangs"] += 1
                     return
-                handle_us = self.rng.randint(*self.manners.handle_us)
+                handle_us = self.rng.randint(*self.behaviour.handle_us)
                 self.after(handle_us, partial(self._handled, epoch, item_id))
         self._release_if_idle(epoch)
 
     def _handled(self, epoch: Epoch, item_id: int) -> None:
         if self._epochs.get(epoch.row) is not epoch:
-            return  # of a stream that is over: the same number means another message now
+            return  # from a closed stream: its id now refers to another message
         epoch.running = False
         frame = app_pb2.WorkerFrame()
         frame.results.id.append(item_id)
         frame.results.payload.append(b"done")
-        self._say(frame)
+        self._send_frame(frame)
         self._run(epoch)
 
     def _refuse(self, item_id: int, reason: Reason) -> None:
@@ -210,7 +212,7 @@ class Worker(Application):
         frame.results.payload.append(b"")
         detail = errors_pb2.ErrorDetail(reason=int(reason), executed=EXECUTED_NO)  # type: ignore[arg-type]
         frame.results.errors.append(errors_pb2.ItemError(position=0, detail=detail))
-        self._say(frame)
+        self._send_frame(frame)
 
     def _end_epoch(self, row: Row, *, cut: bool) -> None:
         epoch = self._epochs.get(row)
@@ -224,8 +226,8 @@ class Worker(Application):
         idle = epoch.revoked and not epoch.running and not epoch.waiting
         if not idle or not (epoch.started or epoch.cut):
             return
-        if self.manners.never_releases:
-            self.world.counts["fault: release withheld"] += 1
+        if self.behaviour.never_releases:
+            self.sim.counts["fault: release withheld"] += 1
             return
         self._give_back(epoch)
 
@@ -233,22 +235,22 @@ class Worker(Application):
         if self._epochs.pop(epoch.row, None) is not None:
             frame = app_pb2.WorkerFrame()
             frame.released.add(partition=epoch.row[0], epoch=epoch.row[1])
-            self._say(frame)
+            self._send_frame(frame)
 
-    def _say(self, frame: app_pb2.WorkerFrame) -> None:
+    def _send_frame(self, frame: app_pb2.WorkerFrame) -> None:
         if self.end is not None and self.end.open:
             self.end.send(frame.SerializeToString())
 
 
 @cache
 def key_of(partition: int, partitions: int) -> bytes:
-    """A key of this partition."""
+    """Return a key that maps to this partition."""
     keys = (b"%d" % number for number in count())
     return next(key for key in keys if partition_of(key, partitions) == partition)
 
 
 class Client(Application):
-    """Sends to all partitions through its sidecar, and notes what it is told."""
+    """Sends to all partitions through its sidecar, and records the outcomes."""
 
     def __init__(self, machine: Machine, rng: Random, name: str) -> None:
         super().__init__(machine, rng, name)
@@ -266,7 +268,7 @@ class Client(Application):
     def _lost(self) -> None:
         waiting, self._waiting = self._waiting, {}
         for uid, done in waiting.values():
-            self.world.message_checks.abandoned(uid)
+            self.sim.message_checks.abandoned(uid)
             if done is not None:
                 done(False)
 
@@ -275,8 +277,8 @@ class Client(Application):
         super().die(quietly=quietly)
 
     def _work(self) -> None:
-        plan = self.world.plan
-        if self.world.load_on:
+        plan = self.sim.plan
+        if self.sim.load_on:
             messages = self.rng.choice((1, 1, 2, 6))
             partitions = [self.rng.randrange(plan.slots) for _ in range(messages)]
             self.send(partitions, self.rng.choice(plan.timeouts_ms), idempotent_share=0.3)
@@ -290,7 +292,7 @@ class Client(Application):
         idempotent_share: float,
         done: Sequence[Callable[[bool], None]] = (),
     ) -> bool:
-        """One frame, and `done` is told of each; False if no stream takes it now."""
+        """Send one frame; return False if no stream accepts it now. `done` gets each result."""
         end = self.end
         if end is None or not end.open or end.full:
             return False
@@ -299,12 +301,12 @@ class Client(Application):
             self._last_id += 1
             uid = f"{self.name}:{self._last_id}".encode()
             idempotent = self.rng.random() < idempotent_share
-            self.world.message_checks.send(uid, target, idempotent=idempotent)
+            self.sim.message_checks.send(uid, target, idempotent=idempotent)
             self._waiting[self._last_id] = uid, done[position] if done else None
             frame.id.append(self._last_id)
-            by_key = self.rng.random() < BY_KEY or target >= self.world.plan.partitions
+            by_key = self.rng.random() < BY_KEY or target >= self.sim.plan.partitions
             frame.partition.append(NO_PARTITION if by_key else target)
-            frame.key.append(key_of(target, self.world.plan.slots) if by_key else b"")
+            frame.key.append(key_of(target, self.sim.plan.slots) if by_key else b"")
             frame.payload.append(uid)
             if by_key:
                 frame.headers_at.append(position)
@@ -321,6 +323,6 @@ class Client(Application):
         for position, (item_id, epoch) in enumerate(zip(frame.id, frame.epoch, strict=True)):
             uid, done = self._waiting.pop(item_id)
             failure = failures.get(position)
-            self.world.message_checks.answered(uid, epoch, failure)
+            self.sim.message_checks.answered(uid, epoch, failure)
             if done is not None:
                 done(failure is None)

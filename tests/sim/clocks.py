@@ -1,4 +1,4 @@
-"""The clocks of a machine: each runs at a rate of its own and starts where it likes."""
+"""A machine's clocks, each with its own rate and starting value."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ RATE_ERROR_PPM = 20_000  # G1 holds while clocks run within 2 % of real time
 
 
 class Clock:
-    """A lease clock (read in whole ms, rounded down) and a wall clock that is only for people."""
+    """A lease clock (read in whole ms, rounded down) and a wall clock for display only."""
 
     def __init__(self, now_us: int, local_us: int, rate_ppm: int, wall_unix_ms: int) -> None:
         self._since_us = now_us
@@ -25,13 +25,13 @@ class Clock:
         return self.wall_offset_ms + now_us // MS
 
     def set_rate(self, now_us: int, rate_ppm: int) -> None:
-        """Drift from here on; the reading does not jump."""
+        """Change the clock's rate without a jump in its reading."""
         passed_us = now_us - self._since_us
         self._local_us += passed_us + passed_us * self.rate_ppm // MILLION
         self._since_us = now_us
         self.rate_ppm = rate_ppm
 
     def reboot(self, now_us: int, local_us: int) -> None:
-        """The machine was off: the clock counts from its start."""
+        """Restart the lease clock at `local_us`, as after a power cut."""
         self._local_us = local_us
         self._since_us = now_us

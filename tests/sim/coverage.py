@@ -1,4 +1,4 @@
-"""What a run has reached, counted: faults, causes, phases, refusals, rejections."""
+"""Count what a run has exercised: faults, causes, phases, refusals and rejections."""
 
 from __future__ import annotations
 
@@ -8,22 +8,22 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from parti_shard.member.member import Member
-    from tests.sim.world import World
+    from tests.sim.simulation import Simulation
 
 
-def gather(world: World) -> Counter[str]:
+def gather(sim: Simulation) -> Counter[str]:
     """All counters of a run under one name each."""
-    counts = Counter(world.counts)
-    for member in world.ownership_checks.live.values():
+    counts = Counter(sim.counts)
+    for member in sim.ownership_checks.live.values():
         counts.update(of_member(member))
-    table = world.raft_checks.canon.table
+    table = sim.raft_checks.canon.table
     for rejection, count in table.rejections.items():
         counts[f"table refuses: {rejection.name}"] += count
-    for text, count in world.message_checks.outcomes.items():
+    for text, count in sim.message_checks.outcomes.items():
         counts[f"outcome: {text}"] += count
-    counts["entries"] += world.raft_checks.canon.last
-    counts["leaders"] += len(world.raft_checks.leaders)
-    counts["messages"] += len(world.message_checks.sent)
+    counts["entries"] += sim.raft_checks.canon.last
+    counts["leaders"] += len(sim.raft_checks.leaders)
+    counts["messages"] += len(sim.message_checks.sent)
     return counts
 
 

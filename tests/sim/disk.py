@@ -1,7 +1,7 @@
-"""The disk of a machine: the in-memory storage twin, with delays, and its writer.
+"""A machine's disk: the in-memory storage with simulated delays.
 
-`SimWriter` stands in for the writer thread: groups of batches are merged by the very same rules,
-staged at once, and durable after a delay. A crash in between loses what was not synced.
+`SimWriter` replaces the writer thread. It merges batches by the same rules, stages them at once,
+and makes them durable after a delay. A crash in between loses the unsynced writes.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ IDLE_US = 200 * MS
 
 
 class SimWriter:
-    """One process's writer; see the module's docstring."""
+    """Replaces one process's storage writer thread, in virtual time."""
 
     def __init__(
         self,
@@ -37,7 +37,7 @@ class SimWriter:
         on_failure: Callable[[Exception], None],
     ) -> None:
         self._process = process
-        self._timeline: Timeline = process.world.timeline
+        self._timeline: Timeline = process.sim.timeline
         self._rng: Random = process.rng
         self._storage = storage
         self._on_durable = on_durable
@@ -113,7 +113,7 @@ class SimWriter:
         self._guard(lambda: self._storage.maintain(idle=False))
         if not self.failed:
             self.durable_end = _end(self._storage)
-            self._process.world.raft_checks.synced(self._process, self.durable_end[0])
+            self._process.sim.raft_checks.synced(self._process, self.durable_end[0])
             self._on_durable(tokens)
 
     def _guard(self, step: Callable[[], None]) -> None:
@@ -129,7 +129,7 @@ def _end(storage: MemoryStorage) -> tuple[Term, LogIndex]:
 
 
 def open_writer_of(process: Process) -> Callable[..., SimWriter]:
-    """What the engine calls to get its writer."""
+    """Return the factory with which the engine opens this process's writer."""
 
     def open_writer(
         storage: Storage,

@@ -1,4 +1,4 @@
-"""What workers are told of ancestors fences every former owner of their keys, and nobody else."""
+"""Check that an assignment's ancestors fence all former owners of its keys, and no current one."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from parti_shard.state_machine.table import Table
 
 
 class FenceChecks:
-    """Knows all assignments of one run."""
+    """Checks each assignment against all earlier ones of the run."""
 
     def __init__(self) -> None:
         self._newest: dict[tuple[int, int], int] = {}  # partition, modulus -> epoch

@@ -1,4 +1,4 @@
-"""What always holds of the cluster's level, while old and new programs come and go."""
+"""Check the level's invariants while members switch between old and new versions."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ if TYPE_CHECKING:
 
 
 class LevelChecks:
-    """Looks at every turn of every member."""
+    """Checks the output of every `Member.turn`."""
 
     def __init__(self) -> None:
         self._proposed: dict[Process, int] = {}
 
     def turn_ended(self, process: Process, member: Member, effects: Effects) -> None:
-        """Nobody writes above the level, or raises it while somebody says that he cannot follow."""
+        """Check that no frame exceeds the level, and no raise is proposed despite an old member."""
         level, level_upgrade = member.table.level, member.leadership.level_upgrade
         if level == FIRST_LEVEL and effects.level == FIRST_LEVEL:
             frames = [data for frame in effects.frames.values() for data in frame.session]
@@ -27,5 +27,5 @@ class LevelChecks:
         until_ms = level_upgrade._proposed_until_ms
         if until_ms != self._proposed.get(process, 0):
             self._proposed[process] = until_ms
-            said = {each: level_upgrade._supported.get(each, 0) for each in member.table.members}
-            assert min(said.values()) > FIRST_LEVEL, f"raised although somebody cannot: {said}"
+            levels = {each: level_upgrade._supported.get(each, 0) for each in member.table.members}
+            assert min(levels.values()) > FIRST_LEVEL, f"raised despite an old member: {levels}"

@@ -1,6 +1,4 @@
-"""A process's streams to the other members, as its links keep them: open while wanted, with a
-pause that grows after failures.
-"""
+"""A process's outbound streams to other members: open while needed, with backoff after failures."""
 
 from __future__ import annotations
 
@@ -51,7 +49,7 @@ class Link(ABC):
         self._failures = 0
         self._pause: Timer | None = None
         self._forgotten = False
-        self._answers_at = FIRST_LEVEL  # what the member says that it can
+        self._answers_at = FIRST_LEVEL  # the level that the peer announces
 
     @abstractmethod
     def wanted(self) -> bool:
@@ -63,15 +61,15 @@ class Link(ABC):
 
     @abstractmethod
     def broken(self) -> None:
-        """The stream ended or could not be opened."""
+        """Handle a stream that ended or could not be opened."""
 
     def poke(self) -> None:
-        """Connect, if it is time."""
+        """Connect if the stream is needed and neither open nor backing off."""
         if self._busy or self._forgotten or not self.wanted():
             return
         self._busy = True
         process, local = self.process, self._local
-        server = process.world.listening(process.driver.address_of(self.member))
+        server = process.sim.listening(process.driver.address_of(self.member))
         handshake = PeerHandshake(
             PROTOCOL_VERSION,
             local.cluster_id,
@@ -82,10 +80,10 @@ class Link(ABC):
         )
         self._answers_at = server.driver.newest_level if server is not None else FIRST_LEVEL
         accept = partial(_accept, self.kind, handshake)
-        process.world.network.connect(process, server, accept, self._opened, self._failed)
+        process.sim.network.connect(process, server, accept, self._opened, self._failed)
 
     def hurry(self) -> None:
-        """The peer was heard: a pause is over."""
+        """End the backoff, because the peer was heard from."""
         self._failures = 0
         if self._pause is not None:
             self._pause.cancel()
@@ -98,7 +96,7 @@ class Link(ABC):
         try:
             self.process.driver.peer_answered(self.member, self._answers_at)
         except PartiError:
-            self.process.world.counts["old program refused while dialled"] += 1
+            self.process.sim.counts["old program refused while dialled"] += 1
             end.close()
             self._failed(True)
             return
@@ -113,7 +111,7 @@ class Link(ABC):
 
     def _failed(self, refused: bool) -> None:  # noqa: FBT001
         name = peer_pb2.StreamKind.Name(self.kind)
-        self.process.world.counts[f"link failed: {name}"] += 1
+        self.process.sim.counts[f"link failed: {name}"] += 1
         self.broken()
         first, last = (
             (REFUSED_FIRST_MS, REFUSED_LAST_MS) if refused else (RETRY_FIRST_MS, RETRY_LAST_MS)
@@ -152,13 +150,13 @@ class FramesLink(Link):
         self._report_planned = False
 
     def send(self, raft: list[bytes], session: list[bytes]) -> None:
-        lossy = self.process.world.frames_lost
+        lossy = self.process.sim.frames_lost
         for queue, messages in ((self._raft, raft), (self._session, session)):
             for message in messages:
                 if len(queue) >= QUEUE_MESSAGES_MAX or (
                     lossy and self.process.rng.random() < lossy
                 ):
-                    self.process.world.counts["fault: message dropped"] += 1
+                    self.process.sim.counts["fault: message dropped"] += 1
                     self._plan_report()
                 else:
                     queue.append(message)
@@ -232,12 +230,12 @@ class ForwardLink(Link):
         unanswered = router._origin.dispatch.links[self.member].unanswered
         for number, uid in zip(batch.ids, batch.payloads, strict=True):
             if unanswered[number].uncertain:
-                self.process.world.message_checks.sent_again(uid)
+                self.process.sim.message_checks.sent_again(uid)
         return forward_frame(batch).SerializeToString()
 
 
 class SimLinks:
-    """All of them, as the driver and its engine use them."""
+    """All outbound links of a process, behind the interface that the driver uses."""
 
     def __init__(self, process: Process, router: Router, local: LocalPeer) -> None:
         self._process = process
@@ -249,7 +247,7 @@ class SimLinks:
 
     def send(self, member: MemberId, raft: list[bytes], session: list[bytes]) -> None:
         for message in raft:
-            self._process.world.raft_checks.message_sent(self._process, message)
+            self._process.sim.raft_checks.message_sent(self._process, message)
         link = self._frames.get(member)
         if link is None:
             link = self._frames[member] = FramesLink(self._process, member, self._local)
@@ -265,7 +263,7 @@ class SimLinks:
     async def _send_snapshot(self, member: MemberId, message: bytes, data: bytes) -> None:
         driver = self._process.driver
         sent = await SnapshotSender(driver, self._local, member).send(message, data)
-        self._process.world.counts["snapshot sent" if sent else "snapshot lost"] += 1
+        self._process.sim.counts["snapshot sent" if sent else "snapshot lost"] += 1
         driver.snapshot_sent(member, ok=sent)
         driver.settle()
 

@@ -1,5 +1,7 @@
-"""The event loop of a simulated program: enough of asyncio's that engines, tasks, futures, timeouts
-and locks run on it unchanged, under virtual time and in an order that the seed alone decides.
+"""A simulated program's event loop.
+
+It implements enough of asyncio for engines, tasks, futures, timeouts and locks to run unchanged, in
+virtual time and in an order that depends only on the seed.
 """
 
 from __future__ import annotations
@@ -18,20 +20,20 @@ if TYPE_CHECKING:
 
 Result = TypeVar("Result")
 
-ROUND_US: Final = 120  # at most so long until a busy loop gets to what was planned
+ROUND_US: Final = 120  # maximum delay before a busy loop runs a scheduled callback
 
 
 class ActorLoop:
-    """See the module's docstring. What it runs waits while its actor is frozen."""
+    """A minimal asyncio loop in virtual time. Callbacks wait while its actor is paused."""
 
     def __init__(self, actor: Actor) -> None:
         self.actor = actor
-        self._timeline = actor.world.timeline
+        self._timeline = actor.sim.timeline
         self._random = actor.rng.random
         self._ready: list[Callable[[], object]] = []
-        self._has_tasks = False  # who asks which loop runs
+        self._has_tasks = False  # tasks need the running loop to be set
         self._tasks: dict[asyncio.Task[Any], Coroutine[Any, Any, Any]] = {}
-        actor.world.loops.append(self)
+        actor.sim.loops.append(self)
 
     # -- what the engine uses
 
@@ -65,7 +67,7 @@ class ActorLoop:
         return not self.actor.alive
 
     def round_us(self) -> int:
-        """How long the present round of the loop takes."""
+        """Return a random duration for the current loop iteration."""
         return 1 + int(self._random() * ROUND_US)
 
     def _due(self) -> None:
@@ -96,13 +98,11 @@ class ActorLoop:
         return task
 
     def close(self) -> None:
-        """The run is over: end what still waits here, in its loop, and not wherever its memory is
-        collected.
-        """
+        """Close the remaining coroutines within this loop, instead of during garbage collection."""
         asyncio._set_running_loop(cast("asyncio.AbstractEventLoop", self))
         try:
             for coro in list(self._tasks.values()):
-                with suppress(RuntimeError):  # it wants to wait for others before it ends
+                with suppress(RuntimeError):  # it awaited something during cleanup
                     coro.close()
         finally:
             asyncio._set_running_loop(None)
@@ -126,4 +126,4 @@ class ActorLoop:
         return False
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        """Tasks of a program that was killed are told of here; their failures are seen before."""
+        """Ignore reports about a killed program's tasks; real failures are detected earlier."""

@@ -16,25 +16,25 @@ from tests.sim.timeline import MS, S
 if TYPE_CHECKING:
     from tests.sim.actors import Actor
     from tests.sim.applications import Client, Worker
+    from tests.sim.simulation import Simulation
     from tests.sim.store_user import StoreUser
-    from tests.sim.world import World
 
-BOOT_LOCAL_US = 600 * S  # clocks start anywhere below
+BOOT_LOCAL_US = 600 * S  # upper bound of a clock's starting value
 
 
 class Machine:
-    """See the module's docstring. It has at most one application of each kind."""
+    """Runs one sidecar and at most one application of each kind."""
 
-    def __init__(self, world: World, name: str, zone: str) -> None:
-        self.world = world
+    def __init__(self, sim: Simulation, name: str, zone: str) -> None:
+        self.sim = sim
         self.name = name
         self.zone = zone
-        self.rng = world.fork_rng(f"machine {name}")
+        self.rng = sim.fork_rng(f"machine {name}")
         self.disk = MemoryDisk()
         self.clock = Clock(
-            world.timeline.now_us,
+            sim.timeline.now_us,
             self.rng.randrange(BOOT_LOCAL_US),
-            world.draw_rate_ppm(self.rng),
+            sim.draw_rate_ppm(self.rng),
             1_700_000_000_000 + self.rng.randint(-60_000, 60_000),
         )
         self.process: Process | None = None
@@ -42,9 +42,9 @@ class Machine:
         self.client: Client | None = None
         self.store_user: StoreUser | None = None
         self.slow_disk = False
-        self.gone = False  # removed for good
-        self.newest_level = NEWEST_LEVEL  # that its program can; older ones know less
-        self._programs = world.fork_rng(f"programs of {name}")
+        self.gone = False  # permanently removed
+        self.newest_level = NEWEST_LEVEL  # the newest that its current version supports
+        self._programs = sim.fork_rng(f"programs of {name}")
         self._runs = 0
         self._moves = 0
         self.address = f"{name}:0"
@@ -53,7 +53,7 @@ class Machine:
         return MemberId(self.rng.getrandbits(63) + 1)
 
     def durable_end(self) -> tuple[Term, LogIndex]:
-        """Term and last log index that a power cut would not take."""
+        """Return the term and last log index that would survive a power cut."""
         writer = self.process.writer if self.process is not None else None
         return writer.durable_end if writer is not None else (Term(0), LogIndex(0))
 
@@ -63,7 +63,7 @@ class Machine:
         return self.rng.randint(200, 3 * MS)
 
     def start(self) -> None:
-        """Run a sidecar, unless one runs. A damaged disk is given up for an empty one."""
+        """Start a sidecar unless one is running. A damaged disk is replaced by an empty one."""
         if self.gone or self.is_up:
             return
         self._runs += 1
@@ -74,14 +74,14 @@ class Machine:
             self._give_up_disk(error.damage)
             self.process = Process(self, self._runs)
         except StorageError as error:
-            self.world.note(f"{self.name} does not start: {error}")
+            self.sim.note(f"{self.name} does not start: {error}")
             self.disk.release()
-            self.world.revive(self)
+            self.sim.revive(self)
             return
-        self.world.tell(self.process, "process starts")
+        self.sim.note_for(self.process, "process starts")
 
     def _draw_program(self) -> int:
-        if self.world.plan.level_after_ms is None or self.world.healthy:
+        if self.sim.plan.level_after_ms is None or self.sim.healthy:
             return NEWEST_LEVEL
         return self._programs.choice((FIRST_LEVEL, NEWEST_LEVEL))
 
@@ -90,33 +90,33 @@ class Machine:
         return self.process is not None and self.process.alive
 
     def crash(self, *, power: bool) -> None:
-        """The process is killed, or the power fails: then unsynced writes may be lost."""
+        """Kill the process or, with `power`, cut the power, which may lose unsynced writes."""
         process, disk = self.process, self.disk
         if process is None or not process.alive:
             return
-        self.world.tell(process, "power fails" if power else "killed")
+        self.sim.note_for(process, "power fails" if power else "killed")
         process.die(quietly=power)
         if power:
             disk.crash(self.rng.randint(0, disk.unsynced))
-            self.clock.reboot(self.world.timeline.now_us, self.rng.randrange(BOOT_LOCAL_US))
+            self.clock.reboot(self.sim.timeline.now_us, self.rng.randrange(BOOT_LOCAL_US))
             for application in self.applications():
                 application.die(quietly=True)
         else:
             disk.release()
 
     def applications(self) -> list[Actor]:
-        """What runs beside the sidecar."""
+        """Return the applications that run beside the sidecar."""
         found = (self.worker, self.client, self.store_user)
         return [application for application in found if application is not None]
 
     def _give_up_disk(self, damage: str) -> None:
         assert self.disk.decayed, f"nothing harmed the disk of {self.name}, yet: {damage}"
-        self.world.counts["damage noticed"] += 1
-        self.world.note(f"{self.name}: {damage}")
+        self.sim.counts["damage noticed"] += 1
+        self.sim.note(f"{self.name}: {damage}")
         self.replace_disk()
 
     def replace_disk(self) -> None:
-        """An empty disk: whoever starts on it is another member."""
+        """Replace the disk with an empty one; the next sidecar is then a new member."""
         self.disk = MemoryDisk()
 
     def change_address(self) -> None:

@@ -1,4 +1,4 @@
-"""What clients were told against what was done: G3, and the order of G4."""
+"""Check clients' outcomes against what was executed (G3), and the order of delivery (G4)."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ class Sent:
     partition: int  # after the last split
     idempotent: bool
     origin: str = ""  # the run of the member that it entered at
-    order: int = 0  # in which it entered there
-    admissions: list[tuple[str, int]] = field(default_factory=list)  # by whom, epoch
+    order: int = 0  # its position in the order of entry
+    admissions: list[tuple[str, int]] = field(default_factory=list)  # process, epoch
     executions: list[tuple[str, int]] = field(default_factory=list)
-    outcome: str = ""  # nothing, what the client was told, or "gone" with its client
+    outcome: str = ""  # empty, the client's outcome, or "gone" if the client was lost
     executed: Executed = Executed.UNKNOWN
-    again: bool = False  # sent once more, because what became of it was not known
+    again: bool = False  # retried after an unknown outcome
 
-    def story(self) -> str:
+    def describe(self) -> str:
         return (
             f"partition {self.partition} from {self.origin or 'nowhere'} as {self.order}:"
-            f" admitted {self.admissions}, executed {self.executions}, told {self.outcome!r}"
+            f" admitted {self.admissions}, executed {self.executions}, outcome {self.outcome!r}"
         )
 
 
@@ -48,7 +48,7 @@ class MessageChecks:
         self.sent[uid] = Sent(partition, idempotent)
 
     def entered(self, process: Process, batch: SendBatch) -> None:
-        """A frame of a client reaches its origin: this is the order of G4."""
+        """Record the order in which a client's messages reach their origin, for G4."""
         for uid in batch.payloads:
             message = self.sent[uid]
             assert not message.origin, f"{uid!r} entered twice"
@@ -56,11 +56,11 @@ class MessageChecks:
             message.origin, message.order = process.name, self._entered
 
     def sent_again(self, uid: bytes) -> None:
-        """An idempotent one leaves its origin anew: those that came with it may have run."""
+        """Note the retry of an idempotent message, which exempts it from the order check."""
         self.sent[uid].again = True
 
     def admitted(self, process: Process, batch: ForwardBatch, *, overtime: bool) -> None:
-        """In overtime (mode available) a message may come after later ones to the next owner."""
+        """Check admitted messages. In overtime (available mode) their order is not checked."""
         rows = zip(batch.payloads, batch.partitions, batch.epochs, strict=True)
         for uid, partition, epoch in rows:
             message = self.sent[uid]
@@ -68,7 +68,7 @@ class MessageChecks:
             holder = process.member.table.splits.holder(message.partition)
             assert holder == partition, f"{uid!r} at the wrong partition {partition}"
             assert message.executed is not Executed.NO or message.outcome in ("", "gone"), (
-                f"{uid!r} is admitted after its outcome: {message.story()}"
+                f"{uid!r} is admitted after its outcome: {message.describe()}"
             )
             if not message.admissions and not overtime and not message.again:
                 for lane in sorted({message.partition, partition}):
@@ -79,8 +79,8 @@ class MessageChecks:
         lane = message.origin, partition
         last, other = self._last_order.get(lane, (0, b""))
         assert message.order > last, (
-            f"{uid!r} is delivered after {other!r}:\n  {message.story()}\n"
-            f"  {self.sent[other].story()}"
+            f"{uid!r} is delivered after {other!r}:\n  {message.describe()}\n"
+            f"  {self.sent[other].describe()}"
         )
         self._last_order[lane] = message.order, uid
 
@@ -89,32 +89,36 @@ class MessageChecks:
         if not message.executions and not message.again:
             self._runs_in_order(uid, message, epoch)
         message.executions.append((where, epoch))
-        assert len(message.executions) == 1 or message.idempotent, f"{uid!r} ran {message.story()}"
-        told_no = message.outcome not in ("", "gone") and message.executed is Executed.NO
-        assert not told_no, f"{uid!r} runs after it was refused: {message.story()}"
+        assert len(message.executions) == 1 or message.idempotent, (
+            f"{uid!r} ran {message.describe()}"
+        )
+        refused = message.outcome not in ("", "gone") and message.executed is Executed.NO
+        assert not refused, f"{uid!r} runs after it was refused: {message.describe()}"
 
     def _runs_in_order(self, uid: bytes, message: Sent, epoch: int) -> None:
-        """Within an epoch; under an older one a frozen worker may finish what it had begun."""
+        """Check the order within one epoch; a paused worker may still finish an older one."""
         lane = message.origin, message.partition, epoch
         last = self._last_run.get(lane, 0)
-        assert message.order > last, f"{uid!r} runs out of order: {message.story()}"
+        assert message.order > last, f"{uid!r} runs out of order: {message.describe()}"
         self._last_run[lane] = message.order
 
     def answered(self, uid: bytes, epoch: int, failure: Failure | None) -> None:
         message = self.sent[uid]
-        assert not message.outcome, f"{uid!r} has two outcomes: {message.story()}"
+        assert not message.outcome, f"{uid!r} has two outcomes: {message.describe()}"
         executed = Executed.YES if failure is None else failure.executed
         text = "OK" if failure is None else f"{failure.reason.name}/{executed.name}"
         message.outcome, message.executed = text, executed
         self.outcomes[text] += 1
         if executed is Executed.YES:
             epochs = [ran_under for _, ran_under in message.executions]
-            assert epoch in epochs, f"{uid!r} acknowledged under epoch {epoch}: {message.story()}"
+            assert epoch in epochs, (
+                f"{uid!r} acknowledged under epoch {epoch}: {message.describe()}"
+            )
         elif executed is Executed.NO:
-            assert not message.executions, f"{uid!r} refused, but ran: {message.story()}"
+            assert not message.executions, f"{uid!r} refused, but ran: {message.describe()}"
 
     def abandoned(self, uid: bytes) -> None:
-        """Its client is gone, or knows no more of it."""
+        """Note that the message's client has exited or lost its stream."""
         message = self.sent[uid]
         if not message.outcome:
             message.outcome = "gone"

@@ -1,9 +1,9 @@
-"""Simulated connections: streams between processes, each direction in order like TCP.
+"""Simulated connections: streams between processes, each direction ordered like TCP.
 
-A direction that is cut holds its frames back, as TCP does, and delivers them late when the cut
-heals, unless an end has given the stream up by then. Streams overtake one another. Both ends learn
-of the end of a stream, each at its own time; what was under way is lost or still arrives, as the
-seed has it. A machine without power says nothing: its peers find out by themselves.
+A blocked direction buffers its frames and delivers them when it heals, unless an end has closed the
+stream by then. Different streams may overtake each other. Each end notices a closed stream at its
+own time; frames in flight are lost or delivered, depending on the seed. A machine that loses power
+sends nothing, so its peers notice only by timeout.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ HANDSHAKE_US: Final = HANDSHAKE_MS * MS
 NEAR_US: Final = (20, 200)  # within a machine
 LATENCIES_US: Final = ((100, 500), (300, 2_000), (1_000, 30_000))  # usual ones, one per run
 SLOW_US: Final = (20 * MS, 400 * MS)
-ROOMS: Final = (2, 8, 64)  # frames that a stream takes before its reader has
+ROOMS: Final = (2, 8, 64)  # unread frames that a stream can buffer
 
 _END: Final = object()
 
@@ -58,12 +58,12 @@ class End:
         return self._unread >= self._room
 
     def meet(self, peer: End) -> None:
-        """Have the other end."""
+        """Connect this end to its peer."""
         self.peer = peer
         self.path = self.process.machine.name, peer.process.machine.name
 
     def send(self, frame: Any) -> None:
-        """Put a frame on its way."""
+        """Send a frame; it arrives after the path's latency."""
         network = self._network
         self._unread += 1
         if self._broken:
@@ -85,8 +85,8 @@ class End:
             peer = self.peer
             peer.process.enter(partial(peer.take, self._frames.popleft()))
 
-    def let_go(self) -> None:
-        """The cut has healed: what was held back arrives now."""
+    def release_held(self) -> None:
+        """Deliver the frames that were buffered while the path was blocked."""
         held, self._held = self._held, 0
         for _ in range(held):
             self._arrive()
@@ -103,7 +103,7 @@ class End:
             self.on_frame(frame)
 
     def read_by_peer(self) -> None:
-        """There is room for another frame."""
+        """Free one slot of the buffer, and wake a blocked writer."""
         self._unread -= 1
         if self.on_room is not None and not self.full:
             on_room, self.on_room = self.on_room, None
@@ -116,7 +116,7 @@ class End:
     # -- the end of a stream
 
     def close(self, *, quietly: bool = False) -> None:
-        """This end leaves. `quietly`: without a word, as when power fails."""
+        """Close this end. With `quietly` the peer is not notified, as in a power cut."""
         if not self.open:
             return
         self._shut()
@@ -132,25 +132,25 @@ class End:
             self._send_end()
 
     def close_behind(self) -> None:
-        """This end leaves when what it has sent has arrived."""
+        """Close this end after the frames in flight have arrived."""
         if self.open:
             self._shut()
             self.peer._lose()
             self._send_end()
 
     def _send_end(self) -> None:
-        """Let the peer learn of the end behind what is under way."""
+        """Send the end-of-stream marker after the frames in flight."""
         self.send(_END)
         self.watch_silence()
 
     def give_up(self) -> None:
-        """This end ends the stream, and acts as on any other end of it."""
+        """Close this end and run its `on_closed` callback."""
         if self.open:
             self.close()
             self.on_closed()
 
     def closed(self) -> None:
-        """This end learns that the stream is over."""
+        """Handle the closing of the stream by the peer or the network."""
         if self.open:
             self._shut()
             self.peer._lose()
@@ -165,14 +165,14 @@ class End:
         self._network.timeline.after(delay_us, lambda: self.process.enter(self.closed))
 
     def reset(self) -> None:
-        """Something on the way breaks the stream; each end notices at its own time."""
+        """Break the stream in the network; each end notices at its own time."""
         for end in (self, self.peer):
             end._lose()
             end._broken = True
             end._closed_within(self._network.rng.choice((0, 1 * MS, 50 * MS, 2 * S)))
 
     def watch_silence(self) -> None:
-        """A path of this stream is cut: if it stays so, each end gives up at its own time."""
+        """Start the keepalive timers, which close each end if the path is still blocked."""
         for end in (self, self.peer):
             if not end._watched:
                 end._watched = True
@@ -186,11 +186,11 @@ class End:
 
 
 def _ignore(_frame: Any) -> None:
-    """Nobody reads."""
+    """Discard the frame."""
 
 
 def _nothing() -> None:
-    """Nobody is told."""
+    """Do nothing."""
 
 
 class Network:
@@ -222,7 +222,7 @@ class Network:
     # -- faults
 
     def block(self, source: str, target: str, ends: list[End]) -> None:
-        """Cut one way; `ends` are those that may lie on it."""
+        """Block one direction. `ends` are the streams that may use it."""
         self._blocked.add((source, target))
         for end in ends:
             if end.path in ((source, target), (target, source)):
@@ -232,12 +232,12 @@ class Network:
         self._slow[source, target] = SLOW_US
 
     def heal(self) -> None:
-        """Every path is as usual again."""
+        """Remove all blocks and delays."""
         self._blocked.clear()
         self._slow.clear()
         held, self._held = list(self._held), {}
         for end in held:
-            end.let_go()
+            end.release_held()
 
     # -- connecting
 
@@ -249,10 +249,10 @@ class Network:
         on_open: Callable[[End], object],
         on_fail: Callable[[bool], object],
     ) -> None:
-        """Open a stream within a limited time.
+        """Open a stream, with a timeout.
 
-        `accept` runs at the server with its end and judges. Then `on_open` runs at the client with
-        its end, or `on_fail`, told whether it was refused.
+        `accept` runs at the server and decides. Then the client gets `on_open` with its end, or
+        `on_fail` with whether it was refused.
         """
         _Attempt(self, client, server, accept, on_open, on_fail)
 

@@ -1,12 +1,12 @@
-"""One owner at a time, in real time: the heart of G1 and G2.
+"""Check that each partition has one owner at a time, in real time (G1 and G2).
 
 A member has authority over a partition while its gate would admit a message by its own clock and
-its worker may still be handed one. No two members have it at one moment, a frozen one included:
-it would admit as soon as it ran. Nothing gains authority but by applying an entry, by a lease or by
-a session, so it is looked at after every turn in which one of these changed.
+its worker may still receive one. No two members may have it at the same moment. That includes a
+paused member, which would admit as soon as it resumed. Authority is gained only through an applied
+entry, a lease or a session, so it is checked whenever one of these changes.
 
-In mode available a member goes on for a configured time after its lease, in which the next owner
-may begin: then the rule holds for those whose lease is live, and overtime has its bound.
+In available mode a member keeps admitting for a while after its lease, during which the next owner
+may start. The rule then applies to members with a live lease, and the overtime is bounded.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ class OwnershipChecks:
         self.live: dict[Process, Member] = {}
         self._epochs: list[Epoch] = []
         self._sessions: dict[SessionId, MemberId] = {}
-        self._given_up: set[SessionId] = set()  # their members may have asked to have them closed
+        self._given_up: set[SessionId] = set()  # their members may have asked to close them
         self._owning: set[SessionId] = set()
-        self._admitted: dict[int, tuple[int, str]] = {}  # slot -> newest epoch, by whom
+        self._admitted: dict[int, tuple[int, str]] = {}  # slot -> newest epoch, worker
         self._lease: dict[Process, tuple[SessionId, int]] = {}
 
     def authority(self, process: Process, member: Member, slot: int) -> Epoch | None:
-        """The epoch under which this member may admit now, if it may."""
+        """Return the epoch under which this member may admit now, or None."""
         partition = member.table.splits.holder(slot)
         gate, intake = member.router._gate, member.router._intake
         if not gate.live(process.now_ms()) or not gate.mine(partition):
@@ -53,7 +53,7 @@ class OwnershipChecks:
         return holding.epoch if admits else None
 
     def _slots_of(self, table: Table, partition: int) -> range:
-        """Members may disagree on a split, so the rules are those of keys, not of partitions."""
+        """Return a partition's key slots. Checks use slots because members may lag on a split."""
         return range(partition, self._slots, table.splits.modulus(PartitionId(partition)))
 
     def check_partitions(self, table: Table, partitions: Iterable[PartitionId]) -> None:
@@ -68,13 +68,13 @@ class OwnershipChecks:
             assert len(holders) <= 1, f"partition {slot} has two owners: {holders}"
 
     def in_overtime(self, process: Process) -> bool:
-        """Whether it admits although its lease is over; in mode strict nobody does."""
+        """Return whether the process is past its lease in available mode."""
         if not self._overtime_allowed:
             return False
         return process.now_ms() >= self.live[process].router._gate.overtime_from_ms
 
     def turn_ended(self, process: Process, member: Member, changed: Iterable[PartitionId]) -> None:
-        """Look at everything that this member may have gained."""
+        """Check every partition over which this member may have gained authority."""
         own = member.session
         record = member.table.members.get(member.me)
         if own._closing or (record is not None and record.intent is Intent.REMOVE):
@@ -90,7 +90,7 @@ class OwnershipChecks:
             self.check_partitions(member.table, changed)
 
     def first_applied(self, table: Table) -> None:
-        """An entry takes effect for the first time anywhere."""
+        """Check epochs and sessions when an entry is applied for the first time on any member."""
         epochs = [table.epoch[table.splits.holder(slot)] for slot in range(self._slots)]
         if self._epochs:
             for partition, (old, new) in enumerate(zip(self._epochs, epochs, strict=True)):
@@ -102,7 +102,7 @@ class OwnershipChecks:
         self.check_partitions(table, table.take_changed())
 
     def _session_over(self, session: SessionId) -> None:
-        """Its lease is over, unless its member wished it to end and owned nothing under it."""
+        """Check that an ended session's lease is over, unless it was closed owning nothing."""
         for process, member in self.live.items():
             holder = member.session.holder
             if holder.session != session:
@@ -113,12 +113,10 @@ class OwnershipChecks:
             assert left_ms <= 0, f"session {session} of {process.name} ends {left_ms} ms early"
 
     def admitted(self, process: Process, worker: int, partition: int, epoch: int) -> None:
-        """A message passed the gate: never under an older epoch than any before, anywhere, and
-        an epoch belongs to one worker for ever.
-        """
+        """Check that admitted epochs never fall, and that only one worker ever uses an epoch."""
         name = f"{process.name} worker {worker}"
         if self.in_overtime(process):
-            return  # only the epoch tells the message from one of the next owner
+            return  # two owners are allowed; only the epoch distinguishes them
         table = self.live[process].table
         for slot in self._slots_of(table, partition):
             self._used(slot, epoch, name)

@@ -1,6 +1,7 @@
-"""What a seed stands for: the shape of the cluster, its limits, and which troubles may come.
+"""Derive a run's plan from its seed: the cluster's shape, its limits, and the disruptions.
 
-Each seed draws a subset of all troubles (swarm testing): few at a time go deeper than all at once.
+A disruption is a fault or an administrative operation. Each seed draws a subset of them (swarm
+testing): a few at a time reach deeper states than all at once.
 """
 
 from __future__ import annotations
@@ -60,13 +61,13 @@ AVAILABLE_SHARE: Final = 0.1  # of the seeds run in mode available, which gives 
 UPGRADED_SHARE: Final = 0.25  # of the seeds mix old and new programs
 QUIET_SHARE: Final = 0.08  # of the seeds: operations only, and then nothing may fail
 SPLIT_SEEDS_FROM: Final = 10_000_000  # from here on each cluster multiplies its partitions twice
-# Most seeds are short, for many short ones meet more than few long ones; some things take long.
-TROUBLE_FOR_US: Final = (1 * S, 2 * S, 2 * S, 3 * S, 3 * S, 5 * S, 8 * S, 15 * S)
-PACES_US: Final = ((50 * MS, 500 * MS), (200 * MS, 2 * S), (1 * S, 4 * S))  # trouble to trouble
+# Most runs are short, because many short runs find more than a few long ones.
+DISRUPTION_FOR_US: Final = (1 * S, 2 * S, 2 * S, 3 * S, 3 * S, 5 * S, 8 * S, 15 * S)
+PACES_US: Final = ((50 * MS, 500 * MS), (200 * MS, 2 * S), (1 * S, 4 * S))  # between disruptions
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """See the module's docstring."""
+    """The parameters of one run."""
 
     seed: int
     members: int
@@ -77,29 +78,29 @@ class Plan(msgspec.Struct, frozen=True):
     router: RouterLimits
     replica: ReplicaLimits
     policy: Policy
-    troubles: tuple[str, ...]
-    trouble_every_us: tuple[int, int]
-    trouble_for_us: int
+    disruptions: tuple[str, ...]
+    disruption_every_us: tuple[int, int]
+    disruption_for_us: int
     send_every_us: tuple[int, int]
     timeouts_ms: tuple[int, ...]
     clock_error_ppm: int = RATE_ERROR_PPM
     workers_check_lease: bool = False
     available_for_ms: int = 0  # 0: mode strict
-    store_users: int = 0  # so many of the first machines have one
+    store_users: int = 0  # this many of the first machines run a store client
     store_every_us: tuple[int, int] = (20 * MS, 300 * MS)
-    # Each start of a machine draws an old or a new program, and the level rises after this time.
+    # If set, each start picks an old or new version, and the level rises after this time.
     level_after_ms: int | None = None
     splits: tuple[int, ...] = ()  # the numbers that the partitions grow to
 
     @property
     def slots(self) -> int:
-        """The last number of partitions: keys of one slot stay together through every split."""
+        """The final number of partitions. Keys of one slot stay together through every split."""
         return max((self.partitions, *self.splits))
 
     @property
     def quiet(self) -> bool:
-        """Nothing but operations that promise to fail no request (G7)."""
-        return not set(self.troubles) & set(DISTURBING)
+        """Whether the plan has only graceful operations, which must fail no request (G7)."""
+        return not set(self.disruptions) & set(DISTURBING)
 
 
 def make_plan(seed: int) -> Plan:
@@ -110,16 +111,16 @@ def make_plan(seed: int) -> Plan:
         ((1, 2, 6), (2, 6, 12), (3, 6, 12), (4, 8, 16))
     )
     return replace(
-        plan, partitions=first, splits=tuple(splits), trouble_for_us=3 * S, level_after_ms=None
+        plan, partitions=first, splits=tuple(splits), disruption_for_us=3 * S, level_after_ms=None
     )
 
 
 def _drawn_plan(seed: int) -> Plan:
     rng = Random(f"plan {seed}")
     members = rng.choice((3, 3, 3, 4, 5))
-    troubles = _troubles(rng)
-    quiet = not set(troubles) & set(DISTURBING)
-    trouble_for_us = rng.choice(TROUBLE_FOR_US)
+    disruptions = _disruptions(rng)
+    quiet = not set(disruptions) & set(DISTURBING)
+    disruption_for_us = rng.choice(DISRUPTION_FOR_US)
     return Plan(
         seed=seed,
         members=members,
@@ -130,9 +131,11 @@ def _drawn_plan(seed: int) -> Plan:
         router=RouterLimits() if quiet else _router_limits(rng),
         replica=_replica_limits(rng),
         policy=draw_policy(rng),
-        troubles=troubles,
-        trouble_every_us=rng.choice([pace for pace in PACES_US if pace[1] <= trouble_for_us // 2]),
-        trouble_for_us=trouble_for_us,
+        disruptions=disruptions,
+        disruption_every_us=rng.choice(
+            [pace for pace in PACES_US if pace[1] <= disruption_for_us // 2]
+        ),
+        disruption_for_us=disruption_for_us,
         send_every_us=rng.choice(((10 * MS, 150 * MS), (50 * MS, 500 * MS))),
         timeouts_ms=rng.choice(((5_000,), (300, 2_000), (30, 300, 5_000, 20_000))),
         workers_check_lease=rng.random() < 0.5,
@@ -143,12 +146,12 @@ def _drawn_plan(seed: int) -> Plan:
 
 
 def _level_after_ms(seed: int) -> int | None:
-    """With chance of its own: other plans stay as they were."""
+    """Draw the level delay from a separate generator, so that other draws do not change."""
     rng = Random(f"programs {seed}")
     return rng.choice((0, 100, 300)) if rng.random() < UPGRADED_SHARE else None
 
 
-def _troubles(rng: Random) -> tuple[str, ...]:
+def _disruptions(rng: Random) -> tuple[str, ...]:
     operations = rng.sample(OPERATIONS, rng.randint(0, len(OPERATIONS)))
     if rng.random() < QUIET_SHARE:
         return tuple(name for name in operations if name != "full restart")

@@ -1,7 +1,7 @@
-"""One run of a sidecar: the real driver, services and guards, on simulated loop, disk and network.
+"""One run of a sidecar: the real driver, services and guards on a simulated loop, disk and network.
 
-What the stream handlers of applications do is here in a few lines each and in the same order: feed,
-settle, wake the writers.
+The stream handlers for applications are reimplemented here, with the same order of steps: feed the
+router, settle, wake the writers.
 """
 
 from __future__ import annotations
@@ -51,10 +51,10 @@ _KV = kv_pb2.DESCRIPTOR.services_by_name["KV"]
 
 
 class Process(Actor):
-    """See the module's docstring."""
+    """A sidecar process. It accepts the streams and calls of peers and applications."""
 
     def __init__(self, machine: Machine, run: int) -> None:
-        super().__init__(machine, machine.world.fork_rng(f"{machine.name} run {run}"))
+        super().__init__(machine, machine.sim.fork_rng(f"{machine.name} run {run}"))
         self.run = run
         self.name = f"{machine.name}.{run}"
         self.address = machine.address
@@ -65,7 +65,7 @@ class Process(Actor):
         storage = MemoryStorage(machine.disk, machine.new_member_id())
         stored = storage.load()
         if stored.identity.level > machine.newest_level:
-            machine.world.counts["old program refused by its disk"] += 1
+            machine.sim.counts["old program refused by its disk"] += 1
             raise FormatTooNew(stored.identity.level + 1)
         self.driver = SimDriver(self, storage, stored)
         self.me: MemberId = self.driver.me
@@ -89,7 +89,7 @@ class Process(Actor):
         return self.member.router
 
     def spawn(self, coro: Coroutine[Any, Any, object]) -> asyncio.Task[object]:
-        """Run something in this program; what the world does to it is its own business."""
+        """Start a task in this process. A PartiError is ignored; other errors fail the driver."""
         task = self.loop.create_task(coro)
 
         def done(ended: asyncio.Task[object]) -> None:
@@ -100,15 +100,15 @@ class Process(Actor):
         task.add_done_callback(done)
         return task
 
-    # -- the end
+    # -- shutdown
 
     def die(self, *, quietly: bool = False) -> None:
         if self.alive:
-            self.world.process_ends(self)
+            self.sim.process_ends(self)
         super().die(quietly=quietly)
 
     def stop_gracefully(self, then: Then) -> None:
-        """Drain within a limit, end; what was submitted to the disk is written."""
+        """Drain with a deadline, flush the disk, exit, and call `then`."""
 
         def finish(_drained: object = None) -> None:
             if self.alive:
@@ -134,7 +134,7 @@ class Process(Actor):
     # -- peers
 
     def accept_stream(self, kind: int, handshake: PeerHandshake, end: End) -> bool:
-        """Judge a handshake; on acceptance the stream takes the place of an older one."""
+        """Validate a peer's handshake. An accepted stream replaces that peer's older one."""
         driver = self.driver
         if self.stopping or driver.check_handshake(handshake) is not None:
             return False
@@ -163,7 +163,7 @@ class Process(Actor):
     # -- applications
 
     def accept_client(self, end: End) -> bool:
-        """A client stream begins."""
+        """Accept a client stream; return False if the sidecar is not serving."""
         if self.member is None or self.stopping:
             return False
         driver, stream = self.driver, self.driver.new_stream_id()
@@ -176,7 +176,7 @@ class Process(Actor):
 
         def read(data: bytes) -> None:
             batch = send_batch(app_pb2.SendFrame.FromString(data))
-            self.world.message_checks.entered(self, batch)
+            self.sim.message_checks.entered(self, batch)
             router.client_frame(stream, batch, self.now_ms())
             driver.settle()
 
@@ -191,7 +191,7 @@ class Process(Actor):
         return True
 
     def accept_worker(self, name: str, credits_: int, each: int, end: End) -> bool:
-        """A worker attaches; the stream is its life."""
+        """Attach a worker for the lifetime of its stream; return False if not serving."""
         if self.member is None or self.stopping:
             return False
         driver, worker = self.driver, self.driver.new_worker_id()
@@ -203,7 +203,7 @@ class Process(Actor):
             if output is None:
                 return None
             if output.deliver is not None:
-                self.world.admitted(self, worker, output.deliver)
+                self.sim.admitted(self, worker, output.deliver)
             if output.closed:
                 self.loop.call_soon(end.give_up)
             frame = sidecar_frame(output)
@@ -212,8 +212,8 @@ class Process(Actor):
             return frame.SerializeToString()
 
         def read(data: bytes) -> None:
-            said = worker_input(app_pb2.WorkerFrame.FromString(data))
-            router.worker_input(worker, said, self.now_ms())
+            received = worker_input(app_pb2.WorkerFrame.FromString(data))
+            router.worker_input(worker, received, self.now_ms())
             driver.settle()
 
         def closed() -> None:
@@ -232,7 +232,7 @@ class Process(Actor):
     def propose(
         self, command: Command, done: Callable[[object], None], *, planned_at: int = 0
     ) -> None:
-        """Have the table changed; `done` is told the value, or the failure."""
+        """Propose a table command; `done` receives its value or failure."""
 
         async def propose() -> None:
             try:

@@ -1,8 +1,9 @@
-"""What must hold of consensus, whatever happens: checked while it happens.
+"""Check Raft's safety properties during a run.
 
-Election safety; one vote per term and member; acknowledged appends are on disk; the same entry at
-each index everywhere, for ever; a leader's log holds what was committed before; terms and commit
-indexes never fall. `Canon` is the one true log: the first to apply an entry writes it.
+These are: one leader per term; one vote per term and member; acknowledged appends are on disk;
+every member has the same entry at each index; a leader's log holds all committed entries; terms and
+commit indexes never fall. `Canon` is the reference log: the first member to apply an entry defines
+it.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _REJECT: Final = 1
 
 
 class Canon:
-    """The committed log as it was first applied, and the table and store that it makes."""
+    """The committed log as first applied, and the table and store that result from it."""
 
     def __init__(self, index: LogIndex, snapshot: bytes) -> None:
         self.table = Table.empty()
@@ -41,7 +42,9 @@ class Canon:
         self._entries: dict[int, object] = {}
 
     def holds(self, index: int, entry: object) -> bool:
-        """Whether the entry is known; it must then be the same."""
+        """Record a new entry and return False, or check that a known one is equal and return
+        True.
+        """
         known = self._entries.get(index)
         if known is None:
             assert index == self.last + 1, f"index {index} applied first, after {self.last}"
@@ -52,7 +55,7 @@ class Canon:
         return True
 
     def snapshot_at(self, index: int, data: bytes) -> None:
-        """State made of the same entries is the same state."""
+        """Check that all snapshots at this index are identical."""
         known = self.snapshots.setdefault(index, data)
         assert known == data, f"two states at index {index}"
 
@@ -90,7 +93,7 @@ class WatchedMachine:
         return self._checked(self._index, self._inner.freeze())
 
     def _checked(self, index: int, chunks: Iterator[bytes]) -> Iterator[bytes]:
-        """What was frozen is the state of that index, whatever is applied before it is taken."""
+        """Yield a snapshot's chunks, then check that they equal the state at its index."""
         taken: list[bytes] = []
         for chunk in chunks:
             taken.append(chunk)
@@ -102,7 +105,7 @@ class WatchedMachine:
         self.begin(index)
 
     def begin(self, index: int) -> None:
-        """The process has restored the state at this index from its own disk."""
+        """Check the state that the process has restored from its own disk."""
         self._index = index
         if index:
             self._canon.snapshot_at(index, b"".join(self._inner.freeze()))
@@ -120,8 +123,8 @@ class RaftChecks:
         self._terms: dict[str, Term] = {}
         self._durable_terms: dict[MemberId, Term] = {}
         self._term_at: dict[int, Term] = {}  # of committed entries
-        self._committed_in: dict[int, Term] = {}  # the term in which they were
-        self._top = 0  # the highest of them
+        self._committed_in: dict[int, Term] = {}  # the term in which each index was committed
+        self._top = 0  # the highest committed index
 
     def begins(self, process: Process, member: Member) -> None:
         replica = member.replica
@@ -132,11 +135,11 @@ class RaftChecks:
         watched.begin(replica.applied_index)
 
     def message_sent(self, process: Process, data: bytes) -> None:
-        """A vote is given once per term; an append is acknowledged when it is on disk.
+        """Check that a member votes once per term, and acknowledges only durable entries.
 
-        An acknowledgement of an earlier term than the disk's is a late one and not judged: what it
-        names was on disk, or in one step with what a later leader put in its place, before the term
-        changed, and may be cut off by now.
+        An acknowledgement of an earlier term than the disk's is late and not checked: its entries
+        were durable before the term changed, or were replaced in the same write, and may be
+        truncated by now.
         """
         _, kind, flags, to, sender, term, _, index = _HEAD.unpack_from(data)
         if flags & _REJECT:
@@ -153,7 +156,7 @@ class RaftChecks:
             assert late or durable >= index, f"{process.name} acknowledges {index}, has {durable}"
 
     def synced(self, process: Process, term: Term) -> None:
-        """This term survives whatever happens to the power."""
+        """Record the term that is now durable."""
         self._durable_terms[process.me] = term
 
     def turn_ended(self, process: Process, member: Member) -> None:
@@ -190,7 +193,7 @@ class RaftChecks:
         log = member.replica.raw._core.log
         index = self._top
         while index and self._committed_in.get(index, 0) >= term:
-            index -= 1  # not by an earlier leader: then this one need not hold it
+            index -= 1  # not committed in an earlier term, so this leader need not hold it
         if index in self._term_at:
             assert log.last_index() >= index, f"{process.name} leads without {index}"
             held = log.term(index)

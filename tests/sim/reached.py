@@ -1,6 +1,6 @@
-"""Which cells of the two tables that everything hangs on were reached: what each role of Raft does
-with each message, and what each command does to a partition in each phase. Reading the sidecar's
-own dispatch tables, it knows also what was not reached.
+"""Coverage of the two dispatch tables: Raft messages by role, and table commands by phase.
+
+The cells come from the sidecar's own tables, so those that were never reached show as well.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _DONE, _REFUSED = "done", "refused"
 
 @contextmanager
 def recording(cells: Cells) -> Iterator[None]:
-    """Count what is handled meanwhile."""
+    """Count the handled messages and commands while the context is active."""
     by_role, by_command = stepping._HANDLERS, table_module._HANDLERS
     roles = {role: dict(handlers) for role, handlers in by_role.items()}
     commands = dict(by_command)
@@ -69,7 +69,7 @@ def _counting_command(
 
 
 def matrices(cells: Cells) -> str:
-    """Both tables, `-` where there is no such case; and what was not reached."""
+    """Return both coverage tables as text, with `-` for cases that do not exist."""
     roles = [role.name for role in Role]
     kinds = {kind for handlers in stepping._HANDLERS.values() for kind in handlers}
     exist = {(k.name, r.name) for r, handlers in stepping._HANDLERS.items() for k in handlers}

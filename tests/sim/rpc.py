@@ -1,8 +1,8 @@
 """gRPC calls over the simulated network, as far as the sidecar uses them.
 
-A server runs the real services inside the real guard. `SimChannel` is what `open_channel` gives to
-whatever dials in a task: it knows its program by the loop that runs. A call that breaks has no
-status of the other side, and is then UNAVAILABLE, as gRPC has it.
+A server runs the real services inside the real guard. `SimChannel` replaces the result of
+`open_channel`; it identifies the calling program by the running loop. A broken call has no status
+from the server and fails with UNAVAILABLE, as in gRPC.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _HALF_CLOSED: Final = object()
 
 
 class Call(NamedTuple):
-    """What a client says first. It is also what gRPC calls the details of a call."""
+    """The first frame of a call. Also serves as gRPC's handler call details."""
 
     method: str
     invocation_metadata: Metadata
@@ -35,7 +35,7 @@ class Call(NamedTuple):
 
 
 class Status(NamedTuple):
-    """What a server says last."""
+    """The server's final frame of a call."""
 
     code: grpc.StatusCode
     text: str = ""
@@ -58,7 +58,7 @@ class _Side:
         end.on_frame, end.on_closed = self._take, self._closed
 
     async def next(self) -> Any:
-        """What came next; None behind the end."""
+        """Return the next frame; None after the end of the stream."""
         while not self._came and self.end.open:
             await self._woken()
         return self._came.popleft() if self._came else None
@@ -174,7 +174,7 @@ def serve_call(
 
 
 class SimChannel:
-    """What dials from a task of a simulated program."""
+    """A gRPC channel for a task of a simulated program."""
 
     def __init__(self, actor: Actor, loop: ActorLoop, address: str) -> None:
         self._actor = actor
@@ -190,7 +190,7 @@ class SimChannel:
             end.close()
 
     def get_state(self, *, try_to_connect: bool) -> grpc.ChannelConnectivity:
-        """Whether somebody answers is found out by the call itself."""
+        """Return READY; the call itself finds out whether the server is reachable."""
         assert try_to_connect
         return grpc.ChannelConnectivity.READY
 
@@ -245,10 +245,10 @@ class SimCall:
         self._ends = ends
         self._opened: asyncio.Future[_Side | None] = loop.create_future()
         self._status: Status | None = None
-        world = actor.world
-        world.network.connect(
+        sim = actor.sim
+        sim.network.connect(
             actor,
-            world.listening(address),
+            sim.listening(address),
             lambda server, end: server.accept_call(call, end),
             self._open,
             self._failed,
@@ -266,7 +266,7 @@ class SimCall:
             self._opened.set_result(_Side(self._loop, end))
 
     async def reply_to(self, request: bytes) -> Any:
-        """Ask and wait for the one answer. Raises AioRpcError."""
+        """Send the request and return the reply. Raises AioRpcError."""
         reply: Any = None
         try:
             async with asyncio.timeout(self._call.timeout_s):
@@ -293,7 +293,7 @@ class SimCall:
         await side.send(_HALF_CLOSED)
 
     async def status(self) -> Status:
-        """The last word of the server."""
+        """Wait for the call's final status and return it."""
         while self._status is None:
             try:
                 came = await (await self._side()).next()
@@ -324,7 +324,7 @@ class SimCall:
     async def _side(self) -> _Side:
         side = await asyncio.shield(self._opened)
         if side is None:
-            raise ConnectionError("nobody answers")
+            raise ConnectionError("the server is unreachable")
         return side
 
 

@@ -1,4 +1,4 @@
-"""Runs one seed: trouble, healing, and the wait until all is well. Tells what came of it."""
+"""Run one seed: disrupt the cluster, heal it, wait for it to recover, and report the result."""
 
 from __future__ import annotations
 
@@ -24,34 +24,34 @@ from parti_shard.state_machine.table import Phase
 from parti_sidecar.membership import join
 from parti_sidecar.peer_api import member_calls, snapshot_transfer
 from tests.sim.coverage import gather
+from tests.sim.nemesis import Nemesis
 from tests.sim.plan import Plan, make_plan
 from tests.sim.reached import Cells, recording
 from tests.sim.rpc import open_sim_channel
+from tests.sim.simulation import Simulation
 from tests.sim.splitting import Splitting
 from tests.sim.timeline import MS, S
-from tests.sim.troubles import Troubles
-from tests.sim.world import World
 
 STEP_US: Final = 100 * MS
 HEALED_WITHIN_US: Final = 60 * S  # of virtual time: far above what healing takes
 PROBE_TIMEOUT_MS: Final = 8_000
-STORY_TAIL: Final = 120  # lines
-FRAMES_TOLD: Final = 12
+LOG_TAIL: Final = 120  # lines
+FRAMES_SHOWN: Final = 12
 CHUNK_BYTES: Final = 300
 _DIAL: Final = "open_channel"
 
 
 class NotHealedError(AssertionError):
-    """The cluster did not come right in time although nothing disturbed it any more."""
+    """The cluster did not recover in time after all faults had ended."""
 
 
 @dataclass
 class Result:
-    """What became of a seed."""
+    """The outcome and statistics of one seed."""
 
     seed: int
     error: str = ""
-    story: list[str] = field(default_factory=list)
+    event_log: list[str] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     cells: Cells = field(default_factory=Counter)
     virtual_us: int = 0
@@ -65,9 +65,9 @@ def run_seed(seed: int) -> Result:
 
 
 def run_plan(plan: Plan) -> Result:
-    """Never raises: a violation is told with its story."""
-    gc.freeze()  # what is there already need not be searched for cycles at the end
-    gc.disable()  # there are few before the run is over, and looking for them takes a tenth of it
+    """Run a plan. Never raises: a violation is returned in the result, with the event log."""
+    gc.freeze()  # keeps existing objects out of the final collection
+    gc.disable()  # a run creates few cycles, and collecting them takes a tenth of its time
     try:
         result = Result(plan.seed)
         with _dialling_simulated(), _seeded(plan.seed), _silent(), recording(result.cells):
@@ -80,7 +80,7 @@ def run_plan(plan: Plan) -> Result:
 
 @contextmanager
 def _dialling_simulated() -> Iterator[None]:
-    """Whatever dials, dials in the simulation; snapshots are small here, and chunks smaller."""
+    """Route all gRPC channels into the simulation, and shrink snapshot chunks."""
     chunk_bytes = snapshot_transfer.CHUNK_BYTES
     dialling = (join, member_calls, snapshot_transfer)
     try:
@@ -96,7 +96,7 @@ def _dialling_simulated() -> Iterator[None]:
 
 @contextmanager
 def _seeded(seed: int) -> Iterator[None]:
-    """Pauses of the sidecar's own tasks are drawn by `random` itself."""
+    """Seed the global `random`, from which the sidecar's tasks draw their delays."""
     before = random.getstate()
     random.seed(seed)
     try:
@@ -107,7 +107,7 @@ def _seeded(seed: int) -> Iterator[None]:
 
 @contextmanager
 def _silent() -> Iterator[None]:
-    """Say nothing of what is seen anyway."""
+    """Disable logging while the context is active."""
     before = logging.root.manager.disable
     logging.disable()
     try:
@@ -118,27 +118,27 @@ def _silent() -> Iterator[None]:
 
 def _run_plan(plan: Plan, result: Result) -> None:
     begun = time.perf_counter()
-    world: World | None = None
+    sim: Simulation | None = None
     try:
-        world = World(plan)
-        _Run(world).go(result)
-    except Exception as error:  # noqa: BLE001 - whatever was raised anywhere inside is a finding
+        sim = Simulation(plan)
+        _Run(sim).go(result)
+    except Exception as error:  # noqa: BLE001  # any exception in the simulation is a finding
         frames = traceback.format_exception(error)
         result.error = f"{type(error).__name__}: {error}"
-        result.story = ["".join(frames[-FRAMES_TOLD:])]
-    if world is not None:
-        for loop in world.loops:
+        result.event_log = ["".join(frames[-FRAMES_SHOWN:])]
+    if sim is not None:
+        for loop in sim.loops:
             loop.close()
-        result.story += [*list(world.story)[-STORY_TAIL:], *_stories(world)]
-        result.counts = gather(world)
-        result.virtual_us, result.events = world.timeline.now_us, world.timeline.events
+        result.event_log += [*list(sim.event_log)[-LOG_TAIL:], *_member_states(sim)]
+        result.counts = gather(sim)
+        result.virtual_us, result.events = sim.timeline.now_us, sim.timeline.events
     result.seconds = time.perf_counter() - begun
 
 
-def _stories(world: World) -> Iterable[str]:
-    """What members and their parts remember, newest last."""
-    yield f"virtual time {world.timeline.now_us / S:.6f} s"
-    for process, member in world.members():
+def _member_states(sim: Simulation) -> Iterable[str]:
+    """Yield each member's state and its recent events, for a failure report."""
+    yield f"virtual time {sim.timeline.now_us / S:.6f} s"
+    for process, member in sim.members():
         table = member.table
         yield (
             f"{process.name} id {process.me:x} term {member.replica.raw.term}"
@@ -156,7 +156,7 @@ def _stories(world: World) -> Iterable[str]:
         yield from (f"  leader: {line}" for line in member.coordinator.event_log()[-8:])
 
 
-def _what_is_misplaced(leader: Member, partitions: int) -> str:
+def _placement_problem(leader: Member, partitions: int) -> str:
     if leader.table.partitions != partitions:
         return f"there are {leader.table.partitions} partitions"
     if not leader.coordinator.leading:
@@ -168,30 +168,30 @@ def _what_is_misplaced(leader: Member, partitions: int) -> str:
 class _Run:
     """The phases of one seed."""
 
-    def __init__(self, world: World) -> None:
-        self.world = world
+    def __init__(self, sim: Simulation) -> None:
+        self.sim = sim
 
     def go(self, result: Result) -> None:
-        world = self.world
-        troubles = Troubles(world)
-        if world.plan.splits:
-            Splitting(world, troubles)
-        timeline = world.timeline
-        timeline.run_until(world.plan.trouble_for_us)
+        sim = self.sim
+        nemesis = Nemesis(sim)
+        if sim.plan.splits:
+            Splitting(sim, nemesis)
+        timeline = sim.timeline
+        timeline.run_until(sim.plan.disruption_for_us)
         self._heal()
         healing_from_us = timeline.now_us
-        self._wait("all is well", self._what_is_wrong)
-        world.load_on = False
+        self._wait("recovery", self._recovery_problem)
+        sim.load_on = False
         self._probe()
         result.healed_us = timeline.now_us - healing_from_us
-        self._wait("all is told and equal", self._what_is_open)
-        world.counts[f"store: history {world.store_checks.judge()}"] += 1
-        if world.plan.quiet:
+        self._wait("all outcomes known and tables equal", self._unsettled)
+        sim.counts[f"store: history {sim.store_checks.judge()}"] += 1
+        if sim.plan.quiet:
             self._check_nothing_failed()
 
     def _wait(self, what: str, missing: object) -> None:
         assert callable(missing)
-        timeline = self.world.timeline
+        timeline = self.sim.timeline
         end_us = timeline.now_us + HEALED_WITHIN_US
         while True:
             wrong = missing()
@@ -204,29 +204,29 @@ class _Run:
     # -- healing
 
     def _heal(self) -> None:
-        world = self.world
-        world.note("== everything heals")
-        world.healthy = True
-        world.frames_lost = 0.0
-        world.network.heal()
-        for actor in world.actors():
+        sim = self.sim
+        sim.note("== everything heals")
+        sim.healthy = True
+        sim.frames_lost = 0.0
+        sim.network.heal()
+        for actor in sim.actors():
             if actor.paused:
                 actor.resume()
-        for machine in world.machines:
+        for machine in sim.machines:
             machine.slow_disk = False
             machine.disk.fail_sync = machine.disk.fail_write = None
             if machine.newest_level < NEWEST_LEVEL:
                 machine.crash(power=False)  # and comes back as the new program
             if not machine.gone:
-                if machine.worker is not None and not world.plan.quiet:
+                if machine.worker is not None and not sim.plan.quiet:
                     machine.worker.die()
-                world.revive(machine)
+                sim.revive(machine)
         self._undo()
 
     def _undo(self) -> None:
-        """Nobody drains, nothing is pinned, the policy is as usual; asked again until it is so."""
-        world = self.world
-        table = world.raft_checks.canon.table
+        """Remove drains and pins and restore the default policy, retrying until it is applied."""
+        sim = self.sim
+        table = sim.raft_checks.canon.table
         commands: list[Command] = [
             SetIntent(member, Intent.NONE)
             for member, record in table.members.items()
@@ -236,27 +236,29 @@ class _Run:
         usual = Policy(voters_max=table.policy.voters_max, partition_cooldown_ms=500)
         if table.policy != usual:
             commands.append(SetPolicy(usual))
-        leader = world.leader()
+        leader = sim.leader()
         if leader is not None:
             for command in commands:
                 leader.propose(command, lambda _outcome: None)
         if commands:
-            world.timeline.after(1 * S, self._undo)
+            sim.timeline.after(1 * S, self._undo)
 
-    # -- what healing means
+    # -- conditions of recovery
 
-    def _what_is_wrong(self) -> str:
-        """One leader, everybody follows it, every partition served by the member it belongs to."""
-        world = self.world
-        members = world.members()
-        if any(not machine.is_up and not machine.gone for machine in world.machines):
+    def _recovery_problem(self) -> str:
+        """Return what still prevents one agreed leader and a finished placement; empty if
+        nothing.
+        """
+        sim = self.sim
+        members = sim.members()
+        if any(not machine.is_up and not machine.gone for machine in sim.machines):
             return "a machine is down"
-        if len(members) < len(world.processes()):
+        if len(members) < len(sim.processes()):
             return "a machine has not joined"
         leaders = {member.replica.leader for _, member in members}
         if len(leaders) != 1 or NO_MEMBER in leaders:
             return f"leaders {leaders}"
-        table = world.raft_checks.canon.table
+        table = sim.raft_checks.canon.table
         ids = {process.me for process, _ in members}
         for partition, owner in enumerate(table.owner):
             if owner not in ids or table.phase[partition] is not Phase.OWNED:
@@ -266,16 +268,16 @@ class _Run:
                 return f"{process.name} is not in the table"
             if not member.lease_remaining_ms(process.now_ms()):
                 return f"{process.name} has no lease"
-        if world.plan.level_after_ms is not None and table.level < NEWEST_LEVEL:
+        if sim.plan.level_after_ms is not None and table.level < NEWEST_LEVEL:
             return f"the level is {table.level}"
         (leader,) = (member for process, member in members if process.me in leaders)
-        return _what_is_misplaced(leader, world.plan.slots)
+        return _placement_problem(leader, sim.plan.slots)
 
     def _probe(self) -> None:
-        """A fresh message to every partition through every member is answered."""
+        """Wait until a new message to every partition through every member is answered."""
         unserved = {
-            machine.name: set(range(self.world.plan.slots))
-            for machine in self.world.machines
+            machine.name: set(range(self.sim.plan.slots))
+            for machine in self.sim.machines
             if not machine.gone
         }
         asked: dict[str, set[int]] = {name: set() for name in unserved}
@@ -285,10 +287,10 @@ class _Run:
             if ok:
                 unserved[name].discard(partition)
             else:
-                self.world.counts["probe failed"] += 1
+                self.sim.counts["probe failed"] += 1
 
         def missing() -> str:
-            for machine in self.world.machines:
+            for machine in self.sim.machines:
                 name, client = machine.name, machine.client
                 if machine.gone:  # it learns only now that it was removed
                     unserved.pop(name, None)
@@ -302,14 +304,14 @@ class _Run:
 
         self._wait("probes", missing)
 
-    def _what_is_open(self) -> str:
-        """Every client knows its outcomes, nothing is parked, all tables are the same."""
-        world = self.world
-        for machine in world.machines:
+    def _unsettled(self) -> str:
+        """Return any unanswered or parked message, or difference of tables; empty if none."""
+        sim = self.sim
+        for machine in sim.machines:
             if machine.client is not None and machine.client.alive and machine.client.unanswered:
                 return f"{machine.client.unanswered} messages of {machine.client.name}"
-        tables = [member.table for _, member in world.members()]
-        for process, member in world.members():
+        tables = [member.table for _, member in sim.members()]
+        for process, member in sim.members():
             if member.router.stats.parked_messages:
                 return f"messages are parked at {process.name}"
         if len({table.digest() for table in tables}) > 1:
@@ -317,11 +319,11 @@ class _Run:
         return ""
 
     def _check_nothing_failed(self) -> None:
-        """G7: nothing but graceful operations happened, so no message may have failed."""
+        """Check G7: no message may fail when there were only graceful operations."""
         failed = {
             text: count
-            for text, count in self.world.message_checks.outcomes.items()
-            if text not in ("OK", "gone", "NOT_READY/NO")  # one that joins has no table yet
+            for text, count in self.sim.message_checks.outcomes.items()
+            if text not in ("OK", "gone", "NOT_READY/NO")  # a joining member has no table yet
             and not text.startswith("DEADLINE_EXCEEDED")
         }
         assert not failed, f"failed although nothing broke: {failed}"

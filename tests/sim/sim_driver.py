@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 Result = TypeVar("Result")
 
 TICK_MS = 50
-_WORLDS_FAULT = (StorageError, RemovedError, ClusterTooNewError, CannotJoinError)
+_EXPECTED_FAILURES = (StorageError, RemovedError, ClusterTooNewError, CannotJoinError)
 
 
 class Supervision:
-    """Stands in for the supervisor: the first failure ends the process, a bug the whole run."""
+    """Replaces the supervisor: an expected failure stops the process, a bug the whole run."""
 
     def __init__(self, process: Process) -> None:
         self._process = process
@@ -51,12 +51,12 @@ class Supervision:
         return task
 
     def fail(self, reason: BaseException) -> None:
-        if not isinstance(reason, _WORLDS_FAULT):
+        if not isinstance(reason, _EXPECTED_FAILURES):
             raise reason
         if not self._failed:
             self._failed = True
             process = self._process
-            process.loop.call_soon(process.world.process_failed, process, reason)
+            process.loop.call_soon(process.sim.process_failed, process, reason)
 
     def _done(self, task: asyncio.Task[Any]) -> None:
         reason = None if task.cancelled() else task.exception()
@@ -65,14 +65,14 @@ class Supervision:
 
 
 class _Names(Resolver):
-    """Every name is an address."""
+    """Resolves every name to itself."""
 
     async def resolve(self, names: Iterable[str]) -> dict[str, tuple[str, ...]]:
         return {name: (name,) for name in names}
 
 
 class SimDriver(Driver):
-    """See the module's docstring."""
+    """A `Driver` that creates simulated links and writers, and reports to the checks."""
 
     new_resolver = _Names
 
@@ -84,7 +84,7 @@ class SimDriver(Driver):
             data_dir=Path("nowhere"),
             name=machine.name,
             zone=machine.zone,
-            join=process.world.addresses(),
+            join=process.sim.addresses(),
             tick_ms=TICK_MS,
         )
         supervisor = cast("Supervisor", Supervision(process))
@@ -94,23 +94,23 @@ class SimDriver(Driver):
         return self._process.now_ms()
 
     def wall_unix_ms(self) -> int:
-        return self._process.machine.clock.wall_unix_ms(self._process.world.timeline.now_us)
+        return self._process.machine.clock.wall_unix_ms(self._process.sim.timeline.now_us)
 
     def able_for_ms(self) -> int:
-        """An old program does not know what to say."""
+        """Return 0 for an old version, which does not send this field."""
         return super().able_for_ms() if self.newest_level > FIRST_LEVEL else 0
 
     def _new_member(self, restored: RestoredState, local: LocalPeer) -> Member:
         process = self._process
         member = Member(
             self.me,
-            process.world.settings_of(process.machine, local.address),
+            process.sim.settings_of(process.machine, local.address),
             restored,
             random_timeout=process.rng.randint,
             nonce=process.rng.getrandbits(62) + 1,
             wall_unix_ms=self.wall_unix_ms,
         )
-        process.world.member_begins(process, member)
+        process.sim.member_begins(process, member)
         return member
 
     def _new_links(self, router: Router, local: LocalPeer) -> MemberLinks:
@@ -134,12 +134,12 @@ class SimDriver(Driver):
         process, member = self._process, self.member
         assert member is not None
         for event in effects.events:
-            process.world.tell(process, f"{event.name} {event.details}")
-        process.world.turn_ended(process, member, effects)
+            process.sim.note_for(process, f"{event.name} {event.details}")
+        process.sim.turn_ended(process, member, effects)
         super()._deliver(effects)
 
     def end_engine(self) -> None:
-        """Write what is queued, and have no turn any more."""
+        """Stop the engine and write what is queued."""
         if self._engine is not None:
             self._engine.stop()
             self._engine.close()

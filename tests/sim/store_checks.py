@@ -1,4 +1,4 @@
-"""What users of the store saw is linearizable, and each write counts at most once."""
+"""Check that the store's history is linearizable, and that each write is applied at most once."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ STATES_MAX: Final = 200_000
 
 
 class StoreChecks:
-    """All users of one run. Values are unique, so each stands for the write that wrote it."""
+    """Checks all store clients of a run. Values are unique, so each identifies its write."""
 
     def __init__(self) -> None:
         self.recorder = Recorder()
@@ -39,7 +39,7 @@ class StoreChecks:
         return b"%d" % self._values
 
     def first_applied(self, store: KvStore) -> None:
-        """An entry takes effect for the first time anywhere."""
+        """Check the writes of an entry that is applied for the first time on any member."""
         if store.revision == self._seen:
             return
         changes, _ = store.history.after(self._seen, b"", CHANGES_MAX)
@@ -49,16 +49,16 @@ class StoreChecks:
             if change.value is not None:
                 before = self._written.setdefault(change.value, change.revision)
                 assert before == change.revision, f"{change} was written at {before} before"
-                assert change.value not in self._refused, f"{change} was told as not executed"
+                assert change.value not in self._refused, f"{change} was reported as not executed"
 
     def acknowledged(self, value: bytes, revision: int) -> None:
-        """Nobody is told of a write that is not committed."""
+        """Check that an acknowledged write was committed at that revision."""
         written = self._written.get(value)
         assert written == revision, f"{value!r} acknowledged at {revision}, is at {written}"
 
     def refused(self, value: bytes) -> None:
         if value:
-            assert value not in self._written, f"{value!r} was told as not executed, and is"
+            assert value not in self._written, f"{value!r} was reported as not executed, and is"
             self._refused.add(value)
 
     def locked(self, session: int, token: int) -> None:
@@ -66,12 +66,12 @@ class StoreChecks:
         assert holder == session, f"token {token} is of sessions {holder} and {session}"
 
     def given_up(self, user: str) -> None:
-        """A user is gone with what it was doing."""
+        """Record an unknown outcome for the operation of a client that has exited."""
         if user in self.recorder._open:
             self.recorder.unknown(user)
 
     def judge(self) -> str:
-        """The verdict on the whole history, which must be good."""
+        """Check that the history is linearizable, and return the verdict."""
         judgement = judge(self.recorder.history(), STATES_MAX)
         assert judgement.verdict is not Verdict.NOT_LINEARIZABLE, judgement.story()
         verdict: str = judgement.verdict.value

@@ -1,7 +1,7 @@
-"""A program that uses the replicated store through its sidecar: reads, writes, locks, a session.
+"""A simulated client of the replicated store: reads, writes, locks and a session.
 
-It does one thing at a time. A write of its session is asked again under the same number until it is
-answered, also at other members; without a session it is asked once. What it sees is written down.
+It runs one operation at a time. A write in a session is retried with the same sequence number until
+it is answered, also at other members; one without a session is sent once. All results are recorded.
 """
 
 from __future__ import annotations
@@ -29,20 +29,20 @@ if TYPE_CHECKING:
 
 SESSION_TTL_MS: Final = (1_000, 5_000)
 CALL_TIMEOUT_S: Final = (0.3, 2.0)
-GIVE_UP_S: Final = 8.0  # on a write that nobody answers
+GIVE_UP_S: Final = 8.0  # for an unanswered write
 AGAIN_S: Final = (0.02, 0.3)
 WITH_SESSION: Final = 0.7  # of the writes
 LOCK: Final = b"lock"
 
 
 class StoreUser(Actor):
-    """See the module's docstring."""
+    """Runs random store operations and records them for the linearizability check."""
 
     def __init__(self, machine: Machine, rng: Random, name: str) -> None:
         super().__init__(machine, rng)
         self.name = name
         self.loop = ActorLoop(self)
-        self._checks = self.world.store_checks
+        self._checks = self.sim.store_checks
         self._session = 0
         self._seq = 0
         self._seen: dict[bytes, tuple[bytes | None, int]] = {}  # value, revision
@@ -64,8 +64,8 @@ class StoreUser(Actor):
     async def _work(self) -> None:
         acts = (self._get, self._put, self._cas, self._delete, self._lock)
         while True:
-            await asyncio.sleep(self.rng.randint(*self.world.plan.store_every_us) / (1_000 * MS))
-            if self.world.load_on:
+            await asyncio.sleep(self.rng.randint(*self.sim.plan.store_every_us) / (1_000 * MS))
+            if self.sim.load_on:
                 await self.rng.choices(acts, (8, 5, 6, 1, 2))[0]()
 
     # -- sessions
@@ -86,7 +86,7 @@ class StoreUser(Actor):
                 if not isinstance(kept, Failure) and not kept.alive[0]:
                     self._session = 0
 
-    # -- what it does
+    # -- operations
 
     async def _get(self) -> None:
         key = self._checks.key(self.rng)
@@ -133,7 +133,7 @@ class StoreUser(Actor):
             self._seen[key] = None, 0
 
     async def _lock(self) -> None:
-        """Take the lock if it is free, hold it for a while, give it back."""
+        """Acquire the lock if it is free, hold it for a while, and release it."""
         if not self._session:
             return
         session, once = self._session, self._once()
@@ -147,7 +147,7 @@ class StoreUser(Actor):
             give_back = kv_pb2.KvUnlockRequest(name=LOCK, once=self._once())
             await self._ask("Unlock", give_back, kv_pb2.KvUnlockReply)
 
-    # -- asking
+    # -- requests
 
     def _once(self) -> kv_pb2.KvOnce:
         self._seq += 1
@@ -155,7 +155,7 @@ class StoreUser(Actor):
         return kv_pb2.KvOnce(session=self._session, seq=seq, acknowledged_below=seq)
 
     async def _write(self, method: str, request: Any) -> kv_pb2.KvWriteReply | None:
-        """None: refused, or what became of it is not known; that is written down."""
+        """Return the write's reply, or record a refusal or an unknown outcome and return None."""
         with_session = self._session and self.rng.random() < WITH_SESSION
         if with_session:
             request.once.CopyFrom(self._once())
@@ -170,7 +170,7 @@ class StoreUser(Actor):
             over = reply.reason is Reason.SESSION_OVER or self.loop.time() >= until_s
             if over or not with_session:
                 break
-            self.world.counts["store: write asked again"] += 1
+            self.sim.counts["store: write asked again"] += 1
             await asyncio.sleep(self.rng.uniform(*AGAIN_S))
         if never_ran:
             self._checks.recorder.fail(self.name)
@@ -180,11 +180,11 @@ class StoreUser(Actor):
         return None
 
     async def _ask(self, method: str, request: Message, reply: type[Message]) -> Any:
-        """The reply, or the failure. Mostly at its own sidecar."""
+        """Make a call, usually to the local sidecar; return the reply or the failure."""
         machine = self.machine
-        if self.rng.random() < 0.2:  # its sidecar is not the only one
-            machine = self.rng.choice(self.world.machines)
-        counts = self.world.counts
+        if self.rng.random() < 0.2:  # sometimes use another member
+            machine = self.rng.choice(self.sim.machines)
+        counts = self.sim.counts
         async with SimChannel(self, self.loop, machine.address) as channel:
             call = channel.unary_unary(
                 f"/parti.v1.KV/{method}",

@@ -16,7 +16,7 @@ from parti_shard.state_machine.splits import Splits
 from tests.sim.plan import SPLIT_SEEDS_FROM
 from tests.sim.run import run_seed
 from tests.sim.splitting import STEPS, VICTIMS
-from tests.sim.test_sim import told
+from tests.sim.test_sim import report
 
 SEEDS = range(SPLIT_SEEDS_FROM, SPLIT_SEEDS_FROM + 400)
 SEEDS_MIN = 30
@@ -27,21 +27,26 @@ def only_its_own_lane(dividing: Dividing, lane: Lane) -> Lane | None:
     return dividing.lanes.get(lane.partition)
 
 
-# What is replaced, by what, and the words of the check that has to notice.
-SABOTAGES: dict[str, tuple[type, str, Callable[..., Any], str]] = {
+# Owner, attribute, replacement, and text from the error of the check that must detect it.
+MUTANTS: dict[str, tuple[type, str, Callable[..., Any], str]] = {
     "children do not wait": (Dividing, "awaited_by", only_its_own_lane, "is delivered after"),
     "parked keys stay": (Ingress, "reroute", lambda *_: None, "wrong partition"),
-    "only the parent is told": (Splits, "ancestors", lambda *on: _ANCESTORS(*on)[:1], "unfenced"),
+    "only the parent is reported": (
+        Splits,
+        "ancestors",
+        lambda *on: _ANCESTORS(*on)[:1],
+        "unfenced",
+    ),
 }
 
 
 @pytest.mark.timeout(300)
-def test_nothing_is_violated_whoever_is_frozen_at_whichever_step() -> None:
+def test_no_invariant_is_violated_by_a_pause_at_any_step_of_a_split() -> None:
     wanted = {f"split {step}: {victim}" for step, victim in product(STEPS, VICTIMS[:2])}
     counts: Counter[str] = Counter()
     for done, seed in enumerate(SEEDS, 1):
         result = run_seed(seed)
-        assert not result.error, told(result)
+        assert not result.error, report(result)
         counts.update(result.counts)
         if done >= SEEDS_MIN and wanted <= counts.keys():
             return
@@ -49,8 +54,10 @@ def test_nothing_is_violated_whoever_is_frozen_at_whichever_step() -> None:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", SABOTAGES)
-def test_a_guard_taken_away_is_noticed(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    owner, attribute, replacement, words = SABOTAGES[name]
+@pytest.mark.parametrize("name", MUTANTS)
+def test_the_simulator_detects_a_removed_split_guard(
+    name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    owner, attribute, replacement, words = MUTANTS[name]
     monkeypatch.setattr(owner, attribute, replacement)
     assert any(words in run_seed(seed).error for seed in SEEDS)

@@ -1,7 +1,7 @@
-"""Virtual time: a queue of events on one real axis, counted in whole microseconds.
+"""Virtual time: a queue of events on one time axis, in whole microseconds.
 
-Events at the same moment happen in the order in which they were planned, so a run depends on its
-seed alone.
+Simultaneous events run in the order in which they were scheduled, so a run depends only on its
+seed.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from typing import Final
 MS: Final = 1_000
 S: Final = 1_000_000
 
-EVENTS_MAX: Final = 5_000_000  # of a run, far above any that ends: a cycle is a bug and no hang
+EVENTS_MAX: Final = 5_000_000  # per run; turns an endless cycle into a failure instead of a hang
 
 Action = Callable[[], object]
 
 
 class Timer:
-    """A planned event that can be taken back."""
+    """A scheduled event that can be cancelled."""
 
     __slots__ = ("_action",)
 
@@ -35,7 +35,7 @@ class Timer:
 
 
 class Timeline:
-    """See the module's docstring."""
+    """Runs scheduled actions in the order of their virtual time."""
 
     __slots__ = ("_planned", "_queue", "events", "now_us")
 
@@ -55,7 +55,7 @@ class Timeline:
         heappush(self._queue, (self.now_us + delay_us, self._planned, action))
 
     def run_until(self, end_us: int) -> None:
-        """Let everything up to `end_us` happen."""
+        """Run all events up to `end_us`."""
         queue = self._queue
         while queue and queue[0][0] <= end_us and self.events < EVENTS_MAX:
             self.now_us, _, action = heappop(queue)

@@ -1,9 +1,8 @@
-"""One guard taken away at a time: the simulator has to notice, or it proves nothing.
+"""Mutants that remove one guard each. The simulator must detect them, or it proves nothing.
 
-Each sabotage names the troubles under which the guard is needed, so that few seeds are enough.
-That a lease counts only once its read index is applied is not among them: as long as a leader
-answers nothing before it has applied an entry of its own term, taking that away alone changes
-nothing that can be seen.
+Each mutant names the disruptions that make its guard necessary, so that a few seeds suffice. There
+is none for the rule that a lease counts only once its read index is applied: while a leader answers
+nothing before applying an entry of its term, removing that rule alone has no visible effect.
 """
 
 from __future__ import annotations
@@ -50,32 +49,34 @@ MOVES: Final = ("pin", "intent", "worker replaced", "slow path")
 
 
 @dataclass(frozen=True)
-class Sabotage:
-    """`patches`: owner, attribute, what takes its place given the original.
+class Mutant:
+    """A removed guard. `patches` holds (owner, attribute, function from original to replacement).
 
-    `seen_by` is a seed that noticed it, tried first: the others have a turn when code that has
-    changed since plays it out differently.
+    `seen_by` is a seed that detected it, and is tried first. Other seeds follow, in case the code
+    has changed since.
     """
 
     patches: tuple[tuple[Any, str, Callable[[Any], Any]], ...]
-    troubles: tuple[str, ...]
+    disruptions: tuple[str, ...]
     seen_by: int = 1
     clock_error_ppm: int | None = None
     store_users: int = 0
-    level_after_ms: int | None = None  # a number: old and new programs come and go
+    level_after_ms: int | None = None  # if set, members switch between old and new versions
 
-    def is_noticed(self) -> bool:
-        """Whether any seed fails with the guard taken away."""
-        with self.at_work():
+    def is_detected(self) -> bool:
+        """Return whether any seed violates an assertion with the guard removed."""
+        with self.applied():
             seeds = (self.seen_by, *range(1, 1 + SEEDS_TO_CATCH))
-            return any(run_plan(self.plan(seed)).error for seed in seeds)
+            errors = (run_plan(self.plan(seed)).error for seed in seeds)
+            # Another exception, such as a TypeError, would mean that the mutant itself is broken.
+            return any(error.startswith(("AssertionError", "NotHealedError")) for error in errors)
 
     def plan(self, seed: int) -> Plan:
         plan = replace(
             make_plan(seed),
-            troubles=self.troubles,
-            trouble_every_us=(100 * MS, 1 * S),
-            trouble_for_us=15 * S,
+            disruptions=self.disruptions,
+            disruption_every_us=(100 * MS, 1 * S),
+            disruption_for_us=15 * S,
             available_for_ms=0,
             store_users=self.store_users,
             level_after_ms=self.level_after_ms,
@@ -85,7 +86,7 @@ class Sabotage:
         return plan
 
     @contextmanager
-    def at_work(self) -> Iterator[None]:
+    def applied(self) -> Iterator[None]:
         originals = [(owner, name, _get(owner, name)) for owner, name, _ in self.patches]
         try:
             for owner, name, make in self.patches:
@@ -189,9 +190,10 @@ def _shared_epoch(original: Callable[..., None]) -> Callable[..., None]:
 def _newest_first(original: Callable[..., Outgoing]) -> Callable[..., Outgoing]:
     """Parked messages leave in the wrong order."""
 
-    def pop(self: Parking, lane: Lane) -> Outgoing:
+    def pop(self: Parking, lane: Lane, now_ms: int) -> Outgoing:
         message = lane.parked.pop()
         message.state = QUEUED
+        message.parked_ms -= now_ms
         self._uncount(lane, 1, message.size_bytes)
         return message
 
@@ -199,7 +201,7 @@ def _newest_first(original: Callable[..., Outgoing]) -> Callable[..., Outgoing]:
 
 
 def _sent_again(original: Callable[..., None]) -> Callable[..., None]:
-    """What may have run runs again, asked for or not."""
+    """Messages that may have run are retried, even if they are not idempotent."""
 
     def settle_unknown(self: Dispatch, message: Outgoing, failure: object, now_ms: int) -> None:
         message.idempotent = True
@@ -208,8 +210,8 @@ def _sent_again(original: Callable[..., None]) -> Callable[..., None]:
     return settle_unknown
 
 
-def _told_no(original: Any) -> Any:
-    """A lost message is told as not executed."""
+def _reported_not_executed(original: Any) -> Any:
+    """A lost message is reported as not executed."""
     return replace(original, executed=Executed.NO)
 
 
@@ -217,7 +219,7 @@ def _told_no(original: Any) -> Any:
 
 
 def _read_at_once(_original: Callable[..., None]) -> Callable[..., None]:
-    """A read looks at what is known here, without asking for a read index."""
+    """A read uses the local state without requesting a read index."""
 
     def ask_read(self: KvAccess, number: int, read: Any) -> None:
         read.asked = True
@@ -239,7 +241,7 @@ def _never_remembered(_original: Callable[..., None]) -> Callable[..., None]:
 
 
 def _found_unsynced(original: Callable[..., None]) -> Callable[..., None]:
-    """A start takes for durable what a killed process had only written."""
+    """A start treats a killed process's unsynced writes as durable."""
 
     def sync(self: MemoryDisk) -> None:
         if self.blank or self.user is None or self.user._loaded:
@@ -260,8 +262,8 @@ def _answered_early(original: Callable[..., None]) -> Callable[..., None]:
     return submit
 
 
-def _restless(original: Callable[..., None]) -> Callable[..., None]:
-    """What a leader could not propose is decided anew within the same turn."""
+def _retry_at_once(original: Callable[..., None]) -> Callable[..., None]:
+    """A dropped proposal is decided again within the same `Member.turn`."""
 
     def not_applied(self: Leadership, tag: OwnTag, failure: Failure) -> None:
         original(self, tag, failure)
@@ -273,62 +275,64 @@ def _restless(original: Callable[..., None]) -> Callable[..., None]:
 # -- levels
 
 
-def _without_holdups(_original: Callable[..., object]) -> Callable[..., object]:
-    """The level rises whoever is there."""
-    return lambda _raising: []
+def _without_blockers(_original: Callable[..., object]) -> Callable[..., object]:
+    """The level rises despite old members."""
+    return lambda _upgrade: []
 
 
-SABOTAGES: Final[dict[str, Sabotage]] = {
-    "clocks beyond the bound": Sabotage((), LOST_LEADERS, seen_by=29, clock_error_ppm=60_000),
-    "renewals without a read round": Sabotage(
+MUTANTS: Final[dict[str, Mutant]] = {
+    "clocks beyond the bound": Mutant((), LOST_LEADERS, seen_by=29, clock_error_ppm=60_000),
+    "renewals without a read round": Mutant(
         ((Leadership, "act", _without_round),), ("isolate leader", "split"), seen_by=39
     ),
-    "a new leader does not wait": Sabotage(
+    "a new leader does not wait": Mutant(
         ((LeaseKeeper, "became_leader", _without_wait),), ("isolate leader", "split", "transfer")
     ),
-    "a gate without a lease": Sabotage(((Gate, "set_lease", _without_lease),), LOST_LEADERS),
-    "sessions expire early": Sabotage(
+    "a gate without a lease": Mutant(((Gate, "set_lease", _without_lease),), LOST_LEADERS),
+    "sessions expire early": Mutant(
         ((lease, "keeper_term_ms", lambda _: lambda ttl_ms: ttl_ms // 2),),
         ("one-way cut", "long pause", "slow path"),
         seen_by=6,
     ),
-    "a grant before the release": Sabotage(
+    "a grant before the release": Mutant(
         ((Coordinator, "_follow", _unreleased),), MOVES, seen_by=39
     ),
-    "an epoch is used again": Sabotage(
+    "an epoch is used again": Mutant(
         ((table._HANDLERS, Grant, _same_epoch),),  # type: ignore[arg-type]
         MOVES,
         seen_by=30,
     ),
-    "two workers under one epoch": Sabotage(
+    "two workers under one epoch": Mutant(
         ((Holding, "move_to", _shared_epoch),), ("worker replaced", "worker crash")
     ),
-    "parked messages out of order": Sabotage(((Parking, "pop", _newest_first),), MOVES),
-    "unknown told as not executed": Sabotage(
-        ((dispatch, "_CONNECTION_LOST", _told_no),), ("reset streams", "kill"), seen_by=60
+    "parked messages out of order": Mutant(((Parking, "pop", _newest_first),), MOVES),
+    "unknown reported as not executed": Mutant(
+        ((dispatch, "_CONNECTION_LOST", _reported_not_executed),),
+        ("reset streams", "kill"),
+        seen_by=60,
     ),
-    "everything is sent again": Sabotage(
+    "everything is sent again": Mutant(
         ((Dispatch, "settle_unknown", _sent_again),), ("reset streams", "kill"), seen_by=58
     ),
-    "refused proposals repeated at once": Sabotage(
-        ((Leadership, "not_applied", _restless),),
+    "refused proposals repeated at once": Mutant(
+        ((Leadership, "not_applied", _retry_at_once),),
         ("transfer", "pin", "worker replaced"),
         seen_by=43,
     ),
-    "reads without a read round": Sabotage(
+    "reads without a read round": Mutant(
         ((KvAccess, "_ask_read", _read_at_once),), ("slow path", "split"), seen_by=24, store_users=3
     ),
-    "a retried write counts twice": Sabotage(
+    "a retried write counts twice": Mutant(
         ((Sessions, "remember", _never_remembered),),
         ("reset streams", "kill"),
         seen_by=38,
         store_users=3,
     ),
-    "a level that some cannot follow": Sabotage(
-        ((LevelUpgrade, "blockers", _without_holdups),), RESTARTS, level_after_ms=0
+    "a level that some cannot follow": Mutant(
+        ((LevelUpgrade, "blockers", _without_blockers),), RESTARTS, level_after_ms=0
     ),
-    "a start syncs nothing": Sabotage(
+    "a start syncs nothing": Mutant(
         ((MemoryDisk, "sync", _found_unsynced),), ("slow disk", "kill", "power cut")
     ),
-    "answers before the write": Sabotage(((Replica, "_submit", _answered_early),), ("power cut",)),
+    "answers before the write": Mutant(((Replica, "_submit", _answered_early),), ("power cut",)),
 }

@@ -1,7 +1,7 @@
-"""A whole cluster in one process, under virtual time, from one seed.
+"""A whole cluster in one process, in virtual time, determined by one seed.
 
-A run is a phase of trouble in which nothing may ever go wrong for good (safety), then healing, and
-a phase in which everything must come right within a bounded time (liveness).
+A run has a phase of disruptions in which no invariant may be violated (safety), and after healing a
+phase in which the cluster must recover within a bounded time (liveness).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from parti_sidecar.membership.join import CannotJoinError
 from parti_sidecar.membership.removal import RemovedError
 from parti_sidecar.storage.base import Identity, StorageError, WriteBatch
 from parti_sidecar.storage.memory import MemoryStorage
-from tests.sim.applications import Client, Manners, Worker
+from tests.sim.applications import Client, Worker, WorkerBehaviour
 from tests.sim.coverage import of_member
 from tests.sim.fence_checks import FenceChecks
 from tests.sim.level_checks import LevelChecks
@@ -49,25 +49,25 @@ if TYPE_CHECKING:
 
 CLUSTER: Final = "sim"
 ZONES: Final = ("a", "b", "c")
-STORY_LINES_MAX: Final = 2_000
+EVENT_LOG_LINES_MAX: Final = 2_000
 RESTART_US: Final = (20 * MS, 3_000 * MS)
 REMOVAL_GRACE_MS: Final = 1_000  # as the default
-CHECK_EVERY_TURNS: Final = 8  # of one process: the members' own invariants
+CHECK_EVERY_TURNS: Final = 8  # how often a member's own invariants are checked
 
 
-class World:
-    """See the module's docstring."""
+class Simulation:
+    """Holds the machines, the network, the timeline and the checks of one run."""
 
     def __init__(self, plan: Plan) -> None:
         self.plan = plan
         self.timeline = Timeline()
         self.counts: Counter[str] = Counter()
-        self.story: deque[str] = deque(maxlen=STORY_LINES_MAX)
+        self.event_log: deque[str] = deque(maxlen=EVENT_LOG_LINES_MAX)
         self.network = Network(self.timeline, self.fork_rng("network"), self.counts)
         self.rng = self.fork_rng("world")
         self.frames_lost = 0.0
         self.load_on = True
-        self.healthy = False  # nothing breaks any more
+        self.healthy = False  # no more faults are injected
         self.workers_check_lease = plan.workers_check_lease
         self.message_checks = MessageChecks()
         self.ownership_checks = OwnershipChecks(
@@ -92,14 +92,14 @@ class World:
             self.new_store_user(machine)
 
     def fork_rng(self, name: str) -> Random:
-        """Chance of its own for each part, so that a change in one moves no other."""
+        """Return a separate generator for one part, so that a change in it affects no other."""
         return Random(f"{self.plan.seed} {name}")
 
     def draw_rate_ppm(self, rng: Random) -> int:
         error_ppm = self.plan.clock_error_ppm
         return rng.choice((-error_ppm, error_ppm, rng.randint(-error_ppm, error_ppm)))
 
-    # -- making the cluster
+    # -- creating the cluster
 
     def _new_machine(self) -> Machine:
         number = len(self.machines)
@@ -108,7 +108,7 @@ class World:
         return machine
 
     def _found(self) -> Canon:
-        """Every first member begins with the same snapshot on its disk."""
+        """Found the cluster: write the same first snapshot to every machine's disk."""
         plan = self.plan
         ids = [machine.new_member_id() for machine in self.machines]
         records = [
@@ -133,17 +133,17 @@ class World:
         return Canon(snapshot.index, snapshot.data)
 
     def add_machine(self) -> Machine:
-        """Another one, empty: its sidecar asks to join."""
+        """Add an empty machine whose sidecar asks to join."""
         machine = self._new_machine()
         machine.start()
         self.new_worker(machine)
         self.new_client(machine)
         return machine
 
-    def new_worker(self, machine: Machine, manners: Manners | None = None) -> None:
+    def new_worker(self, machine: Machine, behaviour: WorkerBehaviour | None = None) -> None:
         self._workers += 1
         name = f"w{self._workers}@{machine.name}"
-        machine.worker = Worker(machine, self.fork_rng(name), name, manners or Manners())
+        machine.worker = Worker(machine, self.fork_rng(name), name, behaviour or WorkerBehaviour())
 
     def new_client(self, machine: Machine) -> None:
         self._workers += 1
@@ -164,11 +164,11 @@ class World:
             replica=plan.replica,
             available_for_ms=plan.available_for_ms,
             level_after_ms=usual_ms if plan.level_after_ms is None else plan.level_after_ms,
-            # Elsewhere sessions are closed at once, whoever still sends.
+            # Other runs close the session at once, even if clients are still sending.
             removal_grace_ms=REMOVAL_GRACE_MS if plan.quiet else 0,
         )
 
-    # -- looking around
+    # -- queries
 
     def processes(self) -> list[Process]:
         """The sidecars that run, frozen ones included."""
@@ -187,7 +187,7 @@ class World:
         return max(leaders, key=lambda pair: pair[0])[1] if leaders else None
 
     def addresses(self) -> tuple[str, ...]:
-        """Where machines are found."""
+        """Return the addresses of all machines."""
         return tuple(machine.address for machine in self.machines)
 
     def listening(self, address: str) -> Process | None:
@@ -196,12 +196,12 @@ class World:
                 return process
         return None
 
-    # -- what processes tell
+    # -- events from processes
 
     def note(self, text: str) -> None:
-        self.story.append(f"{self.timeline.now_us / 1e6:10.6f} {text}")
+        self.event_log.append(f"{self.timeline.now_us / 1e6:10.6f} {text}")
 
-    def tell(self, actor: Process, text: str) -> None:
+    def note_for(self, actor: Process, text: str) -> None:
         self.note(f"{actor.name} [{actor.now_ms()} ms] {text}")
 
     def member_begins(self, process: Process, member: Member) -> None:
@@ -232,11 +232,11 @@ class World:
         member = self.ownership_checks.live.pop(process, None)
         if member is not None:
             self.counts.update(of_member(member))
-        self.tell(process, "ends")
+        self.note_for(process, "exits")
 
     def process_failed(self, process: Process, error: BaseException) -> None:
-        """It ends by itself; whoever runs it starts it again, unless it was taken out."""
-        self.tell(process, f"fails: {error}")
+        """Handle a sidecar that exits with an error: restart it, unless it was removed."""
+        self.note_for(process, f"fails: {error}")
         machine = process.machine
         if isinstance(error, RemovedError):
             self.counts["member removed"] += 1
@@ -254,7 +254,7 @@ class World:
         self.revive(machine)
 
     def revive(self, machine: Machine) -> None:
-        """Start everything on it again some time later."""
+        """Restart the machine's programs after a random delay."""
         delay_us = self.rng.randint(*RESTART_US)
         self.timeline.after(delay_us, partial(self.bring_up, machine))
 
@@ -270,7 +270,7 @@ class World:
             self.new_store_user(machine)
 
     def actors(self) -> list[Actor]:
-        """Everything that runs, frozen or not."""
+        """Return all live programs, including paused ones."""
         return [
             actor
             for machine in self.machines
