@@ -1,6 +1,6 @@
-"""`python -m tests.mutants [NAME...] [--jobs N] [--fast] [--list]`: judge the tests by sabotage.
+"""`python -m tests.mutants [NAME...] [--jobs N] [--fast] [--list]`: run the mutation tests.
 
-Ends with 0 if every mutant was killed, with 1 if one survived, with 2 if the gate could not judge.
+Exits with 0 if every mutant was killed, 1 if one survived, and 2 if one could not be evaluated.
 """
 
 # ruff: noqa: T201 - a program that prints
@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.mutants.gate import Fate, GateError, Verdict, judge_all, told
+from tests.mutants.gate import Fate, GateError, Verdict, format_verdict, judge_all
 from tests.mutants.mutant import Mutant
 from tests.mutants.table import FAST, MUTANTS
 
@@ -44,7 +44,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("names", nargs="*", metavar="NAME", help="only these")
     parser.add_argument("--jobs", type=int, default=1, metavar="N")
     parser.add_argument("--fast", action="store_true", help="the few of `make test`")
-    parser.add_argument("--list", action="store_true", help="name them, run nothing")
+    parser.add_argument("--list", action="store_true", help="list the mutants without running them")
     return parser
 
 
@@ -53,10 +53,10 @@ def _numbers(mutant: Mutant) -> str:
 
 
 def run(mutants: Sequence[Mutant], root: Path, jobs: int) -> int:
-    """Judge and tell; gives the exit code."""
+    """Evaluate the mutants, print the results, and return the exit code."""
     begun = time.perf_counter()
     try:
-        verdicts = judge_all(mutants, root, jobs=jobs, tell=lambda line: print(line, flush=True))
+        verdicts = judge_all(mutants, root, jobs=jobs, report=lambda line: print(line, flush=True))
     except GateError as error:
         print(f"the gate cannot judge: {error}")
         return 2
@@ -76,7 +76,7 @@ def _print_summary(verdicts: Sequence[Verdict], seconds: float) -> None:
         print(f"{count:6}  {file}")
     for verdict in verdicts:
         if verdict.fate is not Fate.KILLED:
-            print(f"{told(verdict)}\n          {verdict.mutant.breaks}")
+            print(f"{format_verdict(verdict)}\n          {verdict.mutant.breaks}")
     fates = Counter(verdict.fate for verdict in verdicts)
     print(
         f"{len(verdicts)} mutants in {seconds:.0f} s: {fates[Fate.KILLED]} killed,"
@@ -85,7 +85,7 @@ def _print_summary(verdicts: Sequence[Verdict], seconds: float) -> None:
 
 
 def _end(signal_number: int, _frame: object) -> None:
-    """Whoever ends this program leaves no copies behind either."""
+    """Turn SIGTERM into SystemExit, so that the scratch copies are removed."""
     raise SystemExit(128 + signal_number)
 
 

@@ -1,4 +1,4 @@
-"""Sabotages. What a member keeps, and how it comes into a cluster."""
+"""Mutants of storage, snapshot transfer, joining and handshakes."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ DISKS: Final = (
     ),
     Mutant(
         "row-checksum-ignored",
-        "a damaged row is taken",
+        "a damaged row is accepted",
         "parti_sidecar/storage/rows.py",
         "decode_row",
         "if google_crc32c.value(row.body[_CHAIN.size :]) != row.chain:",
@@ -54,7 +54,7 @@ DISKS: Final = (
     ),
     Mutant(
         "row-chain-ignored",
-        "rows that do not follow each other are taken",
+        "rows that do not follow each other are accepted",
         "parti_sidecar/storage/recovery.py",
         "_check_link",
         "elif row.first_index != previous.last_index + 1 or row.prev_chain != previous.chain:",
@@ -64,7 +64,7 @@ DISKS: Final = (
     ),
     Mutant(
         "lost-tail-taken",
-        "a log that ends before what was durable is taken",
+        "a log that ends before what was durable is accepted",
         "parti_sidecar/storage/recovery.py",
         "_check_claim",
         "if state.step < witnessed.step:",
@@ -103,7 +103,7 @@ DISKS: Final = (
     ),
     Mutant(
         "compaction-past-the-snapshot",
-        "entries go that no snapshot holds",
+        "entries are compacted that no snapshot covers",
         "parti_sidecar/storage/steps.py",
         "_new_floor",
         "if index > state.snapshot.index:",
@@ -161,7 +161,7 @@ DISKS: Final = (
     ),
     Mutant(
         "found-but-not-synced",
-        "a start takes for durable what a killed process had only written",
+        "a start treats a killed process's unsynced writes as durable",
         "parti_sidecar/storage/sqlite.py",
         "SqliteStorage.__init__",
         "sync_existing_files(data_dir)",
@@ -170,7 +170,7 @@ DISKS: Final = (
     ),
     Mutant(
         "address-as-identity",
-        "where a member was seen once holds against its newer record",
+        "a member's last seen address overrides its newer record",
         "parti_sidecar/peer_api/address_book.py",
         "AddressBook.address_of",
         'return seen[0] if seen is not None and recorded in ("", seen[1]) else recorded',
@@ -179,7 +179,7 @@ DISKS: Final = (
         bugs=(51,),
     ),
     Mutant(
-        "removed-taken-in-anew",
+        "removed-member-readmitted",
         "a member that was removed comes back under its old id",
         "parti_sidecar/membership/admission.py",
         "Admissions.admit",
@@ -188,7 +188,7 @@ DISKS: Final = (
         (_DRIVER + "who_was_removed_is_not_taken_in_anew_under_its_old_id",),
     ),
     Mutant(
-        "removed-says-an-old-table",
+        "removal-from-a-stale-table",
         "a leader that has not caught up tells a member that it was removed",
         "parti_sidecar/membership/admission.py",
         "Admissions._refuse_if_removed",
@@ -198,7 +198,7 @@ DISKS: Final = (
     ),
     Mutant(
         "lonely-asks-nobody",
-        "a member without a leader does not say where it is",
+        "a member without a leader does not announce its address",
         "parti_sidecar/membership/rejoin.py",
         "rediscover_leader",
         "if quorum_seen(member, host.now_ms()):",
@@ -218,7 +218,7 @@ DISKS: Final = (
     ),
     Mutant(
         "name-as-identity",
-        "whoever is spoken to under the id of another member answers",
+        "a member accepts a handshake that is addressed to another id",
         "parti_sidecar/peer_api/handshake.py",
         "handshake_failure",
         "if said.to_member != local.me:",
@@ -228,7 +228,7 @@ DISKS: Final = (
     ),
     Mutant(
         "other-cluster-heard",
-        "a member of another cluster is listened to",
+        "a member of another cluster is accepted",
         "parti_sidecar/peer_api/handshake.py",
         "handshake_failure",
         "if said.cluster_id != local.cluster_id:",
@@ -238,7 +238,7 @@ DISKS: Final = (
     ),
     Mutant(
         "left-behind-heard",
-        "a member that was left behind by a new quorum is listened to",
+        "a member that was left behind by a new quorum is accepted",
         "parti_sidecar/peer_api/handshake.py",
         "handshake_failure",
         "if said.incarnation != local.incarnation:",
@@ -247,7 +247,7 @@ DISKS: Final = (
     ),
     Mutant(
         "database-without-sync",
-        "a step is told as durable before the disk has it",
+        "a step is reported as durable before the disk has it",
         "parti_sidecar/storage/database.py",
         "",
         '("synchronous", "FULL", 2),',

@@ -1,10 +1,10 @@
-"""The gate: every sabotage must be noticed, or the tests have a hole.
+"""Run mutants against their tests. A mutant that survives shows a gap in the tests.
 
-First the tests run on an unchanged copy, and must pass: a test that fails anyway kills nothing.
-Then each mutant is alone in a copy with the tests named for it. It is *killed* when a test fails
-by an assertion or by a check of the machine itself; it *survives* when all pass. Anything else (the
-line is gone, a file cannot be imported, a name does not exist, no end in time) is *broken*: the
-sabotage itself is at fault, and nobody learns anything about the tests.
+The tests first run on an unchanged copy and must pass, because a test that fails anyway proves
+nothing. Each mutant is then applied alone to a copy, and its tests are run. It is *killed* if a
+test fails by an assertion or by the product's own checks, and *survives* if all pass. Anything else
+(a missing line, an import error, an undefined name, a timeout) is *broken*: the mutant itself is at
+fault.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from typing import Final
 from tests.mutants.mutant import Mutant, StaleMutantError
 from tests.mutants.scratch import Failure, Scratch, scratch_folder
 
-# What a test says when it found something; beside it what the machines raise by themselves.
+# Exceptions that count as a detection, in addition to those defined in the packages below.
 _FOUND: Final = frozenset({"builtins.AssertionError", "builtins.Failed"})
 _MACHINES: Final = ("parti_raft.", "parti_shard.", "parti_kv.", "parti_sidecar.")
 _TIMEOUT: Final = "Timeout ("
 
 
 class GateError(Exception):
-    """The gate cannot judge: the unchanged tree does not pass its tests."""
+    """No mutant can be evaluated, because the unchanged tree does not pass its tests."""
 
 
 class Fate(Enum):
@@ -41,7 +41,7 @@ class Fate(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """`by` is the test that killed it, or says what is wrong."""
+    """A mutant's result. `by` names the test that killed it, or describes the problem."""
 
     mutant: Mutant
     fate: Fate
@@ -50,19 +50,19 @@ class Verdict:
 
 
 def judge_all(
-    mutants: Sequence[Mutant], root: Path, *, jobs: int, tell: Callable[[str], None]
+    mutants: Sequence[Mutant], root: Path, *, jobs: int, report: Callable[[str], None]
 ) -> list[Verdict]:
     """Judge the mutants in the tree at `root`. Raises GateError."""
     jobs = max(1, min(jobs, len(mutants)))
     with scratch_folder() as folder:
         first = Scratch.copied(root, folder / "0")
-        _check_unchanged(mutants, first, tell)
+        _check_unchanged(mutants, first, report)
         copies = [first, *(first.twin(folder / str(number)) for number in range(1, jobs))]
         verdicts: list[Verdict] = []
 
         def settled(verdict: Verdict) -> None:
             verdicts.append(verdict)
-            tell(f"{len(verdicts)}/{len(mutants)} {told(verdict)}")
+            report(f"{len(verdicts)}/{len(mutants)} {format_verdict(verdict)}")
 
         _judge_each(mutants, copies, settled)
     order = {mutant.name: at for at, mutant in enumerate(mutants)}
@@ -72,7 +72,7 @@ def judge_all(
 def _judge_each(
     mutants: Sequence[Mutant], copies: Sequence[Scratch], settled: Callable[[Verdict], None]
 ) -> None:
-    """Judge as many at once as there are copies; who is told may end it by raising."""
+    """Evaluate one mutant per copy in parallel. `settled` may abort the run by raising."""
     free: SimpleQueue[Scratch] = SimpleQueue()
     for copy in copies:
         free.put(copy)
@@ -93,18 +93,20 @@ def _judge_each(
         pool.shutdown(cancel_futures=True)
 
 
-def _check_unchanged(mutants: Sequence[Mutant], copy: Scratch, tell: Callable[[str], None]) -> None:
+def _check_unchanged(
+    mutants: Sequence[Mutant], copy: Scratch, report: Callable[[str], None]
+) -> None:
     tests = list(dict.fromkeys(test for mutant in mutants for test in mutant.killers))
     run = copy.pytest(tests, stop_at_first=False)
     if run.broken:
         raise GateError(run.broken)
     if run.failed:
         names = ", ".join(sorted({failure.test for failure in run.failed}))
-        raise GateError(f"without any sabotage fail: {names}")
+        raise GateError(f"tests fail without any mutant: {names}")
     idle = [test for test in tests if not any(_is_of(passed, test) for passed in run.passed)]
     if idle:
         raise GateError(f"did not run: {', '.join(idle)}")
-    tell(f"the unchanged tree passes {len(run.passed)} tests in {run.seconds:.1f} s")
+    report(f"the unchanged tree passes {len(run.passed)} tests in {run.seconds:.1f} s")
 
 
 def _is_of(passed: str, test: str) -> bool:
@@ -129,17 +131,17 @@ def judge(mutant: Mutant, copy: Scratch) -> Verdict:
         return verdict(Fate.SURVIVED, f"{len(run.passed)} tests pass")
     failure = run.failed[0]
     if not is_a_finding(failure):
-        return verdict(Fate.BROKEN, f"{failure.test}, {failure.phase}: {failure.says}")
+        return verdict(Fate.BROKEN, f"{failure.test}, {failure.phase}: {failure.message}")
     return verdict(Fate.KILLED, failure.test)
 
 
 def is_a_finding(failure: Failure) -> bool:
-    """Whether a failed test noticed what is wrong, and did not merely come to grief over it."""
-    if failure.phase != "call" or failure.says.startswith(_TIMEOUT):
+    """Return whether the failure is a detection, not an incidental error or a timeout."""
+    if failure.phase != "call" or failure.message.startswith(_TIMEOUT):
         return False
     return bool(failure.kinds & _FOUND) or any(kind.startswith(_MACHINES) for kind in failure.kinds)
 
 
-def told(verdict: Verdict) -> str:
-    """One line."""
+def format_verdict(verdict: Verdict) -> str:
+    """Format a verdict as one line."""
     return f"{verdict.fate.value:8} {verdict.seconds:5.1f} s  {verdict.mutant.name}: {verdict.by}"

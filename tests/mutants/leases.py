@@ -1,4 +1,4 @@
-"""Sabotages. Leases on both sides, the gate that asks for them, how leading begins and ends."""
+"""Mutants of leases on both sides, of the gate, and of gaining and losing leadership."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _TABLE: Final = "tests/parti_shard/state_machine/test_table.py::test_"
 LEASES: Final = (
     Mutant(
         "lease-by-another-clock",
-        "a worker takes the end of a lease for a moment of its own boot clock",
+        "a worker interprets the sidecar's lease end on its own clock",
         "parti/_serving/sidecar_clock.py",
         "SidecarClock.here",
         "if self._is_ours or not theirs_ms:",
@@ -84,7 +84,7 @@ LEASES: Final = (
     ),
     Mutant(
         "new-leader-does-not-wait",
-        "a new leader counts nobody as renewed",
+        "a new leader does not treat sessions as renewed",
         "parti_shard/leases/lease.py",
         "LeaseKeeper.became_leader",
         "self._kept[session] = _Kept(member, received_at_ms=now_ms)",
@@ -155,7 +155,7 @@ LEASES: Final = (
     ),
     Mutant(
         "acts-after-its-term",
-        "what a lost leadership decided is asked of the next",
+        "a deposed leader still acts on its decisions",
         "parti_shard/leader/leadership.py",
         "Leadership._in_force",
         "return self._term != 0 and replica.is_leader and replica.raw.term == self._term",
@@ -243,7 +243,7 @@ LEASES: Final = (
     ),
     Mutant(
         "silent-while-closing",
-        "a member that asks for the end of its session renews it no more",
+        "a member that asks for the end of its session stops renewing it",
         "parti_shard/leases/own_session.py",
         "OwnSession.next_frame",
         "if request is not None:",
@@ -261,7 +261,7 @@ LEASES: Final = (
     ),
     Mutant(
         "session-of-another-run",
-        "the session of an earlier run is taken for the own one",
+        "the session of an earlier run is mistaken for the current one",
         "parti_shard/leases/own_session.py",
         "OwnSession.follow",
         "mine = record is not None and record.nonce == self._nonce",
@@ -320,7 +320,7 @@ LEASES: Final = (
     ),
     Mutant(
         "removed-by-a-leader-of-the-past",
-        "a leader that has applied less than a member says that it is none",
+        "a leader that has applied less than a member reports it as removed",
         "parti_shard/leader/leadership.py",
         "Leadership.receive",
         "knows_all = self._table.applied_index >= frame.applied_index",
@@ -329,7 +329,7 @@ LEASES: Final = (
     ),
     Mutant(
         "believes-a-leader-of-the-past",
-        "a member takes itself for removed because of a leader that has applied less",
+        "a member considers itself removed because of a leader that has applied less",
         "parti_shard/member/member.py",
         "Member._receive_proposed",
         "if answer.reason is Reason.UNKNOWN_MEMBER and answer.index >= self.table.applied_index:",
@@ -337,8 +337,8 @@ LEASES: Final = (
         (_LEAVING + "only_a_leader_that_knows_all_can_say_who_is_no_member",),
     ),
     Mutant(
-        "follows-in-vain",
-        "a learner goes on believing in a leader that is silent",
+        "stale-leader-kept",
+        "a learner never forgets a silent leader",
         "parti_raft/replica/leader_watch.py",
         "LeaderWatch.tick",
         "if lost or raw.has_stale_leader:",

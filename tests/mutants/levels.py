@@ -1,4 +1,4 @@
-"""Sabotages of the cluster's level: what would end old programs, or lock new ones out."""
+"""Mutants of the cluster's level, which would crash old versions or block new ones."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ from tests.mutants.mutant import Mutant
 _BYTES: Final = "tests/parti_shard/state_machine/test_levels.py::test_"
 _DISKS: Final = "tests/parti_sidecar/storage/test_levels.py::test_"
 _DRIVERS: Final = "tests/parti_sidecar/driver/test_levels.py::test_"
-_RAISING: Final = "tests/parti_shard/leader/test_level_upgrade.py::test_"
+_LEVEL_UPGRADE: Final = "tests/parti_shard/leader/test_level_upgrade.py::test_"
 
 LEVELS: Final = (
     Mutant(
         "raised-too-soon",
-        "an old program ends as soon as it reads the log, and at every start again",
+        "an old version exits as soon as it reads the log, and at every start again",
         "parti_shard/leader/level_upgrade.py",
         "LevelUpgrade._why_not",
         "if self.is_old(member):",
         "if self.is_old(member) and not self._supported:",
-        (_RAISING + "an_old_program_holds_the_level_and_begins_the_time_anew",),
+        (_LEVEL_UPGRADE + "an_old_program_holds_the_level_and_begins_the_time_anew",),
     ),
     Mutant(
         "next-format-at-level-1",
@@ -41,7 +41,7 @@ LEVELS: Final = (
     ),
     Mutant(
         "command-above-level",
-        "whoever does not know it yet ends",
+        "members that do not know the command exit",
         "parti_shard/state_machine/command_codec.py",
         "encode_batch",
         "if since > level:",
@@ -50,7 +50,7 @@ LEVELS: Final = (
     ),
     Mutant(
         "silent-disk",
-        "an old program reads on, and ends without words",
+        "an old version opens the disk and crashes without a clear error",
         "parti_sidecar/storage/sqlite.py",
         "SqliteStorage.write",
         "if batch.level > self._identity.level:",
@@ -59,7 +59,7 @@ LEVELS: Final = (
     ),
     Mutant(
         "old-program-joins",
-        "a program that cannot follow is let in and ends",
+        "a version that is too old is admitted and exits",
         "parti_sidecar/membership/admission.py",
         "Admissions.admit",
         "failure = cannot_follow(applicant.level, member.table.level)",
@@ -68,7 +68,7 @@ LEVELS: Final = (
     ),
     Mutant(
         "old-program-dialled",
-        "it takes the leader for its own, and ends with the first new entry",
+        "an old version follows the leader and exits at the first new entry",
         "parti_sidecar/driver/driver.py",
         "Driver.peer_answered",
         "failure = cannot_follow(level, self._level)",
@@ -76,12 +76,12 @@ LEVELS: Final = (
         (_DRIVERS + "who_cannot_follow_is_refused_in_words",),
     ),
     Mutant(
-        "raise-counts-anew",
+        "level-wait-restarts",
         "a cluster that is deployed daily never rises",
         "parti_shard/leader/level_upgrade.py",
         "LevelUpgrade.sync_from_leader",
         "self._able_since_ms = now_ms - able_for_ms",
         "self._able_since_ms = now_ms",
-        (_RAISING + "a_new_leader_goes_on_counting",),
+        (_LEVEL_UPGRADE + "a_new_leader_goes_on_counting",),
     ),
 )

@@ -1,4 +1,4 @@
-"""Sabotages. The way of a message: parking, delivery, handing over, outcomes."""
+"""Mutants of the message path: parking, delivery, handover and outcomes."""
 
 # ruff: noqa: E501 - lines of the product as they stand there
 
@@ -166,7 +166,7 @@ MESSAGES: Final = (
     ),
     Mutant(
         "forwarded-twice",
-        "what may have run runs again, asked for or not",
+        "a message that may have run is retried although it is not idempotent",
         "parti_shard/origin/dispatch.py",
         "Dispatch.settle_unknown",
         "if message.idempotent:",
@@ -175,8 +175,8 @@ MESSAGES: Final = (
         bugs=(29, 30),
     ),
     Mutant(
-        "unknown-told-as-no",
-        "a message lost on the way is told as not executed",
+        "unknown-reported-as-no",
+        "a message lost on the way is reported as not executed",
         "parti_shard/origin/origin.py",
         "Origin._give_up",
         "failure = _GIVEN_UP.get(state, unsent)",
@@ -186,7 +186,7 @@ MESSAGES: Final = (
     ),
     Mutant(
         "retry-before-settled",
-        "a refused lane sends on before all is settled",
+        "a refused lane resumes before all is settled",
         "parti_shard/origin/dispatch.py",
         "Dispatch._hold_ends",
         "if lane.unsettled or table.applied_index < lane.hold_index:",

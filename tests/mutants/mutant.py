@@ -1,7 +1,7 @@
-"""One sabotage: a line of the product, what is put in its place, and the tests that must notice.
+"""A mutant: a line of the product, its replacement, and the tests that must detect the change.
 
-A line is named by file, function and text, so that the table survives changes elsewhere in the
-file, and is refused as soon as the line itself is another one.
+The line is identified by file, function and text. So a mutant survives edits elsewhere in the file,
+and is rejected as soon as the line itself changes.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from tests.support.layout import source_path
 
 
 class StaleMutantError(Exception):
-    """The line to change is not there exactly once: the table has to follow the code."""
+    """The line to change does not occur exactly once; the mutant must be updated."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """`file` begins with its package, `inside` is the qualified name of a function or a class.
+    """A one-line change. `file` begins with its package; `inside` names a function or class.
 
-    `old` and `new` come without their indentation. `bugs` are numbers of raft-bugs.md; what
-    breaks a rule of parti alone has none.
+    `old` and `new` have no indentation. `bugs` holds numbers from raft-bugs.md, and is empty for
+    rules specific to parti.
     """
 
     name: str
@@ -55,7 +55,7 @@ class Mutant:
 
 
 def _extent(source: str, qualified: str, file: str) -> tuple[int, int]:
-    """The lines of a function or a class, counted from 0; nothing: the whole file."""
+    """Return the 0-based line range of a function or class; for no name, of the whole file."""
     node: ast.AST = ast.parse(source)
     if not qualified:
         return 0, len(source.splitlines())

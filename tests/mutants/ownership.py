@@ -1,4 +1,4 @@
-"""Sabotages. The table, who decides about owners, and who votes."""
+"""Mutants of the table, the coordinator and the voter rules."""
 
 # ruff: noqa: E501 - lines of the product as they stand there
 
@@ -8,7 +8,7 @@ from typing import Final
 
 from tests.mutants.mutant import Mutant
 
-_TROUBLED: Final = "tests/parti_shard/leader/test_failing_workers.py::test_"
+_FAILING_WORKERS: Final = "tests/parti_shard/leader/test_failing_workers.py::test_"
 _COORDINATOR: Final = "tests/parti_shard/leader/test_coordinator.py::test_"
 _GUARDS: Final = "tests/parti_shard/test_guards.py::test_"
 _MEMBERSHIP: Final = "tests/parti_shard/leader/test_voter_rules.py::test_"
@@ -23,7 +23,7 @@ OWNERSHIP: Final = (
         "cordon_failing",
         "if standing is Standing.RECEIVES and count:",
         "if standing is Standing.SHEDS and count:",
-        (_TROUBLED + "a_partition_that_one_application_cannot_take_goes_to_another",),
+        (_FAILING_WORKERS + "a_partition_that_one_application_cannot_take_goes_to_another",),
     ),
     Mutant(
         "voters-beyond-the-cap",
@@ -253,7 +253,7 @@ OWNERSHIP: Final = (
     ),
     Mutant(
         "move-forgotten",
-        "a move that came to nothing is not planned again",
+        "an abandoned move is not planned again",
         "parti_shard/leader/coordinator.py",
         "Coordinator._follow_owned",
         "self._window.note(now_ms)  # replan: a move planned for it may be obsolete",

@@ -1,4 +1,4 @@
-"""Sabotages. How leaders come and go: votes, terms, pre-votes, transfers."""
+"""Mutants of elections: votes, terms, pre-votes and leadership transfers."""
 
 # ruff: noqa: E501 - lines of the product as they stand there
 
@@ -105,7 +105,7 @@ RAFT_ELECTIONS: Final = (
     ),
     Mutant(
         "vote-for-any-log",
-        "a voter does not look at the candidate's log",
+        "a voter does not check the candidate's log",
         "parti_raft/roles/elections.py",
         "on_vote_request",
         "if not may_vote or not core.log.is_up_to_date(message.index, message.log_term):",
@@ -161,7 +161,7 @@ RAFT_ELECTIONS: Final = (
     ),
     Mutant(
         "no-check-quorum",
-        "a leader without a quorum leads on",
+        "a leader without a quorum keeps leading",
         "parti_raft/roles/leader.py",
         "check_quorum",
         "if not core.tracker.quorum_active():",
@@ -174,7 +174,7 @@ RAFT_ELECTIONS: Final = (
     ),
     Mutant(
         "pre-vote-raises-term",
-        "a pre-vote raises the term of who is asked",
+        "a pre-vote raises the term of its recipient",
         "parti_raft/roles/stepping.py",
         "_admit_later_term",
         "if kind is MessageType.PRE_VOTE:",

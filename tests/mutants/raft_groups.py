@@ -1,4 +1,4 @@
-"""Sabotages. Membership, reads, and what a replica makes of the core."""
+"""Mutants of membership changes, reads and the replica."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _TRANSFER_AND_READS: Final = "tests/parti_raft/test_transfer_and_reads.py::test_
 RAFT_GROUPS: Final = (
     Mutant(
         "vote-before-write",
-        "the replica tells a vote before it is on disk",
+        "the replica sends a vote before it is on disk",
         "parti_raft/replica/replica.py",
         "Replica._is_new_vote",
         "if state is None or (state.term, state.vote) == self._voted:",
@@ -156,7 +156,7 @@ RAFT_GROUPS: Final = (
     ),
     Mutant(
         "read-without-quorum",
-        "reads are answered without asking anybody",
+        "reads are answered without a quorum",
         "parti_raft/roles/reads.py",
         "_confirm",
         "if core.tracker.is_singleton or core.config.read_only_option is "
@@ -228,7 +228,7 @@ RAFT_GROUPS: Final = (
     ),
     Mutant(
         "removed-leader-stays",
-        "a leader that was removed leads on",
+        "a leader that was removed keeps leading",
         "parti_raft/roles/membership.py",
         "_adjust_leader",
         "if core.config.step_down_on_removal:",
@@ -248,7 +248,7 @@ RAFT_GROUPS: Final = (
     ),
     Mutant(
         "refusal-tells-nothing",
-        "a voter that refuses keeps to itself what it knows to be committed",
+        "a voter that refuses omits its commit index",
         "parti_raft/roles/elections.py",
         "answer",
         "if core.config.votes_tell_commit:",
@@ -258,7 +258,7 @@ RAFT_GROUPS: Final = (
     ),
     Mutant(
         "grant-tells-nothing",
-        "a voter that grants keeps to itself what it knows to be committed",
+        "a voter that grants omits its commit index",
         "parti_raft/roles/elections.py",
         "answer",
         "if core.config.votes_tell_commit:",
@@ -268,7 +268,7 @@ RAFT_GROUPS: Final = (
     ),
     Mutant(
         "election-across-a-change",
-        "an election goes on by the voters of before a change that is known to be committed",
+        "an election continues with the old voters after a change is known to be committed",
         "parti_raft/roles/candidate.py",
         "on_vote_response",
         "if learn_commit(core, message):",
@@ -328,7 +328,7 @@ RAFT_GROUPS: Final = (
     ),
     Mutant(
         "reads-wait-for-ever",
-        "a read that nobody confirms is waited for without end",
+        "an unconfirmed read waits forever",
         "parti_raft/replica/replica.py",
         "Replica._give_up_reads",
         "if begun <= older_than:",

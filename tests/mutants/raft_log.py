@@ -1,4 +1,4 @@
-"""Sabotages. The log: matching, committing, compaction, snapshots, replication."""
+"""Mutants of the log: matching, committing, compaction, snapshots and replication."""
 
 # ruff: noqa: E501 - lines of the product as they stand there
 
@@ -96,7 +96,7 @@ RAFT_LOG: Final = (
     ),
     Mutant(
         "compacted-conflicts",
-        "an append before the commit index is compared anew",
+        "an append before the commit index is compared again",
         "parti_raft/roles/follower.py",
         "take_entries",
         "if message.index < log.committed:",
@@ -291,7 +291,7 @@ RAFT_LOG: Final = (
     ),
     Mutant(
         "unreachable-ignored",
-        "what was streamed to nobody is not sent again",
+        "appends to an unreachable member are not resent",
         "parti_raft/roles/leader.py",
         "report_unreachable",
         "if progress is not None and progress.state is ProgressState.REPLICATE:",

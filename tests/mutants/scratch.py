@@ -1,8 +1,8 @@
-"""A scratch copy of the tree, in which lines are changed and tests run; the tree stays as it is.
+"""A scratch copy of the tree, in which lines are changed and tests are run.
 
-The package is installed in editable form, so that a test would find the tree by itself: the
-copy's folders stand first on the path, and `witness` proves for every run that nothing came from
-elsewhere.
+The package is installed in editable mode, so tests would import the original tree. The copy's
+folders therefore come first on the path, and `witness` verifies in every run that no module came
+from elsewhere.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ class Failure:
     test: str
     phase: str
     kinds: frozenset[str]
-    says: str
+    message: str
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """What pytest did in a scratch copy. `broken`: why that says nothing, if it does not."""
+    """The result of pytest in a scratch copy. `broken` explains why it is unusable, if so."""
 
     passed: tuple[str, ...]
     failed: tuple[Failure, ...]
@@ -62,7 +62,7 @@ class Scratch:
 
     @classmethod
     def copied(cls, root: Path, folder: Path) -> Self:
-        """Copy a tree, without what is compiled there: others may be writing that just now."""
+        """Copy a tree without its bytecode caches, which other processes may be writing."""
         copy = cls(folder)
         ignored = shutil.ignore_patterns("__pycache__", ".*")
         for name in _COPIED:
@@ -73,7 +73,7 @@ class Scratch:
         return copy
 
     def twin(self, folder: Path) -> Self:
-        """Another copy, with all that this one has compiled."""
+        """Return a copy of this copy, including its bytecode caches."""
         other = type(self)(folder)
         shutil.copytree(self.root, other.root)
         return other
@@ -86,7 +86,7 @@ class Scratch:
         changed = mutant.applied(source)
         compiled = Path(cache_from_source(str(path)))
         try:
-            compiled.unlink(missing_ok=True)  # it is told apart by size and whole seconds only
+            compiled.unlink(missing_ok=True)  # Python validates it only by size and whole seconds
             path.write_text(changed)
             yield
         finally:
@@ -109,7 +109,7 @@ class Scratch:
             )
         except subprocess.TimeoutExpired:
             return Run((), (), f"no end within {RUN_SECONDS_MAX} s", time.perf_counter() - begun)
-        return self._told(done, time.perf_counter() - begun)
+        return self._read_report(done, time.perf_counter() - begun)
 
     def _command(self, tests: Sequence[str], *, stop_at_first: bool) -> list[str]:
         plugins = ("-p", _PLUGIN, "-p", "no:cacheprovider", "-p", "no:xdist")
@@ -118,7 +118,7 @@ class Scratch:
         return [sys.executable, "-m", "pytest", *plugins, *options, *first, *tests]
 
     def _environment(self) -> dict[str, str]:
-        """This process's, without what another pytest may have put into it."""
+        """Return the environment for the run, without the variables of an outer pytest."""
         own = {k: v for k, v in os.environ.items() if not k.startswith(("PYTEST", "COV"))}
         return {
             **own,
@@ -127,23 +127,23 @@ class Scratch:
             witness.REPORT_VARIABLE: str(self._report),
         }
 
-    def _told(self, done: subprocess.CompletedProcess[str], seconds: float) -> Run:
+    def _read_report(self, done: subprocess.CompletedProcess[str], seconds: float) -> Run:
         if not self._report.exists():
             tail = (done.stdout + done.stderr)[-500:]
             return Run((), (), f"pytest ended with {done.returncode}: {tail}", seconds)
-        told = json.loads(self._report.read_text())
+        report = json.loads(self._report.read_text())
         failed = tuple(
-            Failure(each["test"], each["phase"], frozenset(each["kinds"]), each["says"])
-            for each in told["failed"]
+            Failure(each["test"], each["phase"], frozenset(each["kinds"]), each["message"])
+            for each in report["failed"]
         )
-        broken = "; ".join(told["broken"])
+        broken = "; ".join(report["broken"])
         if not broken and not failed and done.returncode != 0:
             broken = f"pytest ended with {done.returncode}: {done.stdout[-500:]}"
-        return Run(tuple(told["passed"]), failed, broken, seconds)
+        return Run(tuple(report["passed"]), failed, broken, seconds)
 
 
 @contextmanager
 def scratch_folder() -> Iterator[Path]:
-    """A folder for copies; nothing is left of them."""
+    """Provide a temporary folder for the copies."""
     with tempfile.TemporaryDirectory(prefix="parti-mutants-") as folder:
         yield Path(folder).resolve()

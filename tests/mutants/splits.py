@@ -1,4 +1,4 @@
-"""Sabotages of a split: what would give a key two owners, another order or an open fence."""
+"""Mutants of splits, which would give a key two owners, reorder it or leave it unfenced."""
 
 from __future__ import annotations
 

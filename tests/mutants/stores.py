@@ -1,4 +1,4 @@
-"""Sabotages. The key-value store: sessions, compares, watches, locks, reads."""
+"""Mutants of the key-value store: sessions, comparisons, watches, locks and reads."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ STORES: Final = (
     ),
     Mutant(
         "watch-hides-a-gap",
-        "a watch from a compacted revision goes on in silence",
+        "a watch from a compacted revision silently skips changes",
         "parti_kv/history.py",
         "History.after",
         "if revision < self.floor:",
@@ -157,7 +157,7 @@ STORES: Final = (
     ),
     Mutant(
         "store-read-without-a-round",
-        "a read of the store asks nobody",
+        "a read of the store skips the read round",
         "parti_shard/kv/access.py",
         "KvAccess._ask_read",
         "self._replica.read(KvReadTag(number))",
@@ -166,8 +166,8 @@ STORES: Final = (
         bugs=(25,),
     ),
     Mutant(
-        "open-write-told-as-no",
-        "a write whose fate is open is told as not executed",
+        "open-write-reported-as-no",
+        "a write with an unknown outcome is reported as not executed",
         "parti_shard/kv/access.py",
         "KvAccess._time_out",
         "executed = Executed.UNKNOWN if write.open_attempt else Executed.NO",
@@ -176,8 +176,8 @@ STORES: Final = (
         bugs=(30,),
     ),
     Mutant(
-        "swallowed-answer-told-as-no",
-        "a write that was asked again is told as not executed when its session is over",
+        "swallowed-answer-reported-as-no",
+        "a retried write is reported as not executed when its session is over",
         "parti_shard/kv/access.py",
         "KvAccess._answered",
         "if again and max(answers.statuses, default=0) >= Status.SESSION_OVER:",
@@ -216,7 +216,7 @@ STORES: Final = (
     ),
     Mutant(
         "unreadable-entry",
-        "a command enters the log that no member can apply, and ends them all",
+        "a command enters the log that no member can apply, and crashes them all",
         "parti_kv/codec.py",
         "_encode_writes",
         "if any(key_lengths[position] for position in writes.txns):",

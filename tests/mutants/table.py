@@ -1,4 +1,4 @@
-"""All sabotages; the fast ones are judged in every run of the tests."""
+"""All mutants. The `FAST` ones run in every test run."""
 
 from __future__ import annotations
 

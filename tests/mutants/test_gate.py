@@ -1,4 +1,4 @@
-"""The gate itself: what it calls a kill, what it refuses to call one, what it leaves behind."""
+"""The mutation runner: what counts as a kill, what does not, and its cleanup."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def mutant(
 
 
 def judged(mutants: Sequence[Mutant], root: Path) -> int:
-    """The exit code of the gate, which leaves nothing behind and the tree as it was."""
+    """Return the runner's exit code, after checking that it leaves no files changed or behind."""
     before = _files(root)
     code = run(mutants, root, jobs=2)
     assert _files(root) == before
@@ -89,14 +89,14 @@ def _files(root: Path) -> dict[Path, bytes]:
 # --- what becomes of a mutant
 
 
-def test_what_is_a_kill_and_what_is_an_error_of_the_gate(tiny: Path) -> None:
+def test_mutants_are_classified_as_killed_survived_or_broken(tiny: Path) -> None:
     test_check = ("tests/test_tiny.py::test_check",)
     checks = 'assert value >= 0, "the machine\'s own check"'
     fates = {
         mutant("return 9", "return 8"): Fate.KILLED,
         mutant(checks, checks.replace(">=", "<"), test_check, "checked"): Fate.KILLED,
         mutant("return value", "return value + 1"): Fate.SURVIVED,
-        # Wrong Python: whoever runs it notices, and that says nothing about the tests.
+        # Invalid Python fails in any test, which proves nothing.
         mutant("return 9", "return nine"): Fate.BROKEN,
         mutant("return 9", "return 9 9"): Fate.BROKEN,
         mutant("return 9", "return 9 + None"): Fate.BROKEN,
@@ -105,28 +105,28 @@ def test_what_is_a_kill_and_what_is_an_error_of_the_gate(tiny: Path) -> None:
         mutant("return value", "return 8", inside=""): Fate.BROKEN,
         mutant("return 9", "return 6", inside="unlimited"): Fate.BROKEN,
     }
-    verdicts = judge_all(list(fates), tiny, jobs=2, tell=lambda _line: None)
+    verdicts = judge_all(list(fates), tiny, jobs=2, report=lambda _line: None)
     assert {each.mutant: each.fate for each in verdicts} == fates
     assert [each.mutant for each in verdicts] == list(fates), "in the order of the table"
 
 
 def test_all_killed_is_a_success(tiny: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert judged([mutant("return 9", "return 8")], tiny) == 0
-    assert "1 mutants in" in (said := capsys.readouterr().out)
-    assert "1 killed, 0 survived, 0 broken" in said
+    assert "1 mutants in" in (output := capsys.readouterr().out)
+    assert "1 killed, 0 survived, 0 broken" in output
 
 
-def test_a_survivor_is_told_and_fails_the_gate(
+def test_a_survivor_is_reported_and_exits_with_1(
     tiny: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     survivor = mutant("return value", "return value + 1")
     assert judged([mutant("return 9", "return 8"), survivor], tiny) == 1
-    said = capsys.readouterr().out
-    assert f"  {survivor.name}: 1 tests pass" in said
-    assert "1 killed, 1 survived, 0 broken" in said
+    output = capsys.readouterr().out
+    assert f"  {survivor.name}: 1 tests pass" in output
+    assert "1 killed, 1 survived, 0 broken" in output
 
 
-def test_what_is_broken_is_told_and_fails_the_gate_otherwise(
+def test_a_broken_mutant_is_reported_and_exits_with_2(
     tiny: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert judged([mutant("return 10", "return 8")], tiny) == 2
@@ -141,7 +141,7 @@ def test_tests_that_fail_anyway_kill_nothing(
 ) -> None:
     (tiny / "tests" / "test_tiny.py").write_text("def test_limit():\n    assert False\n")
     assert judged([mutant("return 9", "return 8")], tiny) == 2
-    assert "without any sabotage fail: tests/test_tiny.py::test_limit" in capsys.readouterr().out
+    assert "without any mutant: tests/test_tiny.py::test_limit" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("killer", ["tests/test_tiny.py::test_more", "tests/test_more.py::test_it"])
@@ -199,12 +199,12 @@ def test_a_run_that_is_interrupted_ends_and_leaves_nothing(
     monkeypatch.setattr(gate, "judge", judge)
     mutants = [mutant("return 9", f"return {number}") for number in range(8)]
     with pytest.raises(KeyboardInterrupt):
-        judge_all(mutants, tiny, jobs=1, tell=interrupt)
+        judge_all(mutants, tiny, jobs=1, report=interrupt)
     assert len(begun) <= 2, "the others are not awaited"
     assert list((tiny.parent / "scratch").iterdir()) == []
 
 
-def test_a_program_that_is_told_to_end_leaves_nothing(tmp_path: Path) -> None:
+def test_sigterm_removes_the_scratch_copies(tmp_path: Path) -> None:
     program = subprocess.Popen(
         [sys.executable, "-m", "tests.mutants", "longer-log-wins"],
         cwd=ROOT,
@@ -239,7 +239,7 @@ def test_a_program_that_is_told_to_end_leaves_nothing(tmp_path: Path) -> None:
         (Failure("t", "call", frozenset({"builtins.TypeError"}), "no argument"), False),
     ],
 )
-def test_what_is_a_finding(failure: Failure, finding: bool) -> None:  # noqa: FBT001
+def test_only_assertions_and_product_errors_are_findings(failure: Failure, finding: bool) -> None:  # noqa: FBT001
     assert is_a_finding(failure) is finding
 
 
@@ -287,5 +287,5 @@ def test_the_tests_that_shall_notice_exist() -> None:
 @pytest.mark.timeout(600)
 def test_a_few_mutants_are_killed_in_every_run_of_the_tests() -> None:
     lines: list[str] = []
-    verdicts = judge_all(FAST, ROOT, jobs=1, tell=lines.append)
+    verdicts = judge_all(FAST, ROOT, jobs=1, report=lines.append)
     assert [each.fate for each in verdicts] == [Fate.KILLED] * len(FAST), "\n".join(lines)

@@ -1,4 +1,4 @@
-"""Names of tests as they stand in the tree, read without running anything."""
+"""Find test names by parsing the files, without importing them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 def unknown_tests(root: Path, tests: list[str]) -> list[str]:
-    """Those of the node ids whose file or function is not there; parameters are not looked at."""
+    """Return the node ids whose file or function does not exist, ignoring parameters."""
     known: dict[str, set[str]] = {}
     unknown = []
     for test in tests:

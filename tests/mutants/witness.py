@@ -1,7 +1,7 @@
-"""A plugin that pytest loads inside a scratch copy: what failed there, and which code was run.
+"""A pytest plugin for a scratch copy: reports what failed, and where the code came from.
 
-It stands alone, since it is copied into the scratch copy. The report is a JSON file; without one,
-pytest itself did not get to its end.
+It has no project imports, because it is copied into the scratch copy. The report is a JSON file,
+which is missing if pytest did not finish.
 """
 
 from __future__ import annotations
@@ -35,21 +35,21 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
                 "test": item.nodeid,
                 "phase": report.when,
                 "kinds": sorted(_kinds(call.excinfo.value)),
-                "says": str(call.excinfo.value)[:500],
+                "message": str(call.excinfo.value)[:500],
             }
         )
     return report  # type: ignore[no-any-return]  # what a wrapper gives back is the report
 
 
 def _kinds(error: BaseException) -> set[str]:
-    """Names of the classes of an error; of a group, those that all of its errors have."""
+    """Return an error's class names; for a group, those that all its errors share."""
     if isinstance(error, BaseExceptionGroup):
         return set.intersection(*(_kinds(each) for each in error.exceptions))
     return {f"{kind.__module__}.{kind.__qualname__}" for kind in type(error).__mro__}
 
 
 def pytest_collectreport(report: pytest.CollectReport) -> None:
-    """A file that cannot be read tests nothing."""
+    """Mark the run as broken if a test file cannot be collected."""
     if report.failed:
         _broken.append(f"{report.nodeid}: {report.longreprtext[-500:]}")
 
