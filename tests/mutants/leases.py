@@ -89,7 +89,7 @@ LEASES: Final = (
         "LeaseKeeper.became_leader",
         "self._kept[session] = _Kept(member, received_at_ms=now_ms)",
         "self._kept[session] = _Kept(member, received_at_ms=now_ms - self._term_ms)",
-        (_LEASE + "a_new_leader_counts_everybody_as_renewed",),
+        (_LEASE + "a_new_leader_counts_every_session_as_renewed",),
         bugs=(26,),
     ),
     Mutant(
@@ -160,7 +160,7 @@ LEASES: Final = (
         "Leadership._in_force",
         "return self._term != 0 and replica.is_leader and replica.raw.term == self._term",
         "return self._term != 0",
-        (_LEADERSHIP + "a_leadership_that_ended_before_the_turn_asks_for_nothing_in_its_name",),
+        (_LEADERSHIP + "a_leader_that_just_stepped_down_starts_no_read_round",),
     ),
     Mutant(
         "forwarded-grant",
@@ -169,7 +169,7 @@ LEASES: Final = (
         "check_received",
         "if not all(isinstance(command, FORWARDABLE) for command in commands):",
         "if not commands:",
-        (_LEADERSHIP + "commands_that_rest_on_what_a_leader_knows_are_not_taken_from_others",),
+        (_LEADERSHIP + "leader_only_commands_are_not_accepted_from_other_members",),
     ),
     Mutant(
         "gate-without-lease",
@@ -178,7 +178,7 @@ LEASES: Final = (
         "Gate.admits",
         "now_ms < self.live_until_ms",
         "self.live_until_ms >= 0",
-        (_GATE + "the_end_of_the_lease_shuts_it",),
+        (_GATE + "the_end_of_the_lease_closes_the_gate",),
         bugs=(31,),
     ),
     Mutant(
@@ -188,7 +188,7 @@ LEASES: Final = (
         "Gate.admits",
         "and table.session[partition] == session",
         "and table.session[partition] >= 0",
-        (_GATE + "any_other_row_shuts_it",),
+        (_GATE + "any_mismatch_with_the_table_closes_the_gate",),
         bugs=(31,),
         fast=True,
     ),
@@ -200,7 +200,7 @@ LEASES: Final = (
         "and table.phase[partition] == OWNED",
         "and table.phase[partition] >= 0",
         (
-            _GATE + "any_other_row_shuts_it",
+            _GATE + "any_mismatch_with_the_table_closes_the_gate",
             _OWNER + "the_gate_reads_the_table_itself_when_it_admits",
         ),
         bugs=(31,),
@@ -212,7 +212,7 @@ LEASES: Final = (
         "Gate.admits",
         "and table.epoch[partition] == epoch",
         "and table.epoch[partition] >= epoch",
-        (_GATE + "any_other_row_shuts_it",),
+        (_GATE + "any_mismatch_with_the_table_closes_the_gate",),
         bugs=(31,),
     ),
     Mutant(
@@ -257,7 +257,7 @@ LEASES: Final = (
         "OwnSession._drop_ended_releases",
         "if table.epoch[partition] != epoch or table.session[partition] != self.session:",
         "if table.epoch[partition] == epoch:",
-        (_OWN_SESSION + "a_release_is_told_at_once_and_again_until_the_table_shows_it",),
+        (_OWN_SESSION + "a_release_is_reported_at_once_and_until_the_table_shows_it",),
     ),
     Mutant(
         "session-of-another-run",
@@ -266,7 +266,7 @@ LEASES: Final = (
         "OwnSession.follow",
         "mine = record is not None and record.nonce == self._nonce",
         "mine = record is not None",
-        (_OWN_SESSION + "the_session_of_an_earlier_run_is_not_taken_for_the_own_one",),
+        (_OWN_SESSION + "the_session_of_an_earlier_run_is_not_adopted",),
         bugs=(31,),
     ),
     Mutant(
@@ -316,7 +316,7 @@ LEASES: Final = (
         "LeaseKeeper.received",
         "kept.acknowledged_seq = acknowledged_seq",
         "kept.acknowledged_seq = 0",
-        (_GUARDS + "a_holder_that_got_answers_once_and_none_since_is_let_go",),
+        (_GUARDS + "a_holder_that_stops_receiving_answers_is_stopped",),
     ),
     Mutant(
         "removed-by-a-leader-of-the-past",
@@ -325,7 +325,7 @@ LEASES: Final = (
         "Leadership.receive",
         "knows_all = self._table.applied_index >= frame.applied_index",
         "knows_all = True",
-        (_LEAVING + "only_a_leader_that_knows_all_can_say_who_is_no_member",),
+        (_LEAVING + "only_an_up_to_date_leader_can_report_a_removal",),
     ),
     Mutant(
         "believes-a-leader-of-the-past",
@@ -334,7 +334,7 @@ LEASES: Final = (
         "Member._receive_proposed",
         "if answer.reason is Reason.UNKNOWN_MEMBER and answer.index >= self.table.applied_index:",
         "if answer.reason is Reason.UNKNOWN_MEMBER:",
-        (_LEAVING + "only_a_leader_that_knows_all_can_say_who_is_no_member",),
+        (_LEAVING + "only_an_up_to_date_leader_can_report_a_removal",),
     ),
     Mutant(
         "stale-leader-kept",
@@ -354,7 +354,7 @@ LEASES: Final = (
         "Member._recipient",
         "if leader != NO_MEMBER or self.session.holder.is_live(now_ms):",
         "if leader != NO_MEMBER or self.session.session:",
-        (_LEAVING + "whoever_was_taken_out_unheard_asks_others_than_its_leader_of_then",),
+        (_LEAVING + "a_member_removed_while_cut_off_asks_others_than_its_former_leader",),
     ),
     Mutant(
         "asks-only-voters",
@@ -363,6 +363,6 @@ LEASES: Final = (
         "Member._recipient",
         "others = [member for member in self.table.members if member != self.me]",
         "others = [member for member in self.replica.conf_state.voters if member != self.me]",
-        (_LEAVING + "whoever_comes_back_without_a_leader_asks_all_others",),
+        (_LEAVING + "a_restarted_member_without_a_leader_asks_all_others",),
     ),
 )

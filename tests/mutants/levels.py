@@ -19,7 +19,7 @@ LEVELS: Final = (
         "LevelUpgrade._why_not",
         "if self.is_old(member):",
         "if self.is_old(member) and not self._supported:",
-        (_LEVEL_UPGRADE + "an_old_program_holds_the_level_and_begins_the_time_anew",),
+        (_LEVEL_UPGRADE + "an_old_version_blocks_the_level_and_restarts_the_wait",),
     ),
     Mutant(
         "next-format-at-level-1",
@@ -37,7 +37,7 @@ LEVELS: Final = (
         "Table._open_session",
         "if self.level >= 2 and command.level < self.level:",
         "if command.level < 2:",
-        (_BYTES + "no_session_is_opened_for_a_program_that_cannot_follow",),
+        (_BYTES + "no_session_is_opened_for_a_version_below_the_clusters_level",),
     ),
     Mutant(
         "command-above-level",
@@ -46,7 +46,7 @@ LEVELS: Final = (
         "encode_batch",
         "if since > level:",
         "if since > level + 1:",
-        (_BYTES + "what_came_later_is_refused_where_it_is_written",),
+        (_BYTES + "data_of_a_later_level_is_refused_by_the_encoder",),
     ),
     Mutant(
         "silent-disk",
@@ -82,6 +82,6 @@ LEVELS: Final = (
         "LevelUpgrade.sync_from_leader",
         "self._able_since_ms = now_ms - able_for_ms",
         "self._able_since_ms = now_ms",
-        (_LEVEL_UPGRADE + "a_new_leader_goes_on_counting",),
+        (_LEVEL_UPGRADE + "a_new_leader_continues_the_wait",),
     ),
 )

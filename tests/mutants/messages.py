@@ -65,7 +65,7 @@ MESSAGES: Final = (
         "Delivery.admit",
         "if holding.stage is not Stage.STARTED:",
         "if holding.stage is Stage.LOST:",
-        (_OWNER + "a_turn_left_over_from_an_older_epoch_delivers_nothing_before_the_start",),
+        (_OWNER + "a_ring_entry_of_an_older_epoch_delivers_nothing_before_the_start",),
     ),
     Mutant(
         "gate-not-asked",
@@ -122,7 +122,7 @@ MESSAGES: Final = (
         "Intake.refuse",
         "if stream is not None and stream is not self.local and failure.reason in TRANSIENT:",
         "if stream is not None and stream is not self.local and failure.reason is Reason.OK:",
-        (_OWNER + "after_a_lapse_nothing_overtakes_the_refused_until_the_origin_starts_anew",),
+        (_OWNER + "after_a_lease_lapse_nothing_overtakes_until_the_origin_restarts_the_lane",),
     ),
     Mutant(
         "parked-newest-first",
@@ -131,7 +131,7 @@ MESSAGES: Final = (
         "Parking.pop",
         "message = lane.parked.popleft()",
         "message = lane.parked.pop()",
-        (_ORIGIN + "messages_park_while_nobody_can_take_them_and_leave_in_order",),
+        (_ORIGIN + "messages_park_while_no_owner_serves_and_leave_in_order",),
         fast=True,
     ),
     Mutant(

@@ -34,7 +34,7 @@ OWNERSHIP: Final = (
         "number = max(able, 1)",
         (
             _MEMBERSHIP + "the_next_action",
-            _VOTERS + "no_more_vote_than_the_policy_says",
+            _VOTERS + "the_number_of_voters_follows_the_policy",
         ),
         bugs=(52,),
     ),
@@ -88,7 +88,7 @@ OWNERSHIP: Final = (
         "_proven",
         "return progress is not None and progress.match_index > 0",
         "return progress is not None",
-        (_VOTERS + "nobody_is_live_to_a_new_leader_before_it_has_answered",),
+        (_VOTERS + "a_new_leader_counts_no_member_as_live_before_it_has_answered",),
         bugs=(52,),
     ),
     Mutant(
@@ -207,7 +207,7 @@ OWNERSHIP: Final = (
         "Table._open_session",
         "if record.last_session and record.nonce == command.nonce:",
         "if record.session and record.nonce == command.nonce:",
-        (_TABLE + "a_late_repeat_of_an_opening_opens_no_ghost",),
+        (_TABLE + "a_late_repeat_of_an_opening_opens_no_second_session",),
         bugs=(29,),
     ),
     Mutant(
@@ -217,7 +217,7 @@ OWNERSHIP: Final = (
         "Coordinator._follow",
         "self._revoking[partition] = now_ms",
         "self._revoking[partition] = now_ms; self._released[partition] = (table.session[partition], table.epoch[partition])",
-        (_COORDINATOR + "a_holder_that_does_not_let_go_loses_its_session",),
+        (_COORDINATOR + "an_owner_that_does_not_release_loses_its_session",),
         bugs=(31,),
     ),
     Mutant(
@@ -227,7 +227,7 @@ OWNERSHIP: Final = (
         "Coordinator._answer_release",
         "if epoch < table.epoch[partition] or session != table.session[partition]:",
         "if session != table.session[partition]:",
-        (_COORDINATOR + "only_the_owners_session_is_believed_that_it_released",),
+        (_COORDINATOR + "only_the_owners_session_can_release",),
         bugs=(31,),
     ),
     Mutant(
@@ -237,7 +237,7 @@ OWNERSHIP: Final = (
         "Coordinator._answer_release",
         "if self._proposals.of(partition) is not None:",
         "if isinstance(self._proposals.of(partition), Revoke | Release):",
-        (_GUARDS + "a_release_that_is_told_again_is_answered_once",),
+        (_GUARDS + "a_repeated_release_is_answered_once",),
     ),
     Mutant(
         "given-back",
@@ -248,7 +248,7 @@ OWNERSHIP: Final = (
         "if isinstance(self._proposals.of(partition), Grant | Release):",
         (
             _COORDINATOR
-            + "a_holder_that_applies_a_revoke_sooner_than_the_leader_is_not_given_it_back",
+            + "an_owner_that_applies_a_revoke_before_the_leader_is_not_granted_it_again",
         ),
     ),
     Mutant(
@@ -258,7 +258,7 @@ OWNERSHIP: Final = (
         "Coordinator._follow_owned",
         "self._window.note(now_ms)  # replan: a move planned for it may be obsolete",
         "pass",
-        (_COORDINATOR + "a_move_that_came_to_nothing_is_planned_again",),
+        (_COORDINATOR + "an_abandoned_move_is_planned_again",),
     ),
     Mutant(
         "overdue-holder",
@@ -267,7 +267,7 @@ OWNERSHIP: Final = (
         "Coordinator._stop_overdue",
         "self._keeper.stop(session)",
         "self._keeper.is_stopped(session)",
-        (_COORDINATOR + "a_holder_that_does_not_let_go_loses_its_session",),
+        (_COORDINATOR + "an_owner_that_does_not_release_loses_its_session",),
     ),
     Mutant(
         "silent-partition-orphaned",

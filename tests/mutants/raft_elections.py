@@ -189,7 +189,7 @@ RAFT_ELECTIONS: Final = (
         "_on_earlier_term",
         "if pre_voting and kind in (MessageType.HEARTBEAT, MessageType.APP):",
         "if pre_voting and kind is MessageType.SNAP:",
-        (_GUARDS + "a_leader_that_missed_a_term_is_told",),
+        (_GUARDS + "a_leader_that_missed_a_term_is_answered_with_the_new_one",),
         bugs=(40,),
     ),
     Mutant(
@@ -281,7 +281,7 @@ RAFT_ELECTIONS: Final = (
         "_end_split_vote",
         "soon = core.election_elapsed + SPLIT_VOTE_TICKS",
         "soon = core.election_timeout",
-        (_ELECTIONS + "after_a_split_vote_one_of_the_two_soon_tries_again",),
+        (_ELECTIONS + "after_a_split_vote_one_candidate_soon_tries_again",),
     ),
     Mutant(
         "split-vote-again",
@@ -290,7 +290,7 @@ RAFT_ELECTIONS: Final = (
         "_end_split_vote",
         "if core.id > other:",
         "if core.id:",
-        (_ELECTIONS + "after_a_split_vote_one_of_the_two_soon_tries_again",),
+        (_ELECTIONS + "after_a_split_vote_one_candidate_soon_tries_again",),
     ),
     Mutant(
         "silence-is-enough",

@@ -253,7 +253,7 @@ RAFT_GROUPS: Final = (
         "answer",
         "if core.config.votes_tell_commit:",
         "if core.config.votes_tell_commit and not reject:",
-        (_MEMBERSHIP + "whoever_forgot_that_it_votes_alone_is_told_by_the_former_voter",),
+        (_MEMBERSHIP + "a_sole_voter_that_lost_its_commit_index_learns_it_from_the_former_voter",),
         bugs=(48,),
     ),
     Mutant(
@@ -263,7 +263,7 @@ RAFT_GROUPS: Final = (
         "answer",
         "if core.config.votes_tell_commit:",
         "if core.config.votes_tell_commit and reject:",
-        (_MEMBERSHIP + "a_voter_whose_log_is_longest_is_told_that_it_needs_one_vote_fewer",),
+        (_MEMBERSHIP + "a_candidate_learns_from_a_vote_that_it_needs_one_vote_fewer",),
         bugs=(48,),
     ),
     Mutant(
@@ -273,7 +273,7 @@ RAFT_GROUPS: Final = (
         "on_vote_response",
         "if learn_commit(core, message):",
         "if learn_commit(core, message) and core.role is Role.LEADER:",
-        (_MEMBERSHIP + "no_election_goes_on_across_a_change_that_is_heard_of_by_a_vote",),
+        (_MEMBERSHIP + "an_election_is_abandoned_when_a_vote_reveals_a_committed_change",),
         bugs=(48,),
     ),
     Mutant(

@@ -54,7 +54,7 @@ SPLITS: Final = (
         "Origin._send_held",
         "self.ingress.reroute(message)",
         "pass",
-        (_ORIGIN + "what_waited_with_its_client_finds_its_new_partition",),
+        (_ORIGIN + "a_held_back_message_goes_to_its_new_partition",),
     ),
     Mutant(
         "split-lagging-owner",

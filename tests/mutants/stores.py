@@ -30,7 +30,7 @@ STORES: Final = (
         "KvStore.freeze",
         "Session(each.id, each.nonce, each.ttl_ms, each.kept_from, each.answers.copy())",
         "Session(each.id, each.nonce, each.ttl_ms, each.kept_from)",
-        (_STORE + "it_counts_once_also_across_a_snapshot",),
+        (_STORE + "a_write_counts_once_across_a_snapshot",),
         bugs=(29,),
     ),
     Mutant(
@@ -75,7 +75,7 @@ STORES: Final = (
         "KvStore._delete",
         "if expect not in (ANY_REVISION, present):",
         "if expect < 0:",
-        (_STORE + "a_conditional_delete",),
+        (_STORE + "a_conditional_delete_compares_the_revision",),
     ),
     Mutant(
         "revision-stands",
@@ -85,8 +85,8 @@ STORES: Final = (
         "revision = self.revision = Revision(self.revision + 1)",
         "revision = self.revision = Revision(max(self.revision, 1))",
         (
-            _STORE + "a_put_gives_the_revision_that_it_made",
-            _STORE + "a_key_that_comes_back_begins_anew",
+            _STORE + "a_put_returns_its_revision",
+            _STORE + "a_recreated_key_gets_a_new_creation_revision",
         ),
     ),
     Mutant(
@@ -105,7 +105,7 @@ STORES: Final = (
         "History.after",
         "if revision < self.floor:",
         "if revision < 0:",
-        (_STORE + "a_restored_store_says_that_older_changes_are_gone",),
+        (_STORE + "a_restored_store_reports_older_changes_as_compacted",),
     ),
     Mutant(
         "revision-divided",
@@ -172,7 +172,7 @@ STORES: Final = (
         "KvAccess._time_out",
         "executed = Executed.UNKNOWN if write.open_attempt else Executed.NO",
         "executed = Executed.NO",
-        (_KV_ACCESS + "a_write_without_a_session_is_never_repeated_when_its_fate_is_open",),
+        (_KV_ACCESS + "a_write_without_a_session_is_not_retried_after_an_unknown_outcome",),
         bugs=(30,),
     ),
     Mutant(
@@ -182,7 +182,7 @@ STORES: Final = (
         "KvAccess._answered",
         "if again and max(answers.statuses, default=0) >= Status.SESSION_OVER:",
         "if not again and max(answers.statuses, default=0) >= Status.SESSION_OVER:",
-        (_KV_ACCESS + "an_answer_that_a_snapshot_swallowed_leaves_the_outcome_open",),
+        (_KV_ACCESS + "a_result_lost_to_a_snapshot_leaves_the_outcome_unknown",),
     ),
     Mutant(
         "open-write-repeated",
@@ -191,7 +191,7 @@ STORES: Final = (
         "KvAccess.tick",
         "elif now_ms >= write.retry_at_ms and (write.retryable or not write.open_attempt):",
         "elif now_ms >= write.retry_at_ms:",
-        (_KV_ACCESS + "a_write_without_a_session_is_never_repeated_when_its_fate_is_open",),
+        (_KV_ACCESS + "a_write_without_a_session_is_not_retried_after_an_unknown_outcome",),
         bugs=(29,),
     ),
     Mutant(
@@ -230,7 +230,7 @@ STORES: Final = (
         "KvAccess._answered",
         "if again and max(answers.statuses, default=0) >= Status.SESSION_OVER:",
         "if again and max(answers.statuses, default=0) in (16, 17):",
-        (_KV_ACCESS + "a_refusal_of_a_write_that_was_asked_again_leaves_its_outcome_open",),
+        (_KV_ACCESS + "a_refusal_of_a_retried_write_leaves_its_outcome_unknown",),
     ),
     Mutant(
         "lagging-leader-ends-session",
@@ -239,6 +239,6 @@ STORES: Final = (
         "KvAccess._keep",
         "unknown_yet = max(frame.sessions, default=0) > self.store.sessions.last_id",
         "unknown_yet = max(frame.sessions, default=0) < 0",
-        (_KV_ACCESS + "a_leader_that_lags_does_not_call_a_session_over_that_it_does_not_know_yet",),
+        (_KV_ACCESS + "a_lagging_leader_does_not_report_an_unknown_session_as_ended",),
     ),
 )

@@ -1,4 +1,4 @@
-"""Short ways to make commands and to apply them, for the tests of the store."""
+"""Helpers that build and apply commands in the tests of the store."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands of the store drawn by chance, most of them such that they do something."""
+"""Random store commands, most of which are valid for the current store."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ LOCKS = [b"l", b"m"]
 
 
 def random_command(rng: Random, store: KvStore) -> Command:
-    """The next command for a store; a small one is often full."""
+    """Return a random command. The size limits that it sets are small, so the store often fills."""
     kind = rng.random()
     session = rng.choice([*store.sessions.open, NO_SESSION])
     if kind < 0.85:

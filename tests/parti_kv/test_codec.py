@@ -91,7 +91,7 @@ COMMAND: st.SearchStrategy[Command] = st.one_of(
 
 
 @given(COMMAND)
-def test_commands_come_back(command: Command) -> None:
+def test_commands_round_trip(command: Command) -> None:
     data = encode_command(command, 1)
     assert is_kv(data)
     assert decode_command(data, 2) == command
@@ -125,12 +125,12 @@ def test_any_bytes_are_refused_or_a_command(data: bytes) -> None:
 
 
 @given(TXN)
-def test_transactions_come_back(txn: Txn) -> None:
+def test_transactions_round_trip(txn: Txn) -> None:
     data = encode_txn(txn)
     assert decode_txn(data) == txn
 
 
-def test_transaction_results_come_back() -> None:
+def test_transaction_results_round_trip() -> None:
     result = TxnResult(True, (ActionResult(True, value=b"x"), ActionResult(False)))
     data = encode_txn_result(result)
     assert decode_txn_result(data) == result
@@ -144,7 +144,7 @@ def _txn_batch(txn: Txn) -> Writes:
 
 
 @pytest.mark.parametrize(
-    ("batch", "says"),
+    ("batch", "expected"),
     [
         (writes(put(b"", b"")), "an empty key"),
         (replace(writes(put(b"", b""), (Op.TXN, b"", b"", 0)), txns={1: Txn()}), "an empty key"),
@@ -156,14 +156,14 @@ def _txn_batch(txn: Txn) -> Writes:
         (_txn_batch(Txn(then=(Action(TxnOp.PUT, b""),))), "an empty key"),
     ],
 )
-def test_writes_over_a_limit_are_refused(batch: Writes, says: str) -> None:
-    with pytest.raises(MalformedKvError, match=says):
+def test_writes_over_a_limit_are_refused(batch: Writes, expected: str) -> None:
+    with pytest.raises(MalformedKvError, match=expected):
         encode_command(batch, 1)
     with pytest.MonkeyPatch.context() as patch:
         for check in ("_check_sizes", "_check_writes", "decode_txn"):
             patch.setattr(f"parti_kv.codec.{check}", lambda *_: None)
         data = encode_command(batch, 1)
-    with pytest.raises(MalformedKvError, match=says):
+    with pytest.raises(MalformedKvError, match=expected):
         decode_command(data, 2)
 
 
@@ -181,7 +181,7 @@ def test_a_transaction_has_no_key() -> None:
 
 
 def test_a_transaction_with_a_key_that_is_in_a_log_can_be_applied() -> None:
-    """Refused there, it would end every member, and again at each start."""
+    """Rejecting it when applied would crash every member, also after each restart."""
     good = encode_command(_txn_batch(Txn()), 1)
     lengths = (
         len(encode_command(writes(), 1)) + 1 + 8 + 8
@@ -249,7 +249,7 @@ def test_a_snapshot_without_one_of_its_parts_is_refused() -> None:
 
 
 def test_chunks_are_neither_large_nor_many() -> None:
-    """A chunk is what is made at once, so its size bounds how long the loop stands still."""
+    """A chunk is encoded in one step, so its size bounds how long the loop is blocked."""
     store = KvStore()
     for nonce in range(300):
         open_session(store, nonce)

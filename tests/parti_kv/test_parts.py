@@ -64,14 +64,14 @@ def test_history_is_bounded_in_bytes() -> None:
     assert history.size_bytes == 0
 
 
-def test_what_was_dropped_is_let_go_of() -> None:
+def test_history_releases_the_values_of_dropped_changes() -> None:
     history = History(bytes_max=10_000)
     for revision in range(1, 1_000):
         history.add(*_change(revision, 1_000))
     assert sum(len(value or b"") for _, _, value in history._changes) <= 10_000
 
 
-def test_some_room_is_made_at_once() -> None:
+def test_history_frees_a_fraction_of_its_limit_at_once() -> None:
     history = History(events_max=640)
     for revision in range(1, 642):
         history.add(*_change(revision))
@@ -105,7 +105,7 @@ def test_a_watch_gets_large_changes_a_few_at_a_time() -> None:
     assert parts == [[1, 1], [2, 2], [3, 3], [4, 4], [5, 5]]
 
 
-def test_a_watch_goes_on_past_changes_of_others() -> None:
+def test_a_watch_advances_past_changes_outside_its_prefix() -> None:
     history = History()
     for revision in range(1, 10):
         history.add(*_change(revision))

@@ -33,13 +33,13 @@ def store() -> KvStore:
     return KvStore()
 
 
-def test_a_put_gives_the_revision_that_it_made(store: KvStore) -> None:
+def test_a_put_returns_its_revision(store: KvStore) -> None:
     assert do(store, put(b"a", b"1")) == (Status.OK, 1)
     assert do(store, put(b"a", b"2")) == (Status.OK, 2)
     assert store.get(b"a") == Record(b"2", Revision(1), Revision(2))
 
 
-def test_a_key_that_comes_back_begins_anew(store: KvStore) -> None:
+def test_a_recreated_key_gets_a_new_creation_revision(store: KvStore) -> None:
     do(store, put(b"a", b"1"))
     assert do(store, delete(b"a")) == (Status.OK, 2)
     assert store.get(b"a") is None
@@ -70,14 +70,14 @@ def test_expecting_revision_0_creates_once(store: KvStore) -> None:
     assert do(store, put(b"b", b"2", 9)) == (Status.COMPARE_FAILED, 0)
 
 
-def test_a_conditional_delete(store: KvStore) -> None:
+def test_a_conditional_delete_compares_the_revision(store: KvStore) -> None:
     do(store, put(b"a", b"1"))
     assert do(store, delete(b"a", 5)) == (Status.COMPARE_FAILED, 1)
     assert do(store, delete(b"b", 5)) == (Status.COMPARE_FAILED, 0)
     assert do(store, delete(b"a", 1)) == (Status.OK, 2)
 
 
-def test_a_page_is_ordered_and_says_whether_more_follows(store: KvStore) -> None:
+def test_a_page_is_ordered_and_reports_whether_more_follows(store: KvStore) -> None:
     apply(store, writes(*(put(key, key) for key in (b"b/2", b"a", b"b/1", b"b", b"b/3", b"c"))))
     page = store.page(b"b/", None, 2)
     assert [item.key for item in page.items] == [b"b/1", b"b/2"]
@@ -226,7 +226,7 @@ def test_a_transaction_that_reads_too_much_changes_nothing(store: KvStore) -> No
         (b"z", Target.VALUE, Relation.LESS, 0, b"x", False),
     ],
 )
-def test_compares(
+def test_comparisons_of_value_and_revisions(
     store: KvStore,
     key: bytes,
     target: Target,
@@ -253,7 +253,7 @@ def test_a_write_sent_again_counts_once_and_gets_its_answer_again(store: KvStore
     assert record.value == b"2"
 
 
-def test_it_counts_once_also_across_a_snapshot(store: KvStore) -> None:
+def test_a_write_counts_once_across_a_snapshot(store: KvStore) -> None:
     session = open_session(store, 11)
     txn = Txn(then=(Action(TxnOp.GET, b"a"), Action(TxnOp.PUT, b"a", b"x")))
     first = transact(store, txn, session, 1)
@@ -331,7 +331,7 @@ def test_sessions_are_bounded(store: KvStore, monkeypatch: pytest.MonkeyPatch) -
         open_session(store, 2)
 
 
-def test_who_deletes_in_a_full_store_gets_a_session_for_it(store: KvStore) -> None:
+def test_a_full_store_still_opens_a_session_for_deleting(store: KvStore) -> None:
     do(store, put(b"a", b"1"))
     apply(store, Configure(1))
     session = open_session(store, 1)
@@ -370,7 +370,7 @@ def test_acquiring_again_gives_the_same_place(store: KvStore) -> None:
     assert do(store, acquire(b"l"), two, 1) == waiting
 
 
-def test_trying_does_not_wait(store: KvStore) -> None:
+def test_acquiring_if_free_does_not_queue(store: KvStore) -> None:
     one, two = open_session(store, 1), open_session(store, 2)
     token = do(store, acquire(b"l", expect=IF_FREE), one, 0)[1]
     assert do(store, acquire(b"l", expect=IF_FREE), two, 0) == (Status.HELD, token)
@@ -378,7 +378,7 @@ def test_trying_does_not_wait(store: KvStore) -> None:
     assert do(store, release(b"l"), two, 1)[0] is Status.ABSENT
 
 
-def test_who_waits_may_leave(store: KvStore) -> None:
+def test_a_waiter_may_leave_the_queue(store: KvStore) -> None:
     one, two = open_session(store, 1), open_session(store, 2)
     do(store, acquire(b"l"), one, 0)
     do(store, acquire(b"l"), two, 0)
@@ -432,7 +432,7 @@ def test_a_watch_gives_changes_below_its_prefix_from_a_revision_on(store: KvStor
     assert store.history.after(Revision(4), b"a/", 10) == ([], 4)
 
 
-def test_a_restored_store_says_that_older_changes_are_gone(store: KvStore) -> None:
+def test_a_restored_store_reports_older_changes_as_compacted(store: KvStore) -> None:
     apply(store, writes(put(b"a", b"1"), put(b"a", b"2")))
     copied = copy_of(store)
     with pytest.raises(HistoryCompactedError) as raised:

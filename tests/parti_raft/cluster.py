@@ -37,7 +37,7 @@ BOOT = 1  # index and term of the snapshot that members boot from
 
 
 def longest(_low: int, high: int) -> int:
-    """An election timeout that is never drawn shorter than another."""
+    """Return the longest possible election timeout."""
     return high
 
 
@@ -98,7 +98,7 @@ class Cluster:
             self.start(member)
 
     def start(self, member: int, log: MemoryLog | None = None, **options: Any) -> None:
-        """Start a member, new or with the log of its former self."""
+        """Start a member, with a new log or the one from its previous run."""
         node, log = make_node(
             member, self.voters, self.learners, log, **{**self.options, **options}
         )
@@ -111,7 +111,7 @@ class Cluster:
             self.cut |= {(member, other), (other, member)}
 
     def heal(self) -> None:
-        """Mend all links."""
+        """Restore all links."""
         self.cut = set()
 
     def take(self, member: int) -> list[Message]:
@@ -185,7 +185,7 @@ class Cluster:
         self.pump()
 
     def leaders(self) -> list[int]:
-        """Who believes to lead."""
+        """Return the members that consider themselves the leader."""
         return [member for member, node in self.nodes.items() if node.is_leader]
 
     def data(self, member: int) -> list[bytes]:

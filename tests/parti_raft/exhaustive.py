@@ -1,17 +1,17 @@
-"""Every interleaving of a small group: three members, few elections, proposals, crashes, repeats.
+"""Explore every interleaving of three members with a few elections, proposals, crashes and repeats.
 
-The search visits every state that the real core can reach within the bounds. Messages overtake one
-another freely; one that is never delivered is lost, so losses need no bound. A write to the disk is
-durable at any later moment or, at a crash, not at all. Time does not pass by itself: elections and
-heartbeats happen at any moment, as far as the bounds let them.
+The search visits every state that the real core can reach within the bounds. Messages may be
+reordered freely; one that is never delivered is lost, so losses need no bound. A disk write becomes
+durable at any later moment, or is lost in a crash. There is no clock: elections and heartbeats may
+happen at any moment, within the bounds.
 
-What makes it affordable: what a member does depends on its own state and the event alone. So each
-pair of the two runs the real code once; a state of the group is a few small numbers, and visited
-states are remembered by a 64-bit hash.
+This is affordable because a member's behaviour depends only on its own state and the event. Each
+such pair runs the real code once. A state of the group is a few small integers, and visited states
+are stored as 64-bit hashes.
 
-Checked in every state: one leader per term, ever; a leader holds everything that was committed in
-earlier terms; what is committed stays so, is the same everywhere and is on most disks; equal terms
-at an index mean equal logs up to it; each member's own invariants.
+Checked in every state: at most one leader per term; a leader holds everything committed in earlier
+terms; committed entries never change, are equal everywhere and are on a majority of disks; equal
+terms at an index imply equal logs up to it; each member's own invariants.
 """
 
 # ruff: noqa: T201 - a program that prints
@@ -52,7 +52,7 @@ Event = tuple[int, str, int]  # position of a member, what happens to it, with w
 
 
 class ViolationError(AssertionError):
-    """A state that must not be reachable, with the way to it."""
+    """A state that violates an invariant, with the trace of events that leads to it."""
 
     def __init__(self, what: str, trace: Iterable[str]) -> None:
         super().__init__(f"{what}\nafter:\n  " + "\n  ".join(trace))
@@ -60,7 +60,7 @@ class ViolationError(AssertionError):
 
 @dataclass(frozen=True)
 class Bounds:
-    """How much may happen in one run of the group."""
+    """The maximum number of each kind of event in one run."""
 
     elections: int = 2
     proposals: int = 1
@@ -68,12 +68,12 @@ class Bounds:
     repeats: int = 0
     heartbeats: int = 0
     pre_vote: bool = False
-    slow_disks: bool = True  # a write takes as long as it likes; otherwise no time at all
+    slow_disks: bool = True  # writes take any time; otherwise they are instant
 
 
 @dataclass
 class Found:
-    """What a search has seen."""
+    """Statistics of a search."""
 
     states: int = 0
     steps: int = 0
@@ -85,7 +85,7 @@ class Found:
 
 
 class Group(NamedTuple):
-    """A state of the whole group; all numbers are names of things in `_Names`."""
+    """A state of the whole group. Members, messages and history are ids from `_Names`."""
 
     members: tuple[int, ...]
     network: tuple[tuple[int, int], ...]  # message, how many of it; sorted
@@ -94,25 +94,25 @@ class Group(NamedTuple):
 
 
 class History(NamedTuple):
-    """What must never be taken back."""
+    """The leaders and committed entries seen so far, which must never change."""
 
     leaders: tuple[tuple[int, int], ...]  # term, member
     committed: Log
 
 
 class View(NamedTuple):
-    """What the search looks at of one member."""
+    """The parts of a member's state that the search inspects."""
 
     term: int  # on its disk
-    writes: bool  # some are on the way
-    leads_term: int  # 0: it does not
-    log: Log  # as it thinks that it is
+    writes: bool  # whether writes are pending
+    leads_term: int  # 0 if it is not the leader
+    log: Log  # including unstable entries
     durable: Log
     commit: int  # how many of them are committed
 
 
 class Step(NamedTuple):
-    """What came of an event at one member."""
+    """The result of an event at one member: its new state and the messages that it sent."""
 
     member: int
     sent: tuple[int, ...]
@@ -140,7 +140,7 @@ def _start(member: int, log: MemoryLog, bounds: Bounds) -> _Member:
         applied=LogIndex(BOOT),
         async_storage_writes=True,
         pre_vote=bounds.pre_vote,
-        check_quorum=False,  # its lease would keep elections away, for time does not pass here
+        check_quorum=False,  # its lease would block elections, since no time passes here
         random_timeout=_last,
     )
     return _Member(RawNode(config, log), log)
@@ -174,14 +174,14 @@ def _work(member: _Member, *, slow_disks: bool) -> None:
 
 
 def _writes_something(member: _Member, write: Message) -> bool:
-    """Whether the disk has to confirm it; a commit index alone is no promise."""
+    """Return whether the write needs a sync; a commit index alone does not."""
     state, _ = member.log.initial_state()
     voted = write.term and (write.term, write.vote) != (state.term, state.vote)
     return bool(write.entries or write.snapshot or voted)
 
 
 def _write(member: _Member) -> None:
-    """The oldest write is durable."""
+    """Make the oldest pending write durable and deliver its responses."""
     write = member.writes.pop(0)
     if write.term or write.vote or write.commit:
         member.log.set_hard_state(HardState(write.term, write.vote, write.commit))
@@ -215,7 +215,7 @@ def _view(member: _Member) -> View:
 
 
 def _frozen(value: Any) -> Hashable:
-    """Everything of a member that may differ, as a value that compares and hashes."""
+    """Return the value as a hashable equivalent, without the fields that never differ."""
     if value is None or isinstance(value, int | bytes | str):
         return value
     if isinstance(value, dict):
@@ -231,7 +231,7 @@ def _frozen(value: Any) -> Hashable:
 
 
 class _Names:
-    """Gives each distinct thing a small number, the same one whenever it comes again."""
+    """Interns values: equal ones get the same small integer."""
 
     def __init__(self) -> None:
         self.numbers: dict[Hashable, int] = {}
@@ -248,7 +248,7 @@ class _Names:
 
 
 class Search:
-    """See the module's docstring."""
+    """A depth-first search over the group's states, which checks each one."""
 
     def __init__(self, bounds: Bounds) -> None:
         self.bounds = bounds
@@ -303,7 +303,7 @@ class Search:
         return Group(members, (), self._histories.number(history, history), left)
 
     def _next(self, group: Group) -> Iterator[tuple[Event, Group]]:
-        """Everything that may happen now."""
+        """Yield every possible event with the state that it leads to."""
         for message, count in group.network:
             yield from self._deliveries(group, message, count)
         elections, proposals, crashes, _, heartbeats = group.left
@@ -335,7 +335,7 @@ class Search:
             yield self._event(_spend(group, 3), position, "hears", number)
 
     def _without_stale(self, group: Group) -> Group:
-        """Whoever has a later term on disk ignores a message for ever, crashes included."""
+        """Drop messages with a term below their receiver's durable one; they are always ignored."""
         if self.bounds.pre_vote or not group.network:
             return group
         terms = [self._views[state].term for state in group.members]
@@ -363,7 +363,7 @@ class Search:
         return (position, what, which), group._replace(members=tuple(members), network=network)
 
     def _run(self, state: int, what: str, which: int) -> Step:
-        """The real code."""
+        """Run the real code for one event on one member state."""
         self.found.runs += 1
         member: _Member = pickle.loads(self._states.things[state])
         try:
@@ -375,7 +375,7 @@ class Search:
             raise
         except Exception as error:
             text = f"{member.raw.id} {what}: {type(error).__name__}: {error}"
-            raise ViolationError(text, self._told()) from error
+            raise ViolationError(text, self._trace_lines()) from error
         sent, member.sent = member.sent, []
         numbers = tuple(self._messages.number(_frozen(message), message) for message in sent)
         return Step(self._keep(member), numbers)
@@ -443,9 +443,9 @@ class Search:
                     break
 
     def _fail(self, what: str) -> None:
-        raise ViolationError(what, self._told())
+        raise ViolationError(what, self._trace_lines())
 
-    def _told(self) -> Iterator[str]:
+    def _trace_lines(self) -> Iterator[str]:
         for position, what, which in self._trace:
             message = f" {self._messages.things[which]}" if what == "hears" else ""
             yield f"{MEMBERS[position]} {what}{message}"
@@ -457,7 +457,7 @@ def _spend(group: Group, which: int) -> Group:
     return group._replace(left=tuple(left))
 
 
-# Each set bounds something else generously; all at once would never end.
+# Each set is generous in a different bound; all at once would not finish.
 SMALL: Final = (
     Bounds(elections=2, proposals=0, crashes=1, slow_disks=False),
     Bounds(elections=1, proposals=1),

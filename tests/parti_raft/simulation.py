@@ -133,7 +133,7 @@ class Simulation:
             member = self.members[self.random.choice(list(self.members))]
             (action,) = self.random.choices(choices, weights)
             action(member)
-            if action != self._deliver:  # that settles whoever received something
+            if action != self._deliver:  # `_deliver` settles the receiver itself
                 self._settle(self.members[member.id])
         self._check_log_matching()
 

@@ -52,12 +52,12 @@ messages = st.builds(
 
 
 @given(messages)
-def test_a_message_comes_back_as_it_was(message: Message) -> None:
+def test_a_message_round_trips(message: Message) -> None:
     assert decode_message(encode_message(message)) == message
 
 
 @given(conf_states)
-def test_a_membership_comes_back_as_it_was(conf: ConfState) -> None:
+def test_a_membership_round_trips(conf: ConfState) -> None:
     assert decode_conf_state(encode_conf_state(conf)) == conf
 
 

@@ -70,7 +70,7 @@ def test_too_many_changes_are_refused() -> None:
         encode_conf_change(ConfChangeV2(changes=(single,) * (1 << 16)))
 
 
-def test_what_a_change_asks_for() -> None:
+def test_a_change_determines_whether_it_enters_or_leaves_joint() -> None:
     single = SingleChange(ChangeType.ADD_VOTER, MemberId(7))
     assert as_v2(ConfChangeV1(ChangeType.ADD_VOTER, MemberId(7), b"c")) == ConfChangeV2(
         changes=(single,), context=b"c"

@@ -1,4 +1,4 @@
-"""The exhaustive search finds nothing wrong with the core, and notices what is made wrong."""
+"""The exhaustive search finds no violation in the core, and detects injected bugs."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_votes_for_an_old_log_are_found(monkeypatch: pytest.MonkeyPatch) -> None
         Search(_TWO).run()
 
 
-def test_a_violation_tells_the_way_to_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_violation_includes_its_trace(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(leader, "maybe_commit", _commit_alone)
     with pytest.raises(ViolationError, match=r"after:\n  1 campaigns\n"):
         Search(_TWO).run()

@@ -1,4 +1,4 @@
-"""Guards that no other test of this package would miss: the mutation gate named them."""
+"""Tests of guards whose mutants no other test of this package detects."""
 
 from __future__ import annotations
 
@@ -80,13 +80,13 @@ def test_a_transfer_does_not_begin_before_the_log_of_its_target_is_complete() ->
 
 
 @pytest.mark.parametrize("kind", [MessageType.HEARTBEAT, MessageType.APP])
-def test_a_leader_that_missed_a_term_is_told(kind: MessageType) -> None:
+def test_a_leader_that_missed_a_term_is_answered_with_the_new_one(kind: MessageType) -> None:
     node, log = make_node(2)
     node.step(message(MessageType.HEARTBEAT, 3, 2, 7))
     take_all(node, log)
     node.step(message(kind, 1, 2, 4))
-    told = [(each.type, each.to, each.term) for each in take_all(node, log)]
-    assert told == [(MessageType.APP_RESP, 1, 7)]
+    sent = [(each.type, each.to, each.term) for each in take_all(node, log)]
+    assert sent == [(MessageType.APP_RESP, 1, 7)]
 
 
 def test_a_vote_waits_for_the_disk_and_a_heartbeat_does_not() -> None:
@@ -96,8 +96,8 @@ def test_a_vote_waits_for_the_disk_and_a_heartbeat_does_not() -> None:
     assert sent == [MessageType.STORAGE_APPEND]
 
 
-class HalfDeaf(Group):
-    """Nobody gets entries of `mute`."""
+class GroupLosingAppends(Group):
+    """A group in which the appends of `mute` are lost."""
 
     mute: MemberId | None = None
 
@@ -107,8 +107,8 @@ class HalfDeaf(Group):
 
 
 def test_a_command_is_not_applied_that_another_one_replaced() -> None:
-    """The other one stands at the same index, so only the term tells them apart."""
-    group = HalfDeaf(A, B, C)
+    """The replacing command has the same index, so only the term distinguishes them."""
+    group = GroupLosingAppends(A, B, C)
     group.mute = A
     group.replicas[A].raw.campaign()
     group.settle()

@@ -201,5 +201,7 @@ def test_up_to_date(last_index: int, last_term: int, newer: bool) -> None:  # no
     ("index", "term", "found"),
     [(6, 9, (6, 4)), (6, 3, (4, 3)), (6, 2, (2, 1)), (6, 0, (0, 0)), (9, 1, (9, 0))],
 )
-def test_where_logs_may_match(index: int, term: int, found: tuple[int, int]) -> None:
+def test_find_conflict_by_term_returns_the_last_possible_match(
+    index: int, term: int, found: tuple[int, int]
+) -> None:
     assert RaftLog(stored(1, 1, 3, 3, 4, 4), NO_LIMIT).find_conflict_by_term(index, term) == found

@@ -67,7 +67,7 @@ def test_local_messages_are_refused_from_the_network(kind: MessageType) -> None:
 
 
 @pytest.mark.parametrize("kind", RESPONSES)
-def test_responses_of_strangers_are_refused(kind: MessageType) -> None:
+def test_responses_of_unknown_members_are_refused(kind: MessageType) -> None:
     node, _ = make_node(1)
     with pytest.raises(UnknownPeerError):
         node.step(message(kind, 9, 1, 1))
@@ -333,7 +333,7 @@ def test_a_restart_applies_only_what_was_not_applied() -> None:
     assert log.last_index() == BOOT + 3
 
 
-def test_the_status_shows_everybody_on_the_leader_only() -> None:
+def test_only_the_leaders_status_has_the_progress_of_all_members() -> None:
     cluster = Cluster(learners=(4,))
     leader = cluster.elect(1)
     cluster.pump()

@@ -38,7 +38,7 @@ def test_leadership_is_handed_to_a_complete_member_at_once() -> None:
     assert cluster.leaders() == [2]
 
 
-def test_a_follower_forwards_the_wish() -> None:
+def test_a_follower_forwards_a_transfer_request() -> None:
     cluster = Cluster()
     cluster.elect(1)
     cluster.nodes[3].transfer_leader(TWO)
@@ -78,7 +78,7 @@ def test_no_proposals_during_a_transfer_and_service_again_after_its_timeout() ->
 
 
 @pytest.mark.parametrize("target", [1, 4, 9])
-def test_no_transfer_to_oneself_a_learner_or_a_stranger(target: int) -> None:
+def test_no_transfer_to_the_leader_a_learner_or_an_unknown_member(target: int) -> None:
     cluster = Cluster(learners=(4,))
     leader = cluster.elect(1)
     leader.transfer_leader(MemberId(target))
@@ -87,7 +87,7 @@ def test_no_transfer_to_oneself_a_learner_or_a_stranger(target: int) -> None:
     assert cluster.leaders() == [1]
 
 
-def test_a_newer_wish_replaces_an_older_one() -> None:
+def test_a_newer_transfer_request_replaces_an_older_one() -> None:
     cluster = Cluster()
     leader = cluster.elect(1)
     cluster.isolate(2)

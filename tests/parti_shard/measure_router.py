@@ -40,7 +40,7 @@ def owned_here() -> Bench:
         bench.table.grant(partition, ME)
     bench.changed(*range(PARTITIONS))
     assigned = bench.orders().assign
-    bench.says(WorkerInput(started=assigned))
+    bench.worker_sends(WorkerInput(started=assigned))
     return bench
 
 

@@ -140,7 +140,7 @@ class Bench:
         return described(self.router.take_client(stream))
 
     def forwarded(self, member: MemberId = OTHER) -> list[tuple[int, bytes]]:
-        """What the link's writer takes: (id, payload)."""
+        """Return (id, payload) for each message of the link's next frame."""
         batch = self.router.take_peer(member, self.now_ms)
         self.check()
         return [] if batch is None else list(zip(batch.ids, batch.payloads, strict=True))
@@ -161,7 +161,7 @@ class Bench:
         self.check()
 
     def orders(self, worker: WorkerId = WORKER) -> WorkerOutput:
-        """What the worker's writer takes; empty if nothing."""
+        """Return the worker's next frame; an empty one if there is none."""
         out = self.router.take_worker(worker, self.now_ms) or WorkerOutput()
         self.check()
         return out
@@ -170,7 +170,7 @@ class Bench:
         batch = self.orders(worker).deliver
         return [] if batch is None else list(zip(batch.ids, batch.payloads, strict=True))
 
-    def says(self, frame: WorkerInput, worker: WorkerId = WORKER) -> None:
+    def worker_sends(self, frame: WorkerInput, worker: WorkerId = WORKER) -> None:
         self.router.worker_input(worker, frame, self.now_ms)
         self.check()
 
@@ -179,7 +179,7 @@ class Bench:
         self.grant(partition, ME)
         epoch = self.table.epoch[partition]
         assert (partition, epoch) in self.orders().assign
-        self.says(WorkerInput(started=[(partition, epoch)]))
+        self.worker_sends(WorkerInput(started=[(partition, epoch)]))
         return epoch
 
     def lease(self, for_ms: int = 1_000_000, member_session: int | None = None) -> None:

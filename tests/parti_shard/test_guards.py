@@ -1,4 +1,4 @@
-"""Guards that no other test of this package would miss: the mutation gate named them."""
+"""Tests of guards whose mutants no other test of this package detects."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from tests.parti_kv.kv_commands import put
 from tests.parti_shard.kv.test_access import answers, outcome, read, value, write
 from tests.parti_shard.leader.test_coordinator import settled
 from tests.parti_shard.leases.test_lease import INDEX, M1, S1, S2, holder
-from tests.parti_shard.member_world import A, B, C, World
+from tests.parti_shard.member_harness import A, B, C, Harness
 
 
 def test_a_lease_counts_from_the_sending_of_the_renewal_that_was_answered() -> None:
-    """Those sent since prove nothing before they are answered themselves."""
+    """Later renewals prove nothing until they are answered themselves."""
     mine = holder()
     first, second = mine.sent(100), mine.sent(500)
     assert mine.acknowledged(first, S1, INDEX)
@@ -53,18 +53,18 @@ def test_a_holder_begins_another_session_with_nothing_of_the_one_before() -> Non
 def test_leases_last_as_long_as_the_table_says(
     ttl_ms: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """On both sides, else a leader that waits less than its holders count breaks G1."""
-    assert ttl_ms != LeaseTimes().ttl_ms, "not what everybody begins with"
-    monkeypatch.setattr("tests.parti_shard.member_world.TTL_MS", ttl_ms)
-    world = World(A, B, C)
-    world.wait(world.settled)
-    session, leader = world.session(B), world.up(A)
-    world.crash(B)
+    """On both sides: a leader that waits less than its holders assume would break G1."""
+    assert ttl_ms != LeaseTimes().ttl_ms, "not the default"
+    monkeypatch.setattr("tests.parti_shard.member_harness.TTL_MS", ttl_ms)
+    harness = Harness(A, B, C)
+    harness.wait(harness.settled)
+    session, leader = harness.session(B), harness.up(A)
+    harness.crash(B)
     heard_ms = leader.leadership.keeper.last_heard_ms(session)
     assert heard_ms is not None
-    world.run(heard_ms + keeper_term_ms(ttl_ms) - 1 - world.clock(A))
+    harness.run(heard_ms + keeper_term_ms(ttl_ms) - 1 - harness.clock(A))
     assert session in leader.table.sessions
-    world.wait(lambda: session not in leader.table.sessions, within_ms=200)
+    harness.wait(lambda: session not in leader.table.sessions, within_ms=200)
 
 
 @pytest.mark.parametrize("ttl_ms", [500, 4_000])
@@ -81,17 +81,17 @@ def test_a_holder_counts_with_the_time_of_its_cluster(ttl_ms: int) -> None:
 def test_a_member_takes_the_time_of_its_cluster_from_the_table(
     ttl_ms: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("tests.parti_shard.member_world.TTL_MS", ttl_ms)
-    world = World(A, B, C)
-    world.wait(world.settled)
-    world.wait(lambda: world.up(B).lease_remaining_ms(world.clock(B)) > ttl_ms // 2)
+    monkeypatch.setattr("tests.parti_shard.member_harness.TTL_MS", ttl_ms)
+    harness = Harness(A, B, C)
+    harness.wait(harness.settled)
+    harness.wait(lambda: harness.up(B).lease_remaining_ms(harness.clock(B)) > ttl_ms // 2)
     for _ in range(1_000):
-        assert world.up(B).lease_remaining_ms(world.clock(B)) < ttl_ms
-        world.run(1)
+        assert harness.up(B).lease_remaining_ms(harness.clock(B)) < ttl_ms
+        harness.run(1)
 
 
-def test_a_holder_that_got_answers_once_and_none_since_is_let_go() -> None:
-    """It repeats the last answer that it has; only a newer one shows that it hears."""
+def test_a_holder_that_stops_receiving_answers_is_stopped() -> None:
+    """It repeats its last acknowledged seq; only a newer one shows that answers reach it."""
     mine = LeaseKeeper(LeaseTimes(1_000))
     mine.became_leader(0, {S1: M1})
     heard_until_ms, now_ms, seq = 2_000, 0, 1
@@ -107,7 +107,7 @@ def test_a_holder_that_got_answers_once_and_none_since_is_let_go() -> None:
     assert heard_until_ms + deaf_ms <= now_ms <= heard_until_ms + deaf_ms + 300
 
 
-def test_a_release_that_is_told_again_is_answered_once() -> None:
+def test_a_repeated_release_is_answered_once() -> None:
     """The holder repeats it with each renewal, until its table shows the grant."""
     scene = settled()
     partition = scene.table.owner.index(2)  # type: ignore[arg-type]
@@ -122,40 +122,40 @@ def test_a_release_that_is_told_again_is_answered_once() -> None:
     assert scene.turn() == []
 
 
-def kv_world() -> World:
-    world = World(A, B, C)
-    world.wait(lambda: all(world.up(member).session.session for member in (A, B, C)))
-    return world
+def kv_harness() -> Harness:
+    harness = Harness(A, B, C)
+    harness.wait(lambda: all(harness.up(member).session.session for member in (A, B, C)))
+    return harness
 
 
 def test_a_read_waits_until_its_index_is_applied() -> None:
     """A member that lags learns the index from the leader before it has what lies below it."""
-    world = kv_world()
-    world.cut = {B}
-    read(world, B, "r")
-    kv, behind = world.up(B).kv, world.up(B).replica.applied_index
+    harness = kv_harness()
+    harness.cut = {B}
+    read(harness, B, "r")
+    kv, behind = harness.up(B).kv, harness.up(B).replica.applied_index
     kv.read_confirmed(KvReadTag(kv._requests), LogIndex(behind + 1))
-    world.turn(world.nodes[B])
-    assert outcome(world, B, "r") is None
-    world.cut.clear()
-    write(world, A, "w", put(b"k", b"v"))
-    world.wait(lambda: outcome(world, B, "r") is not None)
-    assert world.up(B).replica.applied_index > behind
+    harness.turn(harness.nodes[B])
+    assert outcome(harness, B, "r") is None
+    harness.cut.clear()
+    write(harness, A, "w", put(b"k", b"v"))
+    harness.wait(lambda: outcome(harness, B, "r") is not None)
+    assert harness.up(B).replica.applied_index > behind
 
 
 def test_entries_of_an_earlier_run_answer_no_request_of_this_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A run applies those of the run before once more, and may have begun to count where it did."""
+    """A restart replays the previous run's entries, whose request numbers may be the same."""
     monkeypatch.setattr(access, "_RUNS", 1)
-    world = kv_world()
+    harness = kv_harness()
     for number in range(3):
-        write(world, B, number, put(b"k", b"%d" % number))
-        answers(world, B, number)
-    world.lose = lambda _from, _to, frame: isinstance(frame, KvPropose)
-    world.restart(B)
+        write(harness, B, number, put(b"k", b"%d" % number))
+        answers(harness, B, number)
+    harness.lose = lambda _from, _to, frame: isinstance(frame, KvPropose)
+    harness.restart(B)
     for number in range(3):
-        write(world, B, f"new {number}", put(b"k", b"new"))
-    world.wait(lambda: value(world, B, b"k") == b"2")
-    world.run(100)
-    assert [outcome(world, B, f"new {number}") for number in range(3)] == [None] * 3
+        write(harness, B, f"new {number}", put(b"k", b"new"))
+    harness.wait(lambda: value(harness, B, b"k") == b"2")
+    harness.run(100)
+    assert [outcome(harness, B, f"new {number}") for number in range(3)] == [None] * 3

@@ -1,4 +1,4 @@
-"""When a member gives its leader up: at once if it died, later if it is silent."""
+"""A follower abandons a dead leader at once, and a silent one after the election timeout."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from tests.parti_raft.replica.test_replica import A, B, C, D, Group, add_learner
 
 
 def test_a_leader_that_died_is_followed_by_another_before_the_election_timeout() -> None:
-    """Whoever sent to it knows that it cannot be reached, and a heartbeat is missing."""
+    """The followers find it unreachable, and a heartbeat is missing."""
     group = Group(A, B, C)
     group.elect(A)
     group.tick(A, 2)
@@ -43,7 +43,7 @@ def test_a_leader_that_is_silent_has_the_election_timeout_if_nothing_was_lost_si
     assert group.replicas[B].leader == A
 
 
-def test_who_wrongly_gives_its_leader_up_disturbs_nobody() -> None:
+def test_a_false_alarm_does_not_disturb_the_leader() -> None:
     group = Group(A, B, C)
     group.elect(A)
     term = group.replicas[A].raw.term

@@ -232,7 +232,7 @@ def test_a_vote_leaves_only_after_it_is_written() -> None:
 
 
 def test_a_candidate_asks_for_votes_only_after_its_own_is_written() -> None:
-    """Or a crash could take its term back while it leads, and it could lead the term once more."""
+    """Otherwise a crash could lose its term while it leads, and it could lead that term again."""
     group = Group(A, B, C)
     group.slow_disks = {A}
     group.replicas[A].raw.campaign()
@@ -422,7 +422,7 @@ def test_a_member_that_restarts_knows_the_membership_that_was_in_force() -> None
     del group.replicas[B]
     group.start(A)
     group.tick(A, 3 * group.limits.election_ticks)
-    assert group.replicas[A].leads_with_own_entry, "it needs nobody's vote"
+    assert group.replicas[A].leads_with_own_entry, "it needs no other vote"
 
 
 def test_a_second_membership_change_is_refused_while_one_is_under_way() -> None:

@@ -1,4 +1,4 @@
-"""Snapshots are taken in slices: while the log goes on, while members wait, while others come."""
+"""Snapshots are taken in slices, while the log grows, members wait and newer snapshots arrive."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def test_what_stays_behind_a_snapshot_is_bounded_in_bytes() -> None:
 
 
 def with_a_slow_member(limits: ReplicaLimits) -> tuple[Group, int]:
-    """C is heard, but writes nothing, while the others write 60 entries; gives what C has."""
+    """Write 60 entries while C responds but persists nothing; return C's last index too."""
     group = Group(A, B, C, limits=limits)
     group.elect(A)
     group.slow_disks = {C}
@@ -99,7 +99,7 @@ def test_the_log_waits_for_a_member_that_is_heard_and_lags() -> None:
     limits = ReplicaLimits(snapshot_every_entries=20, keep_entries=2)
     group, held = with_a_slow_member(limits)
     assert group.disks[A].state.floor_index <= held
-    assert group.disks[B].state.floor_index > held, "who does not lead knows of no other"
+    assert group.disks[B].state.floor_index > held, "a follower tracks no other member"
     group.slow_disks.clear()
     group.settle()
     group.tick(A, 20)
@@ -158,7 +158,7 @@ def test_a_snapshot_is_offered_only_for_a_while() -> None:
     assert taker._offered is None
 
 
-def test_one_snapshot_serves_all_who_lag() -> None:
+def test_one_snapshot_serves_all_lagging_members() -> None:
     group = lagging()
     group.cut = {C}
     group.start(D)
@@ -173,7 +173,7 @@ def test_one_snapshot_serves_all_who_lag() -> None:
         assert group.machines[member].commands == group.machines[A].commands
 
 
-def test_a_member_added_while_one_is_taken_gets_another_that_knows_it() -> None:
+def test_a_member_added_during_a_snapshot_gets_a_later_one_that_includes_it() -> None:
     group = grown()
     group.start(D)
     group.replicas[A].propose_conf_change("join", add_learner(D))
@@ -183,8 +183,8 @@ def test_a_member_added_while_one_is_taken_gets_another_that_knows_it() -> None:
     assert group.machines[D].commands == group.machines[A].commands
 
 
-def test_what_is_taken_of_a_state_that_the_leader_replaces_is_given_up() -> None:
-    """Its index is older than that of the state which is on its way to the disk."""
+def test_a_local_snapshot_is_abandoned_when_the_leader_sends_one() -> None:
+    """Its index is older than that of the leader's snapshot, which is being written."""
     group = grown()
     follower = group.replicas[C]
     while not follower._taker.busy:

@@ -211,7 +211,7 @@ def test_a_leader_without_quorum_steps_down() -> None:
     assert leader.leader == 0
 
 
-def test_without_check_quorum_it_leads_on_until_it_hears_of_a_later_term() -> None:
+def test_without_check_quorum_a_leader_stays_until_it_hears_of_a_later_term() -> None:
     cluster = Cluster(**PLAIN)
     cluster.elect(1)
     cluster.isolate(1)
@@ -232,7 +232,7 @@ def test_a_stuck_leader_of_an_earlier_term_learns_of_the_later_one() -> None:
     assert (answer.to, answer.term, answer.type) == (1, 7, MessageType.APP_RESP)
 
 
-def test_a_pre_candidate_of_an_earlier_term_is_told_the_term() -> None:
+def test_a_pre_candidate_of_an_earlier_term_learns_the_term() -> None:
     node, log = make_node(2)
     node.step(message(MessageType.HEARTBEAT, 3, 2, 7))
     take_all(node, log)
@@ -261,7 +261,7 @@ def test_forgetting_the_leader_lets_a_follower_vote() -> None:
     assert [each.reject for each in cluster.take(2)] == [False]
 
 
-def test_after_a_split_vote_one_of_the_two_soon_tries_again() -> None:
+def test_after_a_split_vote_one_candidate_soon_tries_again() -> None:
     cluster = Cluster()
     cluster.elect(1)
     cluster.isolate(1)

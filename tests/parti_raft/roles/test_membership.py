@@ -107,7 +107,7 @@ def test_a_joint_configuration_needs_both_halves_also_after_a_restart() -> None:
     cluster.lose = lambda each: each.sender in (2, 3)
     cluster.nodes[1].campaign()
     cluster.pump()
-    assert cluster.nodes[1].role is Role.CANDIDATE, "the incoming half alone elects nobody"
+    assert cluster.nodes[1].role is Role.CANDIDATE, "the incoming half alone elects no leader"
     cluster.lose = lambda _each: False
     cluster.elect(1)
     cluster.lose = lambda each: each.sender in (2, 3)
@@ -174,7 +174,7 @@ def test_a_group_of_two_shrinks_to_one_while_both_live_and_then_commits_alone() 
     assert cluster.data(1) == [b"alone"]
 
 
-def test_whoever_forgot_that_it_votes_alone_is_told_by_the_former_voter() -> None:
+def test_a_sole_voter_that_lost_its_commit_index_learns_it_from_the_former_voter() -> None:
     cluster = Cluster(voters=(1, 2))
     leader = cluster.elect(1)
     cluster.change(1, one(ChangeType.ADD_LEARNER, 2))
@@ -191,7 +191,7 @@ def test_whoever_forgot_that_it_votes_alone_is_told_by_the_former_voter() -> Non
     assert cluster.data(2) == [b"on"]
 
 
-def test_a_voter_whose_log_is_longest_is_told_that_it_needs_one_vote_fewer() -> None:
+def test_a_candidate_learns_from_a_vote_that_it_needs_one_vote_fewer() -> None:
     cluster = Cluster(voters=(1, 2, 3, 4))
     leader = cluster.elect(1)
     cluster.change(1, one(ChangeType.REMOVE, 4))
@@ -205,7 +205,7 @@ def test_a_voter_whose_log_is_longest_is_told_that_it_needs_one_vote_fewer() -> 
     assert cluster.nodes[3].is_leader, "3 votes of 4 cannot be had, 2 of 3 can"
 
 
-def test_no_election_goes_on_across_a_change_that_is_heard_of_by_a_vote() -> None:
+def test_an_election_is_abandoned_when_a_vote_reveals_a_committed_change() -> None:
     cluster = Cluster()
     leader = cluster.elect(1)
     cluster.change(1, one(ChangeType.REMOVE, 3))
@@ -215,8 +215,8 @@ def test_no_election_goes_on_across_a_change_that_is_heard_of_by_a_vote() -> Non
     node.campaign()
     cluster.take(2)
     assert node.role is Role.PRE_CANDIDATE
-    told = {"index": changed_at, "log_term": leader.term}
-    node.step(message(MessageType.PRE_VOTE_RESP, 3, 2, node.term + 1, **told))
+    commit_hint = {"index": changed_at, "log_term": leader.term}
+    node.step(message(MessageType.PRE_VOTE_RESP, 3, 2, node.term + 1, **commit_hint))
     assert node.commit_index == changed_at
     cluster.take(2)
     assert node.basic_status().soft_state.role is Role.FOLLOWER
@@ -261,7 +261,7 @@ def test_a_new_member_has_time_to_answer_before_the_quorum_is_checked() -> None:
     assert not leader.is_leader
 
 
-def test_a_removed_member_with_a_high_term_disturbs_nobody() -> None:
+def test_a_removed_member_with_a_high_term_does_not_disturb_the_leader() -> None:
     cluster = Cluster(voters=(1, 2, 3))
     term = cluster.elect(1).term
     cluster.isolate(3)

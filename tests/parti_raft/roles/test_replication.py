@@ -52,7 +52,7 @@ def terms_of(node: RawNode, log: MemoryLog) -> list[int]:
     return [log.term(index) for index in range(first, node.last_index + 1)]
 
 
-def test_a_proposal_reaches_and_is_applied_by_everybody() -> None:
+def test_a_proposal_is_applied_by_all_members() -> None:
     cluster = Cluster(learners=(4,))
     cluster.elect(1)
     for data in (b"a", b"b"):
@@ -108,7 +108,7 @@ def test_a_conflict_replaces_the_tail() -> None:
 def test_a_conflict_with_a_committed_entry_is_damage() -> None:
     node, _ = follower_with([2, 2], commit=BOOT + 2)
     node.step(append_to_2(3, (BOOT, 1), [3]))
-    assert node.last_index == BOOT + 2, "what lies below the commit index is not looked at"
+    assert node.last_index == BOOT + 2, "what lies below the commit index is ignored"
     with pytest.raises(LogDamagedError):
         node._core.log.append([entry(3, BOOT + 2)])
 

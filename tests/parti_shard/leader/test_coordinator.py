@@ -35,7 +35,7 @@ POLICY = Policy(moves_in_flight_max=2, move_deadline_ms=3_000)
 
 
 class Scene:
-    """A leader, its table, and members that renew when told."""
+    """A leader, its table, and members that renew on request."""
 
     def __init__(self, members: int = 2, partitions: int = 4) -> None:
         names: list[Any] = list(range(1, members + 1))
@@ -96,7 +96,7 @@ class Scene:
                     owner = self.table.owner[partition]
                     self.renew(owner, ((partition, self.table.epoch[partition]),))
             commands = self.turn()
-        raise AssertionError(("it does not come to rest", self.coordinator.event_log()))
+        raise AssertionError(("placement does not converge", self.coordinator.event_log()))
 
 
 def settled(partitions: int = 4) -> Scene:
@@ -163,7 +163,7 @@ def test_a_move_that_waits_for_a_slow_handler_does_not_hold_up_the_others() -> N
     assert [type(c) for c in scene.turn(1)] == [Revoke] * 2
 
 
-def test_the_last_member_lets_go_at_once_when_nobody_can_take_over() -> None:
+def test_the_last_members_release_at_once_without_a_successor() -> None:
     scene = settled()
     scene.renew(1, drain=True)
     scene.renew(2, drain=True)
@@ -191,7 +191,7 @@ def test_a_replaced_worker_gets_a_new_epoch_on_the_same_member() -> None:
     assert (grant.member, grant.expect_epoch, grant.cause) == (2, epoch, Cause.WORKER_REPLACED)
 
 
-def test_a_holder_that_applies_a_revoke_sooner_than_the_leader_is_not_given_it_back() -> None:
+def test_an_owner_that_applies_a_revoke_before_the_leader_is_not_granted_it_again() -> None:
     scene = Scene()
     scene.renew(1)
     scene.settle()
@@ -209,7 +209,7 @@ def test_a_holder_that_applies_a_revoke_sooner_than_the_leader_is_not_given_it_b
     ]
 
 
-def test_a_move_that_came_to_nothing_is_planned_again() -> None:
+def test_an_abandoned_move_is_planned_again() -> None:
     scene = Scene()
     scene.renew(1)
     scene.settle()
@@ -223,7 +223,7 @@ def test_a_move_that_came_to_nothing_is_planned_again() -> None:
     assert sorted(scene.table.owner) == [1, 1, 2, 2]
 
 
-def test_only_the_owners_session_is_believed_that_it_released() -> None:
+def test_only_the_owners_session_can_release() -> None:
     scene = settled()
     partition = scene.table.owner.index(2)  # type: ignore[arg-type]
     scene.renew(1, ((partition, scene.table.epoch[partition]),))
@@ -232,7 +232,7 @@ def test_only_the_owners_session_is_believed_that_it_released() -> None:
     assert scene.turn() == []
 
 
-def test_a_holder_that_does_not_let_go_loses_its_session() -> None:
+def test_an_owner_that_does_not_release_loses_its_session() -> None:
     scene = settled()
     pinned: Any = Pin(scene.table.owner.index(2), 1)  # type: ignore[arg-type]
     scene.apply([pinned])
@@ -254,7 +254,7 @@ def test_a_holder_that_does_not_let_go_loses_its_session() -> None:
     assert any(isinstance(c, ExpireSession) for c in scene.turn(after_ms=500))
 
 
-def test_a_session_that_is_over_is_an_emergency_and_waits_for_nothing() -> None:
+def test_partitions_of_an_ended_session_are_granted_at_once() -> None:
     scene = settled()
     scene.apply([ExpireSession(scene.table.members[2].session)])  # type: ignore[index]
     assert [type(c) for c in scene.turn()] == [Grant] * 2
@@ -273,7 +273,7 @@ def test_a_dropped_batch_is_proposed_again_and_the_dry_run_changes_nothing() -> 
     assert scene.turn() == []
 
 
-def test_with_rebalancing_off_improvements_wait_for_a_person() -> None:
+def test_with_rebalancing_off_improvements_are_only_listed() -> None:
     scene = Scene(partitions=6)
     scene.apply([SetPolicy(replace(POLICY, rebalance=False))])
     scene.renew(1)

@@ -2,7 +2,7 @@
 
 Consensus is an oracle here: only the true leader appends and confirms rounds, but a deposed one
 does not know it yet. Clocks run at different rates; renewals are lost and late; members pause, are
-cut off, apply late and change leaders. Each sabotage takes one guard away and has to be caught.
+cut off, apply late and change leaders. Each mutant takes one guard away and has to be caught.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ MEMBERS, PARTITIONS, STEP_MS, STEPS = 3, 6, 10, 3_000
 
 
 class EagerTimes(LeaseTimes, frozen=True):
-    """Renewals so often that a guard's absence shows soon."""
+    """Renews very often, so that a missing guard shows soon."""
 
     @property
     def renew_every_ms(self) -> int:
@@ -36,25 +36,25 @@ class EagerTimes(LeaseTimes, frozen=True):
 
 
 TIMES = EagerTimes(ttl_ms=1_000)
-SEEDS_TO_CATCH = range(17, 77)  # each sabotage is caught by one of the first
+SEEDS_TO_CATCH = range(17, 77)  # each mutant is caught by one of the first
 
 
 class UnwaitingKeeper(LeaseKeeper):
-    """Sabotage: a new leader does not count sessions as renewed."""
+    """Mutant: a new leader does not count sessions as renewed."""
 
     def became_leader(self, now_ms: int, open_sessions: Mapping[SessionId, MemberId]) -> None:
         super().became_leader(now_ms - 10_000, open_sessions)
 
 
 class HastyHolder(LeaseHolder):
-    """Sabotage: a lease counts before its read index is applied."""
+    """Mutant: a lease counts before its read index is applied."""
 
     def acknowledged(self, seq: int, session: SessionId, read_index: LogIndex) -> bool:
         return super().acknowledged(seq, session, LogIndex(0))
 
 
 @dataclass
-class Sabotage:
+class Mutant:
     keeper: type[LeaseKeeper] = LeaseKeeper
     holder: type[LeaseHolder] = LeaseHolder
     rate_error: float = 0.02
@@ -95,9 +95,9 @@ class Peer:
         )
 
 
-class World:
-    def __init__(self, seed: int, sabotage: Sabotage) -> None:
-        self.seed, self.sabotage = seed, sabotage
+class Harness:
+    def __init__(self, seed: int, mutant: Mutant) -> None:
+        self.seed, self.mutant = seed, mutant
         self.rng = random.Random(seed)
         self.real_ms, self.term, self.leader = 0, 0, 0
         self.log: list[list[Command]] = []
@@ -112,11 +112,11 @@ class World:
         table = Table.initial("c", PARTITIONS, policy, NewMember(names[0], "m", "x"))
         for name in names[1:]:
             table.member_added(table.applied_index, NewMember(name, "m", "x"))
-        error = self.sabotage.rate_error
+        error = self.mutant.rate_error
         rate = 1 + self.rng.choice((-error, error, 0))
-        keeper, holder = self.sabotage.keeper(TIMES), self.sabotage.holder(TIMES)
+        keeper, holder = self.mutant.keeper(TIMES), self.mutant.holder(TIMES)
         peer = Peer(number, table, keeper, holder, rate)
-        if self.sabotage.early and number != 1:  # only a leader that lags can start too early
+        if self.mutant.early and number != 1:  # only a leader that lags can start too early
             peer.apply_chance = 0.03
         return peer
 
@@ -225,7 +225,7 @@ class World:
             leader.coordinator.renewal(renew, leader.clock(self.real_ms))
 
     def lead(self, peer: Peer, now_ms: int) -> None:
-        if not peer.started and (peer.applied >= peer.must_apply or self.sabotage.early):
+        if not peer.started and (peer.applied >= peer.must_apply or self.mutant.early):
             peer.started = True
             peer.coordinator.became_leader(now_ms)
         for batch in peer.coordinator.turn(now_ms):
@@ -239,7 +239,7 @@ class World:
         context = peer.keeper.begin_round(now_ms)
         if context is None:
             return
-        if not self.sabotage.rounds:
+        if not self.mutant.rounds:
             self.confirm(peer, context, peer.applied)
         elif peer.term == self.term:
             term, commit = self.term, len(self.log)
@@ -262,39 +262,39 @@ class World:
             assert len(admitting) <= 1, (
                 (
                     f"members {admitting} admit partition {partition} at {self.real_ms} ms;"
-                    f" replay: World({self.seed}, {self.sabotage}).run()"
+                    f" replay: Harness({self.seed}, {self.mutant}).run()"
                 ),
                 [peer.table.history_lines(partition) for peer in self.peers],  # type: ignore[arg-type]
             )
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_one_owner_whatever_happens(seed: int) -> None:
-    world = World(seed, Sabotage())
-    world.run()
-    assert world.owned_steps > STEPS, "partitions were hardly ever served"
-    kinds = Counter(type(command).__name__ for batch in world.log for command in batch)
+def test_each_partition_has_one_owner_under_random_faults(seed: int) -> None:
+    harness = Harness(seed, Mutant())
+    harness.run()
+    assert harness.owned_steps > STEPS, "partitions were hardly ever served"
+    kinds = Counter(type(command).__name__ for batch in harness.log for command in batch)
     assert kinds.keys() >= {"Grant", "Revoke", "OpenSession", "ExpireSession"}, kinds
 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_the_applied_index_alone_protects_from_a_leader_that_starts_early(seed: int) -> None:
-    World(seed, Sabotage(early=True)).run()
+    Harness(seed, Mutant(early=True)).run()
 
 
 @pytest.mark.parametrize(
-    "sabotage",
+    "mutant",
     [
-        pytest.param(Sabotage(rate_error=0.12), id="clocks-too-wrong"),
-        pytest.param(Sabotage(rounds=False), id="answers-without-a-round"),
-        pytest.param(Sabotage(keeper=UnwaitingKeeper), id="new-leader-does-not-wait"),
-        pytest.param(Sabotage(early=True, holder=HastyHolder), id="applied-index-ignored"),
+        pytest.param(Mutant(rate_error=0.12), id="clocks-too-wrong"),
+        pytest.param(Mutant(rounds=False), id="answers-without-a-round"),
+        pytest.param(Mutant(keeper=UnwaitingKeeper), id="new-leader-does-not-wait"),
+        pytest.param(Mutant(early=True, holder=HastyHolder), id="applied-index-ignored"),
     ],
 )
-def test_without_a_guard_two_members_admit(sabotage: Sabotage) -> None:
+def test_without_a_guard_two_members_admit(mutant: Mutant) -> None:
     for seed in SEEDS_TO_CATCH:
         try:
-            World(seed, sabotage).run()
+            Harness(seed, mutant).run()
         except AssertionError as error:
             assert "admit partition" in str(error)  # noqa: PT017 - the first seed that shows it
             return

@@ -1,4 +1,4 @@
-"""Members whose applications cannot take some partitions, as the leader treats them."""
+"""How the leader treats members whose workers fail to start some partitions."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from tests.parti_shard.leader.test_coordinator import POLICY, Scene, settled
 
 
 def gives_back(scene: Scene, partition: Any) -> None:
-    """Its owner's application cannot take it."""
+    """Report that the owner's worker failed to start the partition."""
     owner, epoch = scene.table.owner[partition], scene.table.epoch[partition]
     scene.renew(owner, ((partition, epoch),), load=[(partition, 0)])
 
 
 def wait(scene: Scene, wait_ms: int, *failing: int) -> list[Command]:
-    """Let time pass; these members go on saying that they cannot take partition 0."""
+    """Advance time while the `failing` members keep reporting that partition 0 fails."""
     done: list[Command] = []
     for _ in range(wait_ms // 500):
         for member in (1, 2):
@@ -43,7 +43,7 @@ def test_a_partition_that_one_application_cannot_take_goes_to_another() -> None:
     assert standing[1] == "has an application that could not take 1 partition"
 
 
-def test_an_application_that_can_again_gets_its_share_back() -> None:
+def test_a_recovered_application_gets_its_share_back() -> None:
     scene = settled()
     owner = scene.table.owner[0]
     gives_back(scene, 0)
@@ -52,7 +52,7 @@ def test_an_application_that_can_again_gets_its_share_back() -> None:
     assert scene.table.owner.count(owner) == 2
 
 
-def test_a_partition_that_no_application_can_take_rests_and_goes_round() -> None:
+def test_a_partition_that_fails_everywhere_is_retried_and_rotated() -> None:
     scene = settled()
     scene.apply([SetPolicy(replace(POLICY, rebalance=False))])
     first = scene.table.owner[0]
@@ -66,7 +66,7 @@ def test_a_partition_that_no_application_can_take_rests_and_goes_round() -> None
     for member in (first, second):
         standing = scene.coordinator.standing(member)
         assert standing is not None
-        assert standing[1] == "may own partitions", "it speaks against nobody"
+        assert standing[1] == "may own partitions", "it counts against no member"
     assert "No application can" in explain(scene.table, scene.coordinator, 0)
     wait(scene, ROTATE_AFTER_MS, first, second)
     gives_back(scene, 0)

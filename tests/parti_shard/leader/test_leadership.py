@@ -1,4 +1,4 @@
-"""What a leader does for the others: whose word it takes, what it answers, what it forgets."""
+"""The leader's duties: which frames it accepts, what it answers, and what it forgets."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ from parti_shard.state_machine.commands import (
     Revoke,
     SetIntent,
 )
-from tests.parti_shard.member_world import TICK_MS, A, B, C, D, World
+from tests.parti_shard.member_harness import TICK_MS, A, B, C, D, Harness
 
 P0, SESSION = PartitionId(0), SessionId(1)
 
 
 @pytest.fixture
-def world() -> World:
-    found = World(A, B, C)
+def harness() -> Harness:
+    found = Harness(A, B, C)
     found.wait(found.settled)
     return found
 
@@ -53,17 +53,17 @@ def batch(*commands: Command) -> bytes:
     return encode_batch(1, commands, 1)
 
 
-def tell(world: World, to: MemberId, sender: MemberId, *frames: Frame) -> None:
-    member = world.up(to)
-    member.receive(sender, [], [encode_frame(frame, 1) for frame in frames], world.clock(to))
+def deliver(harness: Harness, to: MemberId, sender: MemberId, *frames: Frame) -> None:
+    member = harness.up(to)
+    member.receive(sender, [], [encode_frame(frame, 1) for frame in frames], harness.clock(to))
 
 
-def renewal(world: World, member: MemberId, seq: int = 1_000) -> Renew:
-    return Renew(world.session(member), member, seq, 0, LogIndex(0), True, False)
+def renewal(harness: Harness, member: MemberId, seq: int = 1_000) -> Renew:
+    return Renew(harness.session(member), member, seq, 0, LogIndex(0), True, False)
 
 
 def answers(member: Member, to: MemberId, now_ms: int) -> list[Frame]:
-    """What one turn of this member says to another."""
+    """Return the frames that the member's next `turn` sends to `to`."""
     frame = member.turn(now_ms).frames.get(to)
     return [] if frame is None else [decode_frame(data) for data in frame.session]
 
@@ -77,181 +77,185 @@ def answers(member: Member, to: MemberId, now_ms: int) -> list[Frame]:
         Release(P0, Epoch(1), SESSION),
     ],
 )
-def test_commands_that_rest_on_what_a_leader_knows_are_not_taken_from_others(
-    world: World, command: Command
+def test_leader_only_commands_are_not_accepted_from_other_members(
+    harness: Harness, command: Command
 ) -> None:
-    before = world.up(A).table.digest()
+    before = harness.up(A).table.digest()
     handed_over = Propose(1, batch(SetIntent(B, Intent.CORDON), command))
     with pytest.raises(MalformedFrameError, match="only a leader"):
-        tell(world, A, B, handed_over)
-    world.run(100)
-    assert world.up(A).table.digest() == before
+        deliver(harness, A, B, handed_over)
+    harness.run(100)
+    assert harness.up(A).table.digest() == before
 
 
-def test_nobody_renews_for_another_member(world: World) -> None:
-    heard = world.up(A).leadership.keeper.last_heard_ms(world.session(C))
+def test_a_member_cannot_renew_for_another(harness: Harness) -> None:
+    heard = harness.up(A).leadership.keeper.last_heard_ms(harness.session(C))
     with pytest.raises(MalformedFrameError, match="renews for"):
-        tell(world, A, B, renewal(world, C))
-    assert world.up(A).leadership.keeper.last_heard_ms(world.session(C)) == heard
+        deliver(harness, A, B, renewal(harness, C))
+    assert harness.up(A).leadership.keeper.last_heard_ms(harness.session(C)) == heard
 
 
-def test_nothing_of_a_frame_counts_if_a_part_of_it_must_not_be_said(world: World) -> None:
-    world.run(50)
-    keeper = world.up(A).leadership.keeper
-    heard = keeper.last_heard_ms(world.session(B))
+def test_a_frame_with_an_invalid_part_is_rejected_as_a_whole(harness: Harness) -> None:
+    harness.run(50)
+    keeper = harness.up(A).leadership.keeper
+    heard = keeper.last_heard_ms(harness.session(B))
     with pytest.raises(MalformedFrameError):
-        tell(world, A, B, renewal(world, B), Propose(1, b"junk"))
-    assert keeper.last_heard_ms(world.session(B)) == heard
-    assert answers(world.up(A), B, world.clock(A)) == []
+        deliver(harness, A, B, renewal(harness, B), Propose(1, b"junk"))
+    assert keeper.last_heard_ms(harness.session(B)) == heard
+    assert answers(harness.up(A), B, harness.clock(A)) == []
 
 
-def test_what_became_of_a_command_is_told_to_the_member_that_handed_it_over(world: World) -> None:
-    before = len(world.said)
-    tell(world, A, B, Propose(71, batch(SetIntent(C, Intent.CORDON))))
-    tell(world, A, B, Propose(72, batch(SetIntent(D, Intent.CORDON))))
-    world.turn(world.nodes[A])
-    world.run(20)
-    told = [f for _, _, to, f in world.said[before:] if to == B and isinstance(f, Proposed)]
-    assert [(f.request_id, f.reason, f.rejection) for f in told] == [
+def test_the_outcome_of_a_forwarded_command_is_returned_to_its_sender(harness: Harness) -> None:
+    before = len(harness.sent_frames)
+    deliver(harness, A, B, Propose(71, batch(SetIntent(C, Intent.CORDON))))
+    deliver(harness, A, B, Propose(72, batch(SetIntent(D, Intent.CORDON))))
+    harness.turn(harness.nodes[A])
+    harness.run(20)
+    replies = [
+        f for _, _, to, f in harness.sent_frames[before:] if to == B and isinstance(f, Proposed)
+    ]
+    assert [(f.request_id, f.reason, f.rejection) for f in replies] == [
         (71, Reason.OK, Rejection.NONE),
         (72, Reason.OK, Rejection.UNKNOWN_MEMBER),
     ]
-    assert world.up(B).table.members[C].intent is Intent.CORDON
+    assert harness.up(B).table.members[C].intent is Intent.CORDON
 
 
-def test_whoever_does_not_lead_refuses_at_once(world: World) -> None:
-    tell(world, B, C, Propose(5, batch(SetIntent(C, Intent.CORDON))), renewal(world, C))
-    refused = answers(world.up(B), C, world.clock(B))
+def test_a_follower_refuses_proposals_and_renewals_at_once(harness: Harness) -> None:
+    deliver(harness, B, C, Propose(5, batch(SetIntent(C, Intent.CORDON))), renewal(harness, C))
+    refused = answers(harness.up(B), C, harness.clock(B))
     assert refused == [
         Proposed(5, Reason.NO_LEADER),
-        RenewRefused(1_000, world.session(C), RenewRefusal.NOT_LEADER),
+        RenewRefused(1_000, harness.session(C), RenewRefusal.NOT_LEADER),
     ]
 
 
-def test_a_stranger_is_told_that_it_is_none_of_us(world: World) -> None:
-    index = world.up(A).replica.raw.last_index
+def test_a_proposal_from_an_unknown_member_is_refused(harness: Harness) -> None:
+    index = harness.up(A).replica.raw.last_index
     command = OpenSession(D, NO_SESSION, 1, "d", "host-d")
-    tell(world, A, D, Propose(5, batch(command)))
-    known = world.up(A).table.applied_index
+    deliver(harness, A, D, Propose(5, batch(command)))
+    known = harness.up(A).table.applied_index
     refused = Proposed(5, Reason.UNKNOWN_MEMBER, index=known)
-    assert answers(world.up(A), D, world.clock(A)) == [refused]
-    assert world.up(A).replica.raw.last_index == index
+    assert answers(harness.up(A), D, harness.clock(A)) == [refused]
+    assert harness.up(A).replica.raw.last_index == index
 
 
-def test_a_command_that_a_deposed_leader_took_over_is_answered(world: World) -> None:
-    """It waits in the replica while the leader loses its office."""
-    tell(world, A, B, Propose(9, batch(SetIntent(C, Intent.CORDON))))
-    world.up(A).replica.raw._core.become_follower(world.up(A).replica.raw.term, NO_MEMBER)
-    assert answers(world.up(A), B, world.clock(A)) == [Proposed(9, Reason.NO_LEADER)]
+def test_a_command_forwarded_to_a_deposed_leader_is_answered(harness: Harness) -> None:
+    """The command is queued in the replica when the leader steps down."""
+    deliver(harness, A, B, Propose(9, batch(SetIntent(C, Intent.CORDON))))
+    harness.up(A).replica.raw._core.become_follower(harness.up(A).replica.raw.term, NO_MEMBER)
+    assert answers(harness.up(A), B, harness.clock(A)) == [Proposed(9, Reason.NO_LEADER)]
 
 
-def test_renewals_of_one_turn_share_a_round(world: World) -> None:
-    world.run(3_000)
-    keeper = world.up(A).leadership.keeper
-    before, said = keeper.stats.rounds, len(world.said)
-    tell(world, A, B, renewal(world, B))
-    tell(world, A, C, renewal(world, C))
-    world.turn(world.nodes[A])
-    world.run(10)
+def test_concurrent_renewals_share_a_read_round(harness: Harness) -> None:
+    harness.run(3_000)
+    keeper = harness.up(A).leadership.keeper
+    before, frames_before = keeper.stats.rounds, len(harness.sent_frames)
+    deliver(harness, A, B, renewal(harness, B))
+    deliver(harness, A, C, renewal(harness, C))
+    harness.turn(harness.nodes[A])
+    harness.run(10)
     assert keeper.stats.rounds == before + 1
-    acks = [to for _, _, to, frame in world.said[said:] if isinstance(frame, RenewAck)]
+    acks = [
+        to for _, _, to, frame in harness.sent_frames[frames_before:] if isinstance(frame, RenewAck)
+    ]
     assert sorted(acks) == [B, C]
 
 
-def test_no_renewal_is_answered_without_a_majority(world: World) -> None:
-    world.cut = {B, C}
-    before = len(world.said)
-    tell(world, A, B, renewal(world, B))
-    world.turn(world.nodes[A])
-    world.run(900)
-    assert not any(isinstance(frame, RenewAck) for _, _, _, frame in world.said[before:])
+def test_no_renewal_is_answered_without_a_majority(harness: Harness) -> None:
+    harness.cut = {B, C}
+    before = len(harness.sent_frames)
+    deliver(harness, A, B, renewal(harness, B))
+    harness.turn(harness.nodes[A])
+    harness.run(900)
+    assert not any(isinstance(frame, RenewAck) for _, _, _, frame in harness.sent_frames[before:])
 
 
-def test_a_round_that_the_replica_gives_up_makes_room_for_another(world: World) -> None:
-    member = world.up(A)
+def test_a_round_that_the_replica_gives_up_makes_room_for_another(harness: Harness) -> None:
+    member = harness.up(A)
     keeper = member.leadership.keeper
-    world.run(3_000)
-    world.lose = lambda _from, _to, frame: isinstance(frame, Renew)
-    world.run(1)
+    harness.run(3_000)
+    harness.lose = lambda _from, _to, frame: isinstance(frame, Renew)
+    harness.run(1)
     keeper._rounds.clear()
     contexts = []
     for seq in range(ROUNDS_IN_FLIGHT_MAX):
-        assert keeper.received(world.session(B), B, seq, 0, world.clock(A)) is None
-        context = keeper.begin_round(world.clock(A))
+        assert keeper.received(harness.session(B), B, seq, 0, harness.clock(A)) is None
+        context = keeper.begin_round(harness.clock(A))
         assert context is not None
         contexts.append(context)
-    keeper.received(world.session(B), B, 9, 0, world.clock(A))
-    assert keeper.begin_round(world.clock(A)) is None
+    keeper.received(harness.session(B), B, 9, 0, harness.clock(A))
+    assert keeper.begin_round(harness.clock(A)) is None
     lost = keeper.stats.rounds_lost
     member.replica._out.reads_dropped.extend(RoundTag(context) for context in contexts)
-    world.turn(world.nodes[A])
+    harness.turn(harness.nodes[A])
     assert keeper.stats.rounds_lost == lost + ROUNDS_IN_FLIGHT_MAX
-    world.run(TICK_MS)
+    harness.run(TICK_MS)
     assert not keeper._waiting
 
 
-def test_a_deposed_leader_forgets_all_that_only_a_leader_knows(world: World) -> None:
-    deposed = world.up(A)
+def test_a_deposed_leader_forgets_all_that_only_a_leader_knows(harness: Harness) -> None:
+    deposed = harness.up(A)
     assert deposed.coordinator.leading
     deposed.transfer_leader(B)
-    world.turn(world.nodes[A])
-    world.wait(lambda: world.leader == B)
-    world.run(50)
+    harness.turn(harness.nodes[A])
+    harness.wait(lambda: harness.leader == B)
+    harness.run(50)
     assert not deposed.coordinator.leading
     assert deposed.last_report(B) is None
-    assert deposed.leadership.keeper.last_heard_ms(world.session(B)) is None
-    assert world.up(B).coordinator.leading
+    assert deposed.leadership.keeper.last_heard_ms(harness.session(B)) is None
+    assert harness.up(B).coordinator.leading
 
 
-def test_a_leadership_that_ended_before_the_turn_asks_for_nothing_in_its_name(
-    world: World,
+def test_a_leader_that_just_stepped_down_starts_no_read_round(
+    harness: Harness,
 ) -> None:
-    """The next leader would confirm a forwarded round; the lease argument needs our own."""
-    member = world.up(A)
-    tell(world, A, B, renewal(world, B, seq=77))
+    """The next leader would confirm a forwarded round, which the lease argument forbids."""
+    member = harness.up(A)
+    deliver(harness, A, B, renewal(harness, B, seq=77))
     heartbeat = Message(MessageType.HEARTBEAT, A, B, Term(member.replica.raw.term + 1))
-    member.receive(B, [encode_message(heartbeat)], [], world.clock(A))
+    member.receive(B, [encode_message(heartbeat)], [], harness.clock(A))
     rounds = member.leadership.keeper.stats.rounds
-    effects = member.turn(world.clock(A))
+    effects = member.turn(harness.clock(A))
     assert member.replica.leader == B
     assert member.leadership.keeper.stats.rounds == rounds
     asked = [decode_message(data).type for data in effects.frames[B].raft]
     assert MessageType.READ_INDEX not in asked
 
 
-def test_a_round_that_is_under_way_when_leadership_ends_gives_no_lease(world: World) -> None:
-    member = world.up(A)
-    world.run(3_000)
-    tell(world, A, B, renewal(world, B, seq=77))
-    world.turn(world.nodes[A])
+def test_a_round_that_is_under_way_when_leadership_ends_gives_no_lease(harness: Harness) -> None:
+    member = harness.up(A)
+    harness.run(3_000)
+    deliver(harness, A, B, renewal(harness, B, seq=77))
+    harness.turn(harness.nodes[A])
     (context,) = member.leadership.keeper._rounds
     heartbeat = Message(MessageType.HEARTBEAT, A, C, Term(member.replica.raw.term + 1))
-    member.receive(C, [encode_message(heartbeat)], [], world.clock(A))
-    member.turn(world.clock(A))
-    member.leadership.round_confirmed(RoundTag(context), LogIndex(1), world.clock(A))
-    assert answers(member, B, world.clock(A)) == []
+    member.receive(C, [encode_message(heartbeat)], [], harness.clock(A))
+    member.turn(harness.clock(A))
+    member.leadership.round_confirmed(RoundTag(context), LogIndex(1), harness.clock(A))
+    assert answers(member, B, harness.clock(A)) == []
 
 
-def test_a_leader_does_nothing_before_it_knows_all_that_was_committed(world: World) -> None:
-    world.crash(A)
-    successor = world.up(C)
-    world.wait(lambda: successor.replica.is_leader)
+def test_a_leader_does_nothing_before_it_knows_all_that_was_committed(harness: Harness) -> None:
+    harness.crash(A)
+    successor = harness.up(C)
+    harness.wait(lambda: successor.replica.is_leader)
     assert not successor.is_leader
     assert not successor.coordinator.leading
-    tell(world, C, B, renewal(world, B), Propose(4, batch(SetIntent(B, Intent.CORDON))))
-    assert answers(successor, B, world.clock(C))[-2:] == [
-        RenewRefused(1_000, world.session(B), RenewRefusal.NOT_LEADER),
+    deliver(harness, C, B, renewal(harness, B), Propose(4, batch(SetIntent(B, Intent.CORDON))))
+    assert answers(successor, B, harness.clock(C))[-2:] == [
+        RenewRefused(1_000, harness.session(B), RenewRefusal.NOT_LEADER),
         Proposed(4, Reason.NO_LEADER),
     ]
     assert not successor.coordinator.leading
 
 
-def test_a_batch_that_did_not_reach_the_log_is_decided_anew(
-    world: World, monkeypatch: pytest.MonkeyPatch
+def test_a_batch_that_did_not_reach_the_log_is_decided_again(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    world.run(15_000)
-    world.cut = {B}
-    leader = world.up(A)
+    harness.run(15_000)
+    harness.cut = {B}
+    leader = harness.up(A)
 
     def refuse(_data: bytes) -> None:
         raise ProposalDropped(DropReason.TRANSFER_IN_PROGRESS)
@@ -259,13 +263,13 @@ def test_a_batch_that_did_not_reach_the_log_is_decided_anew(
     with monkeypatch.context() as patched:
         patched.setattr(leader.replica.raw, "propose", refuse)
         expired = leader.coordinator.stats.expired
-        world.wait(lambda: leader.coordinator.stats.expired > expired, 4_000)
-    world.wait(lambda: leader.table.members[B].session == NO_SESSION, 2 * TICK_MS)
-    world.wait(world.all_served, 2 * TICK_MS)
+        harness.wait(lambda: leader.coordinator.stats.expired > expired, 4_000)
+    harness.wait(lambda: leader.table.members[B].session == NO_SESSION, 2 * TICK_MS)
+    harness.wait(harness.all_served, 2 * TICK_MS)
 
 
-def test_a_command_that_the_table_refuses_is_decided_anew(world: World) -> None:
-    leader = world.up(A)
+def test_a_command_that_the_table_rejects_is_decided_again(harness: Harness) -> None:
+    leader = harness.up(A)
     before = leader.coordinator.stats.rejected
     late = Grant(P0, Epoch(0), B, SESSION, Cause.ORPHAN)
     tag = BatchTag((late, ExpireSession(SESSION)))

@@ -1,4 +1,4 @@
-"""When the level rises: everybody is there and able, and has been for long enough."""
+"""The level rises when all members are present and have supported it for long enough."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def proposed(level_upgrade: LevelUpgrade, now_ms: int) -> bool:
     return level_upgrade.turn(now_ms) == [[Raise(2)]]
 
 
-def test_the_level_rises_when_all_have_been_able_for_long_enough(table: Table) -> None:
+def test_the_level_rises_when_all_have_supported_it_for_long_enough(table: Table) -> None:
     level_upgrade = leader(table, B, C)
     assert not proposed(level_upgrade, 1_000)
     assert level_upgrade.remaining_wait_ms(2_000) == HOUR_MS - 1_000
@@ -48,7 +48,7 @@ def test_the_level_rises_when_all_have_been_able_for_long_enough(table: Table) -
     assert proposed(level_upgrade, 1_000 + HOUR_MS + PROPOSAL_DEADLINE_MS), "or was lost"
 
 
-def test_an_old_program_holds_the_level_and_begins_the_time_anew(table: Table) -> None:
+def test_an_old_version_blocks_the_level_and_restarts_the_wait(table: Table) -> None:
     level_upgrade = leader(table, B, C, after_ms=1_000)
     level_upgrade.turn(0)
     level_upgrade.record_level(C, 1)  # went back to the version before
@@ -59,7 +59,9 @@ def test_an_old_program_holds_the_level_and_begins_the_time_anew(table: Table) -
     assert proposed(level_upgrade, 6_000)
 
 
-def test_whoever_is_away_or_silent_holds_the_level_but_not_the_time(table: Table) -> None:
+def test_an_absent_or_silent_member_blocks_the_level_without_restarting_the_wait(
+    table: Table,
+) -> None:
     level_upgrade = leader(table, B, after_ms=1_000)
     level_upgrade.turn(0)
     assert level_upgrade.blockers() == [Blocker(C, "has not announced its level yet")]
@@ -73,7 +75,7 @@ def test_whoever_is_away_or_silent_holds_the_level_but_not_the_time(table: Table
     assert proposed(level_upgrade, 3_200)
 
 
-def test_a_new_leader_goes_on_counting(table: Table) -> None:
+def test_a_new_leader_continues_the_wait(table: Table) -> None:
     before, after = leader(table, B, C), leader(table, A, B, C)
     before.turn(0)
     after.sync_from_leader(before.able_for_ms(HOUR_MS - 500), 70_000)
@@ -81,7 +83,7 @@ def test_a_new_leader_goes_on_counting(table: Table) -> None:
     assert proposed(after, 70_500)
 
 
-def test_each_level_takes_its_time(table: Table) -> None:
+def test_each_level_has_its_own_wait(table: Table) -> None:
     level_upgrade = LevelUpgrade(A, table, 3, 1_000)
     for member in (B, C):
         level_upgrade.record_level(member, 3)

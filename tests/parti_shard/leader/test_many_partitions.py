@@ -1,4 +1,4 @@
-"""Many partitions are granted in portions, so that no turn keeps a member from its lease."""
+"""Many partitions are granted in portions, so that applying them never delays a lease renewal."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_a_member_that_gets_ready_meanwhile_has_its_share_without_a_move() -> No
     assert Counter(scene.table.owner) == {1: MANY // 2, 2: MANY // 2}
 
 
-def test_what_an_expiry_cannot_carry_follows_at_once() -> None:
+def test_grants_that_do_not_fit_into_the_expiry_entry_follow_at_once() -> None:
     scene = settled(MANY)
     scene.now_ms += 2 * TIMES.ttl_ms
     scene.renew(1)

@@ -40,7 +40,7 @@ def test_keys_stay_with_their_owner_even_if_it_is_cordoned() -> None:
     assert scene.table.owner == before * 3
 
 
-def test_a_drain_divides_on_the_way() -> None:
+def test_a_drain_also_splits_the_parents_that_it_moves() -> None:
     scene = splitting(Intent.DRAIN)
     assert sum(isinstance(each, Revoke) for each in scene.settle()) == 4
     assert scene.table.owner == [2] * 12

@@ -35,7 +35,7 @@ def given(
     """
     more.setdefault("voters_max", 5)
     members: dict[Any, Candidate] = {}
-    for word in f"{voters} {learners} {more.pop('strangers', '')}".split():
+    for word in f"{voters} {learners} {more.pop('unconfigured', '')}".split():
         marks = word[1:]
         members[int(word[0])] = Candidate(
             zone=next((mark for mark in marks if mark.isalpha()), ""),
@@ -106,14 +106,14 @@ CASES: list[tuple[Membership, Action | None]] = [
     (given("1- 2? 3"), TransferLeader(n(3))),
     (given("1-", "2"), Promote((n(2),))),
     (given("1-"), None),
-    (given("1 2 3", strangers="4"), Remove(n(4))),
-    (given("1 2 3", strangers="4*"), None),
+    (given("1 2 3", unconfigured="4"), Remove(n(4))),
+    (given("1 2 3", unconfigured="4*"), None),
     (given("1 2"), Demote((n(2),))),
     (given("1 2", "3?"), None),
     (given("1 2", "3!"), None),
     (given("1 2", "3!-"), Remove(n(3))),
     (given("1 2?"), None),
-    (given("1 2", strangers="3?"), Remove(n(3))),
+    (given("1 2", unconfigured="3?"), Remove(n(3))),
     (given("1a 2a 3a", "4b", voters_max=3), Replace(n(2), n(4))),
     (given("1a 2a 3b", "4b", voters_max=3), None),
 ]
@@ -141,7 +141,7 @@ def test_the_next_action(membership: Membership, action: Action | None) -> None:
         ("1 2 3>", "4", Replace(n(3), n(4))),  # a leader of 0.1 gave it the vote
     ],
 )
-def test_senders_have_no_vote_and_go_when_they_are_dead(
+def test_senders_have_no_vote_and_are_removed_when_dead(
     voters: str, learners: str, action: Action | None
 ) -> None:
     assert next_action(given(voters, learners)) == action

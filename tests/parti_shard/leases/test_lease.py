@@ -162,7 +162,7 @@ def test_a_stopped_session_is_not_answered_even_if_its_round_is_under_way() -> N
     assert mine.expirable(20 + 1_021) == [S1]
 
 
-def test_a_new_leader_counts_everybody_as_renewed() -> None:
+def test_a_new_leader_counts_every_session_as_renewed() -> None:
     mine = keeper(now_ms=5_000)
     assert mine.expirable(6_020) == []
     assert mine.expirable(6_021) == [S1]
@@ -192,7 +192,7 @@ def test_only_a_leader_answers_and_only_the_sessions_member() -> None:
 
 
 @pytest.mark.parametrize("hears", [True, False])
-def test_a_holder_that_no_answer_reaches_is_let_go(*, hears: bool) -> None:
+def test_a_holder_that_receives_no_answers_is_stopped(*, hears: bool) -> None:
     mine = keeper()
     now_ms, seq = 0, 0
     while now_ms < (DEAF_TTLS + 2) * TIMES.ttl_ms and not mine.is_stopped(S1):

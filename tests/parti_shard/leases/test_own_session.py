@@ -1,4 +1,4 @@
-"""A member's own session: what it says to the leader, when, and how often again."""
+"""A member's own session: which frames it sends to the leader, when, and how it retries."""
 
 from __future__ import annotations
 
@@ -58,8 +58,8 @@ class Bench:
         self.own.holder.check_invariants()
         return outcomes
 
-    def says(self) -> Command | Renew | None:
-        """What it says now; of a proposal, the command."""
+    def next_output(self) -> Command | Renew | None:
+        """Return the session's next frame or, for a proposal, its command."""
         frame = self.own.next_frame(self.now_ms, 7, self.table, worker_ready=self.ready, load={})
         if isinstance(frame, Propose):
             at_unix_ms, commands = decode_batch(frame.batch)
@@ -69,17 +69,17 @@ class Bench:
         return frame
 
     def renewal(self) -> Renew:
-        said = self.says()
-        assert isinstance(said, Renew), said
-        return said
+        output = self.next_output()
+        assert isinstance(output, Renew), output
+        return output
 
     def pass_time(self, ms: int) -> None:
         self.now_ms += ms
 
     def open(self) -> SessionId:
-        said = self.says()
-        assert isinstance(said, OpenSession), said
-        self.apply(said)
+        output = self.next_output()
+        assert isinstance(output, OpenSession), output
+        self.apply(output)
         return self.own.session
 
     def grant(self, *partitions: PartitionId) -> None:
@@ -93,53 +93,53 @@ def bench() -> Bench:
 
 
 def test_a_session_is_asked_for_and_renewed_at_once_when_it_is_open(bench: Bench) -> None:
-    said = bench.says()
-    assert said == OpenSession(ME, NO_SESSION, NONCE, "me", "host", "zone", 3)
+    output = bench.next_output()
+    assert output == OpenSession(ME, NO_SESSION, NONCE, "me", "host", "zone", 3)
     assert bench.own.session == NO_SESSION
-    bench.apply(said)
+    bench.apply(output)
     assert bench.own.session == 1
     assert bench.renewal().session == 1
-    assert bench.says() is None
+    assert bench.next_output() is None
 
 
-def test_a_request_is_repeated_while_it_is_not_seen_to_be_heard(bench: Bench) -> None:
-    first = bench.says()
-    assert bench.says() is None
+def test_a_request_is_repeated_until_the_table_shows_it(bench: Bench) -> None:
+    first = bench.next_output()
+    assert bench.next_output() is None
     bench.pass_time(REQUEST_AGAIN_MS - 1)
-    assert bench.says() is None
+    assert bench.next_output() is None
     bench.pass_time(1)
-    assert bench.says() == first
+    assert bench.next_output() == first
 
 
 def test_a_refused_request_is_repeated_soon(bench: Bench) -> None:
-    first = bench.says()
+    first = bench.next_output()
     bench.own.request_refused(bench.now_ms)
-    assert bench.says() is None
+    assert bench.next_output() is None
     bench.pass_time(REFUSED_AGAIN_MS)
-    assert bench.says() == first
+    assert bench.next_output() == first
 
 
-def test_a_refusal_never_puts_a_request_off(bench: Bench) -> None:
-    bench.says()
+def test_a_refusal_never_delays_a_request(bench: Bench) -> None:
+    bench.next_output()
     bench.pass_time(REQUEST_AGAIN_MS - 1)
     bench.own.request_refused(bench.now_ms)
     bench.pass_time(1)
-    assert bench.says() is not None
+    assert bench.next_output() is not None
 
 
-def test_a_member_that_is_not_in_its_table_says_nothing() -> None:
-    stranger = Bench(Table.initial("c", 4, Policy(), NewMember(OTHER, "other", "host")))
-    assert stranger.says() is None
-    assert Bench(Table.empty()).says() is None
+def test_a_member_that_is_not_in_its_table_sends_nothing() -> None:
+    outsider = Bench(Table.initial("c", 4, Policy(), NewMember(OTHER, "other", "host")))
+    assert outsider.next_output() is None
+    assert Bench(Table.empty()).next_output() is None
 
 
-def test_the_session_of_an_earlier_run_is_not_taken_for_the_own_one(bench: Bench) -> None:
+def test_the_session_of_an_earlier_run_is_not_adopted(bench: Bench) -> None:
     bench.apply(OpenSession(ME, NO_SESSION, NONCE - 1, "me", "host"))
     assert bench.own.session == NO_SESSION
-    said = bench.says()
-    assert isinstance(said, OpenSession)
-    assert (said.previous_session, said.nonce) == (1, NONCE)
-    bench.apply(said)
+    output = bench.next_output()
+    assert isinstance(output, OpenSession)
+    assert (output.previous_session, output.nonce) == (1, NONCE)
+    bench.apply(output)
     assert bench.own.session == 2
 
 
@@ -150,26 +150,26 @@ def test_after_an_expiry_the_lease_is_gone_and_the_next_nonce_is_used(bench: Ben
     assert bench.own.holder.is_live(bench.now_ms)
     bench.apply(ExpireSession(session))
     assert not bench.own.holder.is_live(bench.now_ms)
-    said = bench.says()  # at once, whatever was asked for lately
-    assert isinstance(said, OpenSession)
-    assert (said.previous_session, said.nonce) == (session, NONCE + 1)
+    output = bench.next_output()  # at once, regardless of recent requests
+    assert isinstance(output, OpenSession)
+    assert (output.previous_session, output.nonce) == (session, NONCE + 1)
 
 
-def test_renewals_are_due_in_time_and_when_there_is_something_to_say(bench: Bench) -> None:
+def test_renewals_are_due_by_interval_and_when_the_report_changes(bench: Bench) -> None:
     bench.open()
     bench.renewal()
     bench.pass_time(RENEW_EVERY_MS - 1)
-    assert bench.says() is None
+    assert bench.next_output() is None
     bench.pass_time(1)
     bench.renewal()
     bench.ready = False
     assert not bench.renewal().worker_ready
     bench.own.draining = True
     assert bench.renewal().draining
-    assert bench.says() is None
+    assert bench.next_output() is None
 
 
-def test_a_release_is_told_at_once_and_again_until_the_table_shows_it(bench: Bench) -> None:
+def test_a_release_is_reported_at_once_and_until_the_table_shows_it(bench: Bench) -> None:
     session = bench.open()
     bench.grant(P0, P1)
     bench.renewal()
@@ -185,15 +185,15 @@ def test_a_release_is_told_at_once_and_again_until_the_table_shows_it(bench: Ben
     assert bench.renewal().released == ()
 
 
-def test_a_new_leader_hears_of_it_at_once(bench: Bench) -> None:
-    bench.says()
+def test_a_leader_change_triggers_a_renewal_at_once(bench: Bench) -> None:
+    bench.next_output()
     bench.own.leader_changed()
     bench.open()
     bench.renewal()
-    assert bench.says() is None
+    assert bench.next_output() is None
     bench.own.leader_changed()
     bench.renewal()
-    assert bench.says() is None
+    assert bench.next_output() is None
 
 
 @pytest.mark.parametrize(
@@ -204,16 +204,16 @@ def test_a_new_leader_hears_of_it_at_once(bench: Bench) -> None:
         (RenewRefusal.OVERLOADED, RENEW_EVERY_MS),
     ],
 )
-def test_only_a_leader_to_be_is_asked_again_soon(
+def test_only_a_not_leader_refusal_is_retried_early(
     bench: Bench, reason: RenewRefusal, again_after_ms: int
 ) -> None:
     session = bench.open()
     renew = bench.renewal()
     bench.own.answered(RenewRefused(renew.seq, session, reason), bench.now_ms)
     assert bench.own.refused == 1
-    assert bench.says() is None
+    assert bench.next_output() is None
     bench.pass_time(again_after_ms - 1)
-    assert bench.says() is None
+    assert bench.next_output() is None
     bench.pass_time(1)
     bench.renewal()
 
@@ -222,24 +222,24 @@ def test_a_session_is_closed_by_the_log_alone(bench: Bench) -> None:
     session = bench.open()
     bench.renewal()
     bench.own.close()
-    assert bench.says() == CloseSession(session)
+    assert bench.next_output() == CloseSession(session)
     assert bench.own.session == session
     assert not bench.own.is_closed
     bench.pass_time(RENEW_EVERY_MS)
     assert bench.renewal().session == session  # it may be the owner of something
     bench.pass_time(REQUEST_AGAIN_MS - RENEW_EVERY_MS)
-    assert bench.says() == CloseSession(session)
+    assert bench.next_output() == CloseSession(session)
     bench.apply(CloseSession(session))
     assert bench.own.is_closed
     bench.pass_time(REQUEST_AGAIN_MS)
-    assert bench.says() is None
+    assert bench.next_output() is None
 
 
 def test_what_was_granted_before_the_close_is_handed_over_first(bench: Bench) -> None:
     session = bench.open()
     bench.renewal()
     bench.own.close()
-    asked = bench.says()
+    asked = bench.next_output()
     assert asked == CloseSession(session)
     bench.grant(P0)
     assert bench.apply(asked) == [Outcome(Rejection.OWNS_PARTITIONS)]
@@ -247,38 +247,38 @@ def test_what_was_granted_before_the_close_is_handed_over_first(bench: Bench) ->
     bench.own.released([(P0, Epoch(1))])
     assert bench.renewal().released == ((P0, 1),)
     bench.pass_time(REFUSED_AGAIN_MS)
-    assert bench.says() is None
+    assert bench.next_output() is None
     bench.apply(Release(P0, Epoch(1), session))
-    assert bench.says() == asked
+    assert bench.next_output() == asked
 
 
 def test_a_session_that_opens_after_the_close_is_closed_as_well(bench: Bench) -> None:
-    asked = bench.says()
+    asked = bench.next_output()
     assert isinstance(asked, OpenSession)
     bench.own.close()
     assert bench.own.is_closed
-    assert bench.says() is None
+    assert bench.next_output() is None
     bench.apply(asked)
     assert not bench.own.is_closed
     bench.pass_time(REQUEST_AGAIN_MS)
-    assert bench.says() == CloseSession(SessionId(1))
+    assert bench.next_output() == CloseSession(SessionId(1))
 
 
 def test_a_member_that_is_being_removed_asks_without_filling_the_log(bench: Bench) -> None:
     session = bench.open()
     bench.apply(SetIntent(ME, Intent.REMOVE))
-    assert bench.says() == CloseSession(session)
+    assert bench.next_output() == CloseSession(session)
     bench.apply(CloseSession(session))
     for _ in range(3):
         assert bench.renewal().session == NO_SESSION
-        assert bench.says() is None
+        assert bench.next_output() is None
         bench.pass_time(REQUEST_AGAIN_MS)
     bench.apply(SetIntent(ME, Intent.NONE))
     bench.pass_time(REQUEST_AGAIN_MS)
-    assert isinstance(bench.says(), OpenSession)
+    assert isinstance(bench.next_output(), OpenSession)
 
 
-def test_a_removed_member_goes_on_for_a_while_for_its_application() -> None:
+def test_a_member_being_removed_keeps_its_session_for_the_grace_period() -> None:
     bench = Bench(removal_grace_ms=1_000)
     session = bench.open()
     bench.apply(SetIntent(ME, Intent.REMOVE))
@@ -286,21 +286,21 @@ def test_a_removed_member_goes_on_for_a_while_for_its_application() -> None:
     bench.pass_time(999)
     assert bench.renewal().session == session
     bench.pass_time(1)
-    assert bench.says() == CloseSession(session)
+    assert bench.next_output() == CloseSession(session)
 
 
-def test_a_removal_that_is_taken_back_and_ordered_again_counts_anew() -> None:
+def test_a_removal_that_is_cancelled_and_repeated_restarts_the_grace_period() -> None:
     bench = Bench(removal_grace_ms=1_000)
     session = bench.open()
     for _ in range(3):
         for intent in (Intent.REMOVE, Intent.NONE):
             bench.apply(SetIntent(ME, intent))
-            assert bench.says() != CloseSession(session)
+            assert bench.next_output() != CloseSession(session)
             bench.pass_time(900)
             assert bench.renewal().session == session
 
 
-def test_a_removed_member_that_is_told_to_stop_ends_its_session_itself() -> None:
+def test_a_member_being_removed_that_shuts_down_waits_for_close() -> None:
     bench = Bench(removal_grace_ms=1_000)
     session = bench.open()
     bench.apply(SetIntent(ME, Intent.REMOVE))
@@ -309,10 +309,10 @@ def test_a_removed_member_that_is_told_to_stop_ends_its_session_itself() -> None
     bench.pass_time(10_000)
     assert bench.renewal().session == session
     bench.own.close()
-    assert bench.says() == CloseSession(session)
+    assert bench.next_output() == CloseSession(session)
 
 
-def test_a_member_that_shall_go_keeps_its_session_while_it_owns_something(bench: Bench) -> None:
+def test_a_member_being_removed_keeps_its_session_while_it_owns_something(bench: Bench) -> None:
     session = bench.open()
     bench.grant(P0)
     bench.renewal()
@@ -320,4 +320,4 @@ def test_a_member_that_shall_go_keeps_its_session_while_it_owns_something(bench:
     bench.pass_time(RENEW_EVERY_MS)
     assert bench.renewal().session == session
     bench.apply(Revoke(P0, Epoch(1), NO_MEMBER, Cause.DRAIN), Release(P0, Epoch(1), session))
-    assert bench.says() == CloseSession(session)
+    assert bench.next_output() == CloseSession(session)

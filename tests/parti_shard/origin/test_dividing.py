@@ -86,7 +86,7 @@ def test_grandchildren_wait_too() -> None:
     assert leaving(bench) == [(12, b"1"), (12, b"2"), (12, b"3")]
 
 
-def test_what_waited_with_its_client_finds_its_new_partition() -> None:
+def test_a_held_back_message_goes_to_its_new_partition() -> None:
     bench = with_one_on_its_way(RouterLimits(first_window=1))
     bench.send(keyed(2))
     divide(bench, 0)
@@ -100,7 +100,7 @@ def test_an_owner_that_lags_behind_the_split_lets_nothing_overtake() -> None:
     bench.arrive(forward(b"b", epoch=2, first=2, partition=4))
     bench.table.split(8)
     divide(bench, 0, ME)
-    bench.says(WorkerInput(started=bench.orders().assign))
+    bench.worker_sends(WorkerInput(started=bench.orders().assign))
     bench.arrive(forward(b"c", epoch=2, first=3, partition=4))
     assert bench.answers() == dict.fromkeys((1, 2, 3), "LEASE_EXPIRED/NO")
     bench.arrive(forward(b"a", epoch=2, first=5, partition=4))

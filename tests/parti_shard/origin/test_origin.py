@@ -24,7 +24,7 @@ from tests.parti_shard.router_fakes import (
     send,
 )
 
-# -- what is wrong with one message is told to its sender, and the stream goes on
+# -- an invalid message gets a failure, and the stream continues
 
 
 @pytest.mark.parametrize(
@@ -48,7 +48,7 @@ def test_a_wrong_message_is_answered_with_its_reason(batch: SendBatch, outcome: 
 
 
 @pytest.mark.parametrize("key", [b"", b"k"])
-def test_before_the_table_is_there_nothing_is_taken(key: bytes) -> None:
+def test_messages_are_refused_until_the_table_arrives(key: bytes) -> None:
     bench = make_bench(partitions=0)
     bench.send(SendBatch([1], [BY_KEY], [key], [b"m"], []))
     assert bench.outcomes() == {1: "NOT_READY/NO"}
@@ -132,7 +132,7 @@ def test_too_many_bytes_in_flight_is_overloaded_until_answers_come() -> None:
     assert bench.outcomes() == {}
 
 
-def test_answers_that_nobody_reads_take_room_from_new_messages() -> None:
+def test_unread_answers_take_room_from_new_messages() -> None:
     bench = linked(RouterLimits(client_in_flight_bytes_max=10))
     bench.send(send(b"1"))
     bench.forwarded()
@@ -143,7 +143,7 @@ def test_answers_that_nobody_reads_take_room_from_new_messages() -> None:
     assert bench.forwarded() == [(2, b"3")]
 
 
-def test_a_message_that_nobody_waits_for_leaves_its_room_to_others() -> None:
+def test_an_abandoned_message_frees_its_room() -> None:
     bench = linked(RouterLimits(client_in_flight_max=1))
     bench.send(send(b"a"))
     bench.router.abandon(CLIENT, 1, bench.now_ms)
@@ -163,7 +163,7 @@ def test_a_client_that_reads_no_answers_is_cut_off() -> None:
 # -- sending
 
 
-def test_happy_path_tells_the_epoch_and_wakes_the_writers() -> None:
+def test_a_successful_send_reports_the_epoch_and_wakes_the_writers() -> None:
     bench = linked()
     bench.router.take_dirty()
     bench.send(send(b"a", b"b"))
@@ -210,7 +210,7 @@ def test_one_full_window_does_not_hold_up_other_partitions() -> None:
 
 
 @pytest.mark.parametrize("phase", ["free", "revoking"])
-def test_messages_park_while_nobody_can_take_them_and_leave_in_order(phase: str) -> None:
+def test_messages_park_while_no_owner_serves_and_leave_in_order(phase: str) -> None:
     bench = linked()
     if phase == "free":
         bench.table.free(0)
@@ -225,7 +225,7 @@ def test_messages_park_while_nobody_can_take_them_and_leave_in_order(phase: str)
     assert bench.forwarded() == [(1, b"a"), (2, b"b"), (3, b"c")]
 
 
-def test_messages_park_while_the_link_is_down_and_the_driver_is_told_whom_to_reach() -> None:
+def test_messages_park_while_the_link_is_down_and_their_owner_is_wanted() -> None:
     bench = make_bench()
     bench.grant(0, OTHER)
     bench.send(send(b"a"))
@@ -303,7 +303,7 @@ def test_a_parked_message_that_runs_out_of_time_was_not_executed() -> None:
     assert bench.outcomes() == {1: "DEADLINE_EXCEEDED/NO"}
 
 
-def test_who_waited_in_vain_is_told_what_to_look_at() -> None:
+def test_a_deadline_failure_suggests_checking_the_worker() -> None:
     bench = make_bench()
     bench.send(send(b"a", timeout_ms=99))
     bench.tick(99)
@@ -357,7 +357,7 @@ def test_a_client_that_leaves_takes_its_waiting_messages_along() -> None:
     assert bench.router.stats.abandoned == 3
 
 
-def test_what_is_gone_already_may_be_ended_and_asked_again() -> None:
+def test_closing_or_reading_an_unknown_stream_is_harmless() -> None:
     bench = make_bench()
     bench.router.close_client(StreamId(99), bench.now_ms)
     bench.router.peer_down(THIRD, bench.now_ms)
@@ -380,7 +380,7 @@ def test_a_ping_travels_as_one_and_comes_back() -> None:
     assert bench.outcomes() == {1: "ok@1", 2: "ok@1"}
 
 
-def test_an_own_ping_is_answered_at_once() -> None:
+def test_a_local_ping_is_answered_at_once() -> None:
     bench = make_bench()
     bench.grant(0, ME)
     bench.send(SendBatch([1, 2], [99, 0], [], [b"", b""], [], ping_at=[0, 1]))
@@ -391,7 +391,7 @@ def test_an_own_ping_is_answered_at_once() -> None:
 # -- own partitions
 
 
-def test_own_messages_take_the_short_way_and_come_back() -> None:
+def test_local_messages_reach_the_worker_without_a_link() -> None:
     bench = make_bench()
     bench.attach()
     epoch = bench.serve(0)
@@ -400,12 +400,12 @@ def test_own_messages_take_the_short_way_and_come_back() -> None:
     deliveries = bench.delivered()
     assert [payload for _, payload in deliveries] == [b"a", b"b"]
     ids = [item_id for item_id, _ in deliveries]
-    bench.says(worker_results(ids))
+    bench.worker_sends(worker_results(ids))
     assert bench.outcomes() == {1: f"ok@{epoch}", 2: f"ok@{epoch}"}
     assert bench.router.stats.forwarded == 0
 
 
-def test_own_messages_that_wait_at_the_gate_were_not_executed() -> None:
+def test_local_messages_that_time_out_at_the_gate_were_not_executed() -> None:
     bench = make_bench()
     bench.attach()
     bench.grant(0, ME)
@@ -414,7 +414,7 @@ def test_own_messages_that_wait_at_the_gate_were_not_executed() -> None:
     assert bench.outcomes() == {1: "DEADLINE_EXCEEDED/NO"}
 
 
-def test_own_messages_park_while_the_partition_moves_away_and_follow_it() -> None:
+def test_local_messages_park_while_the_partition_moves_away_and_follow_it() -> None:
     bench = make_bench()
     bench.router.peer_up(OTHER, bench.now_ms)
     bench.attach()
@@ -424,14 +424,14 @@ def test_own_messages_park_while_the_partition_moves_away_and_follow_it() -> Non
     bench.send(send(b"b", first=2))
     bench.revoke(0, OTHER)
     assert bench.router.stats.parked_messages == 1
-    bench.says(worker_results([delivery[0]], released=[(0, epoch)]))
+    bench.worker_sends(worker_results([delivery[0]], released=[(0, epoch)]))
     assert bench.outcomes() == {1: "ok@1"}
     bench.grant(0, OTHER)
     assert bench.forwarded() == [(1, b"b")]
 
 
-def test_an_own_idempotent_message_of_a_lost_session_is_answered_once() -> None:
-    """The record given up is still with the worker; its late answer settles nothing else."""
+def test_a_local_idempotent_message_of_a_lost_session_is_answered_once() -> None:
+    """The worker still holds the replaced record; its late answer must have no effect."""
     bench = make_bench()
     bench.router.peer_up(OTHER, bench.now_ms)
     bench.attach()
@@ -441,7 +441,7 @@ def test_an_own_idempotent_message_of_a_lost_session_is_answered_once() -> None:
     bench.changed(*bench.table.end_session(ME))
     bench.grant(0, OTHER)
     assert [payload for _, payload in bench.forwarded()] == [b"a"]
-    bench.says(worker_results([delivery[0]]))
+    bench.worker_sends(worker_results([delivery[0]]))
     assert bench.outcomes() == {}
     bench.results(ok(1, epoch=2))
     assert bench.outcomes() == {1: "ok@2"}

@@ -61,7 +61,7 @@ def test_the_time_with_an_owner_does_not_count_as_parked() -> None:
 
 
 @pytest.mark.parametrize("reason", [Reason.NO_WORKER, Reason.LEASE_EXPIRED])
-def test_an_owner_that_goes_on_refusing_makes_nothing_wait_for_longer(reason: Reason) -> None:
+def test_repeated_refusals_do_not_extend_the_parking_limit(reason: Reason) -> None:
     """The first one is sent as a probe again and again."""
     bench = linked(RouterLimits(parked_age_ms_max=1_000))
     bench.send(send(b"a", b"b", b"c"))
@@ -85,7 +85,7 @@ def test_nothing_is_tried_again_before_all_that_was_sent_is_settled() -> None:
 
 
 def test_a_pause_does_not_end_while_something_sent_is_unsettled() -> None:
-    """It may still be refused, and then it goes before what would have been sent."""
+    """It may still be refused, and must then go before any later message."""
     bench = linked(RouterLimits(refusal_retry_ms=100))
     bench.send(send(b"a", b"b"))
     bench.forwarded()
@@ -113,7 +113,7 @@ def test_a_refusal_by_a_newer_table_waits_until_this_one_has_caught_up() -> None
     assert [payload for _, payload in bench.forwarded()] == [b"a"]
 
 
-def test_a_refusal_whose_table_stands_is_tried_again_after_a_pause() -> None:
+def test_a_refusal_without_a_table_change_is_retried_after_a_pause() -> None:
     bench = linked(RouterLimits(refusal_retry_ms=100))
     bench.send(send(b"a"))
     bench.forwarded()
@@ -124,7 +124,7 @@ def test_a_refusal_whose_table_stands_is_tried_again_after_a_pause() -> None:
     assert [payload for _, payload in bench.forwarded()] == [b"a"]
 
 
-def test_one_message_probes_a_refused_epoch_and_a_gap_in_the_ids_says_so() -> None:
+def test_one_message_probes_a_refused_epoch_marked_by_a_gap_in_the_ids() -> None:
     bench = linked(RouterLimits(refusal_retry_ms=100))
     bench.send(send(b"a", b"b", b"c"))
     bench.forwarded()
@@ -153,7 +153,7 @@ def test_the_first_message_after_the_refused_ones_are_gone_is_the_probe() -> Non
 
 
 def test_a_probe_is_not_over_before_it_was_sent() -> None:
-    """The owner would still refuse whatever does not start anew."""
+    """The owner would still refuse any message that is not marked as a restart."""
     bench = linked(RouterLimits(refusal_retry_ms=100))
     bench.send(send(b"a", timeout_ms=150))
     bench.forwarded()

@@ -1,4 +1,4 @@
-"""Clients that do not read: what waits for them is bounded, at the origin and at the owner."""
+"""Flow control: answers for clients that do not read are bounded, at the origin and the owner."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def paced(**limits: int) -> Bench:
     return linked(RouterLimits(**few))
 
 
-def test_small_answers_let_all_others_go() -> None:
+def test_small_answers_open_the_window() -> None:
     bench = paced()
     bench.send(send(*FIVE))
     assert payloads(bench.forwarded()) == [b"1", b"2"]
@@ -25,7 +25,7 @@ def test_small_answers_let_all_others_go() -> None:
     assert payloads(bench.forwarded()) == [b"3", b"4", b"5"]
 
 
-def test_large_answers_that_are_not_read_hold_back_what_would_bring_more() -> None:
+def test_large_unread_answers_hold_back_further_messages() -> None:
     bench = paced()
     bench.send(send(*FIVE))
     bench.forwarded()
@@ -36,14 +36,14 @@ def test_large_answers_that_are_not_read_hold_back_what_would_bring_more() -> No
     bench.tick()
     assert payloads(bench.forwarded()) == [b"3", b"4"]
     bench.send(send(b"6", first=6))
-    assert not bench.forwarded(), "nobody overtakes"
+    assert not bench.forwarded(), "no message overtakes"
     bench.results(ok(3, 4, payload=b"x" * 50))
     assert bench.outcomes() == {3: "ok@1", 4: "ok@1"}
     bench.tick()
     assert payloads(bench.forwarded()) == [b"5", b"6"]
 
 
-def test_nobody_waits_behind_a_client_that_does_not_read() -> None:
+def test_a_client_that_does_not_read_blocks_no_other() -> None:
     bench = paced()
     bench.send(send(*FIVE))
     bench.forwarded()
@@ -53,7 +53,7 @@ def test_nobody_waits_behind_a_client_that_does_not_read() -> None:
     assert payloads(bench.forwarded()) == [b"other"]
 
 
-def test_handlers_that_take_their_time_get_the_others_all_the_same() -> None:
+def test_the_window_grows_while_handlers_are_slow() -> None:
     bench = paced(first_answer_ms=100)
     bench.send(send(*FIVE))
     assert len(bench.forwarded()) == 2
@@ -65,7 +65,7 @@ def test_handlers_that_take_their_time_get_the_others_all_the_same() -> None:
     assert len(bench.forwarded()) == 1
 
 
-def test_what_waits_with_its_client_until_its_deadline_did_not_run() -> None:
+def test_a_message_held_back_until_its_deadline_did_not_run() -> None:
     bench = paced()
     bench.send(send(*FIVE, timeout_ms=100))
     bench.forwarded()
@@ -75,7 +75,7 @@ def test_what_waits_with_its_client_until_its_deadline_did_not_run() -> None:
     assert {outcomes[each] for each in (3, 4, 5)} == {"DEADLINE_EXCEEDED/NO"}
 
 
-def test_a_client_that_goes_takes_what_waits_with_it() -> None:
+def test_closing_a_client_drops_its_held_back_messages() -> None:
     bench = paced()
     bench.send(send(*FIVE))
     bench.router.abandon(StreamId(7), 3, bench.now_ms)
@@ -86,7 +86,7 @@ def test_a_client_that_goes_takes_what_waits_with_it() -> None:
     assert not bench.forwarded(), "those that were queued went as well"
 
 
-def test_an_answer_without_room_is_dropped_and_it_is_said_that_the_message_ran() -> None:
+def test_an_answer_without_room_is_dropped_and_reported_as_executed() -> None:
     bench = paced(first_window=100, answers_unread_bytes_max=60)
     bench.send(send(*FIVE))
     bench.forwarded()
@@ -102,9 +102,9 @@ def test_an_answer_without_room_is_dropped_and_it_is_said_that_the_message_ran()
     assert bench.router.stats.limits_hit == {"answers_unread_bytes_max": 3}
 
 
-def test_an_owner_keeps_as_little_for_an_origin_that_does_not_read() -> None:
+def test_an_owner_bounds_the_answers_for_an_origin_that_does_not_read() -> None:
     bench = serving(RouterLimits(answers_unread_bytes_max=60))
     bench.arrive(forward(b"1", b"2", b"3", epoch=1, first=1))
     ids = [item_id for item_id, _ in bench.delivered()]
-    bench.says(WorkerInput(results=WorkerResults(ids, [b"x" * 50] * 3)))
+    bench.worker_sends(WorkerInput(results=WorkerResults(ids, [b"x" * 50] * 3)))
     assert bench.answers() == {1: "ok@1", 2: "ok@1", 3: "OVERLOADED/YES"}

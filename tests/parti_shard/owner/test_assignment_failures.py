@@ -1,4 +1,4 @@
-"""Partitions that the application cannot take: when the leader hears of them, and how long."""
+"""Partitions that the worker fails to start: when they are reported, and for how long."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ def fails(bench: Bench, times: int, error: str = "no database") -> None:
         bench.tick(LIMITS.backoff_ms_max)
         row = (0, bench.table.epoch[0])
         assert bench.orders().assign == [row]
-        bench.says(WorkerInput(released=[row], errors={0: error}))
+        bench.worker_sends(WorkerInput(released=[row], errors={0: error}))
 
 
-def test_what_the_application_failed_to_take_three_times_is_told_with_its_words() -> None:
+def test_three_failed_starts_are_reported_with_the_last_error() -> None:
     bench = serving()
     fails(bench, 2)
     assert bench.router.assignment_failures() == {}
     fails(bench, 1, "still no database")
-    ((partition, trouble),) = bench.router.assignment_failures().items()
-    assert (partition, trouble.failures, trouble.error) == (0, 3, "still no database")
+    ((partition, failure),) = bench.router.assignment_failures().items()
+    assert (partition, failure.failures, failure.error) == (0, 3, "still no database")
 
 
 def taken(bench: Bench) -> None:
@@ -46,7 +46,7 @@ def long_ago(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("end", [taken, another_process, long_ago])
-def test_a_trouble_ends(end: object) -> None:
+def test_a_reported_failure_is_cleared(end: object) -> None:
     bench = serving()
     fails(bench, 3)
     assert callable(end)
@@ -54,12 +54,12 @@ def test_a_trouble_ends(end: object) -> None:
     assert bench.router.assignment_failures() == {}
 
 
-def test_a_worker_that_closes_could_take_what_it_gives_back() -> None:
+def test_releases_of_a_closing_worker_are_not_failures() -> None:
     bench = serving(RouterLimits(failures_before_moving=1))
     bench.grant(0, ME)
     assigned = bench.orders().assign
-    bench.says(WorkerInput(closing=True))
-    bench.says(WorkerInput(released=assigned))
+    bench.worker_sends(WorkerInput(closing=True))
+    bench.worker_sends(WorkerInput(released=assigned))
     assert bench.router.assignment_failures() == {}
 
 
@@ -76,13 +76,13 @@ def dies_loading(bench: Bench, times: int, back_after_ms: int = 100) -> None:
         restart(bench, back_after_ms)
 
 
-def test_a_partition_that_kills_three_workers_in_a_row_is_told() -> None:
+def test_a_partition_that_kills_three_workers_in_a_row_is_reported() -> None:
     bench = serving()
     dies_loading(bench, 2)
     assert bench.router.assignment_failures() == {}
     dies_loading(bench, 1)
-    ((partition, trouble),) = bench.router.assignment_failures().items()
-    assert (partition, trouble.failures, trouble.error) == (0, 3, LOST_WHILE_LOADING)
+    ((partition, failure),) = bench.router.assignment_failures().items()
+    assert (partition, failure.failures, failure.error) == (0, 3, LOST_WHILE_LOADING)
 
 
 @pytest.mark.parametrize("end", [taken, restart, another_process])
@@ -94,7 +94,7 @@ def test_a_crash_loop_ends(end: object) -> None:
     assert bench.router.assignment_failures() == {}
 
 
-def test_a_start_between_crashes_begins_the_count_anew() -> None:
+def test_a_start_between_crashes_resets_the_count() -> None:
     bench = serving()
     dies_loading(bench, 2)
     taken(bench)
@@ -109,7 +109,7 @@ def test_a_worker_that_comes_back_after_its_grace_is_not_held_back() -> None:
     assert bench.router.assignment_failures() == {}
 
 
-def test_a_partition_that_the_worker_was_not_yet_told_of_did_not_kill_it() -> None:
+def test_a_partition_whose_assignment_was_not_sent_is_not_blamed_for_a_crash() -> None:
     bench = serving()
     for _ in range(3):
         bench.grant(0, ME)
@@ -117,8 +117,8 @@ def test_a_partition_that_the_worker_was_not_yet_told_of_did_not_kill_it() -> No
     assert bench.router.assignment_failures() == {}
 
 
-def test_workers_that_end_right_after_failing_are_a_crash_loop_too() -> None:
-    """So it looks when an HTTP server dies in a PUT: the request fails, and then it is gone."""
+def test_workers_that_exit_right_after_failing_are_a_crash_loop_too() -> None:
+    """This happens when an HTTP worker dies in a PUT: the request fails, then it detaches."""
     bench = serving()
     for crashes in range(1, 6):
         fails(bench, 1)

@@ -39,7 +39,9 @@ def test_the_gate_admits_the_owner_under_a_live_lease_to_its_last_millisecond() 
         ({"epoch": Epoch(2)}, Reason.STALE_EPOCH),
     ],
 )
-def test_any_other_row_shuts_it(change: dict[str, int], reason: Reason) -> None:
+def test_any_mismatch_with_the_table_closes_the_gate(
+    change: dict[str, int], reason: Reason
+) -> None:
     gate, table = open_gate()
     for name, value in change.items():
         getattr(table, name)[P] = value
@@ -53,7 +55,7 @@ def test_an_epoch_above_the_table_is_not_admitted_but_may_wait() -> None:
     assert gate.verdict(P, Epoch(2), 0) is Reason.OK
 
 
-def test_the_end_of_the_lease_shuts_it() -> None:
+def test_the_end_of_the_lease_closes_the_gate() -> None:
     gate, _ = open_gate()
     assert not gate.admits(P, Epoch(1), 1_000)
     assert gate.verdict(P, Epoch(1), 1_000) is Reason.LEASE_EXPIRED

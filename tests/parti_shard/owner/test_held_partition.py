@@ -10,7 +10,7 @@ from parti_shard.owner.held_partition import TRANSITIONS, Holding, Stage
 
 @pytest.mark.parametrize("after", Stage)
 @pytest.mark.parametrize("before", Stage)
-def test_a_stage_follows_only_those_of_the_table(before: Stage, after: Stage) -> None:
+def test_only_listed_stage_transitions_are_allowed(before: Stage, after: Stage) -> None:
     holding = Holding(PartitionId(0))
     holding.stage = before
     if after in TRANSITIONS[before]:

@@ -42,7 +42,7 @@ def test_a_message_is_delivered_and_its_result_carries_the_epoch() -> None:
     assert deliver is not None
     assert (deliver.partitions, deliver.epochs, deliver.keys) == ([0], [1], [b"k"])
     assert (deliver.payloads, deliver.timeouts_ms, deliver.headers) == ([b"m"], [400], {0: b"h"})
-    bench.says(worker_ok(*deliver.ids))
+    bench.worker_sends(worker_ok(*deliver.ids))
     assert Destination("inbound", INBOUND) in bench.router.take_dirty()
     assert bench.answers() == {1: "ok@1"}
     assert bench.router.load() == {0: 1}
@@ -165,7 +165,7 @@ def test_a_message_of_a_higher_epoch_is_refused_if_it_is_not_for_me() -> None:
     assert bench.answers() == {1: "NOT_OWNER/NO"}
 
 
-def test_what_waits_behind_a_message_of_a_higher_epoch_goes_on_when_that_is_gone() -> None:
+def test_a_message_behind_one_of_a_higher_epoch_is_delivered_when_that_expires() -> None:
     bench = serving()
     bench.arrive(forward(b"ahead", epoch=2, first=1, timeout_ms=100))
     bench.arrive(forward(b"m", epoch=1, first=2))
@@ -177,7 +177,7 @@ def test_what_waits_behind_a_message_of_a_higher_epoch_goes_on_when_that_is_gone
 
 
 @pytest.mark.parametrize("superseded", [False, True])
-def test_what_waits_behind_a_stream_that_ends_goes_on(superseded: bool) -> None:  # noqa: FBT001
+def test_a_message_behind_those_of_a_closed_stream_is_delivered(superseded: bool) -> None:  # noqa: FBT001
     bench = serving()
     bench.router.open_inbound(StreamId(81), THIRD)
     bench.arrive(forward(b"ahead", epoch=2, first=1))
@@ -197,18 +197,18 @@ def test_a_message_waits_until_the_worker_has_started_the_epoch() -> None:
     bench.grant(0, ME)
     bench.arrive(forward(b"m", epoch=1, first=1))
     assert bench.orders().deliver is None
-    bench.says(WorkerInput(started=[(0, 1)]))
+    bench.worker_sends(WorkerInput(started=[(0, 1)]))
     assert payloads(bench.delivered()) == [b"m"]
 
 
-def test_a_turn_left_over_from_an_older_epoch_delivers_nothing_before_the_start() -> None:
+def test_a_ring_entry_of_an_older_epoch_delivers_nothing_before_the_start() -> None:
     bench = serving()
     bench.arrive(forward(b"old", epoch=1, first=1))
     bench.grant(0, ME)
     bench.arrive(forward(b"new", epoch=2, first=2))
     out = bench.orders()
     assert (out.assign, out.deliver) == ([(0, 2)], None)
-    bench.says(WorkerInput(started=[(0, 2)]))
+    bench.worker_sends(WorkerInput(started=[(0, 2)]))
     assert payloads(bench.delivered()) == [b"new"]
 
 
@@ -269,10 +269,10 @@ def test_a_partition_out_of_range_is_refused() -> None:
     assert bench.answers() == {1: "BAD_PARTITION/NO"}
 
 
-# -- order across refusals that may pass
+# -- order across transient refusals
 
 
-def test_after_a_lapse_nothing_overtakes_the_refused_until_the_origin_starts_anew() -> None:
+def test_after_a_lease_lapse_nothing_overtakes_until_the_origin_restarts_the_lane() -> None:
     """G4: message 2 was sent before its origin knew that 1 was refused."""
     bench = serving()
     bench.lease(for_ms=0)
@@ -285,21 +285,21 @@ def test_after_a_lapse_nothing_overtakes_the_refused_until_the_origin_starts_ane
     assert payloads(bench.delivered()) == [b"a", b"b"]
 
 
-def test_a_grant_for_a_session_not_yet_told_here_refuses_in_order_too() -> None:
-    """G4: the epoch comes to life when the lease of the new session is told."""
+def test_a_grant_that_precedes_its_sessions_lease_refuses_in_order_too() -> None:
+    """G4: the epoch starts admitting when the gate gets the new session's lease."""
     bench = make_bench()
     bench.attach()
     bench.table.members[ME].session = SessionId(101)
     bench.grant(0, ME)
     bench.arrive(forward(b"a", epoch=1, first=1))
     bench.lease(member_session=101)
-    bench.says(WorkerInput(started=bench.orders().assign))
+    bench.worker_sends(WorkerInput(started=bench.orders().assign))
     bench.arrive(forward(b"b", epoch=1, first=2))
     assert bench.delivered() == []
     assert set(bench.answers().values()) == {"LEASE_EXPIRED/NO"}
 
 
-def test_the_fence_stands_for_one_partition_and_epoch_only() -> None:
+def test_the_fence_applies_to_one_partition_and_epoch_only() -> None:
     bench = serving()
     bench.serve(1)
     bench.lease(for_ms=0)
@@ -317,7 +317,7 @@ def test_a_worker_that_sees_no_lease_fences_as_well() -> None:
     bench.arrive(forward(b"a", epoch=1, first=1))
     ((delivery, _),) = bench.delivered()
     bench.arrive(forward(b"b", epoch=1, first=2))
-    bench.says(worker_failed(delivery, failure=Failure(Reason.LEASE_EXPIRED, Executed.NO)))
+    bench.worker_sends(worker_failed(delivery, failure=Failure(Reason.LEASE_EXPIRED, Executed.NO)))
     bench.arrive(forward(b"c", epoch=1, first=3))
     assert bench.delivered() == []
     refused = "LEASE_EXPIRED/NO"
@@ -341,7 +341,7 @@ def test_a_closed_stream_drops_what_waits_and_later_answers() -> None:
     ((delivery, _),) = bench.delivered()
     bench.router.close_inbound(INBOUND, bench.now_ms)
     bench.check()
-    bench.says(worker_ok(delivery))
+    bench.worker_sends(worker_ok(delivery))
     assert bench.delivered() == []
     assert bench.router.take_inbound(INBOUND) is None
     assert bench.router.stats.answers_dropped == 2
@@ -373,9 +373,9 @@ def test_a_ping_behind_messages_waits_for_its_turn() -> None:
     bench.arrive(forward(b"", epoch=1, first=3, ping=True))
     ((first, _),) = bench.delivered()
     assert bench.answers() == {}
-    bench.says(worker_ok(first))
+    bench.worker_sends(worker_ok(first))
     ((second, _),) = bench.delivered()
-    bench.says(worker_ok(second))
+    bench.worker_sends(worker_ok(second))
     assert bench.delivered() == []
     assert bench.answers() == {1: "ok@1", 2: "ok@1", 3: "ok@1"}
 

@@ -34,7 +34,7 @@ def test_credits_bound_what_a_worker_has_and_results_give_them_back() -> None:
     first = bench.delivered()
     assert payloads(first) == [b"a", b"b"]
     assert bench.delivered() == []
-    bench.says(worker_ok(first[0][0]))
+    bench.worker_sends(worker_ok(first[0][0]))
     assert payloads(bench.delivered()) == [b"c"]
 
 
@@ -46,7 +46,7 @@ def test_a_slow_partition_never_holds_up_another() -> None:
     assert payloads(bench.delivered()) == [b"slow", b"slow", b"x", b"y"]
 
 
-def test_partitions_take_turns() -> None:
+def test_partitions_are_served_round_robin() -> None:
     bench = serving(RouterLimits(frame_items_max=20), each=100)
     bench.serve(1)
     bench.arrive(forward(*[b"0"] * 60, epoch=1, first=1))
@@ -74,7 +74,7 @@ def test_large_messages_of_one_partition_do_not_share_a_frame() -> None:
     assert payloads(bench.delivered()) == [b"b" * 20]
 
 
-def test_no_credits_no_worker() -> None:
+def test_a_worker_without_credits_is_refused() -> None:
     bench = make_bench()
     with pytest.raises(MalformedFrameError):
         bench.attach(credits_=0)
@@ -91,7 +91,7 @@ def test_a_revoke_shuts_the_gate_follows_the_deliveries_and_ends_with_the_releas
     bench.now_ms += 100
     assert bench.orders().revoke == [(0, 1, 600)]
     assert bench.router.take_released() == []
-    bench.says(WorkerInput(results=WorkerResults([delivery], [b"r"]), released=[(0, 1)]))
+    bench.worker_sends(WorkerInput(results=WorkerResults([delivery], [b"r"]), released=[(0, 1)]))
     assert bench.answers() == {1: "ok@1"}
     assert bench.router.take_released() == [(0, 1)]
     assert bench.router.take_released() == []
@@ -114,7 +114,7 @@ def test_a_worker_that_does_not_hand_over_in_time_is_cut_off() -> None:
     bench.serve(1)
     bench.arrive(forward(b"x", epoch=1, first=2, partition=1))
     assert bench.delivered() == []  # the credit is still out
-    bench.says(worker_ok(delivery))
+    bench.worker_sends(worker_ok(delivery))
     assert bench.router.stats.worker_results_late == 1
     assert bench.answers() == {}
     assert payloads(bench.delivered()) == [b"x"]
@@ -129,9 +129,9 @@ def test_the_release_of_an_epoch_that_was_cut_off_gives_its_credits_back() -> No
     bench.answers()
     bench.serve(1)
     bench.arrive(forward(b"x", epoch=1, first=2, partition=1))
-    bench.says(WorkerInput(released=[(0, 1)]))
+    bench.worker_sends(WorkerInput(released=[(0, 1)]))
     assert payloads(bench.delivered()) == [b"x"]
-    bench.says(WorkerInput(released=[(0, 1)]))
+    bench.worker_sends(WorkerInput(released=[(0, 1)]))
     assert bench.router.stats.worker_frames_stale == 1
 
 
@@ -142,7 +142,7 @@ def test_a_new_epoch_for_the_same_member_cancels_the_old_one() -> None:
     assert (out.assign, out.cancel) == ([(0, 2)], [(0, 1)])
 
 
-def test_a_handover_is_told_once() -> None:
+def test_a_revoke_is_sent_once() -> None:
     bench = serving()
     bench.revoke(0, OTHER)
     assert len(bench.orders().revoke) == 1
@@ -182,7 +182,7 @@ def test_an_assigned_epoch_is_handed_over_by_the_worker_even_before_it_started()
     bench.revoke(0)
     assert bench.router.take_released() == []
     assert [order[:2] for order in bench.orders().revoke] == [(0, 1)]
-    bench.says(WorkerInput(started=[(0, 1)], released=[(0, 1)]))
+    bench.worker_sends(WorkerInput(started=[(0, 1)], released=[(0, 1)]))
     assert bench.router.take_released() == [(0, 1)]
 
 
@@ -191,7 +191,7 @@ def test_a_release_settles_what_the_worker_left_unanswered() -> None:
     bench.arrive(forward(b"a", epoch=1, first=1))
     bench.delivered()
     bench.revoke(0)
-    bench.says(WorkerInput(released=[(0, 1)]))
+    bench.worker_sends(WorkerInput(released=[(0, 1)]))
     assert bench.answers() == {1: "WORKER_LOST/UNKNOWN"}
     bench.serve(1)
     bench.arrive(forward(b"x", epoch=1, first=2, partition=1))
@@ -200,7 +200,7 @@ def test_a_release_settles_what_the_worker_left_unanswered() -> None:
 
 def test_a_released_epoch_is_not_admitted_under_though_the_table_still_shows_it() -> None:
     bench = serving()
-    bench.says(WorkerInput(released=[(0, 1)]))
+    bench.worker_sends(WorkerInput(released=[(0, 1)]))
     bench.arrive(forward(b"a", epoch=1, first=1))
     assert bench.answers() == {1: "NOT_OWNER/NO"}
     assert bench.router.take_released() == [(0, 1)]
@@ -208,18 +208,18 @@ def test_a_released_epoch_is_not_admitted_under_though_the_table_still_shows_it(
     assert bench.router.take_released() == [(0, 1)]
 
 
-def test_stale_words_of_a_worker_are_counted() -> None:
+def test_stale_reports_of_a_worker_are_counted() -> None:
     bench = serving()
-    bench.says(WorkerInput(started=[(0, 1), (3, 9)], released=[(0, 7)]))
+    bench.worker_sends(WorkerInput(started=[(0, 1), (3, 9)], released=[(0, 7)]))
     assert bench.router.stats.worker_frames_stale == 3
 
 
-def test_a_worker_that_starts_what_it_was_not_told_breaks_the_protocol() -> None:
+def test_a_worker_that_starts_an_unsent_assignment_breaks_the_protocol() -> None:
     bench = make_bench()
     bench.attach()
     bench.grant(0, ME)
     with pytest.raises(MalformedFrameError):
-        bench.says(WorkerInput(started=[(0, 1)]))
+        bench.worker_sends(WorkerInput(started=[(0, 1)]))
 
 
 def cannot_take(bench: Bench) -> None:
@@ -227,7 +227,7 @@ def cannot_take(bench: Bench) -> None:
     bench.grant(0, ME)
     row = (0, bench.table.epoch[0])
     assert bench.orders().assign == [row]
-    bench.says(WorkerInput(released=[row]))
+    bench.worker_sends(WorkerInput(released=[row]))
     assert bench.router.take_released() == [row]
 
 
@@ -241,12 +241,12 @@ def test_a_worker_that_cannot_take_a_partition_is_asked_again_later_each_time() 
         assert bench.orders().assign == []
         bench.tick(1)
         assert bench.orders().assign == [row]
-        bench.says(WorkerInput(released=[row]))
+        bench.worker_sends(WorkerInput(released=[row]))
         assert bench.router.take_released() == [row]
     assert bench.router.stats.given_back == 5
     bench.tick(300)
     assert bench.serve(0) == 7
-    cannot_take(bench)  # it has started one since: the rest is short again
+    cannot_take(bench)  # a successful start has reset the backoff
     bench.grant(0, ME)
     bench.tick(100)
     assert bench.orders().assign == [(0, 9)]
@@ -309,7 +309,7 @@ def test_a_new_worker_cuts_off_the_old_one_and_gets_new_epochs_only() -> None:
     assert (last.closed, last.closed_reason) == ("replaced by w10", Reason.CONFLICT)
     assert bench.router.take_worker(WORKER, bench.now_ms) is None
     assert bench.router.take_released() == [(0, 1)]
-    bench.says(worker_ok(delivery), WORKER)
+    bench.worker_sends(worker_ok(delivery), WORKER)
     assert bench.answers() == {}
     bench.router.detach_worker(WORKER, bench.now_ms)
     assert bench.router.worker_ready
@@ -319,7 +319,7 @@ def test_a_worker_that_is_replaced_is_lost_unless_it_was_about_to_go() -> None:
     bench = serving()
     bench.attach(SECOND)
     assert bench.router.stats.workers_lost == 1
-    bench.says(WorkerInput(closing=True), SECOND)
+    bench.worker_sends(WorkerInput(closing=True), SECOND)
     bench.attach(WorkerId(11))
     assert bench.router.stats.workers_lost == 1
 
@@ -342,16 +342,16 @@ def test_the_first_worker_gets_what_was_granted_before() -> None:
     assert bench.orders().assign == [(0, 1)]
 
 
-def test_a_closing_worker_is_let_go_when_nothing_is_assigned() -> None:
+def test_a_closing_worker_is_disconnected_when_nothing_is_assigned() -> None:
     bench = serving()
-    bench.says(WorkerInput(closing=True))
+    bench.worker_sends(WorkerInput(closing=True))
     assert not bench.router.worker_ready
     assert bench.orders().closed == ""
     bench.grant(1, ME)
     assert bench.orders().assign == []
     bench.revoke(0, OTHER)
     bench.orders()
-    bench.says(WorkerInput(released=[(0, 1)]))
+    bench.worker_sends(WorkerInput(released=[(0, 1)]))
     last = bench.orders()
     assert (last.closed, last.closed_reason) == ("drained", Reason.DRAINING)
     bench.router.detach_worker(WORKER, bench.now_ms)
@@ -361,7 +361,7 @@ def test_a_closing_worker_is_let_go_when_nothing_is_assigned() -> None:
 
 def test_a_closing_worker_that_leaves_early_gets_no_grace() -> None:
     bench = serving()
-    bench.says(WorkerInput(closing=True))
+    bench.worker_sends(WorkerInput(closing=True))
     bench.router.detach_worker(WORKER, bench.now_ms)
     assert bench.router.take_released() == [(0, 1)]
 
@@ -370,12 +370,12 @@ def test_grace_ends_with_the_next_worker() -> None:
     bench = serving()
     bench.router.detach_worker(WORKER, bench.now_ms)
     bench.attach(SECOND)
-    bench.says(WorkerInput(closing=True), SECOND)
+    bench.worker_sends(WorkerInput(closing=True), SECOND)
     bench.router.detach_worker(SECOND, bench.now_ms)
     assert not bench.router.worker_ready
 
 
-def test_a_process_about_to_end_is_not_ready() -> None:
+def test_a_member_that_stops_admitting_is_not_ready() -> None:
     bench = serving()
     assert bench.router.worker_ready
     bench.router.stop_admitting(bench.now_ms)
@@ -401,7 +401,7 @@ def test_a_new_session_ends_all_epochs_of_the_old_one() -> None:
 
 
 def test_an_epoch_cut_off_with_its_session_does_not_come_back_with_it() -> None:
-    """The worker was told to stop it."""
+    """The worker has received a cancel for it."""
     bench = serving()
     bench.lease(member_session=0)
     bench.lease()
@@ -420,7 +420,7 @@ def test_grants_that_precede_the_lease_of_their_session_are_found() -> None:
     assert bench.orders().assign == [(0, 1)]
 
 
-def test_the_worker_is_told_the_lease_once_per_move() -> None:
+def test_only_the_newest_lease_is_sent_to_the_worker_and_only_once() -> None:
     bench = make_bench()
     bench.attach()
     assert bench.orders().lease_until_ms == 1_001_000
@@ -456,15 +456,15 @@ def test_many_assignments_come_in_several_frames() -> None:
     assert len(bench.orders().assign) == 1
 
 
-def test_a_worker_that_is_gone_takes_and_says_nothing() -> None:
+def test_a_detached_worker_gets_nothing_and_its_frames_are_ignored() -> None:
     bench = serving()
     bench.router.detach_worker(WORKER, bench.now_ms)
     assert bench.router.take_worker(WORKER, bench.now_ms) is None
-    bench.says(worker_ok(1))
+    bench.worker_sends(worker_ok(1))
     assert bench.router.stats.worker_frames_stale == 1
 
 
-def test_stories_are_bounded() -> None:
+def test_event_logs_are_bounded() -> None:
     bench = make_bench()
     for _ in range(50):
         bench.grant(0, ME)

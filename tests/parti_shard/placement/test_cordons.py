@@ -1,4 +1,4 @@
-"""Cordoned members keep what they have, and receive only what nobody else can own."""
+"""Cordoned members keep what they have, and receive only what no other member can own."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def end(scene: Scene, member: int) -> None:
 
 
 def much_later(scene: Scene) -> list[Command]:
-    """What is done in a time in which every coalescing and cooldown ends."""
+    """Advance time beyond all debouncing and cooldowns; return the commands proposed meanwhile."""
     done: list[Command] = []
     for _ in range(40):
         for member in (1, 2, 3):
@@ -66,7 +66,7 @@ def much_later(scene: Scene) -> list[Command]:
         ({}, set()),
     ],
 )
-def test_who_receives(standings: Any, expected: set[int]) -> None:
+def test_which_members_receive_partitions(standings: Any, expected: set[int]) -> None:
     assert receivers(standings) == expected
 
 
@@ -76,7 +76,7 @@ def test_while_another_can_own_a_cordoned_member_receives_nothing() -> None:
     assert {c.member for c in scene.settle() if isinstance(c, Grant)} == {3}
 
 
-def test_what_nobody_else_can_own_goes_evenly_to_those_who_are_cordoned() -> None:
+def test_without_other_members_partitions_go_evenly_to_cordoned_ones() -> None:
     scene = rolled()
     before = list(scene.table.owner)
     end(scene, 3)
@@ -109,7 +109,7 @@ def test_a_member_that_has_not_reported_to_a_new_leader_is_waited_for() -> None:
     assert {c.member for c in scene.settle() if isinstance(c, Grant)} == {2}
 
 
-def test_drained_partitions_go_to_cordoned_members_rather_than_to_nobody() -> None:
+def test_drained_partitions_go_to_cordoned_members_rather_than_stay_unowned() -> None:
     scene = rolled()
     intend(scene, Intent.DRAIN, 3)
     revokes = [c for c in scene.settle() if isinstance(c, Revoke)]
@@ -117,8 +117,8 @@ def test_drained_partitions_go_to_cordoned_members_rather_than_to_nobody() -> No
     assert sorted(scene.table.owner) == [1] * 6 + [2] * 6
 
 
-def test_cordoning_everybody_moves_nothing() -> None:
-    """A freeze: also what is uneven, or pinned elsewhere, stays."""
+def test_cordoning_every_member_moves_nothing() -> None:
+    """This freezes placement, even if it is uneven or a partition is pinned elsewhere."""
     scene = rolled()
     end(scene, 2)
     scene.settle()

@@ -88,7 +88,7 @@ def test_partitions_moved_lately_move_last() -> None:
 
 
 @pytest.mark.parametrize("strategy", Strategy)
-def test_without_members_nobody_owns_anything(strategy: Strategy) -> None:
+def test_without_members_no_partition_gets_an_owner(strategy: Strategy) -> None:
     assert place(strategy, problem([1, 0], {})) == [0, 0]
 
 
@@ -112,7 +112,7 @@ def test_a_member_that_joins_takes_about_its_share(strategy: Strategy) -> None:
     assert 50 <= moves(given, list(place(strategy, given))) <= 200
 
 
-def test_the_bounded_ring_bounds_everybody() -> None:
+def test_the_bounded_ring_bounds_every_member() -> None:
     given = problem([0] * 500, {1: 1, 2: 1, 3: 2, 4: 4})
     placed = place(Strategy.WEIGHTED_CONSISTENT_HASH, given)
     assert imbalance_percent(given, placed) <= 130
@@ -137,7 +137,7 @@ def test_load_is_evened_out_with_few_moves(seed: int) -> None:
             break
     assert imbalance_percent(given, list(given.current)) <= 120, seed
     assert total_moves <= 60, seed
-    assert moves(given, list(place(Strategy.BALANCED, given))) == 0, "it comes to rest"
+    assert moves(given, list(place(Strategy.BALANCED, given))) == 0, "it converges"
 
 
 @pytest.mark.parametrize("busy", range(6))

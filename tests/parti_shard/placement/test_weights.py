@@ -73,8 +73,19 @@ def test_sums_follow_the_store(seed: int, monkeypatch: pytest.MonkeyPatch) -> No
 
 def test_leader_and_clients_read_any_value_alike() -> None:
     odd = [b"", b"\xff", b"[]", b"5", b'{"\xff":1}', b'{"data":' + b"[" * 100_000]
-    said = (b"0", b"-1", b"2.5", b"2.0", b"true", b'"3"', b"7", b"1000000", b"1000001", b"9" * 5000)
-    for value in odd + [b'{"weight":%s}' % weight for weight in said]:
+    numbers = (
+        b"0",
+        b"-1",
+        b"2.5",
+        b"2.0",
+        b"true",
+        b'"3"',
+        b"7",
+        b"1000000",
+        b"1000001",
+        b"9" * 5000,
+    )
+    for value in odd + [b'{"weight":%s}' % weight for weight in numbers]:
         write(store := KvStore(), "a", value)
         weights = ItemWeights(store)
         weights.step(1)

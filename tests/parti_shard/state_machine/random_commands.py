@@ -1,4 +1,4 @@
-"""Commands of the table drawn by chance, most of them such that they do something."""
+"""Random table commands, most of which are valid for the current table."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def random_command(rng: Random, table: Table) -> Command:
 
 
 def _policy(rng: Random) -> Policy:
-    """Often at an edge of what is allowed, or right behind it."""
+    """Return a random policy, often at or just beyond a limit."""
     return Policy(
         strategy=rng.choice([*Strategy]),
         moves_in_flight_max=rng.choice((1, MOVES_IN_FLIGHT_LIMIT, MOVES_IN_FLIGHT_LIMIT + 1)),

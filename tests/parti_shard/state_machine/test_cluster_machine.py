@@ -81,7 +81,7 @@ def test_the_first_table_of_a_cluster_leaves_the_store_empty() -> None:
     assert len(store) == 0
 
 
-def test_what_is_damaged_is_refused() -> None:
+def test_damaged_snapshots_and_commands_are_refused() -> None:
     both, _, _ = machine()
     data = both.snapshot()
     for size in (1, 8, 30):

@@ -90,7 +90,7 @@ def test_at_level_1_every_byte_is_as_version_0_1_writes_it() -> None:
     assert found == RELEASED
 
 
-def test_nothing_new_says_that_it_is_known_since_level_1() -> None:
+def test_nothing_new_is_marked_as_level_1() -> None:
     def first(encoders: dict[type, tuple[int, ...]], at: int) -> set[type]:
         return {kind for kind, entry in encoders.items() if entry[at] == FIRST_LEVEL}
 
@@ -102,12 +102,12 @@ def test_nothing_new_says_that_it_is_known_since_level_1() -> None:
         assert sum(value.since == FIRST_LEVEL for value in kind) == count, kind
 
 
-def test_every_level_has_a_version_and_says_what_it_brings() -> None:
+def test_every_level_has_a_version_and_lists_its_features() -> None:
     assert list(LEVELS) == list(range(FIRST_LEVEL, NEWEST_LEVEL + 1))
     assert all(level.version and level.brings for level in LEVELS.values())
 
 
-def test_what_came_later_is_refused_where_it_is_written(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_data_of_a_later_level_is_refused_by_the_encoder(monkeypatch: pytest.MonkeyPatch) -> None:
     value = Rejection.WRONG_LEVEL
     with pytest.raises(PartiError, match="needs level 2, the cluster is at level 1") as refused:
         known_at(1, value)
@@ -126,7 +126,7 @@ def test_what_came_later_is_refused_where_it_is_written(monkeypatch: pytest.Monk
         encode_batch(0, [Raise(2)], 1)
 
 
-def test_old_members_are_told_a_reason_that_they_know() -> None:
+def test_a_value_falls_back_to_one_that_the_level_knows() -> None:
     class Why(LeveledEnum):
         BUSY = 1
         RESTING = 2, 2, 1
@@ -139,8 +139,8 @@ def test_old_members_are_told_a_reason_that_they_know() -> None:
     ]
 
 
-def test_every_reason_has_one_that_stands_for_it_before_its_level() -> None:
-    """It is an answer to others: a member must not end because it has to give one."""
+def test_every_reason_has_a_fallback_at_level_1() -> None:
+    """Reasons are sent in replies, and a member must not crash because it has to send one."""
     for reason in Reason:
         assert known_at(FIRST_LEVEL, reason).since == FIRST_LEVEL
 
@@ -158,12 +158,12 @@ def test_the_level_rises_by_one_and_never_falls() -> None:
     assert cluster.table.level == 1
     assert cluster.do(Raise(2)).ok
     assert (cluster.table.level, cluster.store.level) == (2, 2)
-    late = encode_batch(0, [Raise(2)], 1)  # two leaders, or a person and the leader
+    late = encode_batch(0, [Raise(2)], 1)  # from two leaders, or from a user and the leader
     assert cluster.machine.apply(LogIndex(2), [late]) == [[Outcome(Rejection.WRONG_LEVEL, 2)]]
     assert cluster.table.level == 2
 
 
-def test_a_snapshot_says_its_level() -> None:
+def test_a_snapshot_records_its_level() -> None:
     cluster, other = Cluster(), Cluster()
     assert level_of_snapshot(cluster.machine.snapshot()) == 1
     assert level_of_snapshot(cluster.table.snapshot()) == 1
@@ -176,14 +176,14 @@ def test_a_snapshot_says_its_level() -> None:
 
 
 @pytest.mark.parametrize("at", [0, NEWEST_LEVEL + 1])
-def test_a_level_that_is_not_known_is_refused_in_words(at: int) -> None:
+def test_an_unknown_level_is_refused_with_a_clear_error(at: int) -> None:
     batch = bytes((at,)) + encode_batch(0, [Raise(2)], 1)[1:]
     with pytest.raises(MalformedFrameError, match=f"level {at}, this program knows up to"):
         decode_batch(batch)
 
 
-def test_no_session_is_opened_for_a_program_that_cannot_follow() -> None:
-    """Its partitions would wait for its lease: it ends when it reads what it does not know."""
+def test_no_session_is_opened_for_a_version_below_the_clusters_level() -> None:
+    """It would exit at the first entry that it cannot read, stalling its partitions."""
     old, new = (OpenSession(ONE, SessionId(0), 1, "one", "one:1", level=at) for at in (1, 2))
     cluster = Cluster()
     cluster.do(Raise(2))
@@ -192,7 +192,7 @@ def test_no_session_is_opened_for_a_program_that_cannot_follow() -> None:
     assert Cluster().do(old).ok
 
 
-def test_a_program_that_cannot_follow_ends_with_words() -> None:
+def test_a_version_below_the_new_level_fails_with_a_clear_error() -> None:
     cluster = Cluster()
     older = ClusterMachine(cluster.table, cluster.store, 0, newest_level=1)
     before = cluster.machine.snapshot()

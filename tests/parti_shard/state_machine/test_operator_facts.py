@@ -1,4 +1,4 @@
-"""What operators set of members, and plans that are too old to win."""
+"""Overrides of a member's zone and capacity, and the rejection of stale plans."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def opening(previous: int = 0, nonce: int = 1, zone: str = "rack-1") -> OpenSess
 # --- facts
 
 
-def test_what_is_set_wins_over_what_the_member_says_now_and_later(log: Log) -> None:
+def test_an_override_wins_over_what_the_member_announces_now_and_later(log: Log) -> None:
     log.apply(opening())
     assert log.facts() == ("rack-1", 100)
     log.apply(DescribeMember(A, "zone-b", 300))
@@ -71,7 +71,7 @@ def test_what_is_set_wins_over_what_the_member_says_now_and_later(log: Log) -> N
     assert log.facts() == ("zone-b", 300)
 
 
-def test_what_is_taken_back_is_again_what_the_member_says(log: Log) -> None:
+def test_removing_an_override_restores_the_announced_value(log: Log) -> None:
     log.apply(opening(), DescribeMember(A, "zone-b", 300))
     log.apply(DescribeMember(A, "", 300))
     assert log.facts() == ("rack-1", 300)
@@ -99,7 +99,7 @@ def test_facts_set_survive_a_snapshot(log: Log) -> None:
 # --- plans that are too old
 
 
-def test_every_change_of_what_is_planned_from_moves_the_index(log: Log) -> None:
+def test_every_configuration_change_advances_the_config_index(log: Log) -> None:
     for change in (
         SetIntent(A, Intent.CORDON),
         DescribeMember(A, "zone-b", 0),
@@ -118,7 +118,7 @@ def test_every_change_of_what_is_planned_from_moves_the_index(log: Log) -> None:
     assert log.table.config_index == index + 2
 
 
-def test_sessions_and_what_changes_nothing_leave_the_index(log: Log) -> None:
+def test_sessions_and_no_ops_leave_the_config_index(log: Log) -> None:
     log.apply(SetIntent(A, Intent.CORDON), DescribeMember(A, "zone-b", 0))
     index = log.table.config_index
     log.apply(opening())

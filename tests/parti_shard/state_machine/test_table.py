@@ -139,7 +139,7 @@ def test_opening_again_with_the_same_nonce_gives_the_same_session() -> None:
     assert table.owner[0] == 1
 
 
-def test_a_late_repeat_of_an_opening_opens_no_ghost() -> None:
+def test_a_late_repeat_of_an_opening_opens_no_second_session() -> None:
     table = owned_table()
     assert do(table, ExpireSession(1)).ok  # type: ignore[arg-type]
     assert do(table, opening(1, 0, 7)) == Outcome(Rejection.SESSION_OVER, 1)
@@ -228,7 +228,7 @@ def test_any_order_with_repeats_keeps_the_invariants(seed: int) -> None:
     assert max(table.epoch) > 0, "the test granted nothing"
 
 
-def test_a_restored_table_tells_all_its_partitions() -> None:
+def test_a_restored_table_marks_all_partitions_as_changed() -> None:
     table, other = owned_table(), Table.empty()
     owners = other.owner
     other.restore(table.snapshot())

@@ -19,22 +19,22 @@ from parti_sidecar.host.member_states import member_state, raft_role, ready_miss
 from parti_sidecar.http_api.pages import ClusterPage
 from parti_sidecar.metrics.meters import TableMeter
 from tests.parti_kv.kv_commands import put, writes
-from tests.parti_shard.member_world import PARTITIONS, TTL_MS, A, B, C, World
+from tests.parti_shard.member_harness import PARTITIONS, TTL_MS, A, B, C, Harness
 
 
 @pytest.fixture
-def world() -> World:
-    found = World(A, B, C)
+def world() -> Harness:
+    found = Harness(A, B, C)
     found.wait(found.settled)
     found.run(2_000)
     return found
 
 
-def missing(world: World, member: MemberId) -> str:
+def missing(world: Harness, member: MemberId) -> str:
     return ", ".join(ready_missing(world.up(member), world.clock(member)))
 
 
-def page_of(world: World, member: MemberId) -> ClusterPage:
+def page_of(world: Harness, member: MemberId) -> ClusterPage:
     return cluster_page(world.up(member), "m", member_state(world.up(member)))
 
 
@@ -44,7 +44,7 @@ def test_a_member_of_no_cluster_shows_that_it_waits() -> None:
     assert (page.name, page.state, page.cluster_id, page.members) == ("me", "waiting", "", ())
 
 
-def test_readiness_names_everything_that_is_missing(world: World) -> None:
+def test_readiness_names_everything_that_is_missing(world: Harness) -> None:
     assert missing(world, B) == ""
     world.add(MemberId(9))
     assert missing(world, MemberId(9)) == "the table has not arrived yet, no session is open"
@@ -58,7 +58,7 @@ def test_readiness_names_everything_that_is_missing(world: World) -> None:
 
 
 def test_roles_are_told_in_words() -> None:
-    world = World(A, policy=Policy(voters_max=3))
+    world = Harness(A, policy=Policy(voters_max=3))
     world.wait(world.settled)
     world.join(B, via=A)
     world.wait(world.settled)
@@ -70,7 +70,7 @@ def test_roles_are_told_in_words() -> None:
     world.wait(lambda: raft_role(world.up(B)) == "pre-candidate")
 
 
-def test_a_killed_member_is_not_ready_and_is_again_once_it_has_said_so(world: World) -> None:
+def test_a_killed_member_is_not_ready_and_is_again_once_it_has_said_so(world: Harness) -> None:
     def ready() -> list[bool]:
         leader = world.up(A)
         host = SimpleNamespace(leader=lambda: A, now_ms=lambda: world.clock(A))
@@ -84,7 +84,7 @@ def test_a_killed_member_is_not_ready_and_is_again_once_it_has_said_so(world: Wo
     world.wait(lambda: ready() == [True, True, True], 10_000)
 
 
-def test_the_page_shows_members_and_partitions(world: World) -> None:
+def test_the_page_shows_members_and_partitions(world: Harness) -> None:
     world.propose(A, "drain", SetIntent(C, Intent.DRAIN))
     world.detach(B)
     world.wait(lambda: set(world.served_by()) == {A}, 10_000)
@@ -108,7 +108,7 @@ def test_the_page_shows_members_and_partitions(world: World) -> None:
     assert page_of(world, B).state == "draining"
 
 
-def test_a_reading_counts_what_is_owned_and_what_is_free(world: World) -> None:
+def test_a_reading_counts_what_is_owned_and_what_is_free(world: Harness) -> None:
     meter = TableMeter(A)
     read = reading(world.up(A), meter, 0, world.clock(A))
     owned = [world.served_by().count(member) for member in (A, B, C)]
@@ -127,7 +127,7 @@ def test_a_reading_counts_what_is_owned_and_what_is_free(world: World) -> None:
     assert follower.member_loads == ()
 
 
-def test_a_reading_tells_the_commands_that_were_refused_and_no_lease(world: World) -> None:
+def test_a_reading_tells_the_commands_that_were_refused_and_no_lease(world: Harness) -> None:
     world.propose(A, "x", SetIntent(MemberId(9), Intent.DRAIN))
     world.run(50)
     world.cut = {A}
@@ -137,7 +137,7 @@ def test_a_reading_tells_the_commands_that_were_refused_and_no_lease(world: Worl
     assert read.lease_margin_ms == 0
 
 
-def test_a_reading_tells_what_the_store_holds_and_was_asked(world: World) -> None:
+def test_a_reading_tells_what_the_store_holds_and_was_asked(world: Harness) -> None:
     kv = world.up(A).kv
     kv.open_session("open", 7, 5_000, world.clock(A), 5_000)
     kv.write("put", writes(put(b"k", b"value")), world.clock(A), 5_000)

@@ -52,7 +52,7 @@ def test_each_span_is_the_parent_of_what_follows(name: str, value: str) -> None:
     bench.send(message(headers(**{name: value}, tracestate="a=1")))
     given = bench.orders().deliver
     failure = Failure(Reason.HANDLER_FAILED, Executed.YES, "x" * 900)
-    bench.says(WorkerInput(results=WorkerResults(given.ids, [b""], {0: failure})))
+    bench.worker_sends(WorkerInput(results=WorkerResults(given.ids, [b""], {0: failure})))
     bench.outcomes()
     deliver, send = traced.spans
     assert (send.parent.span_id, deliver.parent.span_id) == (ROOT, send.span_id)

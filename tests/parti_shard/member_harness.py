@@ -1,10 +1,9 @@
-"""Whole members under virtual time: real replicas, tables, leases, routers; letters, not gRPC.
+"""Whole members in virtual time: real replicas, tables, leases and routers, without gRPC.
 
-Each member has a clock with an offset of its own, a disk that checks every batch, and (unless the
-test says otherwise) a worker that starts what it is assigned, hands over at once and answers every
-message. Letters and writes take `HOP_MS`. Checked are a member's invariants after its turn, and G1
-after every step: at most one member's gate admits a partition. Nothing is random: the lowest id
-always campaigns first.
+Each member has a clock with its own offset, a disk that checks every batch, and by default a worker
+that starts what it is assigned, hands over at once and answers every message. Frames and writes
+take `HOP_MS`. A member's invariants are checked after each `turn`, and G1 after every step: at most
+one member's gate admits a partition. Nothing is random: the lowest id always campaigns first.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ Lose = Callable[[MemberId, MemberId, Frame], bool]
 
 @dataclass
 class Node:
-    """One machine: what outlives a crash, the running member if there is one, what it told."""
+    """One machine: its disk, its running member if any, and the effects that it produced."""
 
     me: MemberId
     disk: MemoryDisk
@@ -55,10 +54,10 @@ class Node:
     runs: int = 0
     writes: int = 0
     worker: WorkerId | None = None
-    clingy: bool = False  # the worker never hands over
+    never_releases: bool = False  # the worker never hands over
     frozen: bool = False
     disk_ms: int = HOP_MS
-    effects: Effects = field(default_factory=Effects)  # of all turns, but for the jobs
+    effects: Effects = field(default_factory=Effects)  # accumulated, without the jobs
     answers: dict[int, str] = field(default_factory=dict)
 
     @property
@@ -67,8 +66,8 @@ class Node:
         return self.member
 
 
-class World:
-    """`voters` found the cluster together; others come by `join`."""
+class Harness:
+    """A cluster of members in virtual time. `voters` found it; others are added by `join`."""
 
     def __init__(
         self,
@@ -83,7 +82,7 @@ class World:
         self.snapshot_ms = HOP_MS
         self.cut: set[MemberId] = set()
         self.lose: Lose = lambda _from, _to, _frame: False
-        self.said: list[tuple[int, MemberId, MemberId, Frame]] = []
+        self.sent_frames: list[tuple[int, MemberId, MemberId, Frame]] = []
         self.raft_seen: list[Message] = []
         self._due: list[tuple[int, int, Callable[[], None]]] = []
         self._order = 0
@@ -134,7 +133,7 @@ class World:
         return self.start(member)
 
     def join(self, member: MemberId, via: MemberId) -> None:
-        """A new machine, taken in by the leader; it runs from the moment that is known."""
+        """Have the leader admit a member, then start it on a new machine."""
         new = NewMember(member, f"m{member}", f"host-{member}")
         self.nodes[via].up.admit(("admit", member), new)
         self.turn(self.nodes[via])
@@ -143,7 +142,7 @@ class World:
             self.add(member)
 
     def add(self, member: MemberId) -> None:
-        """A machine that belongs to the cluster and knows nothing yet."""
+        """Start a machine that has the cluster's identity but no state."""
         node = self.nodes[member] = Node(member, MemoryDisk())
         storage = MemoryStorage(node.disk, member)
         storage.load()
@@ -178,7 +177,7 @@ class World:
         self.now_ms = end_ms
 
     def wait(self, condition: Callable[[], object], within_ms: int = 10_000) -> int:
-        """Let time pass until it holds; gives how long that took."""
+        """Advance time until the condition holds; return how long that took."""
         begun_ms = self.now_ms
         while not condition():
             assert self.now_ms - begun_ms < within_ms, f"not within {within_ms} ms"
@@ -190,7 +189,7 @@ class World:
             assert len(self.admitting(partition)) <= 1, f"G1: {self.admitting(partition)}"
 
     def admitting(self, partition: int) -> list[MemberId]:
-        """Who would admit a message now: the gate lets it pass, and the epoch was not released."""
+        """Return the members that would admit a message for the partition now."""
         found = []
         for node in self.nodes.values():
             if node.member is None or not node.member.table.partitions:
@@ -218,7 +217,7 @@ class World:
     # --- effects
 
     def turn(self, node: Node) -> None:
-        """Have a turn and carry out its effects, in their order; then let the worker work."""
+        """Run `Member.turn`, carry out its effects in order, and let the worker respond."""
         while node.member is not None:
             effects = node.member.turn(self.clock(node.me))
             self._keep(node, effects)
@@ -251,7 +250,7 @@ class World:
         kept = []
         for data in session:
             frame = decode_frame(data)
-            self.said.append((self.now_ms, me, to, frame))
+            self.sent_frames.append((self.now_ms, me, to, frame))
             if not self.lose(me, to, frame):
                 kept.append(data)
         self.raft_seen.extend(decode_message(data) for data in raft)
@@ -286,7 +285,7 @@ class World:
     # --- workers and clients
 
     def _work(self, node: Node) -> bool:
-        """Let the worker and the client take what waits; True if the member needs a turn."""
+        """Serve the worker and read the client's answers; return whether a renewal is due."""
         member, now_ms = node.up, self.clock(node.me)
         if node.worker is not None:
             while (out := member.router.take_worker(node.worker, now_ms)) is not None:
@@ -301,12 +300,12 @@ class World:
         given = WorkerInput(started=list(out.assign))
         if out.deliver is not None:
             given.results = WorkerResults(out.deliver.ids, out.deliver.payloads)
-        if not node.clingy:
+        if not node.never_releases:
             given.released = [(partition, epoch) for partition, epoch, _ in out.revoke]
         node.up.router.worker_input(worker, given, self.clock(node.me))
 
     def send(self, member: MemberId, partition: int) -> str:
-        """What becomes at once of a message that enters at a member; `""`: it waits."""
+        """Send a message at a member; return its immediate outcome, or nothing if it waits."""
         node = self.nodes[member]
         self._requests += 1
         batch = SendBatch([self._requests], [partition], [b""], [b"x"], [])
@@ -322,7 +321,7 @@ class World:
 
     @property
     def leader(self) -> MemberId | None:
-        """The one complete leader of the latest term."""
+        """The ready leader of the latest term, if any."""
         ups = [node.member for node in self.nodes.values() if node.member is not None]
         leaders = [member for member in ups if member.is_leader]
         return max(leaders, key=lambda m: m.replica.raw.term).me if leaders else None
@@ -337,7 +336,7 @@ class World:
         return self.up(member).session.holder.is_live(self.clock(member))
 
     def served_by(self) -> list[MemberId]:
-        """Who admits each partition; 0 for nobody."""
+        """Return the member that admits each partition, or 0."""
         admitting = (self.admitting(partition) for partition in range(PARTITIONS))
         return [found[0] if found else MemberId(0) for found in admitting]
 
@@ -345,7 +344,7 @@ class World:
         return 0 not in self.served_by()
 
     def settled(self) -> bool:
-        """Everybody who runs has a live lease, and every partition is served."""
+        """Return whether every running member has a live lease and every partition is served."""
         running = [node.me for node in self.nodes.values() if node.member is not None]
         return self.leader is not None and all(map(self.live, running)) and self.all_served()
 
@@ -353,7 +352,7 @@ class World:
         return [event.name for event in self.nodes[member].effects.events]
 
     def outcomes(self, member: MemberId) -> dict[object, object]:
-        """By tag: the value, or the reason of the failure with what is known of its execution."""
+        """Return each request's value, or its failure's reason and `executed`, by tag."""
         effects = self.nodes[member].effects
         failed = {tag: (failure.reason, failure.executed) for tag, failure in effects.failed}
         return {**dict(effects.applied), **failed}
@@ -361,9 +360,9 @@ class World:
 
 def first_table(voters: tuple[MemberId, ...], policy: Policy) -> Table:
     """The table of a cluster whose founders are in it already."""
-    news = [NewMember(member, f"m{member}", f"host-{member}") for member in voters]
-    table = Table.initial(CLUSTER, PARTITIONS, policy, news[0], TTL_MS)
-    for new in news[1:]:
+    records = [NewMember(member, f"m{member}", f"host-{member}") for member in voters]
+    table = Table.initial(CLUSTER, PARTITIONS, policy, records[0], TTL_MS)
+    for new in records[1:]:
         table.member_added(LogIndex(0), new)
     table.advance(LogIndex(1))
     return table

@@ -1,5 +1,6 @@
-"""Three routers under virtual time: links that delay and break, a log that moves partitions,
-sessions that expire, workers that hang, die and come back. `Oracle` judges what they do.
+"""Three routers in virtual time, with random faults. `Oracle` checks what they do.
+
+Links delay and break, a log moves partitions, sessions expire, and workers hang, die and restart.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ class Sent:
 
 @dataclass
 class Oracle:
-    """What must be true of all members together."""
+    """Checks the guarantees across all members."""
 
     sent: dict[bytes, Sent] = field(default_factory=dict)
     epochs: dict[int, int] = field(default_factory=dict)
@@ -94,9 +95,9 @@ class Oracle:
         message.outcome = text
         self.outcomes[text] = self.outcomes.get(text, 0) + 1
         if executed is Executed.NO:
-            assert message.admitted == 0, f"{uid!r} ran, told {text}"
+            assert message.admitted == 0, f"{uid!r} ran, reported as {text}"
         elif executed is Executed.YES:
-            assert message.admitted >= 1, f"{uid!r} did not run, told {text}"
+            assert message.admitted >= 1, f"{uid!r} did not run, reported as {text}"
 
 
 @dataclass
@@ -135,7 +136,7 @@ class Pipe:
     free_at_ms: int = 0
 
 
-class World:
+class Harness:
     """Runs everything from one seed."""
 
     def __init__(self, seed: int) -> None:
@@ -157,7 +158,7 @@ class World:
             self.later(0, partial(self._tick, node))
             self.later(0, partial(self._client, node))
         self.later(5, self._lead)
-        self.later(100, self._trouble)
+        self.later(100, self._inject_fault)
 
     def _new_node(self, me: MemberId) -> Node:
         table = FakeTable(PARTITIONS)
@@ -233,7 +234,7 @@ class World:
         node.router.peer_up(member, self.now_ms)
 
     def _disconnect(self, pair: tuple[MemberId, MemberId]) -> None:
-        """The origin notices at once or the owner does; the other side some time later."""
+        """Break a stream. Origin and owner each notice after a random delay."""
         out, back = self.pipes[pair]
         origin, owner = self.nodes[pair[0]], self.nodes[pair[1]]
         back.cut = True
@@ -260,7 +261,7 @@ class World:
         self.later(self.rng.choice((5, 20, 60)), partial(self._client, node))
 
     def send(self, node: Node, partitions: list[int], timeout_ms: int) -> list[bytes]:
-        """One frame of a client; says which messages."""
+        """Send one client frame; return the ids of its messages."""
         batch = SendBatch([], [], [], [], [])
         for position, partition in enumerate(partitions):
             node.orders += 1
@@ -280,7 +281,7 @@ class World:
         return batch.payloads
 
     def settle(self) -> None:
-        """AssignmentFailure ends; workers that hang are replaced."""
+        """Stop injecting faults, and replace the workers, which may be hanging."""
         self.calm = True
         for node in self.nodes.values():
             self._swap_worker(node)
@@ -335,7 +336,8 @@ class World:
     ) -> None:
         for row in assign:
             self.later(
-                self.rng.choice((0, 10)), partial(self._say, node, worker, WorkerInput([row]))
+                self.rng.choice((0, 10)),
+                partial(self._send_input, node, worker, WorkerInput([row])),
             )
         if deliver is not None:
             for item_id, partition, epoch in zip(
@@ -351,16 +353,16 @@ class World:
 
     def _answer(self, node: Node, worker: Worker, item_id: int, row: tuple[int, int]) -> None:
         worker.open[row] -= 1
-        self._say(node, worker, WorkerInput(results=WorkerResults([item_id], [b"done"])))
+        self._send_input(node, worker, WorkerInput(results=WorkerResults([item_id], [b"done"])))
         self._hand_over(node, worker)
 
     def _hand_over(self, node: Node, worker: Worker) -> None:
         for row in sorted(worker.revoked):
             if not worker.open.get(row):
                 worker.revoked.discard(row)
-                self._say(node, worker, WorkerInput(released=[row]))
+                self._send_input(node, worker, WorkerInput(released=[row]))
 
-    def _say(self, node: Node, worker: Worker, frame: WorkerInput) -> None:
+    def _send_input(self, node: Node, worker: Worker, frame: WorkerInput) -> None:
         if worker.alive:
             node.router.worker_input(worker.id, frame, self.now_ms)
 
@@ -387,7 +389,7 @@ class World:
             self.later(self.rng.choice((1, 5, 60)), partial(self._apply, node))
 
     def _apply(self, node: Node) -> None:
-        """Whatever is there, in order; a few entries at a time."""
+        """Apply up to three pending log entries to the node's table."""
         changed: dict[PartitionId, None] = {}
         for change, partitions in self.log[node.applied : node.applied + 3]:
             change(node.table)
@@ -453,7 +455,7 @@ class World:
     def _has_released(self, owner: MemberId, partition: PartitionId) -> bool:
         return (partition, self.truth.epoch[partition]) in self.nodes[owner].released
 
-    def _trouble(self) -> None:
+    def _inject_fault(self) -> None:
         if self.calm:
             return
         node = self.nodes[self.rng.choice(MEMBERS)]
@@ -468,7 +470,7 @@ class World:
             self._expire(node.me)
         elif kind < 0.85:
             self._swap_client(node)
-        self.later(self.rng.choice((10, 100, 300)), self._trouble)
+        self.later(self.rng.choice((10, 100, 300)), self._inject_fault)
 
     def _tick(self, node: Node) -> None:
         node.router.tick(self.now_ms)
