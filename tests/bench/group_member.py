@@ -20,7 +20,8 @@ from typing import Any
 import uvloop
 
 from parti_common.clocks import lease_clock_ms
-from parti_common.net.grpc_transport import bind, make_server, split_address
+from parti_common.net.addresses import split_address
+from parti_common.net.grpc_transport import bind, make_server
 from parti_proto import peer_pb2
 from parti_raft.codec import decode_message, encode_message
 from parti_raft.confchange import ConfChange

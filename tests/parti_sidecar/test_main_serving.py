@@ -19,6 +19,7 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from parti_common.net.addresses import split_address
 from parti_raft.replica.entry_batch import pack_commands
 from parti_raft.types import Entry, EntryType, HardState, LogIndex, MemberId, Term
 from parti_shard.levels import NEWEST_LEVEL
@@ -26,7 +27,6 @@ from parti_shard.state_machine.command_codec import encode_batch
 from parti_shard.state_machine.commands import NewMember, Raise
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
-from parti_sidecar.config.kinds import split_address
 from parti_sidecar.main import EXIT_CANNOT_START, EXIT_FAILED
 from parti_sidecar.membership.initial_state import founded
 from parti_sidecar.process.address_file import ADDRESSES_NAME, forget_addresses

@@ -14,7 +14,7 @@ from parti_common.text.user_input import bare
 
 THIS_MACHINE: Final = "127.0.0.1"
 UNIX: Final = "unix:"
-PORT_MAX: Final = 65_535
+PORT_MAX: Final = 65_535  # gRPC silently wraps a larger port
 
 _PLAIN_SCHEMES: Final = frozenset({"http", "grpc", "tcp", "dns"})
 _GRPC_RESOLVER: Final = re.compile(r"^(?:dns|ipv4|ipv6):(?=[^/]+:)")  # as in ipv4:10.0.0.7:5100
@@ -36,7 +36,25 @@ def read_address(text: str, default_port: int) -> str:
         return _unix_address(text, rest[len(UNIX) :])
     host, port_text = _split(text, _without_scheme(text, rest))
     port = _port(text, port_text) if port_text else default_port
-    host = host or THIS_MACHINE
+    return join_address(host or THIS_MACHINE, port)
+
+
+def split_address(address: str) -> tuple[str, int]:
+    """Split exactly `host:port` or `[IPv6]:port`; port 0 is allowed. Raises ValueError."""
+    host, colon, port_text = address.rpartition(":")
+    bracketed = host.startswith("[") and host.endswith("]")
+    host = host[1:-1] if bracketed else host
+    if not colon or not host or not host.isprintable() or set(host) & set("[]/@ "):
+        raise ValueError(f"must be host:port, not {address!r}")
+    if bracketed != (":" in host):
+        raise ValueError(f"must be host:port with IPv6 in brackets, not {address!r}")
+    if not _is_port(port_text):
+        raise ValueError(f"must have a port of 0 to {PORT_MAX}, not {address!r}")
+    return host, int(port_text)
+
+
+def join_address(host: str, port: int) -> str:
+    """Return `host:port`, with an IPv6 address in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
@@ -108,9 +126,12 @@ def _is_name(host: str) -> bool:
     return all(character.isalnum() or character in "-._" for character in host)
 
 
+def _is_port(text: str) -> bool:
+    return text.isascii() and text.isdigit() and len(text) <= 5 and int(text) <= PORT_MAX
+
+
 def _port(text: str, port_text: str) -> int:
-    is_number = port_text.isascii() and port_text.isdigit() and len(port_text) <= 5
-    number = int(port_text) if is_number else 0
-    if not 1 <= number <= PORT_MAX:
+    number = int(port_text) if _is_port(port_text) else 0
+    if not number:
         raise BadAddressError(text, f"a port is a number from 1 to {PORT_MAX}, not {port_text!r}")
     return number

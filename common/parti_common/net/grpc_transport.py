@@ -24,6 +24,7 @@ from typing import Protocol
 import grpc
 import grpc.aio
 
+from parti_common.net.addresses import join_address, split_address
 from parti_common.net.listening_sockets import listening_socket
 
 MESSAGE_BYTES_MAX = 16 << 20  # the largest whole table fits; frames stay far below
@@ -159,7 +160,7 @@ def make_server(
 
 def bind(server: grpc.aio.Server, address: str) -> str:
     """Listen on `ip:port`, `[ip]:port`; gives the address with the port that was bound."""
-    host, port = split_address(address)
+    host, port = _ip_and_port(address)
     try:
         bound = server.add_insecure_port(join_address(host, port))
     except RuntimeError as error:
@@ -169,43 +170,37 @@ def bind(server: grpc.aio.Server, address: str) -> str:
     return join_address(host, bound)
 
 
-async def listen_for_streams(
-    address: str, make: Callable[[], asyncio.Protocol]
-) -> tuple[asyncio.Server, str]:
-    """Listen on an address as `bind` does; gives the server and the address that was bound."""
-    host, port = split_address(address)
+def bind_socket(address: str) -> tuple[socket.socket, str]:
+    """Return a listening socket and its address with the bound port. Raises BindError."""
+    host, port = _ip_and_port(address)
     try:
         listening = listening_socket(host, port)
     except OSError as error:
         raise BindError(address, error.strerror or str(error)) from error
-    bound = join_address(host, listening.getsockname()[1])
+    return listening, join_address(host, listening.getsockname()[1])
+
+
+async def listen_for_streams(
+    address: str, make: Callable[[], asyncio.Protocol]
+) -> tuple[asyncio.Server, str]:
+    """Listen on an address as `bind` does; gives the server and the address that was bound."""
+    listening, bound = bind_socket(address)
     server = await asyncio.get_running_loop().create_server(
         make, sock=listening, backlog=ACCEPT_BACKLOG
     )
     return server, bound
 
 
-def split_address(address: str) -> tuple[str, int]:
-    """Take a literal address apart. Names are refused: they may bind only in part."""
-    host, separator, port_text = address.rpartition(":")
-    if not separator or not port_text.isascii() or not port_text.isdigit():
-        raise BindError(address, "write it as ip:port")
-    port = int(port_text)
-    if port > 65_535:
-        raise BindError(address, "the port is above 65535")  # gRPC would wrap it round
-    bracketed = host.startswith("[") and host.endswith("]")
+def _ip_and_port(address: str) -> tuple[str, int]:
+    """Split an address to bind. Host names are rejected, because they may bind only partly."""
     try:
-        parsed = ipaddress.ip_address(host[1:-1] if bracketed else host)
+        host, port = split_address(address)
+    except ValueError as error:
+        raise BindError(address, f"it {error}") from error
+    try:
+        return str(ipaddress.ip_address(host)), port
     except ValueError as error:
         raise BindError(address, "the host must be a literal IP address") from error
-    if bracketed != (parsed.version == 6):
-        raise BindError(address, "IPv6 addresses, and only they, stand in brackets")
-    return str(parsed), port
-
-
-def join_address(host: str, port: int) -> str:
-    """Write host and port as one address."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 class UnixSocket:

@@ -16,11 +16,10 @@ from typing import Protocol
 
 import msgspec
 
+from parti_common.net.addresses import join_address, split_address
 from parti_common.text.quantities import BYTES, MILLISECONDS, AmbiguousNumberError, read_number
 from parti_common.text.user_input import bare
 
-PORT_MAX = 65_535  # gRPC wraps a larger port silently
-PORT_DIGITS_MAX = 5  # a longer one would pass as a short one and be stored as it is
 SOCKET_PATH_BYTES_MAX = 99  # 107 of sockaddr_un, less ".streams" of the socket beside it
 ADDRESS_BYTES_MAX = 255  # as the log bounds it
 _UNITS = {"MS": MILLISECONDS, "BYTES": BYTES}
@@ -201,7 +200,7 @@ class BindAddress(msgspec.Struct, frozen=True):
     label: str = "IP:PORT"
 
     def parse(self, raw: object) -> object:
-        host, port = split_address(raw)
+        host, port = host_and_port(raw)
         try:
             return join_address(str(ipaddress.ip_address(host)), port)
         except ValueError:
@@ -217,7 +216,7 @@ class DialAddress(msgspec.Struct, frozen=True):
     label: str = "HOST:PORT"
 
     def parse(self, raw: object) -> object:
-        address = "" if raw == "" else join_address(*split_address(raw))
+        address = "" if raw == "" else join_address(*host_and_port(raw))
         size_bytes = len(address.encode(errors="replace"))
         if size_bytes > ADDRESS_BYTES_MAX:
             raise BadValueError(f"must have at most {ADDRESS_BYTES_MAX} bytes, not {size_bytes}")
@@ -237,29 +236,18 @@ class DialAddresses(msgspec.Struct, frozen=True):
         if not isinstance(items, list | tuple):
             raise BadValueError(f"must be a list of addresses, not {raw!r}")
         stripped = [bare(item) if isinstance(item, str) else item for item in items]
-        return tuple(join_address(*split_address(item)) for item in stripped if item != "")
+        return tuple(join_address(*host_and_port(item)) for item in stripped if item != "")
 
     def show(self, value: object) -> object:
         assert isinstance(value, tuple)
         return list(value)
 
 
-def split_address(raw: object) -> tuple[str, int]:
-    """Take `host:port` apart; an IPv6 literal stands in brackets."""
+def host_and_port(raw: object) -> tuple[str, int]:
+    """Split a setting's `host:port`. Raises BadValueError."""
     if not isinstance(raw, str):
         raise BadValueError(f"must be host:port, not {raw!r}")
-    host, colon, port_text = raw.rpartition(":")
-    bracketed = host.startswith("[") and host.endswith("]")
-    host = host[1:-1] if bracketed else host
-    if not colon or not host or not host.isprintable() or set(host) & set("[]/@ "):
-        raise BadValueError(f"must be host:port, not {raw!r}")
-    if bracketed != (":" in host):
-        raise BadValueError(f"must be host:port with IPv6 in brackets, not {raw!r}")
-    is_number = port_text.isascii() and port_text.isdigit() and len(port_text) <= PORT_DIGITS_MAX
-    if not is_number or int(port_text) > PORT_MAX:
-        raise BadValueError(f"must have a port of 0 to {PORT_MAX}, not {raw!r}")
-    return host, int(port_text)
-
-
-def join_address(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    try:
+        return split_address(raw)
+    except ValueError as error:
+        raise BadValueError(str(error)) from error

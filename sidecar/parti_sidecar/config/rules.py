@@ -15,8 +15,8 @@ from pathlib import Path
 
 import msgspec
 
+from parti_common.net.addresses import split_address
 from parti_shard.senders import SENDER_NAME_BYTES_MAX
-from parti_sidecar.config.kinds import split_address
 from parti_sidecar.config.settings import Mode, Role, SidecarConfig
 
 TICKS_PER_LEASE_MIN = 4  # renewals leave with ticks, and two may be lost

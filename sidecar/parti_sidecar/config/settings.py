@@ -20,6 +20,7 @@ from typing import Any
 import msgspec
 
 from parti_common.logs import LogFormat, LogLevel
+from parti_common.net.addresses import join_address, split_address
 from parti_kv.limits import STORE_BYTES_MAX, STORE_BYTES_MAX_MAX
 from parti_shard.limits import (
     LEASE_TTL_MS_MIN,
@@ -46,8 +47,6 @@ from parti_sidecar.config.kinds import (
     Number,
     SocketPath,
     Text,
-    join_address,
-    split_address,
 )
 from parti_sidecar.config.worker_url import UrlPath, WorkerUrl
 

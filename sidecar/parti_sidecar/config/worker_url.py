@@ -10,8 +10,9 @@ from ipaddress import ip_address
 
 import msgspec
 
+from parti_common.net.addresses import join_address
 from parti_common.text.user_input import bare
-from parti_sidecar.config.kinds import BadValueError, SocketPath, join_address, split_address
+from parti_sidecar.config.kinds import BadValueError, SocketPath, host_and_port
 
 MESSAGES_PATH = "/messages"
 PATH_BYTES_MAX = 1_024
@@ -51,7 +52,7 @@ def worker_endpoint(url: str) -> WorkerEndpoint:
         raise BadValueError(f"must be plain http or a unix socket, not {url!r}")
     authority, slash, path = rest.partition("/")
     has_port = ":" in authority.rpartition("]")[2]
-    host, port = split_address(authority.lower() if has_port else f"{authority.lower()}:80")
+    host, port = host_and_port(authority.lower() if has_port else f"{authority.lower()}:80")
     if not port or not _is_local(host):
         raise BadValueError(f"must have a loopback address or localhost, and a port, not {url!r}")
     return WorkerEndpoint(_checked_path(f"/{path}" if slash else MESSAGES_PATH), host, port)

@@ -21,8 +21,8 @@ from http import HTTPStatus
 from typing import Any
 
 from parti_common.logs import event
+from parti_common.net.addresses import join_address, split_address
 from parti_common.net.listening_sockets import listening_socket, stop_listening
-from parti_sidecar.config.kinds import join_address, split_address
 from parti_sidecar.http_api.connection import OTHER_ROUTE, REQUEST_TIMEOUT_S, Callers, Connection
 from parti_sidecar.http_api.exchange import (
     Direct,

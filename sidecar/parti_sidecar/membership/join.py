@@ -26,6 +26,7 @@ import grpc
 import grpc.aio
 
 from parti_common.logs import event
+from parti_common.net.addresses import split_address
 from parti_common.net.credentials import Credentials
 from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import peer_pb2
@@ -33,7 +34,6 @@ from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
-from parti_sidecar.config.kinds import split_address
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.host.host import Admission
 from parti_sidecar.membership.resolver import Resolver

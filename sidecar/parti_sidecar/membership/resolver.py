@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
-from parti_sidecar.config.kinds import join_address, split_address
+from parti_common.net.addresses import join_address, split_address
 
 LOOKUP_TIMEOUT_S = 2.0
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 import grpc.aio
 
+from parti_common.net.addresses import join_address, split_address
 from parti_common.net.credentials import Credentials
 from parti_common.net.grpc_transport import MESSAGE_BYTES_MAX, Purpose, open_channel
 from parti_common.streams.dialled_stream import DialledStream, StreamOwner
@@ -14,7 +15,6 @@ from parti_common.streams.sockets import Make, dial
 from parti_proto import peer_pb2
 from parti_shard.errors import PartiError
 from parti_shard.levels import FIRST_LEVEL
-from parti_sidecar.config.kinds import join_address, split_address
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.status import failure_of
 
@@ -68,7 +68,10 @@ async def run_stream(
 
 
 async def ask_port(
-    address: str, request: peer_pb2.StreamPortRequest, credentials: Credentials | None = None
+    address: str,
+    request: peer_pb2.StreamPortRequest,
+    credentials: Credentials | None = None,
+    timeout_s: float = HANDSHAKE_MS / 1000,
 ) -> peer_pb2.StreamPortReply:
     """Ask a member where its streams are dialled; its refusal is raised as PartiError."""
     async with open_channel(address, Purpose.CALLS, credentials) as channel:
@@ -78,7 +81,7 @@ async def ask_port(
             response_deserializer=peer_pb2.StreamPortReply.FromString,
         )
         try:
-            reply: peer_pb2.StreamPortReply = await ask(request, timeout=HANDSHAKE_MS / 1000)
+            reply: peer_pb2.StreamPortReply = await ask(request, timeout=timeout_s)
         except grpc.aio.AioRpcError as error:
             raise PartiError(failure_of(error)) from error
     return reply

@@ -11,16 +11,14 @@ from __future__ import annotations
 import logging
 import time
 
-import grpc.aio
 import msgspec
 
 from parti_common.logs import event
-from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import peer_pb2
-from parti_shard.errors import Reason, refuse
+from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import MemberId
 from parti_sidecar.host.host import Host
-from parti_sidecar.peer_api.dialling import STREAM_PORT_METHOD
+from parti_sidecar.peer_api.dialling import ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer, this_run
 
 ASK_TIMEOUT_S = 1.0  # whoever comes from another address waits so long at most
@@ -69,17 +67,11 @@ class DuplicateDetector:
         """
         cluster = self._host.membership
         me = LocalPeer(cluster.cluster_id, self._host.me, "", cluster.incarnation)
-        async with open_channel(address, Purpose.CALLS, self._host.credentials) as channel:
-            ask = channel.unary_unary(
-                STREAM_PORT_METHOD,
-                request_serializer=peer_pb2.StreamPortRequest.SerializeToString,
-                response_deserializer=peer_pb2.StreamPortReply.FromString,
-            )
-            request = peer_pb2.StreamPortRequest(handshake=me.handshake(member))
-            try:
-                reply = await ask(request, timeout=ASK_TIMEOUT_S)
-            except grpc.aio.AioRpcError:
-                return 0
+        request = peer_pb2.StreamPortRequest(handshake=me.handshake(member))
+        try:
+            reply = await ask_port(address, request, self._host.credentials, ASK_TIMEOUT_S)
+        except PartiError:
+            return 0
         run: int = reply.run
         return run
 

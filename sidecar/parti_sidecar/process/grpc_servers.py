@@ -22,15 +22,14 @@ from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
 from parti_common.logs import event
+from parti_common.net.addresses import join_address, split_address
 from parti_common.net.credentials import Role
 from parti_common.net.grpc_transport import (
     FROM_APPLICATIONS_BYTES_MAX,
     BindError,
     UnixSocket,
     bind,
-    join_address,
     make_server,
-    split_address,
 )
 from parti_proto import admin_pb2, app_pb2, kv_pb2, peer_pb2
 from parti_shard.limits import RouterLimits

@@ -11,10 +11,10 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
+from parti_common.net.addresses import split_address
 from parti_common.version import VERSION
 from parti_shard.member.observer import Observer
 from parti_sidecar.app_api.unary_sends import UnarySends
-from parti_sidecar.config.kinds import split_address
 from parti_sidecar.config.settings import Role, SidecarConfig
 from parti_sidecar.host.host import Host
 from parti_sidecar.http_api.data import DataPaths

@@ -11,8 +11,7 @@ import grpc.aio
 
 from parti_common.logs import event
 from parti_common.net.credentials import Caller, Role
-from parti_common.net.grpc_transport import BindError, join_address, split_address
-from parti_common.net.listening_sockets import listening_socket
+from parti_common.net.grpc_transport import bind_socket
 from parti_sidecar.tls.grpc_proxy import GrpcProxy, caller_of_call
 from parti_sidecar.tls.listener import UNAUTHENTICATED_MAX, Admit, TlsListener
 from parti_sidecar.tls.reloading import Tls
@@ -62,11 +61,7 @@ class TlsListeners:
 
     def open(self, address: str, admit: Admit, min_role: Role) -> str:
         """Listen; gives the address with the port that was bound. Raises BindError."""
-        host, port = split_address(address)
-        try:
-            listening = listening_socket(host, port)
-        except OSError as error:
-            raise BindError(address, error.strerror or str(error)) from error
+        listening, bound = bind_socket(address)
         self._listeners.append(
             TlsListener(
                 listening,
@@ -77,7 +72,7 @@ class TlsListeners:
                 unauthenticated_max=self._unauthenticated_max,
             )
         )
-        return join_address(host, listening.getsockname()[1])
+        return bound
 
     async def close(self) -> None:
         """Let nobody in any more."""

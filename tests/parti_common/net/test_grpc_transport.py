@@ -34,12 +34,12 @@ async def server() -> AsyncIterator[grpc.aio.Server]:
 
 
 WRONG_ADDRESSES = [
-    ("5100", "ip:port"),
-    ("127.0.0.1:", "ip:port"),
-    ("127.0.0.1:http", "ip:port"),
-    ("127.0.0.1:99999", "above 65535"),
+    ("5100", "host:port"),
+    ("127.0.0.1:", "port of 0 to 65535"),
+    ("127.0.0.1:http", "port of 0 to 65535"),
+    ("127.0.0.1:99999", "port of 0 to 65535"),
     ("localhost:0", "literal IP"),
-    (":0", "literal IP"),
+    (":0", "host:port"),
     ("::1:0", "brackets"),
     ("[127.0.0.1]:0", "brackets"),
 ]

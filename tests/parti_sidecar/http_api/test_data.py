@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from parti_common.net.addresses import split_address
 from parti_kv.commands import ANY_REVISION
 from parti_kv.limits import VALUE_BYTES_MAX
 from parti_kv.store import KvStore
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import BY_KEY
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
-from parti_sidecar.config.kinds import split_address
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.exchange import HttpRequest, failure_response
 from parti_sidecar.http_api.local_callers import why_stranger

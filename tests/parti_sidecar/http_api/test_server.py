@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from parti_sidecar.config.kinds import split_address
+from parti_common.net.addresses import split_address
 from parti_sidecar.http_api import connection as http_connection
 from parti_sidecar.http_api import server as http
 from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse

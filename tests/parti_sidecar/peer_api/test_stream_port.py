@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from parti_common.net.grpc_transport import split_address
+from parti_common.net.addresses import split_address
 from parti_common.net.listening_sockets import stop_listening
 from parti_shard.ids import MemberId
 from parti_sidecar.config.settings import SidecarConfig

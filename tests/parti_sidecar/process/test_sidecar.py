@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from parti_sidecar.config.kinds import split_address
+from parti_common.net.addresses import split_address
 from parti_sidecar.membership import drain
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.process.grpc_servers import ApiServers

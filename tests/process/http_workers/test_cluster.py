@@ -16,8 +16,8 @@ import pytest
 import parti
 from parti_cli.dev.cluster import Part
 from parti_cli.dev.processes import send_signal
+from parti_common.net.addresses import split_address
 from parti_proto import admin_pb2
-from parti_sidecar.config.kinds import split_address
 from tests.process.http_workers.servers import PARTITIONS, PATIENT, ask, send, serving
 from tests.process.world import World, eventually
 from tests.programs import program

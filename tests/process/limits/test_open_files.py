@@ -13,8 +13,9 @@ from pathlib import Path
 import pytest
 
 import parti
+from parti_common.net.addresses import split_address
 from parti_common.net.credentials import load_credentials
-from parti_common.net.grpc_transport import Purpose, open_channel, split_address
+from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import admin_pb2, admin_pb2_grpc
 from tests.parti_sidecar.test_main_serving import COMMAND, Sidecar, sidecar
 from tests.support.certificates import authority, folder

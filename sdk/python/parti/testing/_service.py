@@ -12,8 +12,8 @@ from google.rpc import status_pb2
 
 from parti.testing._store import FakeStore
 from parti.testing._streams import ClientStream, Routed, UnaryReply, WorkerStream
+from parti_common.net.addresses import split_address
 from parti_common.net.error_details import DETAILS_KEY
-from parti_common.net.grpc_transport import split_address
 from parti_proto import app_pb2, errors_pb2
 from parti_sidecar.embedding import Splits, StreamListener, Wire, checked_hello, stream_listener
 
