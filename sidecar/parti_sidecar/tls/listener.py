@@ -220,10 +220,17 @@ def _peer_has_closed(sock: socket.socket) -> bool:
 
 
 def _cause(error: Exception) -> str:
+    """Return the log text for a failed handshake."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is refused: {error.verify_message}"
+    # asyncio and uvloop report their handshake timeout as this error, without an errno.
+    if isinstance(error, ConnectionAbortedError) and error.errno is None:
+        return f"the TLS handshake timed out after {HANDSHAKE_S:g} s: check load and network"
     if isinstance(error, ConnectionError):
-        return "it hung up: does it trust the certificate of this member?"
+        return (
+            "it closed the connection during the TLS handshake: it stopped waiting (check load and"
+            " network), or it rejects this member's certificate"
+        )
     return str(error) or type(error).__name__
 
 

@@ -19,7 +19,9 @@ from typing import Any, NoReturn
 import grpc
 import grpc.aio
 import pytest
+import uvloop
 
+from parti_common.net.addresses import split_address
 from parti_common.net.credentials import Role, load_credentials
 from parti_common.net.grpc_transport import Purpose, make_server, open_channel
 from parti_operator.pki.certificates import KeyPair, issue
@@ -254,6 +256,45 @@ async def test_who_says_nothing_is_sent_away(house: Open, monkeypatch: pytest.Mo
         assert await reader.read() == b""
         writer.close()
         assert here.stats.refused == {"silent": 1}
+
+
+@pytest.mark.parametrize("loop_factory", [asyncio.new_event_loop, uvloop.new_event_loop])
+@pytest.mark.parametrize(
+    ("peer_closes", "cause"), [(False, "timed out after 0.2 s"), (True, "stopped waiting")]
+)
+def test_an_unfinished_handshake_is_not_blamed_on_trust(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    loop_factory: Callable[[], asyncio.AbstractEventLoop],
+    peer_closes: bool,
+    cause: str,
+) -> None:
+    """Either side's timer may end the handshake; only the listener's own is known for certain."""
+    monkeypatch.setattr(tls_listener, "HANDSHAKE_S", 60.0 if peer_closes else 0.2)
+
+    async def begin_handshake() -> None:
+        async with opened(tmp_path) as here, asyncio.timeout(10):
+            outgoing = ssl.MemoryBIO()
+            client = here.tls.credentials.client.wrap_bio(
+                ssl.MemoryBIO(), outgoing, server_hostname=CLUSTER
+            )
+            with suppress(ssl.SSLWantReadError):
+                client.do_handshake()
+            with socket.create_connection(split_address(here.address)) as sock:
+                sock.sendall(outgoing.read())
+                sock.setblocking(False)
+                await asyncio.get_running_loop().sock_recv(sock, 1)  # the server's hello
+                if peer_closes:
+                    sock.close()
+                await until(lambda: here.stats.refused, "the refusal")
+            assert here.stats.refused == {"handshake": 1}
+
+    with asyncio.Runner(loop_factory=loop_factory) as runner:
+        runner.run(begin_handshake())
+    (why,) = (each.parti_values["why"] for each in caplog.records if hasattr(each, "parti_values"))
+    assert cause in why
+    assert peer_closes or "certificate" not in why
 
 
 async def test_who_says_nothing_makes_room_for_a_member(
