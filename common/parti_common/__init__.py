@@ -1,1 +1,1 @@
-"""What every process of parti needs and no package owns: clocks, logs, sockets, gRPC channels."""
+"""Code shared by all parti processes: clocks, logging, sockets, streams and gRPC channels."""

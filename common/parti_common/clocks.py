@@ -1,12 +1,12 @@
-"""The two clocks of the process; nothing else of the sidecar reads one.
+"""The lease clock and the wall clock; the sidecar reads time only through these.
 
-- The lease clock decides who owns what. It never goes back, is not set by anyone, and where the
-  system offers it (Linux) it counts on while the machine is suspended: a member that slept has
-  lost its lease and must know it. Elsewhere the monotonic clock is the best there is.
-- The wall clock only labels what people read (history, logs). Nothing is decided by it.
+- The lease clock decides ownership. It is monotonic and cannot be set. Where the system allows, it
+  keeps counting during suspend, so that a suspended member notices that its lease has expired.
+  Elsewhere it falls back to the monotonic clock.
+- The wall clock only timestamps history and logs. No decision depends on it.
 
-The SDK compares lease ends that the sidecar sends with its own reading of the same clock of the
-same machine.
+The SDK compares lease deadlines from the sidecar with its own reading of the same machine's lease
+clock.
 """
 
 from __future__ import annotations
@@ -29,5 +29,5 @@ def lease_clock_ms() -> int:
 
 
 def wall_clock_unix_ms() -> int:
-    """Milliseconds since 1970, for people."""
+    """Return Unix time in milliseconds, for display only."""
     return time.time_ns() // _NANOSECONDS_PER_MS

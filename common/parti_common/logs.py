@@ -1,10 +1,10 @@
-"""Structured logs: an event is a fixed sentence with named values, one line each.
+"""Structured logging: each event is one line with a fixed message and named values.
 
-`event(logger, "partition granted", partition=7, epoch=3)` becomes a JSON object or a line for
-people. The sentence never contains values, so that it can be searched and counted. Nothing is
-logged per message; what happens often is a metric.
+`event(logger, "partition granted", partition=7, epoch=3)` becomes a JSON object or a human-readable
+line. The message never contains values, so that it can be searched and counted. Nothing is logged
+per routed message; frequent events are metrics.
 
-Everything goes to standard error: standard output belongs to `--print-config` and `--version`.
+Logs go to standard error, because standard output is for `--print-config` and `--version`.
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import TextIO
 
-_VALUES = "parti_values"  # attribute of a record
+_VALUES = "parti_values"  # the LogRecord attribute that holds an event's values
 
 
 class LogFormat(StrEnum):
-    """For machines or for people."""
+    """The output format of log lines."""
 
     JSON = "json"
     HUMAN = "human"
 
 
 class LogLevel(StrEnum):
-    """The least severe events that are written."""
+    """The minimum severity that is logged."""
 
     DEBUG = "debug"
     INFO = "info"
@@ -67,14 +67,14 @@ def set_up_logs(
     stream: TextIO | None = None,
     handler: logging.Handler | None = None,
 ) -> None:
-    """Send all logs of the process to `handler` or `stream`; `context` stands in every line."""
+    """Send all logs of the process to `handler` or `stream`, adding `context` to every line."""
     handler = handler or logging.StreamHandler(sys.stderr if stream is None else stream)
     maker = JsonFormatter if form is LogFormat.JSON else HumanFormatter
     handler.setFormatter(maker(context))
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(_LEVELS[level])
-    # asyncio reports its own start at debug level; ours is what matters.
+    # Suppress asyncio's own debug lines.
     logging.getLogger("asyncio").setLevel(logging.WARNING)
 
 

@@ -168,15 +168,15 @@ class AdminServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetTraffic(self, request, context):
-        """Rates, latency, the busiest partitions and keys of the last seconds. Members measure only for a
-        while after they were asked: the first answer has no figures, so ask again a second later.
+        """Rates, latency, and the busiest partitions and keys of the last seconds. Members measure only
+        for a while after a call, so the first answer has no figures: call again a second later.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Bootstrap(self, request, context):
-        """Make this member, which has no state, the first of a new cluster. The same call again is fine.
+        """Make this member, which has no state, the first of a new cluster. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -207,57 +207,57 @@ class AdminServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetMember(self, request, context):
-        """What an operator knows of a member and the member itself cannot: its zone, its capacity.
+        """Override a member's zone and capacity, which the operator may know better than the member.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PrepareToStop(self, request, context):
-        """This member hands over its partitions and its leadership and receives no more until its process
-        ends; it goes on serving its application as an origin. Answers when nothing is left, at once if
-        nothing is, or with DEADLINE_EXCEEDED and what remains; the drain then goes on.
+        """Hand over this member's partitions and leadership; it gets no more until it restarts, but keeps
+        routing its application's messages. Returns when nothing is left, or fails with
+        DEADLINE_EXCEEDED and what remains, in which case the drain continues.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ForceNewQuorum(self, request, context):
-        """When a majority of the voters is gone for good: make this member the only voter, with what its
-        log holds. The process ends with exit code 4 and carries the order out at its next start. Refused
-        with CONFLICT while a leader is known, and when the cluster is of another incarnation already.
+        """Recover from the permanent loss of a majority of voters: make this member the only voter, with
+        the state in its log. The process exits with code 4 and executes the order at its next start.
+        Refused with CONFLICT while a leader is known, or if the incarnation differs.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetLevel(self, request, context):
-        """Where the cluster's level stands, and who holds it back.
+        """The cluster's level, and the members that keep it from rising.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RaiseLevel(self, request, context):
-        """Raise the level by one now, without the time for going back. Refused with CONFLICT while a member
-        cannot follow.
+        """Raise the level by one now, skipping the rollback period. Refused with CONFLICT while a member
+        does not support the next level.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeclareItems(self, request, context):
-        """Make the declared items those of this list. Items that were added in another way stay. A call
-        that fails may have done a part; the same call again does the rest.
+        """Replace the declared items with this list; items added in other ways stay. A failed call may
+        have applied a part, and repeating it applies the rest.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Split(self, request, context):
-        """Multiply the number of partitions. Answers when the split has begun; GetStatus shows the rest.
-        The same call again is fine. INVALID_ARGUMENT: not a multiple. CONFLICT: the cluster is at
-        level 1, another split is under way, or a worker does not follow splits.
+        """Multiply the number of partitions. Returns when the split has begun; GetStatus shows its
+        progress. Idempotent. INVALID_ARGUMENT: not a multiple. CONFLICT: the cluster is at level 1,
+        another split is under way, or a worker does not follow splits.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

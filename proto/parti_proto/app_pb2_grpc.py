@@ -339,8 +339,8 @@ class WorkerServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Attach(self, request_iterator, context):
-        """The application takes the messages of the partitions its sidecar owns. The stream is the
-        worker's life: when it ends, the partitions are parked and then moved.
+        """The application receives the messages of the partitions that its sidecar owns. The worker is
+        attached while the stream is open; when it ends, the partitions are parked and then moved.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -162,8 +162,8 @@ class KVServicer:
         raise NotImplementedError('Method not implemented!')
 
     def OpenSession(self, request, context):
-        """A session makes retried writes count once, and holds locks. It ends when it is closed, or when
-        nobody has kept it alive for longer than its TTL.
+        """A session deduplicates retried writes and holds locks. It ends when it is closed, or when it
+        has not been kept alive for longer than its TTL.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -182,7 +182,7 @@ class KVServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Lock(self, request, context):
-        """Takes a lock, or waits for it until the deadline of the call. Who gives up has to Unlock.
+        """Acquires a lock, waiting until the call's deadline. A caller that gives up must call Unlock.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

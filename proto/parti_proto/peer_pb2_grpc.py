@@ -60,7 +60,7 @@ class PeerServicer:
     """Missing associated documentation comment in .proto file."""
 
     def StreamPort(self, request, context):
-        """Where the streams of this member are dialled. Refuses whom the streams would refuse.
+        """Returns the port of this member's frame streams. Checks the handshake as the streams do.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -74,14 +74,14 @@ class PeerServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SnapshotOffset(self, request, context):
-        """How many bytes of a snapshot the receiver already holds, to go on after a broken stream.
+        """How many bytes of a snapshot the receiver already holds, to resume a broken transfer.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Join(self, request, context):
-        """A new member asks to be taken in. Any member answers, the leader decides.
+        """A new member asks to join. Any member accepts the call, and the leader decides.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -1,16 +1,16 @@
-"""`parti-sidecar`: settings, logs, disk, then the process until it is asked to leave.
+"""The `parti-sidecar` command: load settings, set up logging, open the disk, run until stopped.
 
-What goes wrong is one line on standard error and an exit code:
+A failure is reported as one line on standard error and an exit code:
 
-- 0: ended as asked (also a drain that ran out of time), or was removed from the cluster
+- 0: stopped on request (even if the drain timed out), or removed from the cluster
 - 1: failed; the log has the reason and its traceback
-- 2: cannot start like this: settings, an occupied address, a data directory that another process
-  uses, that belongs to another cluster or that cannot be used; a cluster to join that refuses
-- 3: the stored state is damaged; the directory must be emptied and the member rejoin as a new one
-- 4: ended to begin again as the only voter of its cluster (ForceNewQuorum): start it again
-- 128 + N: left at once on a second signal N
+- 2: cannot start: bad settings, an address in use, a data directory that is locked, unusable or of
+  another cluster, or a refused join
+- 3: the stored state is damaged; empty the directory and let the member rejoin as a new one
+- 4: exited after ForceNewQuorum; start it again and it becomes the only voter
+- 128 + N: exited immediately on a second signal N
 
-Asserts guard the guarantees, so Python's optimised mode is refused.
+Assertions protect the guarantees, so the sidecar refuses to run under `python -O`.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ _log = logging.getLogger(__name__)
 
 
 def main() -> None:
-    """The console script."""
+    """Entry point of the console script."""
     try:
         code = start(sys.argv[1:], os.environ)
     except KeyboardInterrupt:  # before the event loop took over the signals
@@ -66,38 +66,41 @@ def main() -> None:
 
 
 def start(argv: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Run the sidecar with these arguments and variables; gives the exit code."""
+    """Run the sidecar with these arguments and environment variables; return the exit code."""
     if not __debug__:
-        return _complain(
-            ["Python's -O removes the checks that the guarantees rest on; run without"]
+        return _report(
+            ["Python's -O removes the checks that the guarantees depend on; run without -O"]
         )
     try:
         arguments = parse_arguments(argv, VERSION)
-        doubts: list[str] = []
-        config = load_config(arguments, environ, doubts)
+        ambiguities: list[str] = []
+        config = load_config(arguments, environ, ambiguities)
     except ConfigError as error:
-        return _complain(error.problems)
+        return _report(error.problems)
     if arguments.print_config:
         sys.stdout.write(dump_config(config))
         return 0
     problem = unmet_prerequisite()
     if problem:
-        return _complain([problem])
+        return _report([problem])
     set_up_logs(
         config.log_format, config.log_level, context={"member": config.name}, handler=log_output()
     )
-    for doubt in doubts:
+    for ambiguity in ambiguities:
         event(
-            _log, "goes on as before with an unclear setting", level=logging.WARNING, reason=doubt
+            _log,
+            "ambiguous setting, keeping its previous meaning",
+            level=logging.WARNING,
+            reason=ambiguity,
         )
     try:
         return _run_on_disk(config, arguments.force_new_quorum)
     except ImportError as error:
-        return _complain([why_not_imported("sidecar", error)])
+        return _report([why_not_imported("sidecar", error)])
 
 
 def _run_on_disk(config: SidecarConfig, force_new_quorum: str) -> int:
-    # Imported when the settings are known to be good: help and complaints come at once.
+    # Imported late, so that --help and errors in the settings are printed without delay.
     from parti_sidecar.process.open_data_dir import open_storage  # noqa: PLC0415
     from parti_sidecar.process.volume import fit_to_volume  # noqa: PLC0415
 
@@ -109,24 +112,25 @@ def _run_on_disk(config: SidecarConfig, force_new_quorum: str) -> int:
     try:
         tls = Tls(Path(config.tls_dir)) if config.tls_dir else None
     except CredentialsError as error:
-        return _complain([f"tls_dir: {error}"])
+        return _report([f"tls_dir: {error}"])
     try:
         storage, stored = open_storage(config, force_new_quorum)
     except CorruptState as error:
-        return _complain([str(error)], EXIT_DAMAGED)
+        return _report([str(error)], EXIT_DAMAGED)
     except StorageError as error:
-        return _complain([str(error)])
+        return _report([str(error)])
     try:
         return _run_process(fit_to_volume(config), storage, stored, tls)
     finally:
-        # A disk that hangs would hold this thread, too, where nobody hears signals any more.
+        # Close in a daemon thread: a hung disk would block this one, which no longer handles
+        # signals.
         closing = threading.Thread(target=_close, args=(storage,), daemon=True)
         closing.start()
         closing.join(CLOSE_S)
 
 
 def _close(storage: Storage) -> None:
-    with suppress(StorageError):  # closed already, or it failed and was told
+    with suppress(StorageError):  # already closed, or the failure was already reported
         storage.close()
 
 
@@ -153,23 +157,23 @@ def _run_process(
     try:
         run(live(config, make))
     except (BindError, HttpBindError) as error:
-        return _complain([f"{_setting_of(config, error.address)}{error}"])
+        return _report([f"{_setting_of(config, error.address)}{error}"])
     except CorruptState as error:
-        return _complain([str(error)], EXIT_DAMAGED)
+        return _report([str(error)], EXIT_DAMAGED)
     except RemovedError as error:
         storage.close()
         return _end_removed(config, str(error))
     except ClusterTooNewError as error:
-        return _complain([str(error)])
-    except ImportError as error:  # of a feature that is loaded only when it is on
-        return _complain([why_not_imported("sidecar", error)])
+        return _report([str(error)])
+    except ImportError as error:  # from an optional feature that is imported lazily
+        return _report([why_not_imported("sidecar", error)])
     except NewQuorumOrderedError as error:
-        return _complain([str(error)], EXIT_NEW_QUORUM)
-    except Exception as error:  # noqa: BLE001 - the end of the process, whatever it is
+        return _report([str(error)], EXIT_NEW_QUORUM)
+    except Exception as error:  # noqa: BLE001  # report any failure as an exit code
         if isinstance(error.__cause__, CannotJoinError):
-            return _complain([f"join: {error.__cause__}"])
+            return _report([f"join: {error.__cause__}"])
         event(_log, "process failed", level=logging.ERROR, error=error)
-        return _complain([f"{type(error).__name__}: {error}"], EXIT_FAILED)
+        return _report([f"{type(error).__name__}: {error}"], EXIT_FAILED)
     return 0
 
 
@@ -178,9 +182,9 @@ def _end_removed(config: SidecarConfig, reason: str) -> int:
 
     try:
         note_removal(config)
-    except StorageError as unwritten:  # the next start is told of the removal again
-        return _complain([reason, str(unwritten)], EXIT_FAILED)
-    return _complain([reason], 0)
+    except StorageError as unwritten:  # the cluster reports the removal again at the next start
+        return _report([reason, str(unwritten)], EXIT_FAILED)
+    return _report([reason], 0)
 
 
 def _setting_of(config: SidecarConfig, address: str) -> str:
@@ -188,7 +192,7 @@ def _setting_of(config: SidecarConfig, address: str) -> str:
     return f"{names[0]}: " if names else ""
 
 
-def _complain(problems: Sequence[str], code: int = EXIT_CANNOT_START) -> int:
+def _report(problems: Sequence[str], code: int = EXIT_CANNOT_START) -> int:
     for problem in problems:
         sys.stderr.write(f"parti-sidecar: {' '.join(problem.split())}\n")
     return code

@@ -170,7 +170,7 @@ def test_alerts_can_be_left_out_and_linked_elsewhere() -> None:
 
 
 def test_every_condition_that_needs_an_administrator_has_an_alert() -> None:
-    asking = {one.name for one in CATALOG if "Alarm on any" in one.help_text}
+    asking = {one.name for one in CATALOG if "Alert on any" in one.help_text}
     watched = {name for _, alert in _alerts() for name in _METRIC.findall(alert["expr"])}
     assert asking
     assert asking - watched == set()

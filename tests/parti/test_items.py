@@ -349,7 +349,7 @@ async def test_one_wrong_item_is_named_and_nothing_is_written(app: App) -> None:
     for no_list in ("acme", {"acme": 5}):
         with pytest.raises(TypeError, match="a list of"):
             await app.items.add_many(no_list)
-    with pytest.raises(ValueError, match="cannot name a set"):
+    with pytest.raises(ValueError, match="not a valid item set name"):
         app.client.items("a/b")
     assert await app.items.list() == []
 

@@ -142,7 +142,7 @@ async def test_a_silent_sidecar_is_given_up(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr("parti_common.streams.frame_stream.PING_AFTER_MS", 30)
     monkeypatch.setattr("parti._transport.connection.SIDE", dataclasses.replace(SIDE, answer_ms=30))
     async with _sidecar(monkeypatch, _says(CLIENT)), parti.Client("x:1") as client:
-        with pytest.raises(UnknownOutcome, match="nothing was heard for 60 ms"):
+        with pytest.raises(UnknownOutcome, match="nothing was received for 60 ms"):
             await client.send(partition=1)
 
 

@@ -136,7 +136,7 @@ def test_a_directory_of_another_cluster_is_refused(tmp_path: Path) -> None:
 def test_a_directory_of_something_else_is_not_called_damaged(tmp_path: Path) -> None:
     (tmp_path / "app.py").touch()
     assert refused(EXIT_CANNOT_START, "--data-dir", str(tmp_path)) == [
-        f"data directory {tmp_path} holds other files, such as app.py: name an empty one"
+        f"data directory {tmp_path} holds other files, such as app.py: use an empty directory"
     ]
 
 

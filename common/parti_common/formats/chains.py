@@ -1,10 +1,10 @@
-"""Who waits for a message, said in a header that travels with it.
+"""The call-chain header, which detects a message that would deadlock on its own sender.
 
-A handler that awaits the reply to a message keeps its partition waiting, or what has the same key,
-and so does `on_assigned`. The sender names them, behind those that wait for itself. A message to
-one of them would wait for itself: it is refused at once, with what to do instead.
+While a handler or `on_assigned` awaits a reply, it blocks its partition or its key. The sender
+appends that partition or key to the chain that it received. A message to a partition or key in its
+own chain could never run, so it is rejected at once.
 
-A link is `PARTITION`, of which nothing runs meanwhile, or `PARTITION/DIGEST`: nothing of one key.
+A link is `PARTITION` (the whole partition is blocked) or `PARTITION/DIGEST` (one key is blocked).
 """
 
 from __future__ import annotations
@@ -17,40 +17,40 @@ from google.protobuf.message import DecodeError
 from parti_proto import app_pb2
 
 HEADER: Final = "parti-chain"
-LINKS_MAX: Final = 64  # the newest; of a longer chain only the end is known
-_DIGITS_MAX: Final = 10  # no partition has more, and `int` raises for thousands
+LINKS_MAX: Final = 64  # a longer chain keeps only its newest links
+_DIGITS_MAX: Final = 10  # enough for any partition; `int` raises on thousands of digits
 _MARK: Final = HEADER.encode()
 
 
 def link_of(partition: int, key: bytes | None = None) -> str:
-    """Name what waits: a partition, or one key of it."""
+    """Return the chain link for a blocked partition, or for one blocked key of it."""
     if key is None:
         return str(partition)
     return f"{partition}/{hashlib.blake2b(key, digest_size=8).hexdigest()}"
 
 
 def joined(chain: str, link: str) -> str:
-    """Add whoever waits next."""
+    """Return the chain with `link` appended, cut to LINKS_MAX links."""
     return " ".join([*chain.split(), link][-LINKS_MAX:])
 
 
 def waiting_partitions(headers: bytes) -> dict[int, str]:
-    """The partitions that wait as a whole, by the serialized headers of a message; with the words
-    to refuse it, should it be for one of them.
+    """Return the wholly blocked partitions in a message's serialized headers, each mapped to the
+    error text for a message sent to it.
     """
     if _MARK not in headers:
         return {}
     try:
         chain = app_pb2.Headers.FromString(headers).values.get(HEADER, "")
     except DecodeError:
-        return {}  # the worker will refuse it
+        return {}  # the worker rejects malformed headers
     links = (link for link in chain.split()[-LINKS_MAX:] if link.isascii() and link.isdigit())
     partitions = (int(link) for link in links if len(link) <= _DIGITS_MAX)
     return {partition: refusal(partition) for partition in partitions}
 
 
 def refusal(partition: int) -> str:
-    """Say what is wrong, and what to do instead."""
+    """Return the error text for a message that would deadlock on this partition."""
     return (
         f"partition {partition} waits for the reply to this message, which would wait for itself:"
         " a handler sends to its own partition, or to one that waits for it. Do not await such a"

@@ -1,7 +1,7 @@
-"""How named items stand in the key-value store, for everybody who writes or lists them.
+"""The layout of named items in the key-value store, shared by all code that writes or lists them.
 
-An item is the key `parti/items/SET/NAME` with a JSON object as its value. The key names no
-partition: the name is hashed like the key of a message, so a split has nothing to rewrite.
+An item is the key `parti/items/SET/NAME` with a JSON object as its value. The key contains no
+partition: the name is hashed like a message key, so a split rewrites nothing.
 """
 
 from __future__ import annotations
@@ -34,19 +34,19 @@ class ItemSpec(NamedTuple):
 
 
 def check_set(name: str) -> str:
-    """Return the name of a set. Raises ValueError."""
+    """Return `name` if it is a valid set name. Raises ValueError."""
     if not _SET.fullmatch(name):
         raise ValueError(
-            f"{name!r} cannot name a set of items: use 1 to 63 ASCII letters, digits, '.', '_' "
+            f"{name!r} is not a valid item set name: use 1 to 63 ASCII letters, digits, '.', '_' "
             "and '-', beginning with a letter or digit"
         )
     return name
 
 
 def check_name(name: str) -> str:
-    """Return the name of an item. Raises ValueError."""
+    """Return `name` if it is a valid item name. Raises ValueError."""
     if found := _NO_TEXT.search(name):
-        raise ValueError(f"the name {name[:80]!a} holds {found[0]!a}, which is not printable")
+        raise ValueError(f"the name {name[:80]!a} contains {found[0]!a}, which is not printable")
     size = len(name.encode())
     if not 0 < size <= NAME_BYTES_MAX:
         raise ValueError(f"the name of an item must have 1 to {NAME_BYTES_MAX} bytes, not {size}")
@@ -56,7 +56,7 @@ def check_name(name: str) -> str:
 
 
 def prefix_of(set_name: str) -> bytes:
-    """Return what the keys of all items of a set begin with. Raises ValueError."""
+    """Return the key prefix of a set's items. Raises ValueError."""
     return PREFIX + check_set(set_name).encode() + b"/"
 
 
@@ -66,23 +66,23 @@ def key_of(prefix: bytes, name: str) -> bytes:
 
 
 def mark_of(key: bytes) -> bytes:
-    """Return the key that exists while the item with this key is declared."""
+    """Return the marker key, which exists while the item with this key is declared."""
     return DECLARED_PREFIX + key.removeprefix(PREFIX)
 
 
 def marked_by(mark: bytes) -> bytes:
-    """Return the key of the item that a mark stands for."""
+    """Return the item key that belongs to a marker key."""
     return PREFIX + mark.removeprefix(DECLARED_PREFIX)
 
 
 def declared_text(key: bytes) -> str:
-    """Say why a declared item cannot be changed."""
+    """Return the error text for an attempt to change a declared item."""
     name = key.removeprefix(PREFIX).decode()
     return f"the item {name} is declared in spec.items of the PartiCluster: change it there"
 
 
 def value_of(item: ItemSpec) -> bytes:
-    """Return what is stored for an item. Raises ValueError, and TypeError for odd data."""
+    """Encode an item's stored value. Raises ValueError, or TypeError if the data is not JSON."""
     if not 1 <= item.weight <= WEIGHT_MAX:
         raise ValueError(f"the weight of {item.name!r} must be 1 to {WEIGHT_MAX}: {item.weight}")
     fields: dict[str, Any] = {} if item.weight == 1 else {"weight": item.weight}
@@ -98,7 +98,7 @@ def value_of(item: ItemSpec) -> bytes:
 
 
 def read_item(name: bytes, value: bytes) -> ItemSpec:
-    """Read a stored item. Any client can write the key, so what makes no sense is the default."""
+    """Decode a stored item. Any client can write the key, so invalid fields get their defaults."""
     try:
         fields = None if value == _PLAIN else json.loads(value.decode())
     except (ValueError, RecursionError):

@@ -1,4 +1,4 @@
-"""W3C Trace Context as it stands in the headers of a message."""
+"""Parsing and writing of W3C Trace Context in message headers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ TRACEPARENT: Final = "traceparent"
 TRACESTATE: Final = "tracestate"
 BAGGAGE: Final = "baggage"
 NAMES: Final = frozenset({TRACEPARENT, TRACESTATE, BAGGAGE})
-# Finds the name in serialized headers, which is cheaper than reading them.
+# Matches the header name in serialized headers, which is cheaper than parsing them.
 SERIALIZED_NAME: Final = rb"\x0a\x0b(?i:traceparent)\x12"
 
 _FORMAT: Final = re.compile(
@@ -19,7 +19,7 @@ _FORMAT: Final = re.compile(
 
 
 class Parent(NamedTuple):
-    """What a `traceparent` says; the ids are in hex."""
+    """The fields of a `traceparent` header; the ids are in hex."""
 
     trace_id: str
     span_id: str
@@ -31,7 +31,7 @@ class Parent(NamedTuple):
 
 
 def read_parent(value: str) -> Parent | None:
-    """None for a value that the standard says to ignore. Later versions may have more fields."""
+    """Parse a `traceparent`; return None if it is invalid. Later versions may have more fields."""
     found = _FORMAT.fullmatch(value)
     if found is None or (found[1] == "00" and found[5]):
         return None
@@ -39,10 +39,10 @@ def read_parent(value: str) -> Parent | None:
 
 
 def with_span(value: str, span_id: str) -> str:
-    """A valid `traceparent` with another span as the parent."""
+    """Return a valid `traceparent` with its parent span id replaced by `span_id`."""
     return f"{value[:36]}{span_id}{value[52:]}"
 
 
 def trace_headers(headers: Mapping[str, str]) -> dict[str, str]:
-    """The headers that belong to a trace, with names in lower case: Go writes `Traceparent`."""
+    """Return the trace headers with lower-case names, because Go writes `Traceparent`."""
     return {lower: headers[name] for name in headers if (lower := name.lower()) in NAMES}

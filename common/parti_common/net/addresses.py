@@ -1,7 +1,8 @@
-"""The address of a sidecar, as people write it: in arguments, variables and settings.
+"""Parsing of network addresses.
 
-All forms that have one obvious meaning give the same address; any other is refused with the cause.
-A port that is left out is that of the API which is asked for, never one of the web.
+`read_address` is for user input. It normalizes every spelling with one obvious meaning and rejects
+the rest with the cause. A missing port defaults to that of the requested API, never to 80 or 443.
+`split_address` accepts only the exact form.
 """
 
 from __future__ import annotations
@@ -21,14 +22,14 @@ _GRPC_RESOLVER: Final = re.compile(r"^(?:dns|ipv4|ipv6):(?=[^/]+:)")  # as in ip
 
 
 class BadAddressError(ValueError):
-    """The text names no place that a sidecar could listen at."""
+    """The text is not a valid sidecar address."""
 
     def __init__(self, text: str, cause: str) -> None:
-        super().__init__(f"{text!r} is no address of a sidecar: {cause}")
+        super().__init__(f"{text!r} is not a valid sidecar address: {cause}")
 
 
 def read_address(text: str, default_port: int) -> str:
-    """Return `host:port` or `unix:path`; empty if nothing was written. Raises BadAddressError."""
+    """Return `host:port` or `unix:path`, or "" for blank input. Raises BadAddressError."""
     rest = bare(text)
     if not rest:
         return ""
@@ -59,58 +60,60 @@ def join_address(host: str, port: int) -> str:
 
 
 def host_of(address: str) -> str:
-    """Return the host of an address as `read_address` gives it, to be resolved or dialled."""
+    """Return the host part of an address from `read_address`, without brackets."""
     return address.rpartition(":")[0].strip("[]")
 
 
 def _unix_address(text: str, path: str) -> str:
     if not path.strip("/") or "\0" in path:
-        raise BadAddressError(text, "behind unix: belongs the path of the socket")
+        raise BadAddressError(text, "unix: must be followed by the path of the socket")
     return f"{UNIX}{path}"
 
 
 def _without_scheme(text: str, rest: str) -> str:
-    scheme, found, behind = rest.partition("://")
+    scheme, found, tail = rest.partition("://")
     if found:
         if scheme.lower() == "https":
-            raise BadAddressError(text, "a sidecar speaks without TLS; write HOST:PORT")
+            raise BadAddressError(
+                text, "https is not supported (connect without TLS); write HOST:PORT"
+            )
         if scheme.lower() not in _PLAIN_SCHEMES:
-            raise BadAddressError(text, f"{scheme}: is not known; write HOST:PORT")
-        rest = behind.removeprefix("/") if scheme.lower() == "dns" else behind
+            raise BadAddressError(text, f"the scheme {scheme}: is unknown; write HOST:PORT")
+        rest = tail.removeprefix("/") if scheme.lower() == "dns" else tail
     rest = _GRPC_RESOLVER.sub("", rest).rstrip("/")
     if "," in rest or ";" in rest:
-        raise BadAddressError(text, "one address is wanted, not several")
+        raise BadAddressError(text, "expected one address, not several")
     if "/" in rest or "?" in rest or "#" in rest:
-        raise BadAddressError(text, "there is something behind the port; write HOST:PORT")
+        raise BadAddressError(text, "unexpected text after the port; write HOST:PORT")
     if "@" in rest:
-        raise BadAddressError(text, "a sidecar knows no users; write HOST:PORT")
+        raise BadAddressError(text, "user names are not supported; write HOST:PORT")
     return rest
 
 
 def _split(text: str, rest: str) -> tuple[str, str]:
-    """Take host and port apart; either may be empty."""
+    """Split into host and port text; either may be empty."""
     if rest.isascii() and rest.isdigit():
         return "", rest
     if rest.startswith("["):
-        host, closed, behind = rest[1:].partition("]")
-        if not closed or (behind and not behind.startswith(":")) or not _is_ipv6(host):
+        host, closed, tail = rest[1:].partition("]")
+        if not closed or (tail and not tail.startswith(":")) or not _is_ipv6(host):
             raise BadAddressError(text, "an IPv6 address is written as [::1]:5100")
-        return host, _behind_colon(text, behind)
+        return host, _after_colon(text, tail)
     if rest.count(":") > 1:
         last = rest.rpartition(":")[2]
-        # ::1:5100 is an address of its own, but hardly ever meant.
+        # ::1:5100 is a valid IPv6 address, but the user almost certainly meant [::1]:5100.
         if not _is_ipv6(rest) or (last.isdigit() and len(last) > 3):
             raise BadAddressError(text, "an IPv6 address is written as [::1]:5100")
         return rest, ""
     host, colon, port_text = rest.partition(":")
     if not _is_name(host):
-        raise BadAddressError(text, f"{host!r} is no name of a host")
-    return host, _behind_colon(text, colon + port_text)
+        raise BadAddressError(text, f"{host!r} is not a valid host name")
+    return host, _after_colon(text, colon + port_text)
 
 
-def _behind_colon(text: str, port: str) -> str:
+def _after_colon(text: str, port: str) -> str:
     if port == ":":
-        raise BadAddressError(text, "the port behind the colon is missing")
+        raise BadAddressError(text, "the port after the colon is missing")
     return port.removeprefix(":")
 
 
@@ -122,7 +125,7 @@ def _is_ipv6(host: str) -> bool:
 
 
 def _is_name(host: str) -> bool:
-    """Whether a resolver may be asked for it; empty stands for this machine."""
+    """Return whether `host` has only host-name characters; empty means this machine."""
     return all(character.isalnum() or character in "-._" for character in host)
 
 

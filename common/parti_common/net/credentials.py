@@ -1,12 +1,12 @@
-"""The certificate of a process and whom it trusts, as files of a folder, and who a caller is.
+"""Loading of TLS credentials from a directory, and the roles that certificates grant.
 
-The folder is laid out like a Secret of Kubernetes: `tls.crt`, `tls.key`, `ca.crt`. What is read is
-tried at once in a handshake with itself, in memory: files of which one is old, half written or for
-another use are refused before anybody meets them, and the old ones go on serving.
+The directory has the layout of a Kubernetes Secret: `tls.crt`, `tls.key`, `ca.crt`. Loading tests
+the files with an in-memory handshake, so mismatched, half-written or unsuitable files are rejected
+before any peer sees them.
 
-A certificate says by its DNS name which cluster it is of; nobody is judged by an address. An URI
-`parti://CLUSTER/ROLE` gives a role, `parti:///ROLE` the same in every cluster of the CA. One that
-has the cluster's name and no such URI may do everything: people make it by hand, or have it made.
+A certificate's DNS name identifies its cluster; IP addresses are never checked. The URI
+`parti://CLUSTER/ROLE` grants a role, and `parti:///ROLE` grants it in every cluster of the CA. A
+certificate with the cluster's name and no such URI, as users issue them, has all rights.
 """
 
 from __future__ import annotations
@@ -30,19 +30,19 @@ TRUSTED: Final = "ca.crt"
 
 _URI: Final = "parti://"
 _FILE_BYTES_MAX: Final = 1 << 20
-_NO_CHECK_TIME: Final = 0x200000  # X509_V_FLAG_NO_CHECK_TIME, which `ssl` has no name for
-_FLIGHTS_MAX: Final = 10  # of a handshake with itself; it takes four
+_NO_CHECK_TIME: Final = 0x200000  # X509_V_FLAG_NO_CHECK_TIME, not exposed by `ssl`
+_FLIGHTS_MAX: Final = 10  # bounds the in-memory handshake, which needs four
 _PEM: Final = re.compile(
     "-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.ASCII | re.DOTALL
 )
 
 
 class CredentialsError(Exception):
-    """The files cannot serve; the text names the folder and the cause."""
+    """The TLS files are unusable; the message names the directory and the cause."""
 
 
 class Role(IntEnum):
-    """What a caller may do; each may do what stands above it, too."""
+    """A caller's permission level; each role includes the rights of the lower ones."""
 
     READER = 1
     ADMIN = 2
@@ -52,7 +52,7 @@ class Role(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """Who is at the other end of a connection. Without TLS nobody knows: `role` is None."""
+    """The identity of a connection's peer. `role` is None if it has no role in this cluster."""
 
     name: str
     role: Role | None
@@ -60,53 +60,56 @@ class Caller:
 
 @dataclass(frozen=True)
 class Credentials:
-    """One state of the folder."""
+    """The loaded contents of a TLS directory."""
 
     certificate: bytes
     key: bytes
     trusted: bytes
-    cluster: str  # the first DNS name of the certificate, which the others show as well
+    cluster: str  # the certificate's first DNS name, which peers must also present
     expires_unix_s: float
     server: ssl.SSLContext
     client: ssl.SSLContext
 
     @cached_property
     def anchors(self) -> frozenset[bytes]:
-        """The certificates that are trusted, as `chain_of` gives them."""
+        """The digests of the trusted CA certificates, comparable with `chain_of`."""
         found = _PEM.findall(self.trusted.decode("ascii", "ignore"))
         return frozenset(_digest(ssl.PEM_cert_to_DER_cert(each)) for each in found)
 
     @cached_property
     def channel(self) -> grpc.ChannelCredentials:
-        """The same for gRPC, which has no use for contexts."""
+        """The client credentials for gRPC, which cannot use an SSLContext."""
         return grpc.ssl_channel_credentials(self.trusted, self.key, self.certificate)
 
 
 def load_credentials(directory: Path, *, serves: bool = True) -> Credentials:
-    """Read the folder. Raises CredentialsError.
+    """Load and test the TLS files in `directory`. Raises CredentialsError.
 
-    A program that only calls others `serves` nobody, and its certificate need not be good for that.
+    Pass `serves=False` for a pure client, whose certificate need not be valid for a server.
     """
     before = _read(directory)
     server = _context(ssl.PROTOCOL_TLS_SERVER, directory, before)
     client = _context(ssl.PROTOCOL_TLS_CLIENT, directory, before)
-    server.set_alpn_protocols(["h2"])  # gRPC asks for it; streams of frames do not
-    server.num_tickets = 0  # every connection shows its certificate
-    # Python takes certificate and key from files only: they must still be those that were read.
+    server.set_alpn_protocols(["h2"])  # gRPC requires ALPN; frame streams do not use it
+    server.num_tickets = 0  # no resumption: every connection presents its certificate
+    # `ssl` loads the certificate and key from files only, so check that they have not changed.
     if _read(directory) != before:
         raise CredentialsError(f"{directory}: the files are being replaced")
-    shown = _handshake(directory, server, client, serves=serves)
-    cluster = _cluster_of(shown, serves=serves)
+    presented = _handshake(directory, server, client, serves=serves)
+    cluster = _cluster_of(presented, serves=serves)
     if not cluster:
         needed = "DNS name" if serves else f"DNS name and no URI {_URI}CLUSTER/ROLE"
         raise CredentialsError(f"{directory}: {CERTIFICATE} has no {needed}")
-    expires = ssl.cert_time_to_seconds(shown["notAfter"])
+    expires = ssl.cert_time_to_seconds(presented["notAfter"])
     return Credentials(*before, cluster, expires, server, client)
 
 
-def _cluster_of(shown: Mapping[str, Any], *, serves: bool) -> str:
-    """Of which cluster a certificate is. People's have no DNS name, or they could pose as it."""
-    names = shown.get("subjectAltName", ())
+def _cluster_of(presented: Mapping[str, Any], *, serves: bool) -> str:
+    """Return the cluster that a certificate names, or "".
+
+    User certificates name it in a URI, because a DNS name would let them pose as the server.
+    """
+    names = presented.get("subjectAltName", ())
     found = [name for kind, name in names if kind == "DNS"]
     if not serves:
         ours = (name for _kind, name in names if name.startswith(_URI))
@@ -115,10 +118,11 @@ def _cluster_of(shown: Mapping[str, Any], *, serves: bool) -> str:
 
 
 def chain_of(connection: ssl.SSLObject) -> frozenset[bytes]:
-    """Tell through which certificates the other side is trusted."""
+    """Return the digests of the peer's verified certificate chain."""
     if hasattr(connection, "get_verified_chain"):  # from Python 3.13 on
         return frozenset(map(_digest, connection.get_verified_chain()))
-    inner: Any = connection._sslobj  # type: ignore[attr-defined]  # noqa: SLF001 - until then
+    # before Python 3.13
+    inner: Any = connection._sslobj  # type: ignore[attr-defined]  # noqa: SLF001
     der = 2  # `_ssl.ENCODING_DER`
     return frozenset(_digest(each.public_bytes(der)) for each in inner.get_verified_chain() or ())
 
@@ -127,11 +131,11 @@ def _digest(certificate: bytes) -> bytes:
     return hashlib.sha256(certificate).digest()
 
 
-def caller_of(shown: Mapping[str, Any] | None, cluster: str) -> Caller:
-    """Tell who shows this certificate, which the CA has confirmed, to a member of `cluster`."""
-    if not shown:
+def caller_of(presented: Mapping[str, Any] | None, cluster: str) -> Caller:
+    """Return the identity and role in `cluster` of the peer with this verified certificate."""
+    if not presented:
         return Caller("", None)
-    names = shown.get("subjectAltName", ())
+    names = presented.get("subjectAltName", ())
     return caller_from_names(
         [name for kind, name in names if kind == "DNS"],
         [name for kind, name in names if kind == "URI"],
@@ -140,7 +144,7 @@ def caller_of(shown: Mapping[str, Any] | None, cluster: str) -> Caller:
 
 
 def caller_from_names(dns: Iterable[str], uris: Iterable[str], cluster: str) -> Caller:
-    """Give the highest role that the names of a certificate have in `cluster`."""
+    """Return the caller with the highest role that a certificate's names grant in `cluster`."""
     dns, ours = list(dns), [uri for uri in uris if uri.startswith(_URI)]
     roles = [role for uri in ours if (role := _role(uri, cluster)) is not None]
     if not ours and cluster in dns:
@@ -170,16 +174,16 @@ def _file(path: Path) -> bytes:
         raise CredentialsError(f"{path}: {'too large' if data.strip() else 'empty'}")
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         raise CredentialsError(f"{path}: is in UTF-16; save it in UTF-8")
-    return data.replace(codecs.BOM_UTF8, b"")  # OpenSSL skips the mark, gRPC's library does not
+    return data.replace(codecs.BOM_UTF8, b"")  # OpenSSL skips a BOM, but gRPC does not
 
 
 def _context(protocol: Any, directory: Path, files: tuple[bytes, bytes, bytes]) -> ssl.SSLContext:
-    """Both sides show a certificate, and nothing older than TLS 1.3 is spoken."""
+    """Return an SSL context that requires mutual authentication and TLS 1.3."""
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED
     try:
-        # Some programs write names in front of the certificates, in any encoding.
+        # Some tools write text in any encoding before the PEM blocks.
         context.load_verify_locations(cadata=files[2].decode("ascii", "ignore"))
     except (ssl.SSLError, ValueError) as error:
         text = f"{directory / TRUSTED}: no certificates in PEM: {error}"
@@ -187,27 +191,28 @@ def _context(protocol: Any, directory: Path, files: tuple[bytes, bytes, bytes]) 
     try:
         context.load_cert_chain(directory / CERTIFICATE, directory / KEY, password=_refuse_password)
     except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
-        text = f"{directory}: {CERTIFICATE} and {KEY} do not fit or cannot be read: {error}"
+        text = f"{directory}: {CERTIFICATE} and {KEY} do not match or cannot be read: {error}"
         raise CredentialsError(text) from error
     return context
 
 
 def _refuse_password() -> str:
-    raise ValueError("the key has a password, and nobody is here to type it")
+    raise ValueError("the key is protected by a password; provide an unencrypted key")
 
 
 def _handshake(
     directory: Path, server: ssl.SSLContext, client: ssl.SSLContext, *, serves: bool
 ) -> dict[str, Any]:
-    """Have both sides meet in memory; gives the certificate as others see it.
+    """Run a handshake between both contexts in memory; return the certificate as peers see it.
 
-    Its time is not judged: a cluster whose certificates have run out waits for new ones.
+    Validity dates are not checked, so that a cluster with expired certificates can start and wait
+    for new ones.
     """
     flags = server.verify_flags, client.verify_flags
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
     for context in (server, client):
         context.verify_flags |= ssl.VerifyFlags(_NO_CHECK_TIME)
-    client.check_hostname = False  # the name is what is asked for
+    client.check_hostname = False  # the name is not known yet: it is read from the result
     if not serves:
         client.verify_mode = ssl.CERT_NONE
     try:
@@ -216,17 +221,17 @@ def _handshake(
             server.wrap_bio(there, back, server_side=True),
         )
         _complete_handshake(sides)
-        shown = sides[1].getpeercert()
+        presented = sides[1].getpeercert()
     except ssl.SSLError as error:
-        use = "both sides" if serves else "clients"
-        text = f"{directory}: {TRUSTED} does not confirm {CERTIFICATE} for {use}: {error}"
+        use = "server and client use" if serves else "client use"
+        text = f"{directory}: {TRUSTED} does not verify {CERTIFICATE} for {use}: {error}"
         raise CredentialsError(text) from error
     finally:
         server.verify_flags, client.verify_flags = flags
         client.verify_mode = ssl.CERT_REQUIRED
         client.check_hostname = True
-    assert shown is not None
-    return dict(shown)
+    assert presented is not None
+    return dict(presented)
 
 
 def _complete_handshake(sides: Iterable[ssl.SSLObject]) -> None:
@@ -240,4 +245,4 @@ def _complete_handshake(sides: Iterable[ssl.SSLObject]) -> None:
                 waiting += 1
         if not waiting:
             return
-    raise ssl.SSLError("no end of the handshake")
+    raise ssl.SSLError("the test handshake did not complete")

@@ -1,4 +1,4 @@
-"""The detail that a sidecar puts into the status of a gRPC call which failed: read here, once."""
+"""Reading of the ErrorDetail that a sidecar attaches to the status of a failed gRPC call."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ DETAILS_KEY: Final = "grpc-status-details-bin"
 
 
 def error_detail(trailing_metadata: Any) -> errors_pb2.ErrorDetail | None:
-    """Give parti's own detail; None for a status that somebody else made, gRPC itself for one."""
+    """Return parti's ErrorDetail, or None if the status came from elsewhere, such as gRPC
+    itself.
+    """
     for key, value in trailing_metadata or ():
         if key == DETAILS_KEY:
             detail = errors_pb2.ErrorDetail()
@@ -23,20 +25,22 @@ def error_detail(trailing_metadata: Any) -> errors_pb2.ErrorDetail | None:
 
 
 def exact_reason(detail: errors_pb2.ErrorDetail) -> int:
-    """Give the newer reason if this program knows it, else the older one that stands for it."""
+    """Return `newer_reason` if this version knows it, else the backward-compatible `reason`."""
     newer = detail.newer_reason
     return newer if newer and newer in errors_pb2.Reason.values() else detail.reason
 
 
 def executed_of(detail: errors_pb2.ErrorDetail) -> int:
-    """Give whether it ran. NO is also the default of a missing detail, which has no reason."""
+    """Return whether the request was executed; an empty detail means UNKNOWN, not the default
+    NO.
+    """
     if detail.reason == errors_pb2.REASON_OK and detail.executed == errors_pb2.EXECUTED_NO:
         return errors_pb2.EXECUTED_UNKNOWN
     return detail.executed
 
 
 def reason_name(detail: errors_pb2.ErrorDetail) -> str:
-    """Name the reason; a newer sidecar may give one that this program does not know."""
+    """Return the reason's name, or its number if it comes from a newer version."""
     reason = exact_reason(detail)
     if reason in errors_pb2.Reason.values():
         return errors_pb2.Reason.Name(reason).removeprefix("REASON_")

@@ -1,4 +1,4 @@
-"""Variables that gRPC's core reads when it is loaded: set them before anything imports `grpc`."""
+"""Environment variables for gRPC's C core; they must be set before `grpc` is imported."""
 
 from __future__ import annotations
 
@@ -7,22 +7,22 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-# With these off, the thread that waits for completions polls itself: one hand-over between threads
-# less per frame, a fifth of the latency of a lone message. gRPC logs an error for an experiment
-# that it has given up, so each stands with the newest version that is known to have it.
+# With these experiments off, the thread that waits for completions also polls. That saves one
+# thread switch per frame, a fifth of a single message's latency. gRPC logs an error for an
+# experiment that it has removed, so each is listed with the newest version known to have it.
 _EXPERIMENTS: Final = {"event_engine_client": (1, 86), "event_engine_listener": (1, 85)}
 
 
 def grpc_environment() -> dict[str, str]:
-    """The variables that suit the installed gRPC."""
+    """Return the environment variables for the installed gRPC version."""
     version = _installed_version()
     off = (f"-{name}" for name, newest in _EXPERIMENTS.items() if version and version <= newest)
-    # It keeps its own lines off standard error; what matters is in our errors and logs.
+    # Silence gRPC's own logging; parti's errors and logs report what matters.
     return {"GRPC_VERBOSITY": "NONE", "GRPC_EXPERIMENTS": ",".join(off)}
 
 
 def _installed_version() -> tuple[int, int] | None:
-    # Importing `grpc` would be too early, and `importlib.metadata` costs a sidecar megabytes.
+    # `grpc` must not be imported yet, and `importlib.metadata` costs megabytes of memory.
     spec = find_spec("grpc")
     if spec is None or spec.origin is None:
         return None

@@ -1,12 +1,11 @@
-"""Makes every channel, server and socket of the sidecar, with every option that matters pinned.
+"""Creation of gRPC channels, servers and listening sockets, with all relevant options pinned.
 
-This is the one place that names gRPC and TCP options, binds addresses and shows certificates.
-gRPC accepts misspelt options silently, shares ports between processes and replaces live sockets by
-default; the settings here turn that off, and the tests prove their effect.
+By default gRPC ignores misspelt options, shares ports between processes and replaces live unix
+sockets. This module prevents that, and tests check the effect of each option.
 
-Invariants: a bound address is a literal IP address or a unix socket that nobody else holds; each
-purpose has its own connection, so that bulk never stands in front of heartbeats. All of it belongs
-to the running loop: make it inside.
+Invariants: a bound address is a literal IP address or a unix socket that no other process holds.
+Each purpose has its own connection, so that bulk data never delays heartbeats. Create all of these
+objects inside the running event loop.
 """
 
 from __future__ import annotations
@@ -27,15 +26,15 @@ import grpc.aio
 from parti_common.net.addresses import join_address, split_address
 from parti_common.net.listening_sockets import listening_socket
 
-MESSAGE_BYTES_MAX = 16 << 20  # the largest whole table fits; frames stay far below
-# From applications: what is too large is refused by itself, which takes that its frame is read.
+MESSAGE_BYTES_MAX = 16 << 20  # fits the largest partition table; frames are much smaller
+# Higher for applications: rejecting only an oversized message requires reading its whole frame.
 FROM_APPLICATIONS_BYTES_MAX = 64 << 20
 KEEPALIVE_EVERY_MS = 5_000
-# Also given as ping timeout: the only setting that notices a frozen process.
+# Also used as the ping timeout, the only setting that detects a frozen process.
 KEEPALIVE_TIMEOUT_MS = 2_000
-# Where snapshots go, pings stand behind what a slow link has not taken yet.
+# For snapshot connections, where pings queue behind bulk data on a slow link.
 KEEPALIVE_PATIENT_MS = 30_000
-KEEPALIVE_ACCEPTED_MS = 1_000  # well below KEEPALIVE_EVERY_MS: pings may leave early
+KEEPALIVE_ACCEPTED_MS = 1_000  # the minimum ping interval that servers allow; pings may come early
 CONCURRENT_STREAMS_MAX = 1_024
 CONNECTIONS_MAX = 1_024
 RECONNECT_FIRST_MS = 100
@@ -43,9 +42,9 @@ RECONNECT_ATTEMPT_MS = 500
 RECONNECT_LAST_MS = 2_000
 RESOLVE_AGAIN_AFTER_MS = 500
 ACCEPT_BACKLOG = 128
-STREAMS_SUFFIX = ".streams"  # of the unix socket beside that of the app API
+STREAMS_SUFFIX = ".streams"  # names the frame-stream socket next to the app API's socket
 SOCKET_PATH_BYTES_MAX = 107 - len(STREAMS_SUFFIX)
-SOCKET_UMASK = 0o117  # owner and group of the pod's shared folder, nobody else
+SOCKET_UMASK = 0o117  # read and write for owner and group only
 
 _UNIX = "unix:"
 
@@ -53,7 +52,7 @@ Options = list[tuple[str, int]]
 
 
 class BindError(Exception):
-    """An address cannot be listened on; the text names the address and the reason."""
+    """Listening on an address failed; the message names the address and the reason."""
 
     def __init__(self, address: str, reason: str) -> None:
         super().__init__(f"cannot listen on {address!r}: {reason}")
@@ -61,11 +60,11 @@ class BindError(Exception):
 
 
 class Identity(Protocol):
-    """What a process shows to those that it dials, and whom it believes there."""
+    """The TLS identity that a process presents and expects when it dials."""
 
     @property
     def cluster(self) -> str:
-        """The DNS name that the others have to show."""
+        """The DNS name that the server's certificate must have."""
 
     @property
     def channel(self) -> grpc.ChannelCredentials:
@@ -73,7 +72,7 @@ class Identity(Protocol):
 
 
 class Purpose(StrEnum):
-    """What a channel is for. Each has a connection of its own."""
+    """What a channel is used for. Each purpose gets a separate connection."""
 
     SNAPSHOT = "snapshot"
     CALLS = "calls"  # unary calls
@@ -115,9 +114,9 @@ def _ping_timeout(*, patient: bool, silence_ms: int = 0) -> Options:
 def open_channel(
     address: str, purpose: Purpose, credentials: Identity | None = None
 ) -> grpc.aio.Channel:
-    """Give a channel of its own to `address`; it connects when it is first used.
+    """Return a channel with its own connection to `address`; it connects on first use.
 
-    With credentials it is encrypted, and only who shows the same cluster's name is believed.
+    With credentials it uses TLS, and the server's certificate must name the same cluster.
     """
     timeout = _ping_timeout(patient=purpose is Purpose.SNAPSHOT)
     options = [*_CHANNEL, *timeout, ("parti.purpose", purpose.value)]
@@ -137,16 +136,16 @@ def make_server(
     sheds: bool = False,
     fixed_windows: bool = False,
 ) -> grpc.aio.Server:
-    """Give a server without addresses. Keep the reference: a forgotten server shuts down.
+    """Return an unbound gRPC server. Keep the reference: a garbage-collected server shuts down.
 
-    Whoever connects beyond `connections_max`, counted for each address, is hung up on.
+    Connections beyond `connections_max`, counted per listening address, are closed.
 
-    gRPC takes up calls one by one, also those whose callers have given up. Once that queue is
-    longer than the deadline of callers who try again, none is answered any more. A server that
-    `sheds` drops the calls that have waited in it for a second.
+    gRPC dequeues calls one by one, including those whose callers have given up. Once the wait
+    exceeds the deadline of retrying callers, no call is answered in time. With `sheds`, the server
+    drops calls that have been queued for a second.
 
-    gRPC's bandwidth probing lets each call send megabytes that no handler has asked for. With
-    `fixed_windows` that is 64 KiB, and the window opens for a message when it is being read.
+    gRPC's bandwidth probing lets each call send megabytes before a handler reads them. With
+    `fixed_windows` that is 64 KiB, and the window opens only for a message that is being read.
     """
     options = dict([*_SERVER, *_ping_timeout(patient=patient, silence_ms=silence_ms)])
     options["grpc.max_receive_message_length"] = receives_bytes_max
@@ -159,7 +158,7 @@ def make_server(
 
 
 def bind(server: grpc.aio.Server, address: str) -> str:
-    """Listen on `ip:port`, `[ip]:port`; gives the address with the port that was bound."""
+    """Bind `server` to `ip:port` or `[ip]:port`; return the address with the bound port."""
     host, port = _ip_and_port(address)
     try:
         bound = server.add_insecure_port(join_address(host, port))
@@ -183,7 +182,7 @@ def bind_socket(address: str) -> tuple[socket.socket, str]:
 async def listen_for_streams(
     address: str, make: Callable[[], asyncio.Protocol]
 ) -> tuple[asyncio.Server, str]:
-    """Listen on an address as `bind` does; gives the server and the address that was bound."""
+    """Start an asyncio server on `ip:port`; return it and the address with the bound port."""
     listening, bound = bind_socket(address)
     server = await asyncio.get_running_loop().create_server(
         make, sock=listening, backlog=ACCEPT_BACKLOG
@@ -204,10 +203,10 @@ def _ip_and_port(address: str) -> tuple[str, int]:
 
 
 class UnixSocket:
-    """A unix socket that this process holds alone, and one beside it for streams of frames.
+    """An exclusively held unix socket for gRPC, plus a sibling socket for frame streams.
 
-    gRPC replaces a live socket of another process silently, so a lock on a sibling file decides.
-    The lock file stays behind: removing it would let two processes lock different files.
+    gRPC silently replaces another process's live socket, so a lock file guards the path. The lock
+    file is never removed, because two processes could then lock different files.
     """
 
     def __init__(self, path: str) -> None:
@@ -218,7 +217,7 @@ class UnixSocket:
         self._lock_descriptor = -1
 
     def bind(self, server: grpc.aio.Server) -> str:
-        """Take the lock, then listen; gives the address."""
+        """Acquire the lock, bind `server` to the socket and return its address."""
         if len(os.fsencode(self._path)) > SOCKET_PATH_BYTES_MAX:
             raise BindError(self.address, f"the path is over {SOCKET_PATH_BYTES_MAX} bytes")
         self._lock()
@@ -231,11 +230,11 @@ class UnixSocket:
         return self.address
 
     async def listen_for_streams(self, make: Callable[[], asyncio.Protocol]) -> asyncio.Server:
-        """Listen beside it, after `bind`."""
+        """Listen on the sibling socket for frame streams; call after `bind`."""
         assert self._lock_descriptor >= 0
         listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
-            if self._streams_path.is_socket():  # of a process that was killed
+            if self._streams_path.is_socket():  # left behind by a killed process
                 self._streams_path.unlink()
             with _umask(SOCKET_UMASK):
                 listening.bind(str(self._streams_path))
@@ -247,7 +246,7 @@ class UnixSocket:
         )
 
     def release(self) -> None:
-        """Let others bind the path; harmless when repeated."""
+        """Remove the stream socket and release the lock; idempotent."""
         if self._lock_descriptor >= 0:
             self._streams_path.unlink(missing_ok=True)
             os.close(self._lock_descriptor)

@@ -1,4 +1,4 @@
-"""Sockets that listen. Without gRPC, whose variables must be set before anything imports it."""
+"""Listening sockets. This module must not import gRPC, whose environment may not be set yet."""
 
 from __future__ import annotations
 
@@ -8,25 +8,25 @@ import socket
 
 
 def listening_socket(host: str, port: int) -> socket.socket:
-    """Listen as `bind` does. Raises OSError.
+    """Return a TCP socket that listens on a literal IP address. Raises OSError.
 
-    Every address of the machine, `0.0.0.0` or `::`, means both families, or the one that the kernel
-    has; gRPC takes it so too. One setting then fits pods of either family.
+    As in gRPC, `0.0.0.0` and `::` both mean all address families that the kernel has, so one
+    setting works in IPv4 and IPv6 pods.
     """
     if ipaddress.ip_address(host).is_unspecified:
         if socket.has_dualstack_ipv6():
             return socket.create_server(("::", port), family=socket.AF_INET6, dualstack_ipv6=True)
-        host = "0.0.0.0"  # noqa: S104 - asked for
+        host = "0.0.0.0"  # noqa: S104  # the caller asked for all interfaces
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     return socket.create_server((host, port), family=family)
 
 
 async def stop_listening(server: asyncio.Server) -> None:
-    """Close the sockets of a server; each connection that it accepted has met its protocol then.
+    """Close a server's sockets after every accepted connection has reached its protocol.
 
-    `Server.close` alone loses the one that is accepted at this moment: it has no protocol and
-    stays open until garbage is collected (python/cpython issue 109564). So nothing more is
-    accepted for two rounds of the loop: one makes the transport, the next tells the protocol.
+    `Server.close` alone leaks a connection that is being accepted at that moment (python/cpython
+    issue 109564). So stop accepting and wait two loop iterations: one creates the transport, the
+    next calls `connection_made`.
     """
     loop = asyncio.get_running_loop()
     for listening in server.sockets:

@@ -1,6 +1,6 @@
-"""The side of a stream that dialled: connects, says who it is, is accepted.
+"""The client side of a frame stream: connect, send HELLO, wait for ACCEPTED.
 
-Everything before the acceptance shares one time limit: a frozen process still accepts connections.
+One timeout covers all three steps, because a frozen process still accepts connections.
 """
 
 from __future__ import annotations
@@ -14,31 +14,31 @@ from parti_common.streams.frame_stream import FrameStream
 from parti_common.streams.framing import FrameKind
 from parti_common.streams.sockets import Make
 
-Dial = Callable[[Make], Awaitable[None]]  # may raise OSError, or an error of this side
+Dial = Callable[[Make], Awaitable[None]]  # may raise OSError or an error of the `Side`
 
 
 class StreamOwner(Protocol):
-    """What runs on a stream once it is accepted; `closed` follows `opened` in any case."""
+    """Callbacks for an accepted stream; `closed` always follows `opened`."""
 
     def opened(self, stream: FrameStream, greeting: bytes) -> None:
-        """The other side has accepted, with these words."""
+        """Handle the peer's acceptance; `greeting` is the body of its ACCEPTED frame."""
         ...
 
     def received(self, body: bytes) -> None:
-        """A frame came."""
+        """Handle a received DATA frame."""
         ...
 
     def take(self) -> bytes | None:
-        """Give the next frame; None for nothing now."""
+        """Return the next frame to send, or None if there is none now."""
         ...
 
     def closed(self) -> None:
-        """The stream is over."""
+        """Handle the end of the stream."""
         ...
 
 
 class DialledStream:
-    """One attempt and the stream that came of it."""
+    """One connection attempt and the resulting stream."""
 
     def __init__(self, owner: StreamOwner, side: Side, *, hello: bytes, bytes_max: int) -> None:
         loop = asyncio.get_running_loop()
@@ -47,14 +47,14 @@ class DialledStream:
         self._hello = hello
         self._bytes_max = bytes_max
         self._stream: FrameStream | None = None
-        self._is_open = False  # the futures may be cancelled by those who wait for them
+        self._is_open = False  # separate from the futures, which their waiters may cancel
         self._accepted: asyncio.Future[None] = loop.create_future()
         self._over: asyncio.Future[None] = loop.create_future()
 
     async def run(self, dial: Dial, *, handshake_ms: int) -> None:
-        """Open the stream and wait for its end.
+        """Open the stream and wait until it ends.
 
-        Raises the reason as an error of this side, or the bug of its owner.
+        Raises the reason as an error of the `Side`, or the exception from an owner's callback.
         """
         try:
             await self._open(dial, handshake_ms)
@@ -75,7 +75,7 @@ class DialledStream:
         except OSError as error:
             raise self._side.error_from(broken(f"cannot connect: {error}")) from error
 
-    # -- what the stream tells
+    # -- StreamUser callbacks
 
     def connected(self, stream: FrameStream) -> None:
         self._stream = stream
@@ -83,7 +83,7 @@ class DialledStream:
 
     def control_received(self, kind: FrameKind, body: bytes) -> None:
         if kind is not FrameKind.ACCEPTED or self._is_open:
-            raise BadFrameError(f"a frame {kind.name} out of turn")
+            raise BadFrameError(f"unexpected {kind.name} frame")
         assert self._stream is not None
         self._is_open = True
         if not self._accepted.done():
@@ -92,7 +92,7 @@ class DialledStream:
 
     def received(self, body: bytes) -> None:
         if not self._is_open:
-            raise BadFrameError("a frame before the stream was accepted")
+            raise BadFrameError("received a DATA frame before the stream was accepted")
         self._owner.received(body)
 
     def take(self) -> bytes | None:
@@ -107,4 +107,4 @@ class DialledStream:
         for waiting in (self._accepted, self._over):
             if not waiting.done():
                 waiting.set_exception(error)
-                waiting.exception()  # at most one of them is waited for
+                waiting.exception()  # mark as retrieved: at most one of them is awaited

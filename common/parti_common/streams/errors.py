@@ -1,7 +1,7 @@
-"""Why a stream ends, as far as the stream itself knows.
+"""Errors that the stream layer itself detects.
 
-The sidecar and the SDK have errors of their own, which say the same in their words. Each side of a
-stream brings along how to write and read them (`Side`); nothing else of it is known here.
+The sidecar and the SDK each have their own exception types. Each passes a `Side`, which converts
+them to and from `ErrorDetail`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from parti_proto import errors_pb2
 
 
 class WireError(Exception):
-    """The bytes of the other side do not follow the protocol."""
+    """The peer's bytes violate the protocol."""
 
     def __init__(self, reason: errors_pb2.Reason, text: str) -> None:
         super().__init__(text)
@@ -21,7 +21,7 @@ class WireError(Exception):
 
 
 class FrameTooLargeError(WireError):
-    """A frame says that it is longer than is taken here."""
+    """A frame's declared length exceeds the limit."""
 
     def __init__(self, size_bytes: int, limit_bytes: int) -> None:
         text = f"a frame of {size_bytes} bytes, limit {limit_bytes}"
@@ -29,14 +29,14 @@ class FrameTooLargeError(WireError):
 
 
 class BadFrameError(WireError):
-    """A frame that nobody can read, or that nobody may send now."""
+    """A frame cannot be decoded, or is not allowed in the stream's current state."""
 
     def __init__(self, text: str) -> None:
         super().__init__(errors_pb2.REASON_MALFORMED_FRAME, text)
 
 
 def broken(text: str) -> errors_pb2.ErrorDetail:
-    """The connection is gone, and with it what nobody has answered."""
+    """Return the detail for a lost connection: unanswered requests have an unknown outcome."""
     return errors_pb2.ErrorDetail(
         reason=errors_pb2.REASON_CONNECTION_LOST,
         executed=errors_pb2.EXECUTED_UNKNOWN,
@@ -46,14 +46,14 @@ def broken(text: str) -> errors_pb2.ErrorDetail:
 
 @dataclass(frozen=True, slots=True)
 class Side:
-    """What one side of streams brings along.
+    """The error conversions and timeouts of one end of a stream.
 
-    A side that hears nothing for a while asks, and gives up what does not answer in `answer_ms`.
-    Sent bytes that the other machine's kernel does not confirm in `unconfirmed_ms` end a stream;
-    0 for a side whose peer is on the same machine.
+    After a period of silence the stream sends a ping, and fails if no answer comes in `answer_ms`.
+    It also fails if the peer's kernel does not acknowledge sent bytes in `unconfirmed_ms`; 0 turns
+    that off, for a peer on the same machine.
     """
 
-    detail_of: Callable[[Exception], errors_pb2.ErrorDetail]  # what the other side is told
-    error_from: Callable[[errors_pb2.ErrorDetail], Exception]  # what it said, or the stream
+    detail_of: Callable[[Exception], errors_pb2.ErrorDetail]  # encodes an error for the peer
+    error_from: Callable[[errors_pb2.ErrorDetail], Exception]  # decodes a peer's or stream's error
     answer_ms: int
     unconfirmed_ms: int = 0

@@ -1,19 +1,17 @@
-"""One open stream of frames between two processes, without a task or a waiting call per frame.
+"""A bidirectional stream of frames between two processes, driven by callbacks instead of tasks.
 
-What is received goes to the user of the stream in the turn of the event loop that read it. What is
-to be sent is taken from the user when he says that there is something: at once, if nothing was
-taken in this turn of the loop; otherwise in the next one, so that what comes up meanwhile shares a
-frame. Who is about to have more in the same turn says `wake_soon`. While the transport holds more
-than it should nothing is taken, so what is hidden below here is bounded and batches form by
-themselves under load.
+Received frames go to the `StreamUser` in the loop iteration that read them. Outgoing frames are
+pulled from the user with `take` after `wake`: at once if nothing was pulled in this iteration,
+otherwise in the next one, so that messages produced in between share a frame. Nothing is pulled
+while the transport's write buffer is full, which bounds buffering and forms batches under load.
 
-A stream ends once, with a reason, which its user is told. If this side has the reason the other one
-is told in a last frame; then nothing is heard any more, but the bytes are still read for a moment:
-unread bytes would make the kernel destroy the last frame on its way.
+A stream ends once, and the user gets the reason. A local reason is sent to the peer in an END
+frame. Incoming bytes are then read and discarded for a moment, because closing with unread bytes
+would reset the connection and lose that frame.
 
-A peer that is gone, frozen or cut off looks like a silent one: whoever hears nothing for a while
-asks, and gives the stream up if there is no answer. Time is counted in looks and not by the clock,
-because a process that was stopped itself finds its peers' answers only after it has looked.
+A dead, frozen or unreachable peer is detected by silence: the stream sends a ping and fails without
+an answer. Silence is counted in timer checks, not clock time, so that a process that was paused
+itself reads the pending answers before it gives up on its peers.
 """
 
 from __future__ import annotations
@@ -31,107 +29,108 @@ from parti_proto import errors_pb2
 
 CHECK_EVERY_MS = 1_000
 PING_AFTER_MS = 5_000  # of silence
-WRITE_STALL_MS = 10_000  # a peer that takes nothing for so long is given up
-LINGER_MS = 1_000  # a last frame and the peer's end of the connection may take so long
+WRITE_STALL_MS = 10_000  # fail if the peer reads nothing for this long
+LINGER_MS = 1_000  # time for the END frame to arrive and the peer to close
 
 
 class StreamUser(Protocol):
-    """Who a stream is for. What a method raises ends the stream; `ended` is the last call."""
+    """Callbacks of a FrameStream. An exception from one ends the stream; `ended` comes last."""
 
     def connected(self, stream: FrameStream) -> None:
-        """The connection is there; nothing was said yet."""
+        """Handle the new connection, before any frame is exchanged."""
         ...
 
     def control_received(self, kind: FrameKind, body: bytes) -> None:
-        """A HELLO, ACCEPTED or DONE was received."""
+        """Handle a received HELLO, ACCEPTED or DONE frame."""
         ...
 
     def received(self, body: bytes) -> None:
-        """A DATA frame was received."""
+        """Handle a received DATA frame."""
         ...
 
     def take(self) -> bytes | None:
-        """Give the body of the next DATA frame; None for nothing now."""
+        """Return the body of the next DATA frame to send, or None if there is none now."""
         ...
 
     def ended(self, error: Exception) -> None:
-        """The stream is over: an error of this side's own, or the bug a method above raised."""
+        """Handle the end of the stream; `error` is the `Side`'s error or a callback's exception."""
         ...
 
 
 class FrameStream(asyncio.Protocol):
-    """One side of a stream. `closed` is done when nothing of the connection is left."""
+    """One end of a frame stream. `closed` completes when the connection is fully closed."""
 
     def __init__(self, user: StreamUser, side: Side, *, bytes_max: int) -> None:
         self._loop = asyncio.get_running_loop()
         self.closed: asyncio.Future[None] = self._loop.create_future()
-        self.connected_s = 0.0  # when it was, by the loop's time
-        self.served = False  # the user says: something that was sent here may have been executed
-        self.ended_silently = False  # without a word; a killed process does the same
+        self.connected_s = 0.0  # loop time at which the connection was established
+        self.served = False  # set by the user once a received request may have been executed
+        self.ended_silently = False  # ended without an END frame, as when the peer is killed
         self._user = user
         self._side = side
         self._ping_after_ms = PING_AFTER_MS
         self._silence_ms_max = PING_AFTER_MS + side.answer_ms
         self._splitter = FrameSplitter(bytes_max)
-        self._frames: Iterator[tuple[FrameKind, bytes]] = iter(())  # received, not looked at
-        self._held = False  # what comes in is left alone
-        self._reading_paused = False  # nothing comes in
+        self._frames: Iterator[tuple[FrameKind, bytes]] = iter(())  # received, not yet dispatched
+        self._held = False  # dispatching is suspended by `hold`
+        self._reading_paused = False
         self._transport: asyncio.Transport | None = None
         self._over = False
-        self._timer: asyncio.TimerHandle | None = None  # the next look; after the end: the last act
+        # the next liveness check, or the final abort
+        self._timer: asyncio.TimerHandle | None = None
         self._paused = False
-        self._pumped = False  # in this turn of the loop
-        self._woken = False  # after that
-        self._heard = False  # since the last look
+        self._pumped = False  # frames were already pulled in this loop iteration
+        self._woken = False  # `wake` was called after that
+        self._heard = False  # bytes arrived since the last liveness check
         self._silent_ms = 0
         self._stalled_ms = 0
-        self._unwritten_bytes = 0  # at the last look
+        self._unwritten_bytes = 0  # write buffer size at the last liveness check
         self._pings = self._pongs = 0
-        self._read: asyncio.Future[None] | None = None  # whoever waits in `all_read`
-        self._read_at_pong = 0  # 0: not asked yet, for there is more to take
+        self._read: asyncio.Future[None] | None = None  # awaited by `all_read`
+        self._read_at_pong = 0  # the pong that completes `_read`; 0 until its ping is sent
 
-    # -- for the user
+    # -- called by the StreamUser
 
     def send_frame(self, kind: FrameKind, body: bytes = b"") -> None:
-        """Send one frame that is not taken, at once."""
+        """Write one frame immediately, bypassing `take`."""
         if not self._over and self._transport is not None:
             self._transport.write(framed(kind, body))
 
     def accept_frames_of(self, bytes_max: int) -> None:
-        """Take frames up to this size from now on."""
+        """Set the maximum size of incoming frames."""
         self._splitter.bytes_max = bytes_max
 
     def set_silence_timeout(self, within_ms: int) -> None:
-        """Give the other side up after so much silence; from half of it on it is asked."""
+        """Fail the stream after this much silence; send pings from half of that time on."""
         self._ping_after_ms = within_ms // 2
         self._silence_ms_max = within_ms
 
     def wake(self) -> None:
-        """Say that there may be something to take."""
+        """Notify the stream that the user may have frames to send."""
         if self._pumped:
             self._woken = True
         else:
             self._pump()
 
     def wake_soon(self) -> None:
-        """Say that there is something to take, once this turn of the loop has added its rest."""
+        """Like `wake`, but pull frames in the next loop iteration, so that more can be batched."""
         if not self._pumped:
             self._pumped = True
             self._loop.call_soon(self._next_iteration)
         self._woken = True
 
     async def all_read(self) -> None:
-        """Wait until the other side has read all that there is to take, or the stream is closed.
+        """Wait until the peer has read all pending frames, or the stream is closed.
 
-        Its answer to a ping behind that proves it. A side that is not read from answers none: the
-        caller times it.
+        The proof is the pong for a ping sent after them. A peer that has paused reading sends no
+        pong, so the caller must set a timeout.
         """
         self._read, self._read_at_pong = self._loop.create_future(), 0
         self.wake()
         await asyncio.wait({self._read, self.closed}, return_when=asyncio.FIRST_COMPLETED)
 
     def hold(self) -> None:
-        """Take no more frames in until `resume`; the other side will notice."""
+        """Stop reading until `resume`, which applies backpressure to the peer."""
         if not self._held and not self._over:
             assert self._transport is not None
             self._held = True
@@ -140,36 +139,36 @@ class FrameStream(asyncio.Protocol):
                 self._transport.pause_reading()
 
     def resume(self) -> None:
-        """Take frames in again."""
+        """Resume reading after `hold`."""
         if self._held:
             self._held = False
             self._loop.call_soon(self._resume_reading)
 
     def end(self, error: Exception) -> None:
-        """Tell the other side why the stream ends, and end it."""
+        """End the stream and send `error` to the peer as the reason."""
         self._fail(error)
 
     def finish(self) -> None:
-        """End the stream without a word; what was said arrives."""
+        """End the stream without an END frame; frames already written are delivered."""
         if not self._over:
             self._conclude_silently()
             self._half_close()
 
     def close(self) -> None:
-        """End the stream without a word, and the connection with it."""
+        """End the stream without an END frame, and close the connection."""
         self._conclude_silently()
         self._close_transport()
 
-    # -- for the event loop
+    # -- asyncio.Protocol callbacks
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast("asyncio.Transport", transport)  # uvloop's has other ancestors
+        self._transport = cast("asyncio.Transport", transport)  # uvloop's is not a subclass
         self.connected_s = self._loop.time()
         tune(self._transport, self._side.unconfirmed_ms)
         self._timer = self._loop.call_later(CHECK_EVERY_MS / 1000, self._check_liveness)
         try:
             self._user.connected(self)
-        except Exception as error:  # noqa: BLE001 - `ended` tells what it was
+        except Exception as error:  # noqa: BLE001  # reported through `ended`
             self._fail(error)
 
     def data_received(self, data: bytes) -> None:
@@ -179,7 +178,7 @@ class FrameStream(asyncio.Protocol):
             self._dispatch_all()
 
     def eof_received(self) -> bool:
-        """Have the transport closed, with what it still holds."""
+        """End the stream and close the transport after it has flushed its buffer."""
         self._conclude_silently()
         self._close_transport()
         return False
@@ -212,11 +211,11 @@ class FrameStream(asyncio.Protocol):
                 self._dispatch(kind, body)
                 if not self._listening:
                     return
-        except Exception as error:  # noqa: BLE001 - as above
+        except Exception as error:  # noqa: BLE001  # reported through `ended`
             self._fail(error)
 
     def _resume_reading(self) -> None:
-        """What was received before the pause comes first."""
+        """Dispatch the frames received before `hold`, then read from the transport again."""
         if self._listening:
             self._dispatch_all()
         if self._listening:
@@ -228,7 +227,7 @@ class FrameStream(asyncio.Protocol):
         if kind is FrameKind.DATA:
             self._user.received(body)
         elif kind is FrameKind.PING:
-            if not self._paused:  # whoever asks and does not listen gets no heap of answers
+            if not self._paused:  # do not pile up pongs for a peer that is not reading
                 self.send_frame(FrameKind.PONG)
         elif kind is FrameKind.END:
             self._conclude(self._side.error_from(_detail(body)))
@@ -244,7 +243,7 @@ class FrameStream(asyncio.Protocol):
     # -- writing
 
     def _pump(self) -> None:
-        """Take and write as long as there is something and the transport wants it."""
+        """Pull frames from the user and write them until none is left or the buffer is full."""
         transport = self._transport
         if self._over or self._paused or transport is None:
             return
@@ -257,7 +256,7 @@ class FrameStream(asyncio.Protocol):
                     self._ask_if_read()
                     return
                 transport.write(framed(FrameKind.DATA, body))
-        except Exception as error:  # noqa: BLE001 - as above
+        except Exception as error:  # noqa: BLE001  # reported through `ended`
             self._fail(error)
 
     def _ask_if_read(self) -> None:
@@ -286,7 +285,9 @@ class FrameStream(asyncio.Protocol):
         self._heard = False
 
     def _check_stall(self) -> None:
-        """A ping would stand behind what the other side does not take."""
+        """Fail if the write buffer has not shrunk for too long; a ping would only queue behind
+        it.
+        """
         assert self._transport is not None
         unwritten_bytes = self._transport.get_write_buffer_size()
         stuck = unwritten_bytes >= self._unwritten_bytes
@@ -294,14 +295,14 @@ class FrameStream(asyncio.Protocol):
         self._stalled_ms = self._stalled_ms + CHECK_EVERY_MS if stuck else 0
         self._unwritten_bytes = unwritten_bytes
         if self._stalled_ms >= WRITE_STALL_MS:
-            self._give_up("the other side takes no frames")
+            self._give_up("the other side has stopped reading frames")
 
     def _check_silence(self) -> None:
         self._stalled_ms = self._unwritten_bytes = 0
-        heard = self._heard or self._held  # who is not listened to is not silent
+        heard = self._heard or self._held  # silence does not count while reading is paused
         self._silent_ms = 0 if heard else self._silent_ms + CHECK_EVERY_MS
         if self._silent_ms >= self._silence_ms_max:
-            self._give_up(f"nothing was heard for {self._silent_ms} ms")
+            self._give_up(f"nothing was received for {self._silent_ms} ms")
         elif self._silent_ms >= self._ping_after_ms:
             self._ping()
 
@@ -310,10 +311,10 @@ class FrameStream(asyncio.Protocol):
         assert self._transport is not None
         self._transport.abort()
 
-    # -- the end
+    # -- shutdown
 
     def _fail(self, error: Exception) -> None:
-        """End the stream for a reason of this side."""
+        """End the stream with a local error, and send it to the peer in an END frame."""
         if self._over:
             return
         if isinstance(error, WireError):
@@ -338,18 +339,18 @@ class FrameStream(asyncio.Protocol):
             self._user.ended(error)
 
     def _half_close(self) -> None:
-        """Say no more, and read on for a while."""
+        """Close the write side, and keep reading until the peer closes or LINGER_MS passes."""
         assert self._transport is not None
         if self._transport.can_write_eof():
             self._transport.write_eof()
-        else:  # TLS has no half: it sends what is written, and its own end
+        else:  # TLS cannot half-close; `close` flushes and sends close_notify
             self._transport.close()
         if self._reading_paused and not self._transport.is_closing():
             self._transport.resume_reading()
         self._arm_abort()
 
     def _close_transport(self) -> None:
-        """Close the connection; what is still to be written has a moment to go out."""
+        """Close the connection, allowing LINGER_MS to flush the write buffer."""
         if self._transport is not None and not self.closed.done():
             self._transport.close()
             self._arm_abort()
@@ -359,9 +360,9 @@ class FrameStream(asyncio.Protocol):
         self._timer = self._loop.call_later(LINGER_MS / 1000, self._abort)
 
     def _abort(self) -> None:
-        """Whoever waits for the end is released here at the latest.
+        """Abort the connection and complete `closed`.
 
-        uvloop tells nobody of the end of a connection whose making was cancelled.
+        uvloop does not call `connection_lost` if the connection attempt was cancelled.
         """
         assert self._transport is not None
         self._transport.abort()
@@ -375,8 +376,9 @@ class FrameStream(asyncio.Protocol):
 
 
 def _wrongly_claims_not_executed(detail: errors_pb2.ErrorDetail) -> bool:
-    """Of what came before a bad frame some may have run; only DRAINING promises that all that has
-    is answered.
+    """Return whether the detail says "not executed" although earlier frames may have run.
+
+    Only DRAINING may say so, because it guarantees that everything executed was answered.
     """
     refused = detail.executed == errors_pb2.EXECUTED_NO
     return refused and detail.reason != errors_pb2.REASON_DRAINING
@@ -386,4 +388,4 @@ def _detail(body: bytes) -> errors_pb2.ErrorDetail:
     try:
         return errors_pb2.ErrorDetail.FromString(body)
     except DecodeError as error:
-        raise BadFrameError("an end whose reason cannot be read") from error
+        raise BadFrameError("the reason in an END frame cannot be decoded") from error

@@ -1,8 +1,8 @@
-"""How frames stand on a plain stream of bytes: length, kind, body. `stream.proto` says it in words.
+"""The wire format of frames: length, kind, body. `stream.proto` specifies it.
 
-A length is believed only up to a limit, so that a stranger's bytes are neither waited for nor kept.
-Frames that arrive in one piece, which is nearly all of them, are cut out of it and nothing is
-collected; pieces of a longer one are looked at again only when it is whole.
+The length is checked against a limit first, so that garbage is neither waited for nor buffered.
+Frames that arrive whole, nearly all, are sliced out without buffering; a partial frame is parsed
+again only once it is complete.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ HEADER_BYTES = _HEADER.size
 
 
 class FrameKind(IntEnum):
-    """What the body of a frame is."""
+    """The type of a frame."""
 
     HELLO = 1
     ACCEPTED = 2
@@ -33,20 +33,20 @@ _KINDS = {int(kind): kind for kind in FrameKind}
 
 
 def framed(kind: FrameKind, body: bytes = b"") -> bytes:
-    """Write one frame."""
+    """Return the encoded frame."""
     return _HEADER.pack(len(body), kind) + body
 
 
 class FrameSplitter:
-    """Cuts a stream of bytes into frames. `bytes_max` bounds a body and may be changed."""
+    """Splits a byte stream into frames. `bytes_max` limits a frame's body and may be changed."""
 
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max = bytes_max
         self._rest = bytearray()
-        self._wanted_bytes = 0  # the rest is not looked at before it is so long
+        self._wanted_bytes = 0  # do not parse `_rest` again until it has this length
 
     def feed(self, data: bytes) -> Iterator[tuple[FrameKind, bytes]]:
-        """Give the frames that are whole with these bytes; run it to its end, or feed no more.
+        """Yield the frames that `data` completes. Exhaust the iterator before feeding more.
 
         Raises FrameTooLargeError and BadFrameError.
         """
@@ -75,5 +75,5 @@ class FrameSplitter:
             raise FrameTooLargeError(size_bytes, self.bytes_max)
         kind = _KINDS.get(number)
         if kind is None:
-            raise BadFrameError(f"there is no kind {number} of frames")
+            raise BadFrameError(f"unknown frame kind {number}")
         return size_bytes, kind

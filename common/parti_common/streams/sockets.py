@@ -1,4 +1,4 @@
-"""The sockets below streams of frames, with every option that matters pinned."""
+"""Dialling and socket options for frame streams."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import socket
 import ssl
 from collections.abc import Callable
 
-UNWRITTEN_BYTES_HIGH = 256 << 10  # above it nothing more is taken for a stream
-UNWRITTEN_BYTES_LOW = 64 << 10  # below it again
+UNWRITTEN_BYTES_HIGH = 256 << 10  # above this write buffer size, a stream pulls no frames
+UNWRITTEN_BYTES_LOW = 64 << 10  # below this, it resumes
 
 Make = Callable[[], asyncio.Protocol]
 
@@ -18,7 +18,7 @@ async def dial(
 ) -> None:
     """Connect to a host by name or address. Raises OSError.
 
-    With a context it is encrypted, and the other side must show a certificate with the `name`.
+    With a context the connection uses TLS, and the server's certificate must be valid for `name`.
     """
     loop = asyncio.get_running_loop()
     await loop.create_connection(make, host, port, ssl=context, server_hostname=name or None)
@@ -30,7 +30,7 @@ async def dial_unix(path: str, make: Make) -> None:
 
 
 def tune(transport: asyncio.Transport, unconfirmed_ms: int) -> None:
-    """Set what both ends of a stream want of their connection."""
+    """Set the write buffer limits and TCP options of a stream's connection."""
     transport.set_write_buffer_limits(high=UNWRITTEN_BYTES_HIGH, low=UNWRITTEN_BYTES_LOW)
     connection = transport.get_extra_info("socket")
     if connection.family not in {socket.AF_INET, socket.AF_INET6}:

@@ -1,7 +1,7 @@
-"""`Admin.DeclareItems`: makes the declared items of the store those of a list.
+"""`Admin.DeclareItems`: make the store's declared items equal to the requested list.
 
-A mark is written and deleted in one transaction with its item. So a call that was cut short leaves
-nothing that the next one would not find, and items without a mark are never removed.
+An item's marker key is written and deleted in the same transaction as the item. So the next call
+completes an interrupted one, and items without a marker are never removed.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from parti_sidecar.kv_api.calls import KvCalls, Write
 async def declare_items(
     calls: KvCalls, request: admin_pb2.DeclareItemsRequest, timeout_ms: int
 ) -> admin_pb2.DeclareItemsReply:
-    """Write what differs. Removals come first: they make room in a full store."""
+    """Apply the differences to the store. Removals come first, to free space in a full store."""
     wanted = _wanted(request)
     store = await calls.read(timeout_ms)
     removed = [key for key in _declared(store) if key not in wanted]
-    written = [key for key, value in wanted.items() if not _stands(store, key, value)]
+    written = [key for key, value in wanted.items() if not _is_current(store, key, value)]
     actions: list[Action] = []
     for key in removed:
         actions += Action(TxnOp.DELETE, key), Action(TxnOp.DELETE, items.mark_of(key))
@@ -68,6 +68,6 @@ def _declared(store: KvStore) -> Iterator[bytes]:
         after = marks[-1].key
 
 
-def _stands(store: KvStore, key: bytes, value: bytes) -> bool:
+def _is_current(store: KvStore, key: bytes, value: bytes) -> bool:
     record, mark = store.get(key), store.get(items.mark_of(key))
     return record is not None and record.value == value and mark is not None

@@ -1,4 +1,4 @@
-"""What people ask of the cluster's level: where it stands, who holds it back, and to raise it."""
+"""Helpers for `GetLevel` and `RaiseLevel`: the cluster's level and the members that block it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from parti_sidecar.app_api.table_messages import member_name
 
 
 def old_leader(member: Member) -> Blocker | None:
-    """The leader, if its program is too old to be asked."""
+    """Return the leader as a blocker if its version is too old to answer level requests."""
     leader, level_upgrade = member.replica.leader, member.leadership.level_upgrade
     if not level_upgrade.is_old(leader):
         return None
@@ -20,7 +20,7 @@ def old_leader(member: Member) -> Blocker | None:
 
 
 def level_reply(member: Member, held_by: list[Blocker], now_ms: int) -> admin_pb2.GetLevelReply:
-    """Where the level stands, as this member knows it."""
+    """Build the `GetLevel` reply from this member's state."""
     level_upgrade, table = member.leadership.level_upgrade, member.table
     reply = admin_pb2.GetLevelReply(level=table.level)
     if level_upgrade.next_level > level_upgrade.newest_level:
@@ -35,19 +35,19 @@ def level_reply(member: Member, held_by: list[Blocker], now_ms: int) -> admin_pb
 
 
 def raise_ordered(member: Member) -> Raise:
-    """What a person's order comes to. Raises PartiError if the level cannot rise now."""
+    """Return the command for a user's `RaiseLevel`. Raises PartiError if the level cannot rise."""
     level_upgrade = member.leadership.level_upgrade
     if level_upgrade.next_level > level_upgrade.newest_level:
-        text = f"level {member.table.level} is the newest that the leader's program knows"
+        text = f"level {member.table.level} is the newest that the leader's version supports"
         refuse(Reason.CONFLICT, text)
     refuse_if_held(member, level_upgrade, level_upgrade.blockers())
     return Raise(level_upgrade.next_level)
 
 
 def refuse_if_held(member: Member, level_upgrade: LevelUpgrade, held_by: list[Blocker]) -> None:
-    """Raise PartiError if a member could not follow, with its name and why."""
+    """Raise PartiError, with names and reasons, if any member blocks the next level."""
     if held_by:
-        told = "; ".join(f"{member_name(member.table, each.member)} {each.why}" for each in held_by)
+        text = "; ".join(f"{member_name(member.table, each.member)} {each.why}" for each in held_by)
         refuse(
-            Reason.CONFLICT, f"the cluster cannot rise to level {level_upgrade.next_level}: {told}"
+            Reason.CONFLICT, f"the cluster cannot rise to level {level_upgrade.next_level}: {text}"
         )

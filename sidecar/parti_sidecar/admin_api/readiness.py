@@ -1,7 +1,7 @@
-"""Whether members have their application at this moment.
+"""Asks members directly whether their worker is attached, for `ListMembers`.
 
-A member tells the leader of a lost worker only when the grace is over, since that moves partitions.
-People who read the list of members must not wait so long, so the members are asked.
+A member reports a lost worker to the leader only after a grace period, because the report moves
+partitions. Users who list the members should see the loss at once.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from parti_sidecar.peer_api.member_calls import ASK_TIMEOUT_S, CALLS_AT_ONCE, st
 async def confirm_ready(
     host: Host, reply: admin_pb2.ListMembersReply, remaining_s: float | None
 ) -> None:
-    """Take `ready` from those who deny it. Of one that is silent, the leader's word stands."""
+    """Clear `ready` for members that report no worker. On timeout, keep the leader's value."""
     calls = asyncio.Semaphore(CALLS_AT_ONCE)
 
     async def confirm(row: admin_pb2.Member) -> None:

@@ -1,7 +1,7 @@
-"""What a member tells people about itself, the members and the partitions.
+"""Builds the admin API's replies about this member, all members and the partitions.
 
-Every view can be given by any member from its own table. Only the leader knows how far the others
-are and when it heard them; elsewhere these fields say that they are not known.
+Any member can build them from its own table. Only the leader knows the others' replication progress
+and last contact; on other members those fields are marked as unknown.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ NOT_HEARD = -1
 
 
 def status_of(host: Host, version: str) -> admin_pb2.Status:
-    """This member's own view; also before it belongs to a cluster."""
+    """Return this member's status; also works before it belongs to a cluster."""
     own = host.membership
     status = admin_pb2.Status(version=version, state=own.state, protocol_version=PROTOCOL_VERSION)
     status.newest_level = host.newest_level
-    if own.cluster_id:  # also of a member that was removed from it
+    if own.cluster_id:  # also set for a removed member
         status.cluster_id = own.cluster_id
         status.incarnation = own.incarnation
         status.member_id = host.me
@@ -47,7 +47,7 @@ def status_of(host: Host, version: str) -> admin_pb2.Status:
 
 
 def tls_state(tls_listeners: TlsListeners, outdated_streams: int) -> admin_pb2.TlsState:
-    """What a migration or a change of the CA has to know of this member."""
+    """Return the TLS state that the operator needs for a mode change or a CA rotation."""
     tls = tls_listeners.tls
     files = tls.credentials
     return admin_pb2.TlsState(
@@ -106,7 +106,7 @@ def _fill_traffic(status: admin_pb2.Status, member: Member, now_ms: int) -> None
 
 
 def members_view(host: Host, member: Member) -> admin_pb2.ListMembersReply:
-    """Everybody in the table, with what the leader knows of them if this is it."""
+    """List all members in the table, with progress and last contact if this member leads."""
     table = member.table
     progress = member.replica.raw.status().progress
     leader = host.leader()
@@ -134,7 +134,7 @@ def _member_row(
         address=record.address,
         zone=record.zone,
         session=record.session,
-        intent=int(record.intent),  # type: ignore[arg-type]  # same numbers
+        intent=int(record.intent),  # type: ignore[arg-type]  # the enums have the same values
         capacity=record.capacity,
         partitions_owned=table.owner.count(member),
         match_index=progress.match_index if progress is not None else 0,
@@ -145,7 +145,7 @@ def _member_row(
 
 
 def _fill_heard(row: admin_pb2.Member, host: Host, member: Member) -> None:
-    """Add what the leader heard last in the member's renewals."""
+    """Fill in the fields that come from the member's last lease renewal at the leader."""
     heard = member.last_report(MemberId(row.member_id))
     if heard is None:
         row.last_heard_ms = NOT_HEARD
@@ -157,7 +157,7 @@ def _fill_heard(row: admin_pb2.Member, host: Host, member: Member) -> None:
 
 
 async def partitions_view(table: Table) -> admin_pb2.ListPartitionsReply:
-    """Every partition."""
+    """List the state of every partition."""
     event = await whole_table(table)
     return admin_pb2.ListPartitionsReply(
         partitions=event.changed,
@@ -169,7 +169,7 @@ async def partitions_view(table: Table) -> admin_pb2.ListPartitionsReply:
 def partition_view(
     table: Table, partition: PartitionId, explanation: str
 ) -> admin_pb2.ExplainPartitionReply:
-    """One partition: who owns it, since when, why, and its last changes."""
+    """Describe one partition: its owner, since when and why, and its recent changes."""
     history = table.history[partition]
     owner = table.owner[partition]
     reply = admin_pb2.ExplainPartitionReply(

@@ -1,4 +1,4 @@
-"""Admin requests as values of the domain; each bad argument has its own clear error."""
+"""Validates admin requests and converts them to domain values; bad arguments raise PartiError."""
 
 from __future__ import annotations
 
@@ -18,75 +18,75 @@ _CLUSTER_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 
 
 def known_member(member: int, table: Table) -> MemberId:
-    """A member of this cluster."""
+    """Return the id if it belongs to a member of this cluster. Raises PartiError."""
     if MemberId(member) not in table.members:
         refuse(Reason.UNKNOWN_MEMBER, f"no member {member:#x} in this cluster")
     return MemberId(member)
 
 
 def intent_from(value: int) -> Intent:
-    """One of the known intents."""
+    """Convert an enum value to an Intent. Raises PartiError."""
     if value not in list(Intent):
         refuse(Reason.INVALID_ARGUMENT, f"intent {value} is not known")
     return Intent(value)
 
 
-def facts_from(said: admin_pb2.SetMemberRequest) -> tuple[str, int]:
-    """Zone and capacity as the settings of a member allow them; empty and 0: not set."""
+def facts_from(given: admin_pb2.SetMemberRequest) -> tuple[str, int]:
+    """Return zone and capacity, validated like the settings; "" and 0 mean not set."""
     facts: tuple[tuple[str, Kind, object], ...] = (
-        ("zone", LABEL, said.zone),
-        ("capacity", CAPACITY, said.capacity or CAPACITY.minimum),
+        ("zone", LABEL, given.zone),
+        ("capacity", CAPACITY, given.capacity or CAPACITY.minimum),
     )
     for name, kind, value in facts:
         try:
             kind.parse(value)
         except BadValueError as error:
             refuse(Reason.INVALID_ARGUMENT, f"{name} {error}")
-    return said.zone, said.capacity
+    return given.zone, given.capacity
 
 
-def cluster_id_from(said: str) -> str:
-    """A given cluster id, or a random one."""
-    if not said:
+def cluster_id_from(given: str) -> str:
+    """Return the validated cluster id, or a random one if none was given."""
+    if not given:
         return secrets.token_hex(8)
-    if not _CLUSTER_ID.fullmatch(said):
+    if not _CLUSTER_ID.fullmatch(given):
         text = "cluster_id must be 1 to 63 letters, digits, dots, dashes or underscores"
         refuse(Reason.INVALID_ARGUMENT, text)
-    return said
+    return given
 
 
-def partitions_from(said: int) -> int:
-    """A number of partitions a cluster may have."""
-    if not 1 <= said <= PARTITIONS_MAX:
-        refuse(Reason.INVALID_ARGUMENT, f"partitions is {said}, must be 1..{PARTITIONS_MAX}")
-    return said
+def partitions_from(given: int) -> int:
+    """Return the partition count if it is within the limits. Raises PartiError."""
+    if not 1 <= given <= PARTITIONS_MAX:
+        refuse(Reason.INVALID_ARGUMENT, f"partitions is {given}, must be 1..{PARTITIONS_MAX}")
+    return given
 
 
-def lease_ttl_from(said: int) -> int:
-    """The lease TTL of a new cluster; 0 means the default."""
-    ttl_ms = said or LeaseTimes().ttl_ms
+def lease_ttl_from(given: int) -> int:
+    """Return the validated lease TTL for a new cluster; 0 selects the default."""
+    ttl_ms = given or LeaseTimes().ttl_ms
     if not LEASE_TTL_MS_MIN <= ttl_ms <= LEASE_TTL_MS_MAX:
-        text = f"lease_ttl_ms is {said}, must be {LEASE_TTL_MS_MIN}..{LEASE_TTL_MS_MAX}"
+        text = f"lease_ttl_ms is {given}, must be {LEASE_TTL_MS_MIN}..{LEASE_TTL_MS_MAX}"
         refuse(Reason.INVALID_ARGUMENT, text)
     return ttl_ms
 
 
-def policy_from(said: admin_pb2.Policy) -> Policy:
-    """A whole policy; every contradiction is named at once."""
-    if said.strategy not in list(STRATEGIES):
+def policy_from(given: admin_pb2.Policy) -> Policy:
+    """Convert and validate a policy. The error lists all contradictions at once."""
+    if given.strategy not in list(STRATEGIES):
         names = ", ".join(STRATEGIES)
-        refuse(Reason.INVALID_ARGUMENT, f"strategy {said.strategy!r} is none of {names}")
+        refuse(Reason.INVALID_ARGUMENT, f"strategy {given.strategy!r} is not one of {names}")
     policy = Policy(
-        strategy=Strategy(said.strategy),
-        rebalance=said.rebalance,
-        moves_in_flight_max=said.moves_in_flight_max,
-        partition_cooldown_ms=said.partition_cooldown_ms,
-        coalesce_quiet_ms=said.coalesce_quiet_ms,
-        coalesce_max_ms=said.coalesce_max_ms,
-        voters_max=said.voters_max,
-        voter_replace_after_ms=said.voter_replace_after_ms,
-        move_deadline_ms=said.move_deadline_ms,
-        load_aware=said.load_aware,
+        strategy=Strategy(given.strategy),
+        rebalance=given.rebalance,
+        moves_in_flight_max=given.moves_in_flight_max,
+        partition_cooldown_ms=given.partition_cooldown_ms,
+        coalesce_quiet_ms=given.coalesce_quiet_ms,
+        coalesce_max_ms=given.coalesce_max_ms,
+        voters_max=given.voters_max,
+        voter_replace_after_ms=given.voter_replace_after_ms,
+        move_deadline_ms=given.move_deadline_ms,
+        load_aware=given.load_aware,
     )
     contradictions = policy.validate()
     if contradictions:
@@ -95,7 +95,7 @@ def policy_from(said: admin_pb2.Policy) -> Policy:
 
 
 def policy_message(policy: Policy) -> admin_pb2.Policy:
-    """Write a policy as a message."""
+    """Convert a policy to its protobuf message."""
     return admin_pb2.Policy(
         strategy=policy.strategy.value,
         rebalance=policy.rebalance,

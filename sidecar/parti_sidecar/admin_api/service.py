@@ -1,8 +1,8 @@
-"""`parti.v1.Admin`: what the CLI and the operator ask of a cluster, at any member.
+"""`parti.v1.Admin`: the API for the CLI and the operator, served by every member.
 
-Changes go to the leader: a member that does not lead carries the request there once. Views that
-the leader knows best are asked of it too, but when it cannot be reached this member answers from
-its own table, since people look hardest at a cluster that has no leader.
+A follower forwards changes to the leader, at most one hop. It also forwards queries that the leader
+can answer best, but falls back to its own table when the leader is unreachable, because users need
+those answers most during an outage.
 """
 
 from __future__ import annotations
@@ -68,12 +68,12 @@ PING_TIMEOUT_MS = 5_000
 PREPARE_TIMEOUT_MS = 60_000  # for callers without a deadline
 PREPARE_MARGIN_MS = 200
 PREFIX = "/parti.v1.Admin/"
-# Reasons for which a view is given by the member asked instead of by the leader.
+# Failures of a forwarded query after which this member answers from its own table.
 _LEADER_AWAY = frozenset({Reason.NO_LEADER, Reason.CONNECTION_LOST, Reason.DEADLINE_EXCEEDED})
 
 
 class AdminService:
-    """Serves the CLI and the operator, and members that carry a request here."""
+    """Handles admin calls from the CLI and the operator, and calls forwarded by other members."""
 
     def __init__(
         self,
@@ -103,12 +103,12 @@ class AdminService:
     async def list_members(
         self, request: admin_pb2.ListMembersRequest, context: grpc.aio.ServicerContext
     ) -> admin_pb2.ListMembersReply:
-        view = await self._members_as_heard(context)
-        if request.ask_members:  # from here: it spares the leader, which may be of 0.1 besides
+        view = await self._members_from_leader(context)
+        if request.ask_members:  # ask from here: it spares the leader, which may also be of 0.1
             await confirm_ready(self._host, view, context.time_remaining())
         return view
 
-    async def _members_as_heard(
+    async def _members_from_leader(
         self, context: grpc.aio.ServicerContext
     ) -> admin_pb2.ListMembersReply:
         member = self._member()
@@ -133,8 +133,8 @@ class AdminService:
         member = self._member()
         partition = checked_partition(request.partition, member.table)
         if self._calls.leads_here(context):
-            told = await errors_at(self._host, member.coordinator.not_taken_by(partition))
-            errors = {each: said[partition] for each, said in told.items() if partition in said}
+            reported = await errors_at(self._host, member.coordinator.not_taken_by(partition))
+            errors = {each: by[partition] for each, by in reported.items() if partition in by}
             text = explain(member.table, member.coordinator, partition, errors)
             return partition_view(member.table, partition, text)
         try:
@@ -142,7 +142,7 @@ class AdminService:
             return await self._calls.carry(PREFIX + "ExplainPartition", request, reply, context)
         except PartiError as error:
             _unless_leader_away(error)
-        text = "The leader cannot be reached; this is what the member asked knows."
+        text = "The leader cannot be reached; this answer comes from the queried member's table."
         return partition_view(member.table, partition, text)
 
     async def plan(
@@ -164,11 +164,11 @@ class AdminService:
         partitions = partitions_from(request.partitions)
         policy = policy_from(request.policy) if request.HasField("policy") else Policy()
         member = self._host.member
-        said = request.cluster_id
-        if not said and member is not None:
-            said = member.table.cluster_id  # the same call again, after a random id was made
+        wanted = request.cluster_id
+        if not wanted and member is not None:
+            wanted = member.table.cluster_id  # a repeated call keeps the random id of the first
         cluster_id = await self._host.membership.bootstrap(
-            cluster_id_from(said), partitions, policy, lease_ttl_from(request.lease_ttl_ms)
+            cluster_id_from(wanted), partitions, policy, lease_ttl_from(request.lease_ttl_ms)
         )
         return admin_pb2.BootstrapReply(cluster_id=cluster_id)
 
@@ -181,7 +181,7 @@ class AdminService:
             reply = admin_pb2.SetIntentReply
             return await self._calls.carry(PREFIX + "SetIntent", request, reply, context)
         command = SetIntent(known_member(request.member_id, table), intent)
-        # One after the other: of two removals at once each would see the other member stay.
+        # Serialized, because two concurrent removals would each assume that the other member stays.
         async with self._intent_changes:
             if intent is Intent.REMOVE:
                 _check_others_stay(command.member, self._member().table)
@@ -195,7 +195,7 @@ class AdminService:
         partition = checked_partition(request.partition, table)
         if not self._calls.leads_here(context):
             return await self._calls.carry(PREFIX + "Move", request, admin_pb2.MoveReply, context)
-        command = Pin(partition, _place(request.to_member, table))
+        command = Pin(partition, _move_target(request.to_member, table))
         await self._host.propose(command, expected_config_index=request.expected_config_index)
         return admin_pb2.MoveReply()
 
@@ -247,7 +247,7 @@ class AdminService:
             text = f"not yet: {remaining(member)}"
             raise PartiError(Failure(Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN, text)) from None
         if left:
-            refuse(Reason.NO_LEADER, f"there is no leader, and nobody to take over: {left}")
+            refuse(Reason.NO_LEADER, f"there is no leader, and no member can take over: {left}")
         return admin_pb2.PrepareToStopReply()
 
     async def force_new_quorum(
@@ -292,7 +292,7 @@ class AdminService:
     ) -> admin_pb2.SplitReply:
         member = self._member()
         if not self._calls.leads_here(context):
-            if old_leader(member) is not None:  # it does not know this call
+            if old_leader(member) is not None:  # an old leader does not implement Split
                 check_level(member.table)
             return await self._calls.carry(PREFIX + "Split", request, admin_pb2.SplitReply, context)
         before = member.table.partitions
@@ -325,7 +325,7 @@ class AdminService:
         )
 
     def _member(self) -> Member:
-        """The member, once it knows its cluster. Raises PartiError before."""
+        """Return the member. Raises PartiError (NOT_READY) until it has a table."""
         table_of(self._host)
         member = self._host.member
         assert member is not None, "there is a table"
@@ -333,14 +333,14 @@ class AdminService:
 
 
 async def _add_assign_errors(host: Host, reply: admin_pb2.ListMembersReply) -> None:
-    """Add what the applications said of the partitions that they could not take."""
-    troubled = {MemberId(row.member_id): row for row in reply.members if row.not_taken}
-    for member, errors in (await errors_at(host, troubled)).items():
-        troubled[member].trouble = next(iter(errors.values()), "")
+    """Add to each member's row one error from its worker's failed partition assignments."""
+    failing = {MemberId(row.member_id): row for row in reply.members if row.not_taken}
+    for member, errors in (await errors_at(host, failing)).items():
+        failing[member].trouble = next(iter(errors.values()), "")
 
 
 def _prepare_timeout_s(remaining_s: float | None) -> float:
-    """So long that the caller still hears what remains."""
+    """Return a timeout just short of the caller's, so that the reply can list what remains."""
     if remaining_s is None:
         return PREPARE_TIMEOUT_MS / 1000
     margin_s = PREPARE_MARGIN_MS / 1000 + remaining_s / ROUNDING_SHARE
@@ -353,19 +353,19 @@ def _unless_leader_away(error: PartiError) -> None:
 
 
 def _check_others_stay(leaving: MemberId, table: Table) -> None:
-    """The last member cannot be removed: nobody would be left to take over, or to agree to it."""
+    """Refuse to remove the last member: none would be left to take over or to commit the change."""
     others = (record for member, record in table.members.items() if member != leaving)
     if all(record.intent is Intent.REMOVE or is_sender(record.name) for record in others):
         text = (
-            f"{table.members[leaving].name} is the last member that stays, and cannot be removed:"
-            " let another join first, or end the whole cluster: stop its processes and delete their"
+            f"{table.members[leaving].name} is the last remaining member and cannot be removed:"
+            " let another join first, or shut the cluster down: stop its processes and delete their"
             " data"
         )
         refuse(Reason.CONFLICT, text)
 
 
-def _place(to_member: int, table: Table) -> MemberId:
-    """A member that may own partitions; 0 for automatic placement."""
+def _move_target(to_member: int, table: Table) -> MemberId:
+    """Return the validated target of a move, or NO_MEMBER for automatic placement."""
     if not to_member:
         return NO_MEMBER
     member = known_member(to_member, table)
@@ -396,14 +396,14 @@ def _plan_reply(member: Member) -> admin_pb2.PlanReply:
 
 
 def _plan_text(moves: int, *, stranded: int, waiting: int) -> str:
-    if stranded:  # then all are: placement finds a place for each or for none
+    if stranded:  # placement finds an owner either for all partitions or for none
         return (
             f"{stranded} partitions need an owner, and no member can take them: is a worker "
             "attached? See `parti members`."
         )
     waits = (
-        f"{waiting} partitions would be better elsewhere, but `rebalance` is off: a person moves "
-        "them (`parti move`), or switches it on for a while."
+        f"{waiting} partitions would be better elsewhere, but `rebalance` is off: move "
+        "them (`parti move`), or switch it on for a while."
     )
     if moves:
         text = f"{moves} partitions would move; `rebalance` and the policy's limits say when."

@@ -1,4 +1,4 @@
-"""Whether a split may begin. It cannot be undone, so whatever is in doubt is refused."""
+"""Preconditions of a split. A split cannot be undone, so it is refused in case of doubt."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from parti_shard.state_machine.table import Table
 from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.member_calls import status_at
 
-NAMED_MAX = 5  # members in one refusal
+NAMED_MAX = 5  # the most members that one error message lists
 
 
 def check_level(table: Table) -> None:
-    """Raise PartiError while members of version 0.1 may still come back."""
+    """Raise PartiError below level 2, where members of version 0.1 may still rejoin."""
     if table.level < 2:
         text = (
             f"a split needs level 2, and the cluster is at level {table.level}: `parti level` "
@@ -26,24 +26,29 @@ def check_level(table: Table) -> None:
 
 
 def check_number(table: Table, partitions: int) -> None:
-    """Raise PartiError unless this table can grow to so many partitions now."""
+    """Raise PartiError unless the table can be split into this many partitions now."""
     problem = split_problem(table.partitions, partitions)
     if problem:
         refuse(Reason.INVALID_ARGUMENT, problem)
     check_level(table)
     if table.splits.pending:
         text = (
-            f"the split to {table.partitions} partitions is not over: "
+            f"the split to {table.partitions} partitions is not finished: "
             f"{len(table.splits.pending)} of {table.splits.counts[-2]} are still to be divided"
         )
         refuse(Reason.CONFLICT, text)
 
 
 async def check_workers(host: Host, member: Member) -> None:
-    """Raise PartiError if a worker might miss state that it keeps by partition, or a fence."""
+    """Raise PartiError unless every worker is known to support splits.
+
+    A worker that ignores splits could lose state or fences that it keeps by partition.
+    """
     records = sorted(member.table.members.items(), key=lambda each: each[1].name)
     owners = {each: one.name for each, one in records if one.session and not one.router_only}
-    found = await asyncio.gather(*(_doubt(host, member, *owner) for owner in owners.items()))
+    found = await asyncio.gather(
+        *(_split_obstacle(host, member, *owner) for owner in owners.items())
+    )
     doubts = [doubt for doubt in found if doubt]
     if doubts:
         more = f"; and {len(doubts) - NAMED_MAX} more" if len(doubts) > NAMED_MAX else ""
@@ -55,7 +60,7 @@ async def check_workers(host: Host, member: Member) -> None:
         refuse(Reason.CONFLICT, text)
 
 
-async def _doubt(host: Host, member: Member, other: MemberId, name: str) -> str:
+async def _split_obstacle(host: Host, member: Member, other: MemberId, name: str) -> str:
     ignores, attached = not member.router.worker_follows_splits, member.router.worker_attached
     if other != member.me:
         status = await status_at(host, other)

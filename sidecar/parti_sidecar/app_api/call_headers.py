@@ -1,4 +1,4 @@
-"""The headers of a message that comes by a unary call."""
+"""Builds the headers of a message that arrives by a unary gRPC call."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from parti_proto import app_pb2
 
 
 def headers_of(own: app_pb2.Headers, context: grpc.aio.ServicerContext, bytes_max: int) -> bytes:
-    """Serialize them, with the trace that gRPC's interceptors put into the call's metadata.
+    """Serialize the message's headers, adding the trace context from the call's gRPC metadata.
 
-    The message's own headers win, and a trace that does not fit stays behind.
+    A trace in the message's own headers takes precedence. One that exceeds `bytes_max` is dropped.
     """
     serialized = own.SerializeToString()
     trace = trace_headers(dict(context.invocation_metadata() or ()))

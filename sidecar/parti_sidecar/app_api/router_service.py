@@ -1,4 +1,4 @@
-"""`parti.v1.Router`: how messages of applications enter, and where partitions live."""
+"""`parti.v1.Router`: the API with which applications send messages and locate partitions."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ WATCHERS_MAX = 64
 
 
 class RouterService:
-    """Serves the applications of this pod; `address` is where their streams are dialled."""
+    """Serves this pod's applications; `address` tells them where to dial frame streams."""
 
     def __init__(
         self,
@@ -49,12 +49,12 @@ class RouterService:
         self._address = address
         self._watchers = 0
         self._streams: set[ClientStream] = set()
-        self._sending = 0  # unary calls
+        self._sending = 0  # unary calls in progress
         self._leaving = False
         self._left = asyncio.Event()
 
     async def leave(self) -> None:
-        """Take no more messages and wait until all that were taken are answered."""
+        """Stop accepting messages and wait until all accepted ones are answered."""
         self._leaving = True
         for stream in self._streams:
             stream.leave()
@@ -83,7 +83,7 @@ class RouterService:
         finally:
             self._sending -= 1
             self._check_left()
-        if message.key:  # a split may have moved it meanwhile
+        if message.key:  # a split may have moved the key meanwhile
             partition = table.partition_of(message.key, outcome.epoch)
         return app_pb2.SendReply(payload=outcome.payload, partition=partition, epoch=outcome.epoch)
 
@@ -93,7 +93,7 @@ class RouterService:
         await wire.run(self.open_stream(wire))
 
     def open_stream(self, wire: Wire) -> ClientStream:
-        """Begin a client stream, whatever carries it."""
+        """Open a client stream on either transport."""
         router = self._host.router
         if router is None:
             raise PartiError(NOT_READY)
@@ -114,13 +114,13 @@ class RouterService:
     async def stream_address(
         self, _request: app_pb2.StreamAddressRequest, _context: grpc.aio.ServicerContext
     ) -> app_pb2.StreamAddressReply:
-        """Tell where streams are dialled without gRPC."""
+        """Return the address at which frame streams can be dialled without gRPC."""
         return self._address
 
     async def locate(
         self, request: app_pb2.LocateRequest, _context: grpc.aio.ServicerContext
     ) -> app_pb2.LocateReply:
-        """Tell where a partition or key lives now."""
+        """Return the current owner of a partition or key."""
         table = table_of(self._host)
         state = partition_state(table, target_partition(request, table))
         return app_pb2.LocateReply(
@@ -132,10 +132,10 @@ class RouterService:
     async def watch_table(
         self, _request: app_pb2.WatchTableRequest, context: grpc.aio.ServicerContext
     ) -> None:
-        """Send the whole table, then its changes for as long as the watcher stays."""
+        """Send the whole table, then its changes until the client cancels."""
         table = table_of(self._host)
         if self._watchers >= WATCHERS_MAX:
-            text = f"{WATCHERS_MAX} watchers of the table, no more are taken"
+            text = f"the limit of {WATCHERS_MAX} table watchers is reached"
             refuse(Reason.OVERLOADED, text)
         watch = TableWatch(self._host, table)
         self._watchers += 1
@@ -160,7 +160,7 @@ class RouterService:
 
 
 def make_welcome(host: Host, limits: RouterLimits) -> app_pb2.Welcome:
-    """The first words of the sidecar on a stream. Raises PartiError before there is a member."""
+    """Build the first frame that the sidecar sends on a stream. Raises PartiError if not ready."""
     table = table_of(host)
     member = host.member
     assert member is not None, "there is a table"

@@ -1,7 +1,7 @@
-"""`Router.SendStream`: one open stream of a client.
+"""`Router.SendStream`: one client's stream of messages and results.
 
-A frame that was read is fed and settled in the same turn, which wakes the writers that have
-something to take. A client that half-closes still gets the answers to what it sent.
+Each received frame goes to the router in the same loop iteration, which wakes the writers that have
+output. A client that half-closes still gets the answers to what it sent.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from parti_sidecar.rpc.frame_codec import result_frame, send_batch
 from parti_sidecar.rpc.meter import RpcMeter
 
 LEAVING = Failure(
-    Reason.DRAINING, Executed.NO, "this sidecar ends; what it has not answered was not executed"
+    Reason.DRAINING, Executed.NO, "this sidecar is stopping; unanswered messages were not executed"
 )
-LEAVING_MS = 1_000  # a client that does not half-close in this time is not heard any more
+LEAVING_MS = 1_000  # after the draining notice, frames are accepted for this long
 
 
 class ClientStream:
-    """An `AppStream`."""
+    """The `AppStream` that routes one client's messages and returns their results."""
 
     executes = True
 
@@ -50,25 +50,25 @@ class ClientStream:
         self._unanswered = 0
         self._half_closed = False
         self._leaving = False
-        self._told = False  # that it is leaving
-        self._taking = True
+        self._draining_sent = False
+        self._accepting = True
         self._destination = Destination(CLIENT, self._stream)
         router.open_client(self._stream)
         host.add_writer(self._destination, wire.wake)
 
     def leave(self) -> None:
-        """Ask the client to half-close; end with DRAINING as soon as everything is answered.
+        """Ask the client to half-close, and end with DRAINING once everything is answered.
 
-        The reason promises that what has no answer was not executed. A client that goes on
-        writing to a gRPC call may miss it: the write fails, and gRPC forgets the status.
+        DRAINING guarantees that unanswered messages were not executed. A client that keeps writing
+        to a gRPC call may miss it, because gRPC discards the status when a write fails.
         """
         self._leaving = True
         self._wire.wake()
-        asyncio.get_running_loop().call_later(LEAVING_MS / 1000, self._take_no_more)
+        asyncio.get_running_loop().call_later(LEAVING_MS / 1000, self._stop_accepting)
 
     def received(self, frame: app_pb2.SendFrame) -> None:
         """Route the messages of a frame."""
-        if not self._taking:
+        if not self._accepting:
             return
         batch = send_batch(frame)
         self._unanswered += len(batch.ids)
@@ -77,36 +77,36 @@ class ClientStream:
         self._host.settle()
 
     def half_closed(self) -> None:
-        """Answer what was sent, then end."""
+        """End the stream once all received messages are answered."""
         self._half_closed = True
         self._end_when_answered()
 
     def take(self) -> app_pb2.ResultFrame | None:
-        """Give the welcome, the notice of leaving, or results."""
+        """Return the next frame: the welcome, the draining notice or results."""
         if self._welcome is not None:
             welcome, self._welcome = self._welcome, None
             return app_pb2.ResultFrame(welcome=welcome)
-        if self._leaving and not self._told:
-            self._told = True
+        if self._leaving and not self._draining_sent:
+            self._draining_sent = True
             return app_pb2.ResultFrame(draining=True)
         batch = self._router.take_client(self._stream)
         if batch is None:
             return None
         self._unanswered -= len(batch.ids)
         self._meter.frame_out(SEND_STREAM, len(batch.ids))
-        if self._half_closed or not self._taking:
+        if self._half_closed or not self._accepting:
             self._end_when_answered()
         return result_frame(batch)
 
     def close(self) -> None:
-        """The stream is over."""
+        """Unregister the ended stream from the router."""
         self._host.remove_writer(self._destination)
         self._router.close_client(self._stream, self._host.now_ms())
         self._host.settle()
         self._closed(self)
 
-    def _take_no_more(self) -> None:
-        self._taking = False
+    def _stop_accepting(self) -> None:
+        self._accepting = False
         self._end_when_answered()
 
     def _end_when_answered(self) -> None:

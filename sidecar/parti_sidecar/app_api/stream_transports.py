@@ -1,8 +1,7 @@
-"""The streams of applications, whatever carries them.
+"""The two transports of application streams: a gRPC call and a plain socket.
 
-What a stream means is a machine (`AppStream`): frames in, frames out. It asks the carrier (`Wire`)
-to take more, to end, or to read no further for a while. There are two carriers, a gRPC call and a
-socket, and nothing of a machine knows which one it has.
+An `AppStream` holds a stream's logic: frames in, frames out. It uses a `Wire` to signal output, end
+the stream or pause reading, and does not know which transport is behind it.
 """
 
 from __future__ import annotations
@@ -23,8 +22,8 @@ from parti_shard.limits import RouterLimits
 from parti_sidecar.rpc.grpc_streams import StreamWriter, decoded, read_frame, run_stream
 from parti_sidecar.rpc.socket_errors import TO_APPLICATIONS
 
-# How long answers still go to an application that sends no more: a little longer than the last
-# deadline can be away. With the last answer the stream ends by itself.
+# How long a half-closed stream may still deliver answers: a little longer than the longest message
+# timeout. The stream ends earlier with its last answer.
 HALF_CLOSED_MS = RouterLimits().timeout_ms_max + 10_000
 UNNAMED = "App.Stream"
 SEND_STREAM = "Router.SendStream"
@@ -33,52 +32,52 @@ KV_STREAM = "KV.Stream"
 
 
 class Wire(Protocol):
-    """What carries a stream."""
+    """The transport of an `AppStream`."""
 
     def wake(self) -> None:
-        """There is something to take."""
+        """Notify the transport that the stream has frames to send."""
         ...
 
     def finish(self, failure: Failure | None = None) -> None:
-        """End the stream when nothing is left to take, for this reason or without one."""
+        """End the stream, with `failure` if given, once all pending frames are sent."""
         ...
 
     def hold(self) -> None:
-        """Take no more frames in until `resume`."""
+        """Stop reading frames until `resume`."""
         ...
 
     def resume(self) -> None:
-        """Take frames in again."""
+        """Resume reading frames."""
         ...
 
 
 class AppStream(Protocol):
-    """What runs on a stream; the first frame it gives is there at once."""
+    """The logic of one application stream; its first `take` must return a frame."""
 
     @property
     def executes(self) -> bool:
-        """Whether what the application sends here is executed."""
+        """Whether incoming frames carry requests that may be executed."""
         ...
 
     def received(self, frame: Any) -> None:
-        """Take a frame. Raises PartiError: the stream must end."""
+        """Handle a frame. Raises PartiError to end the stream."""
         ...
 
     def half_closed(self) -> None:
-        """The application sends nothing more."""
+        """Handle the application's half-close: no more frames will arrive."""
         ...
 
     def take(self) -> Message | None:
-        """Give the next frame; None for nothing now."""
+        """Return the next frame to send, or None if there is none now."""
         ...
 
     def close(self) -> None:
-        """Put things in order: the stream is over."""
+        """Clean up after the stream has ended."""
         ...
 
 
 class GrpcWire:
-    """A stream on a gRPC call."""
+    """A `Wire` over a gRPC call."""
 
     def __init__(self, context: grpc.aio.ServicerContext) -> None:
         self._context = context
@@ -103,14 +102,14 @@ class GrpcWire:
         self._listening.set()
 
     async def run(self, stream: AppStream) -> None:
-        """Carry a stream to its end. Raises PartiError with its reason, if it has one."""
+        """Run the stream until it ends. Raises PartiError if it ends with a failure."""
         self._stream = stream
         try:
             await run_stream(self._read(stream), self._writer, linger_ms=HALF_CLOSED_MS)
         except PartiError as error:
             failure = error.failure
             if self._served and failure.executed is Executed.NO:
-                # Of what came before a bad frame some may have run.
+                # Frames before the bad one may have been executed.
                 raise PartiError(replace(failure, executed=Executed.UNKNOWN)) from error
             raise
         finally:
@@ -131,7 +130,7 @@ class GrpcWire:
 
 
 class SocketWire:
-    """A stream on a socket (an `InboundStream`)."""
+    """A `Wire` over a socket; also the listener's `InboundStream`."""
 
     def __init__(self, stream: FrameStream, frames: type[Message]) -> None:
         self._frames = frames
@@ -146,7 +145,7 @@ class SocketWire:
         self.resume = stream.resume
 
     def carry(self, stream: AppStream) -> None:
-        """Carry this stream from now on."""
+        """Attach the `AppStream` that this wire transports."""
         self._stream = stream
         self.executes = stream.executes
 
@@ -155,7 +154,7 @@ class SocketWire:
         self._failure = failure
         self._carrier.wake()
 
-    # -- for the listener
+    # -- InboundStream, called by the listener
 
     def greeting(self) -> bytes:
         assert self._stream is not None
@@ -166,13 +165,13 @@ class SocketWire:
     def received(self, body: bytes) -> None:
         assert self._stream is not None
         if self._lingering is not None:
-            raise MalformedFrameError("a frame after the last")
+            raise MalformedFrameError("received a frame after DONE")
         self._stream.received(decoded(self._frames, body))
 
     def done(self) -> None:
         assert self._stream is not None
         if self._lingering is not None:
-            raise MalformedFrameError("a frame DONE out of turn")
+            raise MalformedFrameError("unexpected DONE frame")
         loop = asyncio.get_running_loop()
         self._lingering = loop.call_later(HALF_CLOSED_MS / 1000, self._carrier.finish)
         self._stream.half_closed()
@@ -183,7 +182,7 @@ class SocketWire:
         if frame is not None:
             return frame.SerializeToString()
         if self._finishing:
-            # Not from inside: whoever takes may be in the middle of settling other streams.
+            # Deferred, because the caller of `take` may be iterating over other streams.
             asyncio.get_running_loop().call_soon(self._end)
         return None
 
@@ -204,7 +203,7 @@ class OpensStreams(Protocol):
     """A service with a stream that needs no first frame."""
 
     def open_stream(self, wire: Wire) -> AppStream:
-        """Begin a stream. Raises PartiError when it is refused."""
+        """Open a stream. Raises PartiError if it is refused."""
         ...
 
 
@@ -212,21 +211,21 @@ class AttachesWorkers(Protocol):
     """The service for workers."""
 
     def open_stream(self, first: app_pb2.WorkerFrame, wire: Wire) -> AppStream:
-        """Begin a stream with the worker's first frame. Raises PartiError when it is refused."""
+        """Open a stream from the worker's first frame. Raises PartiError if it is refused."""
         ...
 
 
 class _Kind(msgspec.Struct, frozen=True):
-    """One kind of stream."""
+    """How to meter, decode and open one kind of application stream."""
 
     rpc: str
     frames: type[Message]
     open_stream: Callable[[bytes, Wire], AppStream]
-    silence_ms_max: int = 0  # 0: that of all streams
+    silence_ms_max: int = 0  # 0 selects the default timeout
 
 
 class Applications:
-    """The reception for applications on this machine (see `stream_listener`)."""
+    """The `StreamAcceptor` for applications on this machine."""
 
     unnamed = UNNAMED
     side = TO_APPLICATIONS
@@ -254,27 +253,27 @@ class Applications:
         }
 
     def parse_hello(self, hello: bytes) -> AppHello:
-        """Read a hello."""
-        said = decoded(stream_pb2.AppStreamHello, hello)
-        kind = self._kinds.get(said.kind)
+        """Decode a HELLO frame. Raises MalformedFrameError."""
+        message = decoded(stream_pb2.AppStreamHello, hello)
+        kind = self._kinds.get(message.kind)
         if kind is None:
-            raise MalformedFrameError(f"there is no kind {said.kind} of streams")
-        return AppHello(kind, said.first)
+            raise MalformedFrameError(f"unknown stream kind {message.kind}")
+        return AppHello(kind, message.first)
 
 
 class AppHello(msgspec.Struct, frozen=True):
-    """What a stream of an application said first."""
+    """The decoded HELLO of an application stream."""
 
     kind: _Kind
     first: bytes
 
     @property
     def rpc(self) -> str:
-        """What it counts as."""
+        """The RPC name under which the stream is metered."""
         return self.kind.rpc
 
     def accept(self, stream: FrameStream) -> SocketWire:
-        """Begin what was asked for."""
+        """Open the requested kind of stream on this connection."""
         if self.kind.silence_ms_max:
             stream.set_silence_timeout(self.kind.silence_ms_max)
         wire = SocketWire(stream, self.kind.frames)

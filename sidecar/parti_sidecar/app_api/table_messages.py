@@ -1,8 +1,8 @@
-"""The partition table as messages, for clients, the CLI and watchers.
+"""Converts the partition table to protobuf messages for clients, the CLI and watchers.
 
-A large table is written in slices with the loop free between them, because heartbeats must not
-wait. What changes meanwhile may already be in the view: its index is that of its beginning, so
-that the changes after it, which follow anyway, are never missed.
+A large table is converted in slices that yield to the event loop, so that heartbeats are not
+delayed. The result may include changes made meanwhile, but carries the index from before the first
+slice, so a watcher misses no change.
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ from parti_shard.state_machine.splits import Splits
 from parti_shard.state_machine.table import Table
 from parti_sidecar.host.host import NOT_READY, Host
 
-SLICE_PARTITIONS = 1_024  # some milliseconds of the loop
+SLICE_PARTITIONS = 1_024  # a slice blocks the loop for a few milliseconds
 
 
 def table_of(host: Host) -> Table:
-    """The table. Raises PartiError as long as there is none, or nothing is known of its cluster."""
+    """Return the partition table. Raises PartiError (NOT_READY) until the member has one."""
     if host.member is None or host.member.table.partitions == 0:
         raise PartiError(NOT_READY)
     return host.member.table
 
 
 def target_partition(request: object, table: Table) -> PartitionId:
-    """Which partition a request with `partition` or `key` means. Raises PartiError."""
+    """Return the partition that a request addresses by `partition` or `key`. Raises PartiError."""
     assert isinstance(request, app_pb2.SendRequest | app_pb2.LocateRequest)
     by_partition = request.HasField("partition")
     if by_partition == request.HasField("key"):
@@ -41,7 +41,7 @@ def target_partition(request: object, table: Table) -> PartitionId:
 
 
 def checked_partition(partition: int, table: Table) -> PartitionId:
-    """Refuse a partition that does not exist."""
+    """Return the partition id. Raises PartiError if it does not exist."""
     if partition >= table.partitions:
         text = f"partition {partition} is not in 0..{table.partitions - 1}"
         refuse(Reason.BAD_PARTITION, text)
@@ -49,19 +49,20 @@ def checked_partition(partition: int, table: Table) -> PartitionId:
 
 
 def partition_state(table: Table, partition: PartitionId) -> app_pb2.PartitionState:
-    """One row of the table."""
+    """Return one partition's row of the table."""
     return app_pb2.PartitionState(
         partition=partition,
         owner=table.owner[partition],
         epoch=table.epoch[partition],
-        phase=int(table.phase[partition]),  # type: ignore[arg-type]  # same numbers
+        # the enums have the same values
+        phase=int(table.phase[partition]),  # type: ignore[arg-type]
         target=table.target[partition],
         unborn=partition in table.splits.unborn,
     )
 
 
 def add_lineage(assign: app_pb2.Assign, splits: Splits) -> None:
-    """Say which keys the partition's present epoch holds, and who held them before."""
+    """Add the partition's split history to `assign`: partition counts and ancestor epochs."""
     partition = PartitionId(assign.partition)
     *former, assign.partitions = splits.counts_of(partition)
     assign.former_partitions.extend(former)
@@ -70,7 +71,7 @@ def add_lineage(assign: app_pb2.Assign, splits: Splits) -> None:
 
 
 async def whole_table(table: Table) -> app_pb2.TableEvent:
-    """Every partition, as a first event."""
+    """Return an event with the state of every partition."""
     event = app_pb2.TableEvent(
         table_index=table.applied_index, partitions=table.partitions, whole=True
     )
@@ -86,7 +87,7 @@ async def whole_table(table: Table) -> app_pb2.TableEvent:
 
 
 def changed_table(table: Table, changed: Iterable[PartitionId]) -> app_pb2.TableEvent:
-    """The partitions that changed, as they are now."""
+    """Return an event with the current state of the changed partitions."""
     event = app_pb2.TableEvent(table_index=table.applied_index, partitions=table.partitions)
     event.former_partitions.extend(table.splits.counts[:-1])
     named: set[MemberId] = set()
@@ -100,6 +101,6 @@ def changed_table(table: Table, changed: Iterable[PartitionId]) -> app_pb2.Table
 
 
 def member_name(table: Table, member: MemberId) -> str:
-    """A member's name, empty for nobody and for those who have left."""
+    """Return a member's name, or "" for NO_MEMBER and for members that have left."""
     record = table.members.get(member)
     return record.name if record is not None else ""

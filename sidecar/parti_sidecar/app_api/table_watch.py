@@ -1,8 +1,7 @@
-"""Tells one watcher of the table every change, at the pace it takes them.
+"""Delivers table changes to one watcher, at the rate at which it reads them.
 
-Changes gather as a set of partitions while a write is going on, so what is sent is always the
-latest state. Above a limit the set is dropped and a whole table goes out instead: a slow watcher
-costs a bounded amount of memory.
+Changed partitions accumulate in a set during a write, so the latest state is always sent. Above a
+limit the set is dropped and the whole table is sent, which bounds a slow watcher's memory.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ PENDING_PARTITIONS_MAX = 4_096  # changes a watcher may fall behind before it ge
 
 
 class TableWatch:
-    """The changes one watcher has not been told yet. Begins with a whole table."""
+    """The changes not yet sent to one watcher. Its first event is the whole table."""
 
     def __init__(self, host: Host, table: Table) -> None:
         self._table = table

@@ -1,9 +1,8 @@
-"""Single messages on their way through the router, as one shared stream.
+"""Routes single messages (`Router.Send`, pings) through one shared client stream of the router.
 
-`Router.Send` and pings have no stream of their own. All of them share one pseudo stream here:
-what arrives in one turn of the loop enters the router as one batch, and each caller is told one
-outcome. The router bounds the unanswered messages of a stream, so of all these together, and gives
-every message an outcome by its deadline: nothing here waits for ever.
+Messages that arrive in one loop iteration enter the router as one batch, and each caller gets one
+outcome. The router's per-stream limit on unanswered messages applies to all of them together, and
+it settles every message by its deadline.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ class Outcome(msgspec.Struct, frozen=True):
 
 
 class UnarySends:
-    """The pseudo stream of this process. It opens with the first message after the router is."""
+    """The shared stream for single messages; it opens on first use once the router exists."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -67,32 +66,34 @@ class UnarySends:
             raise PartiError(outcome)
         return outcome
 
-    def submit(self, message: SendRequest, tell: Callable[[Outcome | Failure], None]) -> int:
-        """Route one message and give its id; `tell` is called once, later. Raises PartiError."""
+    def submit(self, message: SendRequest, on_done: Callable[[Outcome | Failure], None]) -> int:
+        """Route one message and return its id; `on_done` is called once, later. Raises
+        PartiError.
+        """
         if self._router is None:
             self._open()
         message_id = self._last_id = self._last_id + 1
         if not self._batch.ids:
             asyncio.get_running_loop().call_soon(self._flush)
         self._append(message_id, message)
-        self._waiting[message_id] = tell
+        self._waiting[message_id] = on_done
         return message_id
 
     def give_up(self, failure: Failure) -> None:
-        """Tell this to all who wait."""
+        """Fail all pending messages with `failure`."""
         waiting, self._waiting = self._waiting, {}
-        for message_id, tell in waiting.items():
+        for message_id, on_done in waiting.items():
             self._abandon(message_id)
-            tell(failure)
+            on_done(failure)
 
     def partition_of(self, key: bytes, epoch: int) -> int:
-        """Where the message of a key ran that was answered under this epoch."""
+        """Return the partition that handled `key` under this epoch, which may predate a split."""
         member = self._host.member
         assert member is not None
         return member.table.partition_of(key, epoch)
 
     def _abandon(self, message_id: int) -> None:
-        """The caller is gone: its message leaves room for those of others."""
+        """Drop a message whose caller is gone, so that it stops counting against the limits."""
         assert self._router is not None
         self._waiting.pop(message_id, None)
         self._router.abandon(self._stream, message_id, self._host.now_ms())
@@ -123,27 +124,27 @@ class UnarySends:
             batch.ping_at.append(position)
 
     def _flush(self) -> None:
-        """Hand over what this turn of the loop has gathered."""
+        """Pass the batch collected in this loop iteration to the router."""
         batch, self._batch = self._batch, SendBatch([], [], [], [], [])
         batch.waiting = waiting_for(batch.headers)
         assert self._router is not None
         try:
             self._router.client_frame(self._stream, batch, self._host.now_ms())
             self._host.settle()
-        except Exception as error:  # noqa: BLE001  # nobody awaits a callback: the host must know
+        except Exception as error:  # noqa: BLE001  # a callback has no caller: fail the process
             self._host.fail(error)
 
     def _drain(self) -> None:
-        """Give the outcomes to those who wait; who has gone away gets none."""
+        """Deliver the router's results to the callers that are still waiting."""
         assert self._router is not None
         while (batch := self._router.take_client(self._stream)) is not None:
             for position, message_id in enumerate(batch.ids):
-                tell = self._waiting.pop(message_id, None)
-                if tell is None:
+                on_done = self._waiting.pop(message_id, None)
+                if on_done is None:
                     continue
                 failure = batch.failures.get(position)
                 if failure is None:
                     epoch = batch.epochs[position] if batch.epochs else 0
-                    tell(Outcome(epoch, batch.payloads[position]))
+                    on_done(Outcome(epoch, batch.payloads[position]))
                 else:
-                    tell(failure)
+                    on_done(failure)

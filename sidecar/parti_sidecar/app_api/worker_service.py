@@ -1,8 +1,8 @@
-"""`parti.v1.Worker`: the application process that takes the messages of this pod's partitions.
+"""`parti.v1.Worker`: the API for the application process that handles this pod's partitions.
 
-The stream is the worker's life: whatever ends it, the router parks the partitions and, after a
-grace, gives them up. The router may let a worker go as well (a newer one has attached); it says so
-in the last frame, and then the stream ends without an error.
+A worker is attached for as long as its stream is open. When the stream ends, the router parks the
+partitions and releases them after a grace period. The router may also dismiss a worker, as when a
+newer one attaches; the last frame gives the reason, and the stream ends without an error.
 """
 
 from __future__ import annotations
@@ -46,12 +46,12 @@ class WorkerService:
         self._refused_because = refused_because
 
     async def attach(self, context: grpc.aio.ServicerContext) -> None:
-        """Let a worker serve until its stream ends."""
+        """Attach a worker over a gRPC call and serve it until its stream ends."""
         wire = GrpcWire(context)
         await wire.run(self.open_stream(await first_frame(context), wire))
 
     def open_stream(self, first: app_pb2.WorkerFrame, wire: Wire) -> AttachedWorker:
-        """Begin a worker's stream, whatever carries it."""
+        """Open a worker's stream on either transport."""
         hello = checked_hello(first)
         if self._refused_because:
             refuse(Reason.CONFLICT, self._refused_because)
@@ -65,9 +65,9 @@ class WorkerService:
 
 
 class AttachedWorker:
-    """One worker's stream (an `AppStream`)."""
+    """The `AppStream` of one attached worker."""
 
-    executes = False  # the worker does
+    executes = False  # a worker sends results, not requests
 
     def __init__(
         self, host: Host, router: Router, meter: RpcMeter, wire: Wire, welcome: app_pb2.Welcome
@@ -79,12 +79,12 @@ class AttachedWorker:
         self._welcome: app_pb2.Welcome | None = welcome
         self._worker: WorkerId = host.new_worker_id()
         self._destination = Destination(WORKER, self._worker)
-        self._let_go = False
+        self._dismissed = False
         self._name = ""
         self._left_because = "its stream ended"
 
     def begin(self, hello: app_pb2.Hello) -> None:
-        """Give it to the router."""
+        """Attach the worker to the router."""
         credits_, partition_credits = hello.credits, hello.partition_credits
         now_ms = self._host.now_ms()
         self._router.attach_worker(
@@ -103,30 +103,30 @@ class AttachedWorker:
         self._host.settle()
 
     def received(self, frame: app_pb2.WorkerFrame) -> None:
-        """Take what the worker says."""
-        worker_says = worker_input(frame)
-        results = worker_says.results
+        """Pass a frame from the worker to the router."""
+        decoded_input = worker_input(frame)
+        results = decoded_input.results
         self._meter.frame_in(ATTACH, len(results.ids) if results is not None else 0)
-        self._router.worker_input(self._worker, worker_says, self._host.now_ms())
+        self._router.worker_input(self._worker, decoded_input, self._host.now_ms())
         self._host.settle()
 
     def half_closed(self) -> None:
-        """A worker that cannot answer any more is none."""
-        self._let_go = True
+        """End the stream, because a half-closed worker cannot answer messages."""
+        self._dismissed = True
         self._wire.finish()
 
     def take(self) -> app_pb2.SidecarFrame | None:
-        """Give the welcome, then what the router has for the worker."""
+        """Return the next frame: first the welcome, then the router's output for the worker."""
         if self._welcome is not None:
             welcome, self._welcome = self._welcome, None
             return app_pb2.SidecarFrame(welcome=welcome)
-        if self._let_go:
+        if self._dismissed:
             return None
         output = self._router.take_worker(self._worker, self._host.now_ms())
         if output is None:
             return None
         if output.closed:
-            self._let_go = True
+            self._dismissed = True
             self._left_because = output.closed
             self._wire.finish()
         self._meter.frame_out(ATTACH, len(output.deliver.ids) if output.deliver is not None else 0)
@@ -137,7 +137,7 @@ class AttachedWorker:
         return frame
 
     def close(self) -> None:
-        """The stream is over."""
+        """Detach the worker from the router after its stream has ended."""
         self._host.remove_writer(self._destination)
         self._router.detach_worker(self._worker, self._host.now_ms())
         event(_log, "worker left", worker=self._name, reason=self._left_because)
@@ -145,7 +145,7 @@ class AttachedWorker:
 
 
 def checked_hello(frame: app_pb2.WorkerFrame) -> app_pb2.Hello:
-    """Take the Hello from a worker's first frame. Raises PartiError naming what is wrong."""
+    """Return the validated Hello of a worker's first frame. Raises PartiError."""
     if not frame.HasField("hello"):
         raise MalformedFrameError("the first frame of a worker must hold hello")
     hello = frame.hello

@@ -1,1 +1,1 @@
-"""Runs the pure `Member` on the event loop, and gives what pages and metrics read."""
+"""Runs the pure `Member` state machine on the event loop, and exposes its state for monitoring."""

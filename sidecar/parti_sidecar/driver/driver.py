@@ -1,9 +1,9 @@
-"""The running member: the `Host` that the API adapters see, around one engine and one `Member`.
+"""The `Host` implementation: connects one `Member` and its `Engine` to the API services.
 
-Before the process belongs to a cluster there is no member: the APIs answer NOT_READY. Its
-`membership` begins one, once, and it stays until the process ends.
+Until the process belongs to a cluster there is no member, and the APIs answer NOT_READY.
+`membership` creates the member once, and it lives until the process exits.
 
-The simulator runs this class too, with other clocks, links and disks (`_new_...`).
+The simulator runs this class too, and overrides its clocks and `_new_...` factories.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _log = logging.getLogger(__name__)
 
 
 class Driver:
-    """See the module's docstring. Everything happens on one event loop."""
+    """Owns the running member and implements `Host`. All methods run on one event loop."""
 
     now_ms = staticmethod(lease_clock_ms)
     wall_unix_ms = staticmethod(wall_clock_unix_ms)
@@ -76,7 +76,7 @@ class Driver:
         self.member: Member | None = None
         self.links: MemberLinks | None = None
         self.store_watchers = StoreWatchers()
-        self.observers: list[Observer] = []  # for the router, once there is one
+        self.observers: list[Observer] = []  # added to the router when it is created
         self.fail = supervisor.fail
         self.spawn = supervisor.spawn
         self._tls = tls
@@ -96,20 +96,20 @@ class Driver:
         self._links_wanted_at_ms = 0
         self.membership = LocalMembership(self, storage, stored, self._outcomes)
 
-    # --- the life of the member
+    # --- lifecycle
 
     @property
     def credentials(self) -> Credentials | None:
-        """What other members are shown."""
+        """The TLS credentials for dialling other members; None to dial without TLS."""
         return self._tls.dials if self._tls is not None else None
 
     @property
     def router(self) -> Router | None:
-        """The message path, once there is a member."""
+        """The member's router, or None before there is a member."""
         return self.member.router if self.member is not None else None
 
     def begin(self, restored: RestoredState, local: LocalPeer) -> Member:
-        """Run as this member, from this state, until the process ends."""
+        """Create the member from the restored state and start running it."""
         self._local = local
         member = self.member = self._new_member(restored, local)
         member.router.observers += self.observers
@@ -120,18 +120,21 @@ class Driver:
         return member
 
     async def stop(self) -> None:
-        """End the engine, then the links, which it would open again; write what was submitted."""
+        """Stop the engine and flush the disk, then close the links, which the engine would
+        reopen.
+        """
         links, self.links = self.links, None
         try:
             if self._engine is not None:
                 self._engine.stop()
-                await asyncio.to_thread(self._engine.close)  # a second signal must be heard
+                # keep the loop free for a second signal
+                await asyncio.to_thread(self._engine.close)
         finally:
             if links is not None:
                 await links.close()
 
     def outdated_streams(self) -> int:
-        """How many streams to others were dialled with other credentials than those of now."""
+        """Return the number of outgoing streams that still use superseded TLS credentials."""
         return self.links.outdated() if self.links is not None else 0
 
     def _renew_links(self) -> None:
@@ -166,7 +169,9 @@ class Driver:
     # --- Host: the message path
 
     def settle(self) -> None:
-        """Wake the writers that have something to take; have a turn if the member needs one."""
+        """Wake the writers that have output, and schedule an engine turn if the member needs
+        one.
+        """
         member = self.member
         if member is None:
             return
@@ -191,33 +196,33 @@ class Driver:
             self.links.hold_forwards(self.member.router.peers_wanted())
 
     def new_stream_id(self) -> StreamId:
-        """An id never used before in this run."""
+        """Return a stream id that is unique within this process."""
         self._streams += 1
         return StreamId(self._streams)
 
     def new_worker_id(self) -> WorkerId:
-        """An id never used before in this run."""
+        """Return a worker id that is unique within this process."""
         self._workers += 1
         return WorkerId(self._workers)
 
     def add_writer(self, destination: Destination, wake: Callable[[], None]) -> None:
-        """Call `wake` whenever there is something to take."""
+        """Call `wake` whenever the router has output for `destination`."""
         self._writers[destination] = wake
 
     def remove_writer(self, destination: Destination) -> None:
-        """Stop waking."""
+        """Unregister the writer of `destination`."""
         self._writers.pop(destination, None)
 
     # --- Host: peers
 
     def check_handshake(self, handshake: PeerHandshake) -> Failure | None:
-        """Why a peer must be refused, if it must."""
+        """Return the reason to refuse a peer's handshake, or None to accept it."""
         if self._local is None:
             return Failure(Reason.NOT_READY, message="this member is in no cluster yet")
         return handshake_failure(handshake, self._local, self._level)
 
     def peer_heard(self, handshake: PeerHandshake) -> None:
-        """Remember where a peer says it listens; it can be reached again."""
+        """Record the level and address of a peer that has connected, and redial it at once."""
         if self.member is not None:
             self.member.leadership.level_upgrade.record_level(
                 handshake.from_member, handshake.level
@@ -232,7 +237,7 @@ class Driver:
         return self.member.table.level if self.member is not None else FIRST_LEVEL
 
     def peer_answered(self, member: MemberId, level: int) -> None:
-        """Take note of what a dialled member can; refuse to send it what it cannot read."""
+        """Record a dialled member's level. Raises PartiError if it is below the cluster's."""
         if self.member is not None:
             self.member.leadership.level_upgrade.record_level(member, level)
         failure = cannot_follow(level, self._level)
@@ -240,25 +245,25 @@ class Driver:
             raise PartiError(failure)
 
     def peer_able_for(self, sender: MemberId, able_for_ms: int) -> None:
-        """Go on counting from what the leader says, should this member lead next."""
+        """Adopt the leader's timer for raising the level, in case this member leads next."""
         if self.member is not None and sender == self.member.replica.leader:
             self.member.leadership.level_upgrade.sync_from_leader(able_for_ms, self.now_ms())
 
     def able_for_ms(self) -> int:
-        """For how long all have been able to follow to the next level; 0 unless this one leads."""
+        """Return how long all members have supported the next level; 0 unless this member leads."""
         member = self.member
         if member is None or not member.is_leader:
             return 0
         return member.leadership.level_upgrade.able_for_ms(self.now_ms())
 
     def peer_frame(self, sender: MemberId, raft: Sequence[bytes], session: Sequence[bytes]) -> None:
-        """Take one frame; it is part of the next turn."""
+        """Feed a peer's frame to the member; the next engine turn processes it."""
         member, engine = self.member, self._engine
         if member is not None and engine is not None:
             engine.feed(lambda: member.receive(sender, raft, session, self.now_ms()))
 
     def peer_snapshot(self, sender: MemberId, message: bytes, data: bytes) -> None:
-        """Take a whole snapshot."""
+        """Feed a completely received snapshot to the member."""
         member, engine = self.member, self._engine
         if member is None or engine is None:
             return
@@ -266,26 +271,26 @@ class Driver:
         engine.feed(lambda: member.receive_snapshot(with_data(head, data)))
 
     def peer_unreachable(self, member: MemberId) -> None:
-        """Tell Raft that it may have to probe."""
+        """Report to Raft that messages to this member may have been lost."""
         if self.member is not None:
             self.member.replica.report_unreachable(member)
 
     def snapshot_sent(self, member: MemberId, *, ok: bool) -> None:
-        """Tell Raft how it went."""
+        """Report the result of a snapshot transfer to Raft."""
         if self.member is not None:
             self.member.replica.report_snapshot(member, ok=ok)
             self.touch()
 
     def leader(self) -> MemberId:
-        """The leader as known here."""
+        """Return the leader known to this member, or NO_MEMBER."""
         return self.member.replica.leader if self.member is not None else NO_MEMBER
 
     def hint(self, member: MemberId, address: str) -> None:
-        """Remember where a member was seen; the table may not know it yet."""
+        """Record an address at which a member was seen; the table may not have it yet."""
         self._addresses.see(member, address)
 
     def address_of(self, member: MemberId) -> str:
-        """Where the newest news says that it listens."""
+        """Return a member's most recently learned peer address, or ""."""
         return self._addresses.address_of(member)
 
     def _recorded_address(self, member: MemberId) -> str:
@@ -295,7 +300,7 @@ class Driver:
     # --- Host: operations
 
     async def propose(self, command: Command, *, expected_config_index: int = 0) -> int:
-        """Commit and apply a command; gives its value."""
+        """Commit and apply a command, and return its result value. Raises PartiError."""
         member = self.leading_member()
         required = [Require(LogIndex(expected_config_index))] if expected_config_index else []
         batch = encode_batch(self.wall_unix_ms(), [*required, command], member.table.level)
@@ -315,10 +320,10 @@ class Driver:
         self._watchers.append(callback)
         return lambda: self._watchers.remove(callback)
 
-    # --- turns
+    # --- engine turns
 
     def touch(self) -> None:
-        """Have a turn soon."""
+        """Schedule an engine turn."""
         if self._engine is not None:
             self._engine.touch()
 
@@ -330,7 +335,7 @@ class Driver:
             self._forget_member(gone)
         assert self.member is not None
         if effects.changed:
-            self._tell_changed(self.member, effects.changed)
+            self._notify_changed(self.member, effects.changed)
         if effects.removed:
             self.fail(RemovedError())
         self._hold_links(self.now_ms())
@@ -338,7 +343,7 @@ class Driver:
         self._outcomes.deliver(effects)
         self.store_watchers.notify(effects)
 
-    def _tell_changed(self, member: Member, changed: Sequence[PartitionId]) -> None:
+    def _notify_changed(self, member: Member, changed: Sequence[PartitionId]) -> None:
         session, now_ms = member.session.session, self.now_ms()
         self._table_meter.changed(member.table, session, changed, now_ms, self.wall_unix_ms())
         for watcher in list(self._watchers):
@@ -347,43 +352,45 @@ class Driver:
     # --- what pages, probes and metrics read
 
     def start_missing(self) -> tuple[str, ...]:
-        """Listening is all that start-up means: a member may wait long to be bootstrapped."""
+        """Return no obstacles: start-up only requires listening, since bootstrap may come late."""
         return ()
 
     def health_missing(self) -> tuple[str, ...]:
-        """A failure ends the process, so whoever can answer is healthy."""
+        """Return no obstacles: any failure exits the process, so a process that answers is
+        healthy.
+        """
         return ()
 
     def ready_missing(self) -> tuple[str, ...]:
-        """Why traffic should not come, if it should not."""
+        """Return the reasons why this member is not ready for traffic; empty if it is."""
         if self.membership.removed:
             return (REMOVED,)
         return ready_missing(self.member, self.now_ms())
 
     def cluster_page(self) -> ClusterPage:
-        """Everything on the page for browsers."""
+        """Return the data for the status page."""
         return cluster_page(self.member, self.config.name, self.membership.state)
 
     def reading(self) -> MemberReading | None:
-        """The member's state for one scrape."""
+        """Return the member's state for one metrics scrape, or None before there is a member."""
         if self.member is None:
             return None
         return reading(self.member, self._table_meter, self.store_watchers.watchers, self.now_ms())
 
     def _forget_member(self, member: MemberId) -> None:
-        """End the links; the hint stays, so that the member can still be told that it is out."""
+        """Close a removed member's links, but keep its address to notify it of the removal."""
         if self.member is not None:
             self.member.leadership.level_upgrade.forget(member)
         if self.links is not None:
             self.links.forget(member)
 
     async def ask(self, ask: Callable[[asyncio.Future[object]], None]) -> object:
-        """Give the member a command with a future as its tag, and wait for what becomes of it."""
+        """Call `ask` with a future as the request's tag, and wait for the outcome."""
         self.touch()
         return await self._outcomes.of(ask)
 
     def leading_member(self) -> Member:
-        """The member, if it leads. Raises PartiError."""
+        """Return the member if it is the leader. Raises PartiError otherwise."""
         member = self.member
         if member is None:
             refuse_without_cluster()

@@ -1,13 +1,12 @@
-"""Runs a pure member (its heart) on the event loop: turns, disk, peers, time.
+"""Runs a pure member state machine on the event loop and executes its effects.
 
-A turn takes everything that came in since the last one, so that all of it shares one disk job and
-one frame per peer. Effects are executed in this order: jobs are handed to the storage thread,
-outcomes are told to callers, then frames go to the peer links. Frames wait until the callers have
-run: what those propose next leaves in the same frames as the news of what was committed, which
-halves the frames of a busy group. Nothing in a frame depends on a job of its own turn.
+A turn (one call of the member's `turn`) processes all input since the last one, so that it shares
+one disk job and one frame per peer. Effects are executed in this order: jobs go to the storage
+thread, outcomes to callers, frames to the peer links. Frames wait until the callers have run, so
+that their next proposals share a frame with the commit notification; this halves the frames of a
+busy cluster. No frame depends on a disk job of its own turn.
 
-Ticks are not caught up after a pause: a process that slept must not let several election timeouts
-pass at once.
+Missed ticks are not replayed after a pause, which would fire several election timeouts at once.
 """
 
 from __future__ import annotations
@@ -30,68 +29,68 @@ _NO_DATA = Snapshot()
 
 
 class DrivenMember(Protocol):
-    """A pure member as the engine drives it; `now_ms` is the lease clock."""
+    """The state machine that the engine drives; `now_ms` is the lease clock."""
 
     def tick(self, now_ms: int) -> None:
-        """Let one tick pass."""
+        """Advance the timers by one tick."""
         ...
 
     def receive(
         self, sender: MemberId, raft: Sequence[bytes], session: Sequence[bytes], now_ms: int
     ) -> None:
-        """Take one frame of a peer; raises MalformedFrameError."""
+        """Handle one frame from a peer. Raises MalformedFrameError."""
         ...
 
     def receive_snapshot(self, message: Message) -> None:
-        """Take a whole snapshot message."""
+        """Handle a complete snapshot message."""
         ...
 
     def persisted(self, job: PersistJob) -> None:
-        """Take note that a job is on disk; they end in order."""
+        """Record that a job is durable; jobs complete in order."""
         ...
 
     def turn(self, now_ms: int) -> Effects:
-        """Work until nothing is left to do without outside help."""
+        """Process all pending input and return the resulting effects."""
         ...
 
 
 class Timer(Protocol):
-    """Something that will happen."""
+    """A scheduled callback."""
 
     def cancel(self) -> None:
-        """Let it not happen."""
+        """Cancel the callback."""
         ...
 
 
 class Loop(Protocol):
-    """What the engine needs of an event loop; the simulator has one of its own."""
+    """The part of an event loop that the engine uses; the simulator has its own implementation."""
 
     def call_soon(self, callback: Callable[..., object], *args: Any) -> Any:
-        """Call it in the loop's next round."""
+        """Schedule the callback for the next loop iteration."""
         ...
 
     def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any) -> Any:
-        """Do the same, asked from another thread."""
+        """Schedule the callback from another thread."""
         ...
 
     def call_later(self, delay: float, callback: Callable[..., object], *args: Any) -> Timer:
-        """Call it after so many seconds."""
+        """Schedule the callback after `delay` seconds."""
         ...
 
     def is_closed(self) -> bool:
-        """Whether it has ended."""
+        """Return whether the loop is closed."""
         ...
 
 
 class Writer(Protocol):
-    """Writes jobs to the disk, in order, aside from the loop."""
+    """Writes jobs to disk in order, without blocking the event loop."""
 
     def submit(self, batch: WriteBatch, token: PersistJob) -> None:
         """Queue the batch; `on_durable` gets its token when it is on disk."""
         ...
 
     def close(self) -> None:
-        """Write what is queued and end."""
+        """Write the queued batches and stop."""
         ...
 
 
@@ -106,14 +105,14 @@ class OpenWriter(Protocol):
         on_failure: Callable[[Exception], None],
         on_commit: Callable[[CommitStats], None],
     ) -> Writer:
-        """See the class."""
+        """Return the started writer."""
         ...
 
 
 class Engine:
-    """See the module's docstring. `loop` and `open_writer` are others only in the simulator."""
+    """Drives a member's ticks and turns. Only the simulator overrides `loop` and `open_writer`."""
 
-    def __init__(  # noqa: PLR0913 - the driver names all of them
+    def __init__(  # noqa: PLR0913  # passed by keyword
         self,
         member: DrivenMember,
         storage: Storage,
@@ -135,7 +134,7 @@ class Engine:
         self._fail = fail
         self._loop: Loop = asyncio.get_running_loop() if loop is None else loop
         self._due = False
-        self._frames: dict[MemberId, PeerFrame] = {}  # wait for `_send_frames`
+        self._frames: dict[MemberId, PeerFrame] = {}  # queued for `_send_frames`
         self._sending = False
         self._ended = False
         self._timer: Timer | None = None
@@ -147,29 +146,31 @@ class Engine:
         )
 
     def start(self) -> None:
-        """Begin to let time pass."""
+        """Start the tick timer and schedule the first turn."""
         self._timer = self._loop.call_later(self._tick_s, self._tick)
         self.touch()
 
     def stop(self) -> None:
-        """Let no more time pass."""
+        """Stop ticks and turns."""
         self._ended = True
         if self._timer is not None:
             self._timer.cancel()
 
     def close(self) -> None:
-        """Write what is queued and end the storage thread: blocks for as long as the disk takes."""
+        """Write the queued jobs and stop the storage thread; blocks until the disk is done."""
         self._writer.close()
 
     def touch(self) -> None:
-        """Have a turn soon; everything fed before it is part of it."""
+        """Schedule a turn, which will process all input fed until then."""
         if not self._due:
             self._due = True
             self._loop.call_soon(self._turn)
 
     def feed(self, step: Callable[[], None]) -> None:
-        """Let the heart take something from outside. What is wrong with it is raised as PartiError
-        and the giver's fault; everything else is a bug and ends the process.
+        """Run `step`, which passes external input to the member, and schedule a turn.
+
+        PartiError means bad input and propagates; any other exception is a bug and fails the
+        process.
         """
         if self._ended:
             return
@@ -182,7 +183,7 @@ class Engine:
         self.touch()
 
     def _from_thread(self, callback: Callable[[Any], None], value: object) -> None:
-        """Go on in the loop; at the very end there may be none any more."""
+        """Run the callback on the event loop, unless the loop has closed during shutdown."""
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(callback, value)
 
@@ -209,14 +210,16 @@ class Engine:
             self._guarded(self._run_turn)
 
     def _guarded(self, step: Callable[[], None]) -> None:
-        """A bug in the heart ends the process: nothing may be served from a half-done turn."""
+        """Run `step` and fail the process on any exception, because the state may be
+        inconsistent.
+        """
         try:
             step()
-        except Exception as error:  # noqa: BLE001 - whatever it is, the process ends with it
+        except Exception as error:  # noqa: BLE001  # any exception is fatal
             self._end(error)
 
     def _end(self, reason: Exception) -> None:
-        """Have no turn any more, so that nothing leaves, and let the process end."""
+        """Stop all turns, so that nothing more is sent, and fail the process."""
         self._ended = True
         self._fail(reason)
 
@@ -243,7 +246,7 @@ class Engine:
             waiting.session += frame.session
 
     def _send_frames(self) -> None:
-        """The callers have run; if they asked for something, it shares the frames."""
+        """Send the queued frames, after one more turn if callers have made new requests."""
         if self._due:
             self._turn()
         self._sending = False
@@ -261,7 +264,7 @@ class Engine:
 
 
 def snapshot_head(data: bytes, sender: MemberId, me: MemberId) -> Message:
-    """The message that came with a snapshot. Raises MalformedFrameError."""
+    """Decode and validate the Raft message of a snapshot. Raises MalformedFrameError."""
     try:
         head = decode_message(data)
     except MalformedMessageError as error:
@@ -269,12 +272,12 @@ def snapshot_head(data: bytes, sender: MemberId, me: MemberId) -> Message:
     if head.type is not MessageType.SNAP:
         raise MalformedFrameError(f"a {head.type.name} message came as a snapshot")
     if (head.sender, head.to) != (sender, me):
-        raise MalformedFrameError("a snapshot message of somebody else")
+        raise MalformedFrameError("the snapshot message has the wrong sender or recipient")
     return head
 
 
 def with_data(message: Message, data: bytes) -> Message:
-    """A received snapshot message made whole again."""
+    """Return the snapshot message with its separately transferred data attached."""
     head = message.snapshot if message.snapshot is not None else _NO_DATA
     message.snapshot = Snapshot(LogIndex(head.index), head.term, head.conf_state, data)
     return message

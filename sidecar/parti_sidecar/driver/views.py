@@ -1,4 +1,4 @@
-"""What pages, probes and metrics read of a running driver; nothing here changes anything."""
+"""Read-only views of the member's state for the status page and for metrics."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from parti_sidecar.metrics.meters import TableMeter
 
 
 def cluster_page(member: Member | None, name: str, state: str) -> ClusterPage:
-    """Everything on the page for browsers."""
+    """Return the data for the status page."""
     if member is None:
         return ClusterPage("", name, state, 0, 0, 0, 0, 0, ())
     table = member.table
@@ -38,7 +38,7 @@ def _row(member: Member, each: MemberId, record: MemberRecord) -> MemberRow:
         state = record.intent.name.lower()
     elif not record.session:
         state = "no session"
-    elif member.last_report(each) is None:  # the leader's page says more
+    elif member.last_report(each) is None:  # only the leader knows about its worker
         state = "has a session"
     else:
         state = "ready" if is_ready(member, each) else "no worker"
@@ -54,7 +54,7 @@ def _row(member: Member, each: MemberId, record: MemberRecord) -> MemberRow:
 
 
 def reading(member: Member, table_meter: TableMeter, watchers: int, now_ms: int) -> MemberReading:
-    """The member's state for one scrape."""
+    """Return the member's state for one metrics scrape."""
     table, raw = member.table, member.replica.raw
     lease_until_ms = member.session.holder.live_until_ms
     items = items_by_set(member.store)
@@ -122,12 +122,12 @@ def _store_reading(member: Member, watchers: int) -> StoreReading:
 
 
 def _loads(member: Member) -> tuple[float, ...]:
-    """Partitions per member that may own some, as the leader sees it."""
+    """Return the partition count of each eligible owner; empty unless this member leads."""
     if not member.is_leader:
         return ()
-    judged = {each: member.coordinator.standing(each) for each in member.table.members}
+    standings = {each: member.coordinator.standing(each) for each in member.table.members}
     return tuple(
         float(member.table.owner.count(each))
-        for each, found in judged.items()
+        for each, found in standings.items()
         if found is not None and found[0] is Standing.RECEIVES
     )

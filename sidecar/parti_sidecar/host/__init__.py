@@ -1,1 +1,1 @@
-"""What the API services may ask of the running member; the layer below all of them."""
+"""The interfaces through which the API services use the running member."""

@@ -1,8 +1,8 @@
-"""What the API adapters need of the running sidecar.
+"""`Host`: the interface between the API services and the running member.
 
-The driver implements it; tests may fake it. Everything happens on one event loop. An adapter feeds
-what it received into the router or the member and then calls `settle()` once per frame; the driver
-executes the effects and wakes the writers of the destinations that have something to take.
+The driver implements it; tests may fake it. Everything runs on one event loop. A service feeds
+received input to the router or the member and then calls `settle()` once per frame; the driver
+executes the effects and wakes the writers that have output.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ NOT_READY = Failure(
 
 
 class PeerHandshake(msgspec.Struct, frozen=True):
-    """First words on every stream between members."""
+    """The handshake that opens every stream between members."""
 
     protocol_version: int
     cluster_id: str
@@ -36,12 +36,12 @@ class PeerHandshake(msgspec.Struct, frozen=True):
     to_member: MemberId
     from_address: str
     incarnation: int = 0
-    run: int = 0  # of the process that speaks; 0: an old program
-    level: int = FIRST_LEVEL  # the newest that its program can
+    run: int = 0  # identifies the sending process; 0 from an old version
+    level: int = FIRST_LEVEL  # the newest level that the sender supports
 
 
 class Applicant(msgspec.Struct, frozen=True):
-    """A member that asks to be taken into the cluster."""
+    """A member that asks to join the cluster."""
 
     member: MemberId
     name: str
@@ -49,12 +49,12 @@ class Applicant(msgspec.Struct, frozen=True):
     zone: str
     cluster_id: str
     protocol_version: int
-    returning: bool = False  # it is in already, and says where it is now
-    level: int = FIRST_LEVEL  # the newest that its program can
+    returning: bool = False  # already a member, and only announcing its address
+    level: int = FIRST_LEVEL  # the newest level that the applicant supports
 
 
 class Admission(msgspec.Struct, frozen=True):
-    """The answer to an applicant: the cluster and where its members listen."""
+    """The reply to an accepted applicant: the cluster's identity and its members' addresses."""
 
     cluster_id: str
     peers: dict[MemberId, str]
@@ -62,19 +62,19 @@ class Admission(msgspec.Struct, frozen=True):
 
 
 class Membership(Protocol):
-    """How the running sidecar belongs to its cluster."""
+    """The operations by which this process enters and leaves its cluster."""
 
     @property
     def cluster_id(self) -> str:
-        """The cluster that the disk belongs to; empty before it does."""
+        """The cluster that this data directory belongs to; empty before bootstrap or join."""
 
     @property
     def incarnation(self) -> int:
-        """How often the cluster went on without its quorum."""
+        """The number of times that the cluster was recovered by forcing a new quorum."""
 
     @property
     def state(self) -> str:
-        """Where this process stands: waiting, joining, ready, draining or removed."""
+        """The membership state: waiting, joining, ready, draining or removed."""
 
     async def bootstrap(
         self, cluster_id: str, partitions: int, policy: Policy, lease_ttl_ms: int
@@ -82,24 +82,25 @@ class Membership(Protocol):
         """Become the first member of a new cluster; idempotent for the same cluster id."""
 
     async def admit(self, applicant: Applicant) -> Admission:
-        """Take a new member in as a learner (leader only)."""
+        """Add a new member as a learner (leader only)."""
 
     async def transfer_leader(self, to: MemberId) -> MemberId:
-        """Hand leadership over (leader only); 0: to the best voter. Gives the new leader."""
+        """Transfer leadership to `to`, or to the best voter if 0, and return the new leader."""
 
     def force_new_quorum(self, cluster_id: str, incarnation: int) -> None:
-        """End the process, to begin again as the only voter of the cluster.
+        """Exit the process, so that it restarts as the cluster's only voter.
 
-        Raises PartiError: the quorum is not lost, or the order is for another cluster or time.
+        Raises PartiError if the quorum is not lost, or the cluster id or incarnation differs.
         """
 
     def left_behind(self, told_by: str) -> None:
-        """A peer says that this member is not of the cluster any more."""
+        """Handle a peer's report that this member no longer belongs to the cluster."""
 
     async def prepare_to_stop(self) -> str:
-        """Hand over partitions and leadership, and go on as an origin; ends when nothing is left,
-        or nobody who could take it: then it says in words what. The handing over goes on when
-        nobody waits for it any more.
+        """Hand over partitions and leadership, while still routing local messages.
+
+        Returns "" when done, or a description of what remains if no member can take it. The
+        handover continues if the caller is cancelled.
         """
 
 
@@ -108,11 +109,11 @@ class Host(Protocol):
 
     @property
     def membership(self) -> Membership:
-        """Its way into the cluster and out again."""
+        """The operations for entering and leaving the cluster."""
 
     @property
     def member(self) -> Member | None:
-        """The heart; None until this process was told to bootstrap or has joined."""
+        """The member state machine; None until this process has bootstrapped or joined."""
 
     @property
     def router(self) -> Router | None:
@@ -120,91 +121,91 @@ class Host(Protocol):
 
     @property
     def me(self) -> MemberId:
-        """This member's id, made with its disk."""
+        """This member's id, generated when its data directory was created."""
 
     @property
     def credentials(self) -> Credentials | None:
-        """What this member shows to others that it dials; None: it dials without TLS."""
+        """The TLS credentials for dialling other members; None to dial without TLS."""
 
     def outdated_streams(self) -> int:
-        """How many streams to others were dialled with other credentials than those of now."""
+        """Return the number of outgoing streams that still use superseded TLS credentials."""
 
     def now_ms(self) -> int:
-        """Time of the lease clock."""
+        """Return the time of the lease clock."""
 
     @property
     def store_watchers(self) -> StoreWatchers:
-        """Who is told of changes of the key-value store."""
+        """The watchers of the key-value store."""
 
     def touch(self) -> None:
-        """Have a turn of the member soon: it was asked for something."""
+        """Schedule an engine turn, to process requests that were given to the member."""
 
     def settle(self) -> None:
         """Execute the effects of what was fed since the last call."""
 
     def fail(self, error: BaseException) -> None:
-        """End the process with this reason: something died that must not."""
+        """Stop the process because of a fatal error."""
 
     def new_stream_id(self) -> StreamId:
-        """An id never used before in this run."""
+        """Return a stream id that is unique within this process."""
 
     def new_worker_id(self) -> WorkerId:
-        """An id never used before in this run."""
+        """Return a worker id that is unique within this process."""
 
     def add_writer(self, destination: Destination, wake: Callable[[], None]) -> None:
-        """Call `wake` whenever the router has something to take for `destination`."""
+        """Call `wake` whenever the router has output for `destination`."""
 
     def remove_writer(self, destination: Destination) -> None:
         """Stop waking the writer of `destination`."""
 
     def check_handshake(self, handshake: PeerHandshake) -> Failure | None:
-        """Why a peer's stream must be refused, if it must."""
+        """Return the reason to refuse a peer's handshake, or None to accept it."""
 
     def peer_heard(self, handshake: PeerHandshake) -> None:
-        """A peer opened a stream from this address: a hint where it listens."""
+        """Record that a peer has connected, and the address that it advertises."""
 
     @property
     def newest_level(self) -> int:
-        """The newest level that this program can."""
+        """The newest level that this version supports."""
 
     def peer_answered(self, member: MemberId, level: int) -> None:
-        """A member that was dialled says which level it can. Raises PartiError if the cluster's is
-        higher: then nothing may be sent there.
+        """Record the newest level that a dialled member supports.
+
+        Raises PartiError if the cluster's level is higher; nothing may then be sent to it.
         """
 
     def peer_able_for(self, sender: MemberId, able_for_ms: int) -> None:
-        """A member says for how long all have been able to follow to the next level."""
+        """Record a peer's report of how long all members have supported the next level."""
 
     def able_for_ms(self) -> int:
-        """What to say of that; 0 unless this member leads."""
+        """Return how long all members have supported the next level; 0 unless this member leads."""
 
     def peer_frame(self, sender: MemberId, raft: Sequence[bytes], session: Sequence[bytes]) -> None:
-        """Take one frame of Raft and session messages. Malformed: raises MalformedFrameError."""
+        """Handle one frame of Raft and session messages. Raises MalformedFrameError."""
 
     def peer_snapshot(self, sender: MemberId, message: bytes, data: bytes) -> None:
-        """Take a whole, verified snapshot."""
+        """Handle a complete, verified snapshot."""
 
     def peer_unreachable(self, member: MemberId) -> None:
-        """A frame to this member may be lost."""
+        """Report that a frame to this member may have been lost."""
 
     def snapshot_sent(self, member: MemberId, *, ok: bool) -> None:
-        """A snapshot stream to this member has ended."""
+        """Report the result of a snapshot transfer to this member."""
 
     def leader(self) -> MemberId:
-        """The leader as known here, 0 for none."""
+        """Return the leader known to this member, or 0."""
 
     def address_of(self, member: MemberId) -> str:
-        """Where a member's peer API listens; empty if unknown."""
+        """Return the address of a member's peer API, or "" if unknown."""
 
     async def propose(self, command: Command, *, expected_config_index: int = 0) -> int:
-        """Commit and apply a command (leader only); gives its value.
+        """Commit and apply a command (leader only), and return its result value.
 
-        Raises PartiError: NO_LEADER, PROPOSAL_DROPPED, CONFLICT (rejected by the table, or planned
-        from another `config_index` than the expected one, if that is not 0),
-        DEADLINE_EXCEEDED with executed UNKNOWN.
+        Raises PartiError: NO_LEADER, PROPOSAL_DROPPED, CONFLICT (the table rejects the command, or
+        a nonzero `expected_config_index` is stale), or DEADLINE_EXCEEDED with an unknown outcome.
         """
 
     def on_table_changed(
         self, callback: Callable[[Sequence[PartitionId]], None]
     ) -> Callable[[], None]:
-        """Call `callback` after each change of the table; the result unsubscribes."""
+        """Call `callback` after each change of the table; return a function that unsubscribes."""

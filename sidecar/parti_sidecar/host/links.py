@@ -1,4 +1,4 @@
-"""What the driver needs of the links to the other members; `peer_api` has them."""
+"""The interface through which the engine sends to other members; `peer_api` implements it."""
 
 from __future__ import annotations
 
@@ -15,5 +15,5 @@ class Links(Protocol):
         ...
 
     def send_snapshot(self, member: MemberId, message: bytes, data: bytes) -> None:
-        """Stream a snapshot; its end is reported to the host."""
+        """Start a snapshot transfer; its result is reported through `Host.snapshot_sent`."""
         ...

@@ -1,4 +1,4 @@
-"""Where a member stands, for probes, pages, metrics and the admin API; nothing here changes it."""
+"""Read-only summaries of a member's state for probes, pages, metrics and the admin API."""
 
 from __future__ import annotations
 
@@ -8,22 +8,22 @@ from parti_shard.state_machine.commands import Intent
 
 
 def raft_role(member: Member) -> str:
-    """The role in words; a member without a vote is a learner whatever it does."""
+    """Return the name of the Raft role; a non-voter is always reported as a learner."""
     if member.me not in member.voters:
         return "learner"
     return member.replica.raw.role.name.lower().replace("_", "-")
 
 
 def member_state(member: Member) -> str:
-    """Where a member stands, in one word."""
+    """Return "joining", "draining" or "ready"."""
     record = member.table.members.get(member.me)
-    if record is None or not member.session.session:  # what an earlier run opened is not its own
+    if record is None or not member.session.session:  # a session of an earlier run does not count
         return "joining"
     return "draining" if member.draining or record.intent >= Intent.DRAIN else "ready"
 
 
 def ready_missing(member: Member | None, now_ms: int) -> tuple[str, ...]:
-    """Why traffic should not come, if it should not."""
+    """Return the reasons why the member is not ready for traffic; empty if it is."""
     if member is None:
         return ("in no cluster yet: bootstrap this member or let it join one",)
     missing = []
@@ -39,9 +39,9 @@ def ready_missing(member: Member | None, now_ms: int) -> tuple[str, ...]:
 
 
 def is_ready(member: Member, each: MemberId) -> bool:
-    """Whether `each` has a session and an application now; only the leader knows that of others.
+    """Return whether member `each` has a session and a worker; only the leader knows about others.
 
-    What a member said last stays known after its death: it counts for the session it was said in.
+    A member's last report outlives the member, so it counts only for the session that sent it.
     """
     heard = member.last_report(each)
     session = member.table.members[each].session

@@ -1,4 +1,4 @@
-"""Callers that wait for what becomes of their commands, or for a turn that makes something true."""
+"""Lets callers wait for the outcome of a request, or for a condition on the member's state."""
 
 from __future__ import annotations
 
@@ -13,25 +13,25 @@ OUTCOME_TIMEOUT_S = 10.0
 
 
 class Caller(ABC):
-    """Asked a member for something and is told in the turn that brings the outcome."""
+    """A request tag that receives its outcome by callback instead of through a future."""
 
     @abstractmethod
     def answered(self, value: object) -> None:
-        """It was done; for a read, the state that may be read has come."""
+        """Handle success; for a read, the local state is now current enough to be read."""
 
     @abstractmethod
     def failed(self, failure: Failure) -> None:
-        """It was not done, or what became of it is not known."""
+        """Handle a failure or an unknown outcome."""
 
 
 class Outcomes:
-    """Belongs to one running loop; `deliver` is called after every turn."""
+    """Delivers outcomes to waiting callers; the driver calls `deliver` after every engine turn."""
 
     def __init__(self) -> None:
         self._waiters: list[tuple[Callable[[], bool], asyncio.Future[None]]] = []
 
     def deliver(self, effects: Effects) -> None:
-        """Tell everybody whose outcome is known or whose condition holds."""
+        """Complete the requests that `effects` settles, and wake waiters whose condition holds."""
         for tag, value in (*effects.applied, *effects.reads):
             if isinstance(tag, Caller):
                 tag.answered(value)
@@ -46,7 +46,7 @@ class Outcomes:
             self._check_waiters()
 
     async def of(self, ask: Callable[[asyncio.Future[object]], None]) -> object:
-        """Ask with a future as the tag and wait for what becomes of it."""
+        """Call `ask` with a future as the request's tag, and wait for the outcome."""
         future: asyncio.Future[object] = asyncio.get_running_loop().create_future()
         ask(future)
         try:
@@ -56,7 +56,7 @@ class Outcomes:
             raise not_known(f"not known to be applied within {OUTCOME_TIMEOUT_S:.0f} s") from None
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait, as long as the caller wants, until a turn makes it true."""
+        """Wait, without a timeout, until `condition` holds after an engine turn."""
         if condition():
             return
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -76,5 +76,5 @@ class Outcomes:
 
 
 def not_known(text: str) -> PartiError:
-    """The time is over and the outcome is open."""
+    """Return the error for a request that timed out with an unknown outcome."""
     return PartiError(Failure(Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN, text))

@@ -1,7 +1,7 @@
-"""What the adapters of the key-value store need of a sidecar: a small part of `Host`.
+"""The part of `Host` that the key-value API needs.
 
-The driver offers it around the member; the fake sidecar of `parti.testing` around a store alone, so
-that applications' tests meet the same limits, answers and errors.
+The driver implements it around the member, and `parti.testing` around a bare store, so that
+application tests see the same limits, answers and errors.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from parti_sidecar.host.store_watchers import StoreWatchers
 
 
 class StoreAccess(Protocol):
-    """How the store is asked; each tag is told an outcome by the deadline. See `KvAccess`."""
+    """Submits store requests; each tag gets an outcome by its deadline. See `KvAccess`."""
 
     @property
     def stats(self) -> KvStats:
-        """What was asked here."""
+        """Counters of the requests made at this sidecar."""
 
     def write(self, tag: Hashable, writes: Writes, now_ms: int, timeout_ms: int, /) -> None:
-        """Do a batch of writes. Raises MalformedKvError."""
+        """Submit a batch of writes. Raises MalformedKvError."""
 
     def open_session(
         self, tag: Hashable, nonce: int, ttl_ms: int, now_ms: int, timeout_ms: int, /
@@ -37,37 +37,39 @@ class StoreAccess(Protocol):
         """Close a client session."""
 
     def read(self, tag: Hashable, now_ms: int, timeout_ms: int, count: int = 1, /) -> None:
-        """Ask when the store may be read such that nothing acknowledged before is missing."""
+        """Request a linearizable read; the tag completes once all acknowledged writes are
+        applied.
+        """
 
     def keep_alive(self, tag: Hashable, sessions: tuple[SessionId, ...], now_ms: int, /) -> None:
-        """Keep client sessions alive; the answer says which of them live on."""
+        """Renew client sessions; the outcome lists those that are still open."""
 
 
 class StoreMember(Protocol):
-    """A member's store and the way to it."""
+    """A member's key-value store and the interface for requests to it."""
 
     @property
     def store(self) -> KvStore:
-        """The store as it is known here now."""
+        """The locally applied state of the store."""
 
     @property
     def kv(self) -> StoreAccess:
-        """How it is asked."""
+        """The interface for submitting requests."""
 
 
 class StoreHost(Protocol):
-    """A sidecar, as far as its store goes."""
+    """The sidecar as the key-value API sees it."""
 
     @property
     def member(self) -> StoreMember | None:
-        """None until this process belongs to a cluster."""
+        """The member, or None until this process belongs to a cluster."""
 
     @property
     def store_watchers(self) -> StoreWatchers:
-        """Who is told of changes."""
+        """The watchers of the store."""
 
     def now_ms(self) -> int:
-        """Time of the lease clock."""
+        """Return the time of the lease clock."""
 
     def touch(self) -> None:
-        """See soon to what was asked for."""
+        """Schedule the processing of submitted requests."""

@@ -1,4 +1,4 @@
-"""Tells watchers that the key-value store, or a lock, has changed."""
+"""Notifies watchers when keys or locks of the key-value store change."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from parti_shard.member.effects import Effects
 
 
 class StoreWatchers:
-    """Watchers of one sidecar; a call means only that it is worth looking again."""
+    """The store watchers of one sidecar. A callback carries no data: the watcher reads again."""
 
     def __init__(self) -> None:
         self._watchers: dict[object, Callable[[], None]] = {}
@@ -16,11 +16,11 @@ class StoreWatchers:
 
     @property
     def watchers(self) -> int:
-        """How many watch, keys and locks together."""
+        """The number of key and lock watchers."""
         return len(self._watchers) + sum(map(len, self._lock_watchers.values()))
 
     def notify(self, effects: Effects) -> None:
-        """Wake whoever watches what a turn has changed."""
+        """Wake the watchers of the keys and locks that `effects` changed."""
         if effects.store_changed:
             for wake in list(self._watchers.values()):
                 wake()
@@ -29,13 +29,13 @@ class StoreWatchers:
                 wake()
 
     def watch(self, wake: Callable[[], None]) -> Callable[[], None]:
-        """Call `wake` after changes of keys; the result ends that."""
+        """Call `wake` after any key changes; return a function that unsubscribes."""
         key = object()
         self._watchers[key] = wake
         return lambda: _drop(self._watchers, key)
 
     def watch_lock(self, name: bytes, wake: Callable[[], None]) -> Callable[[], None]:
-        """Call `wake` after changes of a lock; the result ends that."""
+        """Call `wake` after the named lock changes; return a function that unsubscribes."""
         key = object()
         self._lock_watchers.setdefault(name, {})[key] = wake
 

@@ -1,1 +1,1 @@
-"""A member's way into a cluster (`local_membership`), through a lost quorum, and out again."""
+"""Cluster membership of this process: bootstrap, join, quorum recovery, drain and removal."""

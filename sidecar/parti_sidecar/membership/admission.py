@@ -1,4 +1,4 @@
-"""The leader takes new members in, one after the other: the log takes one change at a time."""
+"""Admission of new members by the leader, serialized because Raft allows one change at a time."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _log = logging.getLogger(__name__)
 
 
 class AdmittingHost(Protocol):
-    """What it takes of the driver to let somebody in."""
+    """The part of the driver that admission uses."""
 
     def now_ms(self) -> int: ...
     def leading_member(self) -> Member: ...
@@ -35,7 +35,7 @@ class AdmittingHost(Protocol):
 
 
 class Admissions:
-    """See the module's docstring."""
+    """Handles join requests on the leader, one at a time."""
 
     def __init__(self, host: AdmittingHost, local: LocalPeer) -> None:
         self._host = host
@@ -43,7 +43,7 @@ class Admissions:
         self._one_at_a_time = asyncio.Lock()
 
     async def admit(self, applicant: Applicant) -> Admission:
-        """Take a new member in as a learner; the same again is fine."""
+        """Add the applicant as a learner; idempotent. Raises PartiError if it is refused."""
         host, local = self._host, self._local
         member = host.leading_member()
         if applicant.protocol_version != PROTOCOL_VERSION:
@@ -57,30 +57,32 @@ class Admissions:
             if applicant.returning:
                 await self._refuse_if_removed(member, applicant.member)
             elif applicant.member not in member.table.members:
-                await self._take_in(member, applicant)
+                await self._add_learner(member, applicant)
         host.hint(applicant.member, applicant.address)
         peers = {each: host.address_of(each) for each in member.table.members}
         peers[local.me] = local.address
         return Admission(local.cluster_id, peers, local.incarnation)
 
     async def _refuse_if_removed(self, member: Member, returning: MemberId) -> None:
-        """Only the newest table tells: the refusal ends the process of the one that is refused."""
+        """Refuse a removed member. Confirm by a linearizable read, since the refusal stops it."""
         if returning not in member.table.members:
             now_ms = self._host.now_ms()
             await self._host.ask(lambda tag: member.kv.read(tag, now_ms, READ_TIMEOUT_MS))
         if returning not in member.table.members:
             refuse(Reason.UNKNOWN_MEMBER, "this member was removed from the cluster")
 
-    async def _take_in(self, member: Member, applicant: Applicant) -> None:
+    async def _add_learner(self, member: Member, applicant: Applicant) -> None:
         if is_sender(applicant.name):
             _check_sender_fits(member)
         await self._replace_namesake(member, applicant)
         new = NewMember(applicant.member, applicant.name, applicant.address, applicant.zone)
         await self._host.ask(lambda tag: member.admit(tag, new))
-        event(_log, "member taken in", member=applicant.name, id=f"{applicant.member:016x}")
+        event(_log, "member admitted", member=applicant.name, id=f"{applicant.member:016x}")
 
     async def _replace_namesake(self, member: Member, applicant: Applicant) -> None:
-        """A member that lost its disk comes back as a new one: the old one can never return."""
+        """Mark a dead member of the same name for removal: it lost its disk and rejoins under a new
+        id.
+        """
         for old, record in list(member.table.members.items()):
             if record.name != applicant.name or record.intent is Intent.REMOVE:
                 continue
@@ -92,14 +94,14 @@ class Admissions:
 
 
 def _check_sender_fits(member: Member) -> None:
-    """Raises PartiError; the sender asks again."""
+    """Raise PartiError if the cluster cannot accept a sender now; the sender retries."""
     table = member.table
     if sum(is_sender(record.name) for record in table.members.values()) >= SENDERS_MAX:
         refuse(Reason.OVERLOADED, f"this cluster has {SENDERS_MAX} senders, which is the limit")
     if table.level != FIRST_LEVEL:
         return
     for each, record in table.members.items():
-        # This leader may never have heard a member that is away; the table has its last version.
+        # This leader may never have heard from an offline member; the table has its last version.
         if member.leadership.level_upgrade.is_old(each) or record.version.startswith("0.1."):
             text = f"{record.name} last ran parti 0.1, which would give a sender a vote"
             refuse(Reason.CONFLICT, f"{text}: upgrade it, or remove it from the cluster")

@@ -1,13 +1,11 @@
-"""How a member hands over what others depend on, before its process ends.
+"""Hands over a member's partitions and leadership before its process exits.
 
-`prepare` gives partitions and leadership away and keeps the session: the member goes on as an
-origin for its application. It does not end before nothing is left, because a new election may make
-the member the leader again. `leave` does the same once and then closes the session; who cannot be
-given leadership is found by an election when this member is gone.
+`prepare` keeps the session, so the member still routes its application's messages. It repeats until
+nothing is left, because an election may make the member the leader again. `leave` tries once and
+then closes the session; if the transfer fails, the others elect a leader later.
 
-Where a whole cluster is stopped, the last members have no quorum any more, and nobody to hand over
-to. Without a leader and without a lease nothing is left that this member could serve or give away:
-it waits a little longer for the others and ends.
+When a whole cluster is stopped, the last members lose the quorum and cannot hand anything over. A
+member with no leader and no lease is "stranded": it waits STRANDED_MS and then gives up.
 """
 
 from __future__ import annotations
@@ -25,20 +23,20 @@ from parti_sidecar.host.outcomes import Outcomes
 from parti_sidecar.membership.leader_transfer import TransferHost, transfer_leader
 
 HAND_OVER_AGAIN_S = 0.5
-STRANDED_MS = 3_000  # beyond the end of the lease: longer than an election takes
+STRANDED_MS = 3_000  # counted from lease expiry; longer than an election takes
 
 _log = logging.getLogger(__name__)
 
 
 class LeavingHost(TransferHost, Protocol):
-    """What it takes of the driver to leave."""
+    """The part of the driver that draining uses."""
 
     def now_ms(self) -> int: ...
     def leading_member(self) -> Member: ...
 
 
 class Leaving:
-    """See the module's docstring. The callers time it."""
+    """Drains one member. The methods have no timeout; callers must set one."""
 
     def __init__(self, host: LeavingHost, member: Member, outcomes: Outcomes) -> None:
         self._host = host
@@ -47,9 +45,7 @@ class Leaving:
         self._alone_since_ms: int | None = None
 
     async def prepare(self) -> str:
-        """Hand over partitions and leadership; ends when nothing is left, or nobody is there to
-        take it, and gives what is left then.
-        """
+        """Hand over partitions and leadership until done or stranded; describe what remains."""
         await self.hand_over_partitions()
         while not self._member.drained and not self._is_stranded():
             if not await self._hand_over_leadership():
@@ -58,10 +54,10 @@ class Leaving:
         return remaining(self._member)
 
     async def leave(self) -> str:
-        """Hand over partitions, then leadership, then close the session; gives what is left.
+        """Hand over partitions and leadership, close the session, and describe what remains.
 
-        Who waits for an answer of this member gives it up when the session ends: before that all
-        must have read theirs.
+        Origins stop waiting for this member's answers when its session ends, so the caller must
+        first make sure that they have read them.
         """
         member = self._member
         await self.hand_over_partitions()
@@ -73,15 +69,15 @@ class Leaving:
         return remaining(member)
 
     async def stranded(self) -> None:
-        """Wait until nobody is left who could answer anything."""
+        """Wait until this member has had neither a leader nor a lease for STRANDED_MS."""
         await self._outcomes.until(self._is_stranded)
 
     async def hand_over_partitions(self) -> None:
-        """Own nothing any more; everything else goes on."""
+        """Release all partitions; routing and Raft continue."""
         member = self._member
         if not member.session.draining:
             member.session.draining = True
-            event(_log, "hands over its partitions", owned=member.table.owner.count(member.me))
+            event(_log, "handing over partitions", owned=member.table.owner.count(member.me))
         self._host.touch()
         await self._until(lambda: not member.owns_anything)
 
@@ -108,7 +104,7 @@ class Leaving:
 
 
 def remaining(member: Member) -> str:
-    """What is left to hand over, in words."""
+    """Describe what the member has not handed over yet; empty if nothing."""
     left = []
     owned = member.table.owner.count(member.me)
     if owned:

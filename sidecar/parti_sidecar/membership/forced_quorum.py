@@ -1,10 +1,9 @@
-"""The order to go on without the quorum, from its giving to its execution at a start.
+"""Recovery from a lost quorum, in which one member becomes the only voter.
 
-An order names the cluster and the incarnation to become. Given to a running member it is a file in
-the data directory, and the process ends; the next start, or one with `--force-new-quorum`, carries
-it out before anything runs: first the new incarnation is fixed, so that no old member is spoken
-with any more, then the survivor's state is written, then the file goes. A start that dies between
-two of these does the rest at the next one.
+An order names the cluster and its next incarnation. A running member writes it to a file in the
+data directory and exits. The next start, or a start with `--force-new-quorum`, executes it before
+anything else: it stores the new incarnation, which cuts off the old members, writes the
+single-voter state, and removes the file. After a crash in between, the next start completes it.
 """
 
 from __future__ import annotations
@@ -33,28 +32,28 @@ _log = logging.getLogger(__name__)
 
 
 class NewQuorumOrderedError(Exception):
-    """The process ends to begin again as the only voter of its cluster."""
+    """The process must exit, to restart as the only voter of its cluster."""
 
     def __init__(self) -> None:
-        super().__init__("ends to begin again as the only voter: start it again")
+        super().__init__("exiting to restart as the only voter: start it again")
 
 
 class OrderRefusedError(StorageError):
-    """This member cannot go on as the only voter of that cluster."""
+    """This member cannot become the only voter of that cluster."""
 
     def __init__(self, why: str) -> None:
         super().__init__(f"force-new-quorum: {why}")
 
 
 class Order(msgspec.Struct, frozen=True):
-    """Go on without the quorum, as this incarnation of this cluster."""
+    """An order to become the only voter of this cluster, under this new incarnation."""
 
     cluster_id: str
     incarnation: int
 
 
 def write_order(data_dir: Path, order: Order) -> None:
-    """Make the order durable; it is there as a whole or not at all."""
+    """Write the order file atomically and durably."""
     path = data_dir / ORDER_NAME
     draft = path.with_suffix(".tmp")
     with os_errors("writing the order"):
@@ -64,7 +63,7 @@ def write_order(data_dir: Path, order: Order) -> None:
 
 
 def read_order(data_dir: Path) -> Order | None:
-    """The order that waits to be carried out."""
+    """Return the pending order, or None."""
     try:
         text = (data_dir / ORDER_NAME).read_text(encoding="utf-8")
     except FileNotFoundError:
@@ -73,16 +72,16 @@ def read_order(data_dir: Path) -> Order | None:
 
 
 def remove_order(data_dir: Path) -> None:
-    """It was carried out."""
+    """Delete the order file durably."""
     with os_errors("removing the order"):
         (data_dir / ORDER_NAME).unlink(missing_ok=True)
         sync_dir(data_dir)
 
 
 def next_order(identity: Identity, cluster_id: str) -> Order:
-    """The order for the member on this disk. Raises OrderRefusedError."""
+    """Return the order for the next incarnation of this member. Raises OrderRefusedError."""
     if not identity.cluster_id:
-        raise OrderRefusedError("there is no state of a cluster here")
+        raise OrderRefusedError("the data directory holds no cluster state")
     if identity.cluster_id != cluster_id:
         raise OrderRefusedError(f"this is a member of {identity.cluster_id}, not of {cluster_id}")
     if identity.removed:
@@ -91,12 +90,15 @@ def next_order(identity: Identity, cluster_id: str) -> Order:
 
 
 def execute_order(storage: Storage, stored: StoredState, order: Order) -> None:
-    """Become the only voter; the storage must be opened anew. Raises OrderRefusedError."""
+    """Rewrite the stored state as the only voter; reopen the storage afterwards.
+
+    Raises OrderRefusedError.
+    """
     identity = stored.identity
     if identity.cluster_id != order.cluster_id or identity.removed:
         raise OrderRefusedError(f"the order is for another member, of {order.cluster_id}")
     if identity.incarnation > order.incarnation:
-        return  # an order of long ago
+        return  # a stale order
     try:
         hard_state, snapshot = survivor(identity.member_id, resumed(storage, stored))
     except CannotSurviveError as error:
@@ -106,7 +108,7 @@ def execute_order(storage: Storage, stored: StoredState, order: Order) -> None:
     storage.write(WriteBatch(hard_state=hard_state, snapshot=snapshot, level=level))
     event(
         _log,
-        "goes on without the quorum, as the only voter",
+        "forced a new quorum: continuing as the only voter",
         level=logging.WARNING,
         cluster=order.cluster_id,
         incarnation=order.incarnation,
@@ -117,7 +119,7 @@ def execute_order(storage: Storage, stored: StoredState, order: Order) -> None:
 
 
 def demanded_order(identity: Identity, cluster_id: str, incarnation: int) -> Order:
-    """The order that a caller asks of a running member. Raises PartiError."""
+    """Validate a ForceNewQuorum request and return its order. Raises PartiError."""
     if identity.cluster_id != cluster_id:
         text = f"this is a member of {identity.cluster_id}, not of {cluster_id!r}"
         refuse(Reason.WRONG_CLUSTER, text)
@@ -128,8 +130,9 @@ def demanded_order(identity: Identity, cluster_id: str, incarnation: int) -> Ord
 
 
 def quorum_seen(member: Member, now_ms: int) -> bool:
-    """Whether somebody leads. A learner takes part in no election, so that its leader is the last
-    one that it heard; there the lease tells.
+    """Return whether the cluster appears to have a leader.
+
+    A learner never campaigns and so remembers a dead leader; for it, only the lease counts.
     """
     votes = member.me in member.replica.conf_state.voters
     led = votes and member.replica.leader != NO_MEMBER
@@ -137,6 +140,6 @@ def quorum_seen(member: Member, now_ms: int) -> bool:
 
 
 def quorum_lost(member: Member, began_at_ms: int, now_ms: int) -> bool:
-    """Whether nobody has led for so long that it is no mere election."""
+    """Return whether there has been no leader for much longer than an election takes."""
     since_ms = max(member.session.holder.live_until_ms, began_at_ms)
     return not quorum_seen(member, now_ms) and now_ms - since_ms >= LOST_AFTER_MS

@@ -1,4 +1,4 @@
-"""How a member begins: from its disk, as the founder of a cluster, or empty after a join."""
+"""A member's initial state: restored from disk, bootstrapped, or empty after a join."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from parti_sidecar.storage.base import Storage, StoredState, WriteBatch
 
 _FIRST_TERM = Term(1)
 _REPLICA = ReplicaLimits()
-# Who keeps a short log between two snapshots keeps as short a one behind them, but not less.
+# The log retained after a snapshot shrinks with `snapshot_every_bytes`, but not below this.
 _BEHIND_BYTES_MIN = 1 << 20
 
 
 def resumed(storage: Storage, stored: StoredState) -> RestoredState:
-    """What the disk holds of a member that belongs to a cluster."""
+    """Return the stored Raft state of a member that already belongs to a cluster."""
     return RestoredState(
         stored.hard_state,
         storage.read_snapshot(),
@@ -34,10 +34,10 @@ def resumed(storage: Storage, stored: StoredState) -> RestoredState:
 def founded(
     storage: Storage, stored: StoredState, table: Table, founder: NewMember
 ) -> RestoredState:
-    """Write the first state of a new cluster: its table as a snapshot, one voter.
+    """Write and return the first state of a new cluster: a snapshot of its table, with one voter.
 
-    The identity is written after it: a crash between the two leaves a member of no cluster, whose
-    next start gives the directory up. A founding on top of it takes a newer index.
+    The caller writes the identity afterwards. A crash in between leaves a member without a cluster,
+    and the next start wipes the directory. A leftover snapshot is superseded by a higher index.
     """
     leftover = stored.snapshot
     index = LogIndex(leftover.index + 1 if leftover is not None else 1)
@@ -48,32 +48,32 @@ def founded(
     return RestoredState(state, snapshot, index, _FIRST_TERM)
 
 
-def check_same(cluster_id: str, known: int, said_id: str, said: int) -> None:
-    """Refuse to found another cluster than the one there is, which has `known` partitions.
+def check_same(cluster_id: str, known: int, wanted_id: str, wanted: int) -> None:
+    """Raise PartiError if a repeated bootstrap names another cluster id or partition count.
 
-    A member that has just joined knows of none yet (0).
+    `known` is the existing count; it is 0 for a member that has just joined.
     """
-    if said_id != cluster_id:
+    if wanted_id != cluster_id:
         refuse(Reason.CONFLICT, f"this member belongs to cluster {cluster_id} already")
-    if known not in (0, said):
-        text = f"cluster {cluster_id} exists and has {known} partitions for good, not {said}"
+    if known not in (0, wanted):
+        text = f"cluster {cluster_id} exists and has {known} partitions for good, not {wanted}"
         refuse(Reason.CONFLICT, text)
 
 
 def joined(stored: StoredState) -> RestoredState:
-    """Nothing: what a member has comes from the cluster that takes it in.
+    """Return the empty state of a joining member. Raises PartiError if the disk is not empty.
 
-    A founding that a crash cut short left a table in which this member alone is the cluster. Under
-    the identity of another cluster it would be taken for that cluster's.
+    An interrupted bootstrap leaves a single-member table, which must not be mistaken for the state
+    of the cluster being joined.
     """
     if stored.snapshot is not None or stored.hard_state != HardState():
-        text = "the founding of a cluster was begun here; empty the data directory to join another"
+        text = "a bootstrap was interrupted here; empty the data directory to join another cluster"
         refuse(Reason.CONFLICT, text)
     return RestoredState()
 
 
 def member_settings(config: SidecarConfig, advertised: str) -> MemberSettings:
-    """The settings as the pure member takes them."""
+    """Convert the sidecar's configuration to the settings of the member state machine."""
     behind_bytes = max(config.snapshot_every_bytes, _BEHIND_BYTES_MIN)
     return MemberSettings(
         profile=Profile(

@@ -1,17 +1,15 @@
-"""A member without state asks to be taken into a cluster, until somebody lets it in.
+"""Joining a cluster: a member without state sends join requests until one is accepted.
 
-All members of a set are given the same list of names: of members that do not exist yet, of the
-asking member itself, of many members at once. Each round resolves the names anew and asks every
-address behind them but the own ones. Whoever has no cluster says so at once.
+All members get the same list of names, which may include members that do not exist yet, this member
+itself, and names with many addresses. Each round resolves the names again and asks every address
+except this member's own. A member without a cluster refuses at once.
 
-An answer that cannot get better by waiting (another cluster, another protocol) ends the process
-with the reason, but only when nobody else answered who may let the member in later. Everything
-else is tried again for ever, since a cluster may take its time to come up.
+If all answers are permanent refusals (wrong cluster, wrong protocol), the process exits with the
+reason. Anything else is retried forever, because a cluster may take long to start.
 
-A member that joins may be told to found the cluster instead (`stop_for_bootstrap`).
-It then asks around
-once more and refuses if anybody who answers has a cluster, or may have taken it in: founding
-beside a cluster that exists would make two of one name.
+A joining member may be asked to bootstrap instead (`stop_for_bootstrap`). It then runs one more
+round, and refuses if any peer has a cluster or may have admitted it, because bootstrapping would
+create a second cluster with the same name.
 """
 
 from __future__ import annotations
@@ -43,28 +41,28 @@ from parti_sidecar.rpc.status import failure_of
 
 CONNECT_TIMEOUT_S = 1.0
 ASK_TIMEOUT_S = 5.0
-ROUND_AGAIN_FIRST_MS = 100  # then twice as long each time
+ROUND_AGAIN_FIRST_MS = 100  # doubles with each round
 ROUND_AGAIN_LAST_MS = 1_500
-_HOPELESS = frozenset({Reason.WRONG_CLUSTER, Reason.PROTOCOL_VERSION, Reason.INVALID_ARGUMENT})
-# Who answers with one of these is in no cluster that this member could be of.
+_PERMANENT = frozenset({Reason.WRONG_CLUSTER, Reason.PROTOCOL_VERSION, Reason.INVALID_ARGUMENT})
+# These refusals prove that the peer is not in a cluster that this member could join.
 _NO_CLUSTER_THERE = frozenset({Reason.NOT_READY, Reason.WRONG_CLUSTER})
 _NO_ADDRESS = Failure(Reason.CONNECTION_LOST, Executed.NO, "this name cannot be resolved")
 
 _log = logging.getLogger(__name__)
 
 Refusals = dict[str, Failure]  # by address
-Answer = Admission | Refusals  # of a round: the first yes, or why everybody said no
+Answer = Admission | Refusals  # a round's result: the first admission, or all refusals
 
 
 class CannotJoinError(Exception):
-    """The cluster that answered will never take this member in."""
+    """The cluster has refused this member permanently."""
 
     def __init__(self, address: str, failure: Failure) -> None:
         super().__init__(f"refused by {address}: {failure.reason.name}: {failure.message}")
 
 
 class Joiner:
-    """Asks for one member, in rounds, one at a time."""
+    """Sends one member's join requests, one round at a time."""
 
     def __init__(
         self,
@@ -81,69 +79,75 @@ class Joiner:
         self._round = asyncio.Lock()
         self._admission: Admission | None = None
         self._stopped_for_bootstrap = False
-        self.may_bootstrap = False  # told to found the cluster, and not refused
-        self._told: dict[str, str] = {}  # what the log says of each address
+        self.may_bootstrap = False  # a bootstrap is being checked, or was allowed
+        self._logged: dict[str, str] = {}  # the last logged failure of each address
 
     async def admission(self) -> Admission | None:
-        """Ask until one says yes; None after `stop_for_bootstrap`. Raises CannotJoinError."""
+        """Retry until admitted; return None after `stop_for_bootstrap`. Raises CannotJoinError."""
         wait_ms = ROUND_AGAIN_FIRST_MS
         try:
             while True:
                 async with self._round:
                     if self._stopped_for_bootstrap:
                         return None
-                    answer = await self._ask_to_be_taken_in()
+                    answer = await self._request_admission()
                     if isinstance(answer, Admission):
                         return answer
-                _unless_hopeless(answer)
-                await asyncio.sleep(wait_ms * random.uniform(0.8, 1.2) / 1000)  # noqa: S311 - no secret
+                _raise_if_permanent(answer)
+                # jitter
+                await asyncio.sleep(wait_ms * random.uniform(0.8, 1.2) / 1000)  # noqa: S311
                 wait_ms = min(2 * wait_ms, ROUND_AGAIN_LAST_MS)
         finally:
             await self.close()
 
     async def announce_address(self) -> Refusals:
-        """One round for a member that is in; the leader, who says yes, notes where it is."""
-        answer = await self._ask_everybody()
+        """Announce an existing member's address to the leader; return the refusals if that
+        fails.
+        """
+        answer = await self._ask_all()
         return {} if isinstance(answer, Admission) else answer
 
     async def close(self) -> None:
-        """Wait for no lookup any more."""
+        """Cancel pending DNS lookups."""
         await self._resolver.close()
 
     async def stop_for_bootstrap(self) -> None:
-        """Ask no more, for the member is to found its cluster. Raises PartiError: there is one."""
+        """Stop joining so that this member can bootstrap. Raises PartiError if a cluster may
+        exist.
+        """
         async with self._round:
             if self._stopped_for_bootstrap:
                 return
-            self.may_bootstrap = True  # before it asks: of two that ask each other, one hears of it
+            # Set before asking, so that of two members that bootstrap at once, one sees the other.
+            self.may_bootstrap = True
             try:
-                answer = await self._ask_to_be_taken_in()
+                answer = await self._request_admission()
                 if isinstance(answer, Admission):
-                    text = f"this member was taken into cluster {answer.cluster_id}"
+                    text = f"this member was admitted to cluster {answer.cluster_id}"
                     refuse(Reason.CONFLICT, text)
-                self._unless_looking_up()
-                _unless_alone(answer)
+                self._require_resolved()
+                _require_no_cluster(answer)
                 self._stopped_for_bootstrap = True
             finally:
                 self.may_bootstrap = self._stopped_for_bootstrap
 
-    def _unless_looking_up(self) -> None:
-        """Whoever cannot be asked yet may be of a cluster: a second one must not be founded."""
+    def _require_resolved(self) -> None:
+        """Refuse to bootstrap while a name is still being resolved: a cluster may be behind it."""
         for name in self._names:
             if self._resolver.is_looking_up(name):
                 refuse(Reason.NOT_READY, f"{name} is still being looked up")
 
-    async def _ask_to_be_taken_in(self) -> Answer:
-        """One round, unless somebody has said yes before: the cluster counts on this member."""
+    async def _request_admission(self) -> Answer:
+        """Run one round, unless already admitted: the cluster then counts on this member."""
         if self._admission is not None:
             return self._admission
-        answer = await self._ask_everybody()
+        answer = await self._ask_all()
         if isinstance(answer, Admission):
             self._admission = answer
         return answer
 
-    async def _ask_everybody(self) -> Answer:
-        """One round; it ends with the first yes, and then no refusal counts."""
+    async def _ask_all(self) -> Answer:
+        """Ask each address in order; return the first admission, or else all refusals."""
         refusals: Refusals = {}
         for address in await self._addresses():
             try:
@@ -154,24 +158,24 @@ class Joiner:
         return refusals
 
     async def _addresses(self) -> list[str]:
-        """Whom to ask now: everybody behind the names, each once, but not this member."""
+        """Resolve the join names and return their distinct addresses, except this member's."""
         mine = self._request.address
         found = await self._resolver.resolve([mine, *self._names])
         own = {mine, *found[mine]}
-        everybody = [address for name in self._names for address in found[name]]
-        if not everybody:  # beside others, a name without an address is a member yet to come
+        resolved = [address for name in self._names for address in found[name]]
+        if not resolved:  # if others resolve, an unresolved name is just a future member
             for name in self._names:
                 self._report(name, _NO_ADDRESS)
-        return [address for address in dict.fromkeys(everybody) if address not in own]
+        return [address for address in dict.fromkeys(resolved) if address not in own]
 
     def _report(self, address: str, failure: Failure) -> None:
-        """Say what keeps this member out, once for each reason."""
-        if self._told.get(address) == failure.message:
+        """Log why an address refused the join, unless the same reason was logged last time."""
+        if self._logged.get(address) == failure.message:
             return
-        self._told[address] = failure.message
+        self._logged[address] = failure.message
         event(
             _log,
-            "hears of no leader, trying again"
+            "no leader found, trying again"
             if self._request.returning
             else "cannot join yet, trying again",
             address=address,
@@ -190,7 +194,7 @@ def join_request(
     returning: bool = False,
     level: int = NEWEST_LEVEL,
 ) -> peer_pb2.JoinRequest:
-    """What an applicant says of itself; `returning`: it is in already."""
+    """Build a join request; `returning` marks an existing member that announces its address."""
     return peer_pb2.JoinRequest(
         protocol_version=PROTOCOL_VERSION,
         cluster_id=cluster_id,
@@ -213,7 +217,7 @@ def joiner_of(
     credentials: Callable[[], Credentials | None] = lambda: None,
     level: int = NEWEST_LEVEL,
 ) -> Joiner:
-    """Who asks for the member that these settings describe; `cluster_id`: it was let in there."""
+    """Create a Joiner from the settings; `cluster_id` is set if the member has already joined."""
     request = join_request(
         me,
         name=config.member_name,
@@ -229,20 +233,20 @@ def joiner_of(
 def refuse_without_cluster(
     joiner: Joiner | None = None, asked_by: MemberId = NO_MEMBER
 ) -> NoReturn:
-    """What a member of no cluster answers, also to an applicant; nobody else may found one while
-    it is about to.
+    """Raise the error of a member without a cluster: NOT_READY, or CONFLICT while it bootstraps.
 
-    It may ask itself, if it does not know all its addresses.
+    CONFLICT keeps another applicant from bootstrapping too. The member's own request, which arrives
+    if it does not know all its addresses, is exempt.
     """
     if joiner is not None and joiner.may_bootstrap and asked_by not in (NO_MEMBER, joiner.me):
-        refuse(Reason.CONFLICT, "this member is about to found a cluster")
+        refuse(Reason.CONFLICT, "this member is about to bootstrap a cluster")
     refuse(Reason.NOT_READY, "this member is not part of a cluster")
 
 
 async def ask(
     address: str, request: peer_pb2.JoinRequest, credentials: Credentials | None = None
 ) -> Admission:
-    """Ask one member. Raises PartiError; executed NO where nobody was there to be asked."""
+    """Send one join request. Raises PartiError, with `executed` NO if nothing listens there."""
     async with open_channel(address, Purpose.CALLS, credentials) as channel:
         await _connect(channel, address)
         call = channel.unary_unary(
@@ -259,20 +263,20 @@ async def ask(
 
 
 async def _connect(channel: grpc.aio.Channel, address: str) -> None:
-    """Wait for the connection, so that nobody there is told apart from an answer that is lost."""
+    """Wait for the connection, to distinguish an absent peer from a lost answer."""
     if await _is_ready(channel, CONNECT_TIMEOUT_S):
         return
     if not await _listens(address):
-        text = f"nobody answers at {address}"
+        text = f"nothing listens at {address}"
         refuse(Reason.CONNECTION_LOST, text)
-    if not await _is_ready(channel, ASK_TIMEOUT_S):  # it may only be slow
-        # A member that refuses this one's certificate, say: there may well be a cluster.
-        text = f"somebody listens at {address}, and does not speak with this member"
+    if not await _is_ready(channel, ASK_TIMEOUT_S):  # the peer may only be slow
+        # For example, a member that rejects this certificate. A cluster may well exist.
+        text = f"{address} accepts connections but no gRPC calls: check the port and TLS settings"
         raise PartiError(Failure(Reason.CONNECTION_LOST, Executed.UNKNOWN, text))
 
 
 async def _is_ready(channel: grpc.aio.Channel, timeout_s: float) -> bool:
-    """Whether it connects in this time."""
+    """Return whether the channel connects within the timeout."""
     try:
         async with asyncio.timeout(timeout_s):
             state = channel.get_state(try_to_connect=True)
@@ -287,7 +291,7 @@ async def _is_ready(channel: grpc.aio.Channel, timeout_s: float) -> bool:
 
 
 async def _listens(address: str) -> bool:
-    """Whether a connection is accepted there, whatever becomes of it."""
+    """Return whether the address accepts a TCP connection."""
     host, port = split_address(address)
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
@@ -298,18 +302,18 @@ async def _listens(address: str) -> bool:
     return True
 
 
-def _unless_hopeless(refusals: Refusals) -> None:
-    """Raises CannotJoinError if everybody who is there will never let this member in."""
+def _raise_if_permanent(refusals: Refusals) -> None:
+    """Raise CannotJoinError if every reachable peer has refused permanently."""
     answers = {a: f for a, f in refusals.items() if f.reason is not Reason.CONNECTION_LOST}
-    if answers and all(failure.reason in _HOPELESS for failure in answers.values()):
+    if answers and all(failure.reason in _PERMANENT for failure in answers.values()):
         raise CannotJoinError(*next(iter(answers.items())))
 
 
-def _unless_alone(refusals: Refusals) -> None:
-    """Raises PartiError if there may be a cluster."""
+def _require_no_cluster(refusals: Refusals) -> None:
+    """Raise PartiError unless every refusal proves that no cluster exists."""
     for address, failure in refusals.items():
         if not _proves_no_cluster(failure):
-            text = f"{address} may be of a cluster already: {failure.message}"
+            text = f"{address} may already belong to a cluster: {failure.message}"
             refuse(Reason.CONFLICT, text)
 
 

@@ -1,9 +1,9 @@
-"""Leadership handed over on purpose, and offered again while nobody takes it.
+"""Leadership transfer, with a few retries.
 
-Whoever is asked may not know yet that it votes, or that a change of the voters is done: then it
-does not campaign, and the core takes leadership back after an election timeout. While such a change
-is under way nobody is asked. An offer that is not taken stops all proposals for an election
-timeout, so there are few.
+The transferee may not know yet that it is a voter, or that a configuration change is complete. It
+then does not campaign, and Raft aborts the transfer after an election timeout. No transfer starts
+during a configuration change. Retries are few, because each failed one blocks proposals for an
+election timeout.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ OFFERS_MAX = 3
 
 
 class TransferHost(Protocol):
-    """What it takes of the driver."""
+    """The part of the driver that a leadership transfer uses."""
 
     def touch(self) -> None: ...
     def leader(self) -> MemberId: ...
@@ -30,9 +30,9 @@ class TransferHost(Protocol):
 async def transfer_leader(
     host: TransferHost, member: Member, outcomes: Outcomes, to: MemberId
 ) -> MemberId:
-    """Hand leadership to a voter (NO_MEMBER: the best one) and wait until another member leads.
+    """Transfer leadership to a voter (NO_MEMBER: the best one) and return the new leader.
 
-    Raises PartiError: CONFLICT, or DEADLINE_EXCEEDED when nobody has taken it.
+    Raises PartiError: CONFLICT, or DEADLINE_EXCEEDED if no other member took over.
     """
     if to == member.me:
         return to
@@ -44,17 +44,17 @@ async def transfer_leader(
     def is_over() -> bool:
         return host.leader() not in (NO_MEMBER, member.me)
 
-    def may_go_on() -> bool:
+    def may_continue() -> bool:
         return is_over() or member.may_offer_leadership
 
     with suppress(TimeoutError):
         async with asyncio.timeout(OUTCOME_TIMEOUT_S):
-            await outcomes.until(may_go_on)
+            await outcomes.until(may_continue)
             for _ in range(OFFERS_MAX):
                 if not is_over():
                     member.transfer_leader(to)
                     host.touch()
-                    await outcomes.until(may_go_on)
+                    await outcomes.until(may_continue)
     if not is_over():
         raise not_known("no other leader yet")
     return host.leader()

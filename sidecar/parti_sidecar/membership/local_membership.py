@@ -1,8 +1,8 @@
-"""How this process comes into its cluster, and out of it again.
+"""How this process enters its cluster and leaves it.
 
-What the disk knows decides at the start: a member goes on as itself; a process without a cluster
-founds one, asks to be taken in, or waits to be told. Once it belongs to a cluster it does so until
-it ends. The driver around it begins the member, once, with what is found here.
+The stored identity decides at start-up: an existing member resumes, and a process without a cluster
+bootstraps, joins, or waits for a Bootstrap call. The cluster never changes afterwards. This module
+calls the driver's `begin` once, with the initial state.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _log = logging.getLogger(__name__)
 
 
 class MembershipHost(AdmittingHost, LeavingHost, Protocol):
-    """What it takes of the driver."""
+    """The part of the driver that membership uses."""
 
     config: SidecarConfig
     member: Member | None
@@ -65,7 +65,7 @@ class MembershipHost(AdmittingHost, LeavingHost, Protocol):
 
 
 class LocalMembership:
-    """See the module's docstring."""
+    """Implements `Membership`: bootstrap, join, admission, drain and quorum recovery."""
 
     def __init__(
         self,
@@ -88,7 +88,7 @@ class LocalMembership:
 
     @property
     def me(self) -> MemberId:
-        """This member's id, made with its disk."""
+        """This member's id, generated when its data directory was created."""
         return self._stored.identity.member_id
 
     @property
@@ -98,35 +98,34 @@ class LocalMembership:
 
     @property
     def incarnation(self) -> int:
-        """How often the cluster went on without its quorum."""
+        """The number of times that the cluster was recovered by forcing a new quorum."""
         return self._stored.identity.incarnation
 
     @property
     def removed(self) -> bool:
-        """Whether the cluster of this disk has taken it out."""
+        """Whether this member was removed from its cluster."""
         return self._stored.identity.removed
 
     @property
     def state(self) -> str:
-        """Where it stands, in one word (`GetStatus`)."""
+        """The membership state as `GetStatus` reports it."""
         if self._host.member is not None:
             return member_state(self._host.member)
         if self.removed:
             return "removed"
         return "waiting" if self._joiner is None else "joining"
 
-    # --- into a cluster
+    # --- entering a cluster
 
     async def start(self, advertised: str) -> None:
-        """Continue as the member that the disk knows, or become one as the settings say.
+        """Resume as the stored member, or bootstrap or join as the settings say.
 
-        A removed member does neither and waits to be stopped: if it ended, it would only be started
-        again, and again.
+        A removed member stays idle instead of exiting, which would cause a restart loop.
         """
         self._advertised = advertised
         config = self._config
         if self.removed:
-            event(_log, "waits to be stopped", reason=REMOVED)
+            event(_log, "waiting to be stopped", reason=REMOVED)
         elif self.cluster_id:
             self._begin(initial_state.resumed(self._storage, self._stored))
         elif config.bootstrap:
@@ -142,14 +141,16 @@ class LocalMembership:
     async def bootstrap(
         self, cluster_id: str, partitions: int, policy: Policy, lease_ttl_ms: int
     ) -> str:
-        """Become the first member of a new cluster; the same again is fine."""
+        """Become the first member of a new cluster; idempotent for the same arguments."""
         config = self._config
         if config.cluster_id not in ("", cluster_id):
-            refuse(Reason.WRONG_CLUSTER, f"this member is set to be of {config.cluster_id}")
+            refuse(
+                Reason.WRONG_CLUSTER, f"this member is configured for cluster {config.cluster_id}"
+            )
         if self.removed:
             refuse(Reason.CONFLICT, REMOVED)
         if config.role is Role.SENDER:
-            refuse(Reason.CONFLICT, "a sender has no vote, and cannot begin a cluster")
+            refuse(Reason.CONFLICT, "a sender has no vote, and cannot bootstrap a cluster")
         if self._joiner is not None and not self.cluster_id:
             await self._joiner.stop_for_bootstrap()
         if self.cluster_id:
@@ -169,7 +170,7 @@ class LocalMembership:
             restored = initial_state.founded(self._storage, self._stored, table, founder)
             member = self._belong(Identity(cluster_id, self.me), restored)
         except StorageError as error:
-            self._host.fail(error)  # what is on the disk is known again after a new start
+            self._host.fail(error)  # the disk's state is unknown until a restart reloads it
             raise
         event(_log, "cluster founded", cluster=cluster_id, partitions=table.partitions)
         member.replica.raw.campaign()
@@ -179,14 +180,14 @@ class LocalMembership:
         restored = initial_state.joined(self._stored)
         admission = await joiner.admission()
         if admission is None:
-            return  # it founds its cluster instead
+            return  # the member bootstraps instead
         for member, address in admission.peers.items():
             self._host.hint(member, address)
         event(_log, "joined", cluster=admission.cluster_id)
         self._belong(Identity(admission.cluster_id, self.me, admission.incarnation), restored)
 
     def _belong(self, identity: Identity, restored: RestoredState) -> Member:
-        """Make the cluster durable, which happens once, and begin as its member."""
+        """Store the cluster identity durably, which happens once, and start the member."""
         self._storage.set_identity(identity)
         self._stored = StoredState(identity, restored.hard_state, [], None)
         return self._begin(restored)
@@ -217,10 +218,10 @@ class LocalMembership:
             host.newest_level,
         )
 
-    # --- while it belongs to one
+    # --- as a member
 
     async def admit(self, applicant: Applicant) -> Admission:
-        """Take a new member in as a learner; the same again is fine."""
+        """Add a new member as a learner; idempotent."""
         if self._admissions is None:
             refuse_without_cluster(self._joiner, applicant.member)
         return await self._admissions.admit(applicant)
@@ -230,7 +231,7 @@ class LocalMembership:
         return await transfer_leader(self._host, self._host.leading_member(), self._outcomes, to)
 
     def force_new_quorum(self, cluster_id: str, incarnation: int) -> None:
-        """End the process, to begin again as the only voter of the cluster."""
+        """Store the order and exit, so that the process restarts as the cluster's only voter."""
         member = self._host.member
         if member is None:
             refuse(Reason.NOT_READY, "this member is in no cluster")
@@ -240,22 +241,23 @@ class LocalMembership:
         write_order(self._config.data_dir, order)
         self._host.fail(NewQuorumOrderedError())
 
-    # --- out of it
+    # --- leaving the cluster
 
     def now_ms(self) -> int:
-        """Time of the lease clock."""
+        """Return the time of the lease clock."""
         return self._host.now_ms()
 
     def left_behind(self, told_by: str) -> None:
-        """The cluster knows this member no more: with the quorum dead that it knows, it is out."""
+        """Exit as removed if a peer disowns this member and its own quorum is lost as well."""
         member = self._host.member
         if member is not None and quorum_lost(member, self._began_at_ms, self.now_ms()):
-            event(_log, "the cluster went on without this member", told_by=told_by)
+            event(_log, "the cluster continued without this member", told_by=told_by)
             self._host.fail(RemovedError())
 
     async def prepare_to_stop(self) -> str:
-        """Hand over what others depend on, and go on as an origin; gives what it could not.
-        The caller times it; the handing over goes on without him.
+        """Hand over partitions and leadership, while still routing; describe what remains.
+
+        The caller sets the timeout; the handover continues if the caller is cancelled.
         """
         if self._leaving is None:
             return ""
@@ -264,22 +266,20 @@ class LocalMembership:
         return await asyncio.shield(self._preparing)
 
     async def drain_begun(self) -> None:
-        """Wait until this process hands its partitions over, or has none. The caller times it."""
+        """Wait until the drain has begun, or return if there is no member. Has no timeout."""
         member = self._host.member
         await self._outcomes.until(lambda: member is None or member.session.draining)
 
     async def hand_over_partitions(self) -> None:
-        """The first half of leaving: what others ask of this member is still answered."""
+        """Release all partitions, the first step of leaving; requests are still answered."""
         if self._leaving is not None:
             await self._leaving.hand_over_partitions()
 
     async def leave(self) -> str:
-        """Hand over everything that others depend on and close the session; gives what it could
-        not. The caller times it.
-        """
+        """Hand over everything, close the session and describe what remains. Has no timeout."""
         return "" if self._leaving is None else await self._leaving.leave()
 
     async def stranded(self) -> None:
-        """Wait until there is no cluster any more that could answer anything."""
+        """Wait until this member has lost both its leader and its lease for good."""
         if self._leaving is not None:
             await self._leaving.stranded()

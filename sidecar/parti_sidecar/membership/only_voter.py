@@ -1,10 +1,10 @@
-"""The only voter of a cluster asks at the names to join whether its disk is a copy.
+"""Detects that the only voter of a cluster was started from a copy of another process's disk.
 
-Any other member needs votes or a leader, and those refuse a copy (`peer_api/doubles.py`). The only
-voter elects itself: its copy would own every partition a second time, and never ask anybody.
+Any other member needs votes or a leader, and peers refuse a copy (`peer_api/duplicate_identity`). A
+single voter elects itself, so its copy would own every partition a second time unnoticed.
 
-It asks until somebody has answered, and this process counts as somebody. So of two with the same
-list of names only the later one finds the other, and the one that was there first goes on.
+The voter therefore probes the `join` addresses until one answers, which may be its own. Of two
+processes with the same list, only the later one finds the other, and the earlier one continues.
 """
 
 from __future__ import annotations
@@ -34,14 +34,14 @@ _log = logging.getLogger(__name__)
 
 
 async def end_if_copied(host: Host, names: Sequence[str], advertised: str) -> None:
-    """Raises CannotJoinError if another process at one of the names is this member."""
+    """Raise CannotJoinError if another process at one of the names has this member's identity."""
     cluster, resolver = host.membership, Resolver()
     local = LocalPeer(cluster.cluster_id, host.me, advertised, cluster.incarnation)
     try:
         while _votes_alone(host):
             found = await resolver.resolve(names)
             addresses = {address for each in found.values() for address in each}
-            # At the start, the log may not have been applied up to the newest voters.
+            # Check again: at start-up the latest configuration change may not be applied yet.
             if not _votes_alone(host) or await _any_answers(host, local, addresses):
                 return
             await asyncio.sleep(ASK_AGAIN_S)
@@ -54,7 +54,7 @@ def _votes_alone(host: Host) -> bool:
 
 
 async def _any_answers(host: Host, local: LocalPeer, addresses: Iterable[str]) -> bool:
-    """All at once: an address that is silent must not delay the end until after the election."""
+    """Probe all addresses concurrently, so that a silent one cannot delay the check."""
     try:
         async with asyncio.TaskGroup() as group:
             asked = [group.create_task(_answers(host, local, each)) for each in addresses]
@@ -64,7 +64,7 @@ async def _any_answers(host: Host, local: LocalPeer, addresses: Iterable[str]) -
 
 
 async def _answers(host: Host, local: LocalPeer, address: str) -> bool:
-    """Whether a member of any cluster is there. It is greeted as if it were this one."""
+    """Return whether a member of any cluster answers a handshake addressed to this member's id."""
     request = peer_pb2.StreamPortRequest(handshake=local.handshake(local.me))
     try:
         await ask_port(address, request, host.credentials)
@@ -73,7 +73,7 @@ async def _answers(host: Host, local: LocalPeer, address: str) -> bool:
         if reason is Reason.CONFLICT:
             raise CannotJoinError(address, _COPY) from None
         if reason is Reason.WRONG_CLUSTER:
-            text = "join names another cluster; this member goes on as the only voter of its own"
+            text = "join names another cluster; this member continues as the only voter of its own"
             event(_log, text, level=logging.WARNING, address=address, message=error.failure.message)
         return reason in (Reason.WRONG_CLUSTER, Reason.UNKNOWN_MEMBER)
     return True

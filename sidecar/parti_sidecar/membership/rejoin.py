@@ -1,8 +1,7 @@
-"""A member that hears of no leader says at the names to join where it is.
+"""Lets a member without a leader announce its address at the `join` names.
 
-A leader that joined while this member was away knows its old address at best, and all whom this
-member knew may be gone: then neither finds the other by what it knows. Nor does a member that was
-removed hear of it from those whom it knew, once they are gone as well.
+While a member is offline, its address may change and all the peers it knew may be replaced, so
+neither side can reach the other. A member that was removed meanwhile also learns it this way.
 """
 
 from __future__ import annotations
@@ -15,18 +14,18 @@ from parti_shard.member.member import Member
 from parti_sidecar.membership.forced_quorum import quorum_seen
 from parti_sidecar.membership.join import Joiner
 
-ALONE_S = 3.0  # between two looks; longer than an election takes
+ALONE_S = 3.0  # interval between checks; longer than an election takes
 
 
 class RejoinHost(Protocol):
-    """What it takes of the driver."""
+    """The part of the driver that `rediscover_leader` uses."""
 
     def now_ms(self) -> int: ...
     def left_behind(self, told_by: str) -> None: ...
 
 
 async def rediscover_leader(host: RejoinHost, member: Member, joiner: Joiner) -> None:
-    """Ask around whenever nobody leads, as long as the process runs."""
+    """Announce this member's address periodically while it sees no leader; runs until cancelled."""
     try:
         while True:
             await asyncio.sleep(ALONE_S)

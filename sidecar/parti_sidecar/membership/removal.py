@@ -1,4 +1,4 @@
-"""A member that was taken out of its cluster."""
+"""The error with which a removed member exits."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ REMOVED = (
 
 
 class RemovedError(Exception):
-    """This member was taken out of the cluster by an operator."""
+    """This member was removed from the cluster."""
 
     def __init__(self) -> None:
         super().__init__(REMOVED)

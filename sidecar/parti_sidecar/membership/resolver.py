@@ -1,9 +1,8 @@
-"""Names of members as addresses to connect to: one name may stand for many members, or for none.
+"""DNS resolution of member names; a name may have many addresses or none.
 
-A lookup that hangs (a DNS server that does not answer holds a thread of the resolver for seconds)
-is waited for a bounded time and never started twice, so that asking again and again costs nothing.
-An answer that comes later counts when its name is asked for again. Lookups have threads of their
-own, for a loop that ends would wait for those of its pool.
+A hanging lookup is awaited for a bounded time and is not started twice, so retries are cheap. A
+late answer is returned the next time that its name is resolved. Lookups run in daemon threads,
+because a closing event loop would wait for the threads of its executor.
 """
 
 from __future__ import annotations
@@ -21,17 +20,19 @@ LOOKUP_TIMEOUT_S = 2.0
 
 
 class Resolver:
-    """Belongs to one running loop; remembers the lookups whose answers nobody has read."""
+    """Resolves names on one event loop, and keeps lookups until their results have been read."""
 
     def __init__(self) -> None:
         self._lookups: dict[str, asyncio.Task[tuple[str, ...]]] = {}
 
     def is_looking_up(self, name: str) -> bool:
-        """Whether it is not known yet if anybody is there."""
+        """Return whether a lookup of `name` is running or has an unread result."""
         return name in self._lookups
 
     async def resolve(self, names: Iterable[str]) -> dict[str, tuple[str, ...]]:
-        """The addresses of each `host:port`; none for what cannot be resolved now."""
+        """Return the addresses of each `host:port`; empty for a name that does not resolve in
+        time.
+        """
         lookups = {name: self._lookup(name) for name in names}
         if lookups:
             await asyncio.wait(lookups.values(), timeout=LOOKUP_TIMEOUT_S)
@@ -41,7 +42,7 @@ class Resolver:
         return dict.fromkeys(lookups, ()) | done
 
     async def close(self) -> None:
-        """Wait for no lookup any more."""
+        """Cancel all pending lookups."""
         lookups = list(self._lookups.values())
         self._lookups.clear()
         for lookup in lookups:
@@ -56,12 +57,12 @@ class Resolver:
 
 
 async def addresses_of(name: str) -> tuple[str, ...]:
-    """Every address that `host:port` stands for, each once; none if nobody knows it."""
+    """Return the distinct addresses of `host:port`; empty if it does not resolve."""
     host, port = split_address(name)
     loop = asyncio.get_running_loop()
     answer: asyncio.Future[list[Any]] = loop.create_future()
 
-    def tell(found: list[Any]) -> None:
+    def set_answer(found: list[Any]) -> None:
         if not answer.done():
             answer.set_result(found)
 
@@ -69,8 +70,8 @@ async def addresses_of(name: str) -> tuple[str, ...]:
         found: list[Any] = []
         with suppress(OSError):
             found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-        with suppress(RuntimeError):  # the loop has ended
-            loop.call_soon_threadsafe(tell, found)
+        with suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(set_answer, found)
 
     threading.Thread(target=look_up, name="parti-lookup", daemon=True).start()
     return tuple(dict.fromkeys(join_address(str(where[0]), port) for *_, where in await answer))

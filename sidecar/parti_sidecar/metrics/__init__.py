@@ -1,1 +1,1 @@
-"""The counters of a sidecar, and their table for Prometheus."""
+"""The sidecar's counters and their export to Prometheus."""

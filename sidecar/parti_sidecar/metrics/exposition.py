@@ -1,9 +1,8 @@
-"""Metrics for Prometheus: read from plain counters at scrape time, never written per message.
+"""Types for Prometheus metrics, which are read from plain counters at scrape time.
 
-A metric is one row of a table (`catalog`): name, kind, help, labels and a function that
-reads its samples from the sources. The same table makes the exposition and the documentation.
-
-Names begin with `parti_` and end with their unit; counters end with `_total`.
+A metric is one row of the `catalog`: name, kind, help, labels and a function that reads its samples
+from the sources. The catalog generates both the exposition and the documentation. Names begin with
+`parti_` and end with their unit; counters end with `_total`.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from parti_sidecar.tls.stats import ListenerStats
 
 
 class MetricKind(StrEnum):
-    """The types of Prometheus that are used."""
+    """The Prometheus metric types in use."""
 
     COUNTER = "counter"
     GAUGE = "gauge"
@@ -33,7 +32,7 @@ class MetricKind(StrEnum):
 
 
 class Buckets(Protocol):
-    """A histogram as it is counted: one number per bound and one for what is over them."""
+    """Non-cumulative histogram counts: one per bound, plus one for larger values."""
 
     @property
     def buckets(self) -> Sequence[int]: ...
@@ -55,14 +54,14 @@ Sample = tuple[tuple[str, ...], Value]
 
 
 class StoreReading(msgspec.Struct, frozen=True):
-    """The key-value store as this member has it, and what was asked of it here."""
+    """The local state of the key-value store, and counts of the requests made at this sidecar."""
 
     keys: int
     bytes_used: int
     bytes_max: int
     revision: int
     sessions: int
-    sessions_expired: int  # on this member's decision, as the leader
+    sessions_expired: int  # expired by this member as the leader
     locks: int
     watchers: int
     operations: Mapping[tuple[str, str], int]  # by kind and outcome
@@ -72,7 +71,7 @@ class StoreReading(msgspec.Struct, frozen=True):
 
 
 class MemberReading(msgspec.Struct, frozen=True):
-    """The member's state at the moment of a scrape; only in a cluster there is one."""
+    """A snapshot of the member's state for one scrape."""
 
     router: RouterStats
     table: TableMeter
@@ -85,16 +84,16 @@ class MemberReading(msgspec.Struct, frozen=True):
     commit_index: int
     applied_index: int
     last_index: int
-    lease_margin_ms: int  # until the lease ends; 0 without one
+    lease_margin_ms: int  # time until the lease ends; 0 without a lease
     partitions: int
     partitions_owned: int
     partitions_free: int
     partitions_revoking: int
     members: int
     level: int  # of the cluster
-    newest_level: int  # that this program can
+    newest_level: int  # that this version supports
     partitions_unsplit: int = 0
-    member_loads: Sequence[float] = ()  # of members that may own partitions; on the leader
+    member_loads: Sequence[float] = ()  # partitions per eligible owner; leader only
     feeds: Mapping[str, Sequence[Checkpoint]] = msgspec.field(default_factory=dict)  # owned ones
     items: Mapping[str, int] = msgspec.field(default_factory=dict)  # of the cluster, by set
     items_unserved: Mapping[str, int] = msgspec.field(default_factory=dict)  # of this member
@@ -102,7 +101,7 @@ class MemberReading(msgspec.Struct, frozen=True):
 
 
 class HttpCounts(Protocol):
-    """What the HTTP port counts."""
+    """The counters of the HTTP port."""
 
     @property
     def answers(self) -> Mapping[tuple[str, int], int]: ...
@@ -112,7 +111,7 @@ class HttpCounts(Protocol):
 
 
 class Sources(msgspec.Struct, frozen=True):
-    """Where the numbers come from; `member` is asked once per scrape."""
+    """The objects that metrics are read from; `member` is called once per scrape."""
 
     member: Callable[[], MemberReading | None]
     rpc: RpcMeter
@@ -120,7 +119,7 @@ class Sources(msgspec.Struct, frozen=True):
     loop: LoopLagProbe
     http: HttpCounts
     tls_listeners: ListenerStats = msgspec.field(default_factory=ListenerStats)
-    tls: Tls | None = None  # of a sidecar that has certificates
+    tls: Tls | None = None  # None without certificates
     worker_requests: Counter[str] = msgspec.field(default_factory=Counter)
     spans: SpanCounts = msgspec.field(default_factory=SpanCounts)
 

@@ -1,4 +1,4 @@
-"""How many named items the store holds, counted at scrape time without a look at each."""
+"""Counts the named items of each set at scrape time, without reading every item."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def items_by_set(store: KvStore) -> dict[str, int]:
         if slash:  # any client can write below the prefix
             prefix = PREFIX + name + slash
             counts[name.decode(errors="backslashreplace")] = _count_below(store, prefix)
-            after = max(after, prefix + b"\xff")  # no name begins so
+            after = max(after, prefix + b"\xff")  # skip past this set: no UTF-8 name has 0xff
     rest = _count_below(store, PREFIX) - sum(counts.values())
     return counts | {OTHER_SETS: rest} if rest else counts
 
@@ -48,4 +48,4 @@ def unserved_items(
 
 
 def _count_below(store: KvStore, prefix: bytes) -> int:
-    return store.count(prefix, prefix[:-1] + b"0")  # which follows the slash
+    return store.count(prefix, prefix[:-1] + b"0")  # "0" is the byte after "/"

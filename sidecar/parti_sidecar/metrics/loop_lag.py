@@ -1,4 +1,4 @@
-"""Measures how late the event loop is."""
+"""Measures the lag of the event loop."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ LAG_WINDOW_PROBES = 100  # the worst lag reported is that of about the last ten 
 
 
 class LoopLagProbe:
-    """How late the event loop wakes a task that sleeps: what every message waits on top."""
+    """Measures how late a sleeping task is woken, which is the delay added to every message."""
 
     def __init__(self) -> None:
         self.last_ms = 0.0
@@ -28,7 +28,7 @@ class LoopLagProbe:
         self.probes += 1
 
     async def run(self) -> None:
-        """Probe for ever; a task for the supervisor."""
+        """Probe until cancelled; run it as a supervised task."""
         loop = asyncio.get_running_loop()
         while True:
             due = loop.time() + LOOP_PROBE_EVERY_MS / 1000

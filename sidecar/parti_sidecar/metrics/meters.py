@@ -1,7 +1,7 @@
-"""What the process measures itself, as plain numbers: disk, moves of partitions, time unowned.
+"""Counters that the process keeps itself: disk commits, partition moves and unowned time.
 
-Written where things happen, read only when somebody asks for the metrics. No locks: each meter has
-one writing thread, and a reader that is one event behind does no harm.
+They are read only at scrape time. There are no locks: each meter has one writing thread, and a
+slightly stale read is harmless.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ EMERGENCY = "emergency"
 
 
 class SecondsHistogram:
-    """Counts by bound; the last bucket takes what is over every bound."""
+    """A histogram of seconds; the last bucket counts values above all bounds."""
 
     def __init__(self, bounds: tuple[float, ...]) -> None:
         self.bounds = bounds
@@ -60,7 +60,7 @@ class DiskMeter:
 
 @dataclass(slots=True)
 class SpanCounts:
-    """What became of spans. The event loop writes `dropped`, the exporter's thread the others."""
+    """Span counts by outcome. The event loop writes `dropped`, the exporter's thread the others."""
 
     exported: int = 0
     failed: int = 0
@@ -80,19 +80,19 @@ class Meters:
 
 
 class Handover(NamedTuple):
-    """A finished move as the table tells it."""
+    """The kind and duration of a completed partition move."""
 
     kind: str
     seconds: float
 
 
 class TableMeter:
-    """Watches the table of this member. Sums over all members count each move once.
+    """Measures partition moves and unowned time from this member's table.
 
-    A move is counted by the member that received the partition. Its length runs from the revoke to
-    the grant, after a crash from the last renewal that the leader can have received: one lease
-    (and its clock allowance) before the expiry. Both ends carry the leader's wall clock, so a move
-    across a change of leader is as exact as the clocks of the two.
+    Only the receiving member counts a move, so a sum over all members counts it once. Its duration
+    runs from the revoke to the grant. After a crash it starts at the last renewal that the leader
+    can have received: one lease, plus clock drift, before the expiry. Both timestamps come from the
+    leader's wall clock, so a change of leader adds the skew between two clocks.
     """
 
     def __init__(self, me: MemberId) -> None:
@@ -109,7 +109,7 @@ class TableMeter:
         self._counted_to_ms = 0
 
     def attach(self, table: Table, now_ms: int) -> None:
-        """Begin with this table."""
+        """Start measuring from the table's current state."""
         every = map(PartitionId, range(table.partitions))
         self._unowned = {each for each in every if table.phase[each] is not Phase.OWNED}
         self._unowned.difference_update(table.splits.unborn)
@@ -123,7 +123,7 @@ class TableMeter:
         now_ms: int,
         unix_ms: int,
     ) -> None:
-        """Take note of applied changes; `session` is the one this run of the member holds."""
+        """Record applied table changes; `session` is this process's current session."""
         self._count_unowned(now_ms)
         self._lease_ms = table.lease_ttl_ms * (1 + CLOCK_RATE_ERROR)
         newest_unix_ms = 0
@@ -139,7 +139,7 @@ class TableMeter:
             self.lag.observe(max(0, unix_ms - newest_unix_ms) / 1000)
 
     def unowned_seconds(self, now_ms: int) -> float:
-        """Seconds that partitions were without an owner that may serve, summed over them."""
+        """Return the total time without a serving owner, summed over all partitions."""
         self._count_unowned(now_ms)
         return self._unowned_ms / 1000
 
@@ -148,7 +148,9 @@ class TableMeter:
         self._counted_to_ms = now_ms
 
     def _received(self, partition: PartitionId, changes: Sequence[PartitionChange]) -> int:
-        """Count a grant to this member that is new; gives its time, or 0."""
+        """Count the latest grant if it is new and for this member; return its Unix time in ms, or
+        0.
+        """
         grant = changes[-1]
         if grant.change is not Change.GRANTED or grant.member != self._me:
             return 0
@@ -163,7 +165,7 @@ class TableMeter:
 
 
 def handover(changes: Sequence[PartitionChange], lease_ms: float) -> Handover | None:
-    """How the partition came to its last grant; None if it did not stand still before it."""
+    """Return the handover that ended in the latest grant; None if no outage preceded it."""
     grant = changes[-1]
     pause: list[PartitionChange] = []
     for change in reversed(changes[:-1]):

@@ -1,4 +1,4 @@
-"""The catalog in the types and formats of the Prometheus client; `scrapes` loads this module."""
+"""Adapts the catalog to the Prometheus client library; `scrapes` imports this module lazily."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from parti_sidecar.metrics.exposition import (
 
 
 class SidecarCollector(Collector):
-    """Makes all metrics of a catalog from one view of the sources."""
+    """Collects all metrics of a catalog from one snapshot of the sources."""
 
     def __init__(self, catalog: Sequence[MetricDefinition], sources: Sources) -> None:
         self._catalog = catalog
@@ -40,12 +40,12 @@ class SidecarCollector(Collector):
             yield _family(definition, readings)
 
     def describe(self) -> Iterable[Metric]:
-        """Nothing: asking the registry for names must not read a sidecar that is not started."""
+        """Return nothing, so that registering does not read a sidecar that has not started."""
         return ()
 
 
 def make_registry(catalog: Sequence[MetricDefinition], sources: Sources) -> CollectorRegistry:
-    """A registry of our own, with the process's memory, CPU and descriptors."""
+    """Return a private registry with the catalog and the process's memory, CPU and descriptors."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(SidecarCollector(catalog, sources))
     ProcessCollector(namespace="parti", registry=registry)
@@ -53,7 +53,7 @@ def make_registry(catalog: Sequence[MetricDefinition], sources: Sources) -> Coll
 
 
 def exposition(registry: CollectorRegistry) -> Handler:
-    """The page that Prometheus reads, in the format it asks for."""
+    """Return the `/metrics` handler, which answers in the format that the scraper accepts."""
 
     async def answer(request: HttpRequest) -> HttpResponse:
         encode, content_type = choose_encoder(request.headers.get("accept", ""))
@@ -63,7 +63,7 @@ def exposition(registry: CollectorRegistry) -> Handler:
 
 
 def _family(row: MetricDefinition, readings: Readings) -> Metric:
-    """The metric with its present samples."""
+    """Return the metric family with its current samples."""
     if row.kind is MetricKind.COUNTER:
         counter = CounterMetricFamily(row.name, row.help_text, labels=row.labels)
         for values, sample in row.read(readings):

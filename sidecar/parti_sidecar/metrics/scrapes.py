@@ -1,4 +1,4 @@
-"""Answers `/metrics`. A sidecar that nobody scrapes saves the 3 MB of the Prometheus client."""
+"""Serves `/metrics`, importing the Prometheus client (3 MB) only at the first scrape."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from parti_sidecar.metrics.exposition import Sources
 
 
 class Scrapes:
-    """The first scrape imports in a thread, so that the loop goes on renewing the lease."""
+    """Answers scrapes. The import runs in a thread, so that the loop keeps renewing the lease."""
 
     def __init__(self, sources: Sources) -> None:
         self._sources = sources
@@ -23,7 +23,7 @@ class Scrapes:
         return await self._handler(request)
 
     def _load(self) -> Handler:
-        """Reads no source: they belong to the loop."""
+        """Build the handler. Runs in a thread, so it must not read the sources."""
         from parti_sidecar.metrics import catalog, prometheus  # noqa: PLC0415
 
         return prometheus.exposition(prometheus.make_registry(catalog.CATALOG, self._sources))

@@ -1,1 +1,1 @@
-"""Traffic between members, both directions: the service at `peer_address`, the links."""
+"""Traffic between members: the service at `peer_address` and the outgoing links."""

@@ -1,10 +1,8 @@
-"""Where the other members listen.
+"""Chooses a member's address between the table's record and the last observed address.
 
-A member is seen at an address (it connects and says where it listens, or a peer tells) often before
-the table knows, and the table knows of moves that this member has not seen. The newest news counts:
-what was seen holds until the member's record in the table changes. A member that was taken out has
-no record any more, and must still be told: where it was seen holds on. An address is never an
-identity.
+Either may be newer. An observed address (from a handshake or a join reply) wins until the member's
+record in the table changes. It also remains after the member is removed, so that it can be
+notified. An address never identifies a member.
 """
 
 from __future__ import annotations
@@ -15,24 +13,24 @@ from parti_shard.ids import MemberId
 
 
 class AddressBook:
-    """`recorded` gives the address in the table, or nothing."""
+    """The peer addresses of members; `recorded` returns the table's address, or ""."""
 
     def __init__(self, recorded: Callable[[MemberId], str]) -> None:
         self._recorded = recorded
-        self._seen: dict[MemberId, tuple[str, str]] = {}  # where; what the table said then
+        self._seen: dict[MemberId, tuple[str, str]] = {}  # (observed, recorded at that time)
 
     def see(self, member: MemberId, address: str) -> None:
-        """Remember where a member was seen."""
+        """Record an observed address of a member."""
         self._seen[member] = address, self._recorded(member)
 
     def address_of(self, member: MemberId) -> str:
-        """Where to try; empty if nothing is known."""
+        """Return the address to dial, or "" if none is known."""
         recorded = self._recorded(member)
         seen = self._seen.get(member)
         if seen is not None and recorded not in ("", seen[1]):
-            self._seen[member] = recorded, recorded  # newer for good: the record may change back
+            self._seen[member] = recorded, recorded  # the record may change back later
         return seen[0] if seen is not None and recorded in ("", seen[1]) else recorded
 
     def forget(self, member: MemberId) -> None:
-        """The member has left."""
+        """Drop a member's observed address."""
         self._seen.pop(member, None)

@@ -1,4 +1,4 @@
-"""Dials the streams of other members: the peer API tells at which port."""
+"""Dials another member's frame stream, after asking its peer API for the port."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ STREAM_PORT_METHOD = "/parti.v1.Peer/StreamPort"
 
 @dataclass(slots=True)
 class Route:
-    """How far the last attempt came; `tried` is where it ended if it failed."""
+    """Diagnostics of the last dial attempt; `tried` is the last address that was dialled."""
 
     tried: str = ""
-    blocked: str = ""  # the port of the streams, where the peer API answered and they did not
+    blocked: str = ""  # the stream address, if the peer API answered but that port did not
 
 
 async def run_stream(
@@ -40,11 +40,11 @@ async def run_stream(
     unreachable: str = "",
     answered: Callable[[int], None] = lambda _level: None,
 ) -> None:
-    """Open a stream to the member whose peer API listens there, and wait for its end.
+    """Open a stream to the member whose peer API is at `address`, and wait until it ends.
 
-    `unreachable` is told to the member, see the protocol. `answered` is told which level the member
-    can, before anything is sent, and may refuse it. Raises PartiError with the reason, or the bug
-    of the owner.
+    `unreachable` is a stream address that could not be reached before; the member logs it.
+    `answered` receives the member's level before any frame is sent, and may raise to refuse it.
+    Raises PartiError with the reason, or the exception from an owner's callback.
     """
 
     async def dial_member(make: Make) -> None:
@@ -73,7 +73,7 @@ async def ask_port(
     credentials: Credentials | None = None,
     timeout_s: float = HANDSHAKE_MS / 1000,
 ) -> peer_pb2.StreamPortReply:
-    """Ask a member where its streams are dialled; its refusal is raised as PartiError."""
+    """Call `Peer.StreamPort` to get a member's stream port. Raises PartiError."""
     async with open_channel(address, Purpose.CALLS, credentials) as channel:
         ask = channel.unary_unary(
             STREAM_PORT_METHOD,

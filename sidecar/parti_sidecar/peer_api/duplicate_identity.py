@@ -1,9 +1,8 @@
-"""Two processes under one member's identity: its disk was copied, or its machine cloned.
+"""Detects two processes with one member id, as after copying a disk or cloning a machine.
 
-Both would vote in one name and end each other's sessions. A member has one address at a time. So
-one that comes from another address than the known one is asked about there: if a process answers
-that is not the one that came, the newcomer is refused for as long as that one lives, and some time
-more, for a member that is only started again must find its place free.
+Both would vote under one id and end each other's sessions. So when a member connects from a new
+address, its known address is probed. If a different process answers there, the newcomer is refused
+while that process lives, and for RESERVED_S more, so that the original can restart.
 """
 
 from __future__ import annotations
@@ -21,15 +20,15 @@ from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.dialling import ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer, this_run
 
-ASK_TIMEOUT_S = 1.0  # whoever comes from another address waits so long at most
-RESERVED_S = 60.0  # for the rightful process, since it was heard last
-DUPLICATES_MAX = 1_024  # of which the newest are remembered
+ASK_TIMEOUT_S = 1.0  # the longest delay for a member with a new address
+RESERVED_S = 60.0  # the id stays reserved this long after the original last answered
+DUPLICATES_MAX = 1_024  # the oldest records are dropped beyond this
 
 _log = logging.getLogger(__name__)
 
 
 class _Duplicate(msgspec.Struct, frozen=True):
-    """A process that was refused, and where the rightful one was heard last."""
+    """A refused process, and where and when the original member last answered."""
 
     run: int
     alive_at: str
@@ -37,16 +36,16 @@ class _Duplicate(msgspec.Struct, frozen=True):
 
 
 class DuplicateDetector:
-    """See the module's docstring."""
+    """Refuses a process that uses the id of a member that is still alive elsewhere."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
         self._known: dict[MemberId, _Duplicate] = {}
 
     async def refuse(self, member: MemberId, address: str, run: int) -> None:
-        """Raise PartiError if another process than this `run` is the member."""
+        """Raise PartiError if a process other than `run` is alive as this member."""
         if run in (0, this_run()) or not address:
-            return  # an old program, which does not say it, or this very process
+            return  # an old version that sends no run id, or this process itself
         if member == self._host.me:
             self._refuse(member, address, _Duplicate(run, "this address", time.monotonic()))
         known = self._host.address_of(member)
@@ -61,9 +60,9 @@ class DuplicateDetector:
             del self._known[member]
 
     async def _run_at(self, address: str, member: MemberId) -> int:
-        """Which process is that member there; 0: none, or one that does not say.
+        """Return the run id of the member's process at `address`; 0 if there is none or it is old.
 
-        This member gives no address of its own, so that it is not asked about in turn.
+        The probe omits this member's address, so that it does not trigger a probe in return.
         """
         cluster = self._host.membership
         me = LocalPeer(cluster.cluster_id, self._host.me, "", cluster.incarnation)

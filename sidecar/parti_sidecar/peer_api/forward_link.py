@@ -1,7 +1,7 @@
-"""Sends the messages of this origin to one owner and takes the answers.
+"""Forwards this origin's messages to one owner and receives the results.
 
-The link is up for the router from the accepted handshake until the stream breaks; what the router
-does with messages that were handed over and not answered is its own business (G3).
+For the router the link is up from the accepted handshake until the stream breaks. The router
+decides the fate of messages that were sent and not answered (G3).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from parti_sidecar.rpc.grpc_streams import decoded
 
 
 class ForwardLink(MemberLink):
-    """The Forward stream to one owner; opened again only while the router wants it."""
+    """The Forward stream to one owner; redialled only while the router has messages for it."""
 
     kind = peer_pb2.STREAM_KIND_FORWARD
 
@@ -34,7 +34,7 @@ class ForwardLink(MemberLink):
         super().__init__(host, member, stats, local)
 
     def ask(self) -> None:
-        """Say that the router has messages for this owner."""
+        """Signal that the router has messages for this owner."""
         self._asked.set()
 
     async def wanted(self) -> None:

@@ -1,4 +1,4 @@
-"""The first words on every stream between members, in both directions."""
+"""Builds and checks the handshake that opens every stream between members."""
 
 from __future__ import annotations
 
@@ -23,21 +23,21 @@ def _run_of(_pid: int) -> int:
 
 
 def this_run() -> int:
-    """A number that no other process has, not even one that was forked from the same program."""
+    """Return this process's random run id; a forked child gets a different one."""
     return _run_of(os.getpid())
 
 
 class LocalPeer(msgspec.Struct, frozen=True):
-    """Who this member is to its peers."""
+    """This member's identity as it is presented to peers."""
 
     cluster_id: str
     me: MemberId
     address: str  # where its peer API listens
     incarnation: int = 0
-    level: int = NEWEST_LEVEL  # that this program can
+    level: int = NEWEST_LEVEL  # the newest that this version supports
 
     def handshake(self, to: MemberId) -> peer_pb2.Handshake:
-        """What this member says first to another."""
+        """Build the handshake for a stream to member `to`."""
         return peer_pb2.Handshake(
             protocol_version=PROTOCOL_VERSION,
             cluster_id=self.cluster_id,
@@ -59,9 +59,7 @@ class HasHandshake(Protocol):
 
 
 def cannot_follow(can: int, level: int) -> Failure | None:
-    """Why a program must be kept out of a cluster of this level, if it must: it would end as soon
-    as it reads the log.
-    """
+    """Return a failure if a program that supports only level `can` cannot read a log at `level`."""
     if can >= level:
         return None
     text = f"this cluster is at level {level}: run {program_for(level)} here"
@@ -69,23 +67,23 @@ def cannot_follow(can: int, level: int) -> Failure | None:
 
 
 def handshake_failure(
-    said: PeerHandshake, local: LocalPeer, level: int = FIRST_LEVEL
+    theirs: PeerHandshake, local: LocalPeer, level: int = FIRST_LEVEL
 ) -> Failure | None:
-    """Why a peer must be refused by this member of a cluster of this level, if it must."""
-    if said.protocol_version != PROTOCOL_VERSION:
-        text = f"protocol {said.protocol_version}, this member speaks {PROTOCOL_VERSION}"
+    """Return the reason to refuse a peer's handshake, or None to accept it."""
+    if theirs.protocol_version != PROTOCOL_VERSION:
+        text = f"protocol {theirs.protocol_version}, this member speaks {PROTOCOL_VERSION}"
         return Failure(Reason.PROTOCOL_VERSION, message=text)
-    if said.cluster_id != local.cluster_id:
-        text = f"this is cluster {local.cluster_id}, not {said.cluster_id}"
+    if theirs.cluster_id != local.cluster_id:
+        text = f"this is cluster {local.cluster_id}, not {theirs.cluster_id}"
         return Failure(Reason.WRONG_CLUSTER, message=text)
-    if said.incarnation != local.incarnation:
-        text = f"incarnation {local.incarnation} of {local.cluster_id}, not {said.incarnation}"
-        earlier = said.incarnation < local.incarnation
+    if theirs.incarnation != local.incarnation:
+        text = f"incarnation {local.incarnation} of {local.cluster_id}, not {theirs.incarnation}"
+        earlier = theirs.incarnation < local.incarnation
         return Failure(Reason.LEFT_BEHIND if earlier else Reason.WRONG_CLUSTER, message=text)
-    if said.to_member != local.me:
-        text = f"member {local.me:016x} listens here, not {said.to_member:016x}"
+    if theirs.to_member != local.me:
+        text = f"member {local.me:016x} listens here, not {theirs.to_member:016x}"
         return Failure(Reason.UNKNOWN_MEMBER, message=text)
-    return cannot_follow(said.level, level)
+    return cannot_follow(theirs.level, level)
 
 
 def accept_handshake(host: Host, frame: HasHandshake) -> PeerHandshake:
@@ -96,19 +94,19 @@ def accept_handshake(host: Host, frame: HasHandshake) -> PeerHandshake:
 
 
 def check_handshake_frame(host: Host, frame: HasHandshake) -> PeerHandshake:
-    """Check who speaks. Raises PartiError with the host's reason when it must be refused."""
+    """Decode and check a frame's handshake. Raises PartiError if the peer must be refused."""
     if not frame.HasField("handshake"):
         raise MalformedFrameError("the first frame of a peer must hold a handshake")
-    said = frame.handshake
+    theirs = frame.handshake
     handshake = PeerHandshake(
-        protocol_version=said.protocol_version,
-        cluster_id=said.cluster_id,
-        from_member=MemberId(said.from_member),
-        to_member=MemberId(said.to_member),
-        from_address=said.from_address,
-        incarnation=said.incarnation,
-        run=said.run,
-        level=said.level or FIRST_LEVEL,
+        protocol_version=theirs.protocol_version,
+        cluster_id=theirs.cluster_id,
+        from_member=MemberId(theirs.from_member),
+        to_member=MemberId(theirs.to_member),
+        from_address=theirs.from_address,
+        incarnation=theirs.incarnation,
+        run=theirs.run,
+        level=theirs.level or FIRST_LEVEL,
     )
     failure = host.check_handshake(handshake)
     if failure is not None:

@@ -1,7 +1,7 @@
-"""What members send here on their streams, and the answers to it.
+"""The incoming frame streams of other members.
 
-A newer stream of the same member and kind takes the place of an older one, which may belong to a
-connection that died unnoticed.
+A new stream replaces an older one of the same member and kind, whose connection may have died
+unnoticed.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _REPLACED = Failure(
 
 
 class Members:
-    """The reception for other members."""
+    """The `StreamAcceptor` for other members."""
 
     unnamed = UNNAMED
     side = TO_MEMBERS
@@ -53,11 +53,11 @@ class Members:
         self._newest: dict[tuple[int, MemberId], FrameStream] = {}
 
     def parse_hello(self, hello: bytes) -> MemberHello:
-        """Read a hello."""
+        """Decode a HELLO frame. Raises MalformedFrameError."""
         return MemberHello(self, decoded(peer_pb2.StreamHello, hello))
 
     def prefer(self, kind: int, member: MemberId, stream: FrameStream) -> None:
-        """Let a stream take the place of an older one, until it is over itself."""
+        """Register a stream as the member's current one of this kind, and end its predecessor."""
         older = self._newest.pop((kind, member), None)
         if older is not None:
             older.end(PartiError(_REPLACED))
@@ -65,11 +65,11 @@ class Members:
         stream.closed.add_done_callback(lambda _: self._forget(kind, member, stream))
 
     async def answers_read(self) -> None:
-        """Wait until the other members have read all answers to what they sent here."""
+        """Wait up to ANSWERS_READ_S until origins have read all results sent to them."""
         forwards = [
             s for (kind, _), s in self._newest.items() if kind == peer_pb2.STREAM_KIND_FORWARD
         ]
-        with suppress(TimeoutError):  # what is lost with this process they call unknown
+        with suppress(TimeoutError):  # origins report unread results as unknown outcomes
             async with asyncio.timeout(ANSWERS_READ_S):
                 await asyncio.gather(*(stream.all_read() for stream in forwards))
 
@@ -79,18 +79,18 @@ class Members:
 
 
 class MemberHello(msgspec.Struct, frozen=True):
-    """What a stream of a member said first."""
+    """The decoded HELLO of a member's stream."""
 
     members: Members
     hello: peer_pb2.StreamHello
 
     @property
     def rpc(self) -> str:
-        """What it counts as."""
+        """The RPC name under which the stream is metered."""
         return _RPC_OF_KIND.get(self.hello.kind, UNNAMED)
 
     def accept(self, stream: FrameStream) -> InboundStream:
-        """Judge the handshake."""
+        """Check the handshake and open the stream. Raises PartiError if it is refused."""
         members, kind = self.members, self.hello.kind
         sender = accept_handshake(members.host, self.hello).from_member
         members.prefer(kind, sender, stream)
@@ -98,15 +98,15 @@ class MemberHello(msgspec.Struct, frozen=True):
 
 
 class MemberStream:
-    """What all streams of members have in common."""
+    """The base class of incoming streams from members."""
 
     def greeting(self) -> bytes:
-        """Nothing: members know each other."""
+        """Return an empty body: ACCEPTED carries no data between members."""
         return b""
 
     def done(self) -> None:
-        """Members do not say this."""
-        raise BadFrameError("a frame DONE out of turn")
+        """Reject a DONE frame, which members never send."""
+        raise BadFrameError("unexpected DONE frame")
 
 
 class InboundFrames(MemberStream):
@@ -120,7 +120,7 @@ class InboundFrames(MemberStream):
         self._sender = sender
 
     def received(self, body: bytes) -> None:
-        """Take a frame."""
+        """Pass a frame's Raft and session messages to the host."""
         frame = decoded(peer_pb2.PeerFrame, body)
         raft, session = frame.raft[:], frame.session[:]
         self._meter.frame_in(FRAMES, len(raft) + len(session))
@@ -129,15 +129,15 @@ class InboundFrames(MemberStream):
         self._host.settle()
 
     def take(self) -> bytes | None:
-        """Nothing is sent back."""
+        """Return None: this stream is one-way."""
         return None
 
     def close(self) -> None:
-        """Nothing to do: messages stand for themselves."""
+        """Do nothing: this stream has no state to clean up."""
 
 
 class InboundForward(MemberStream):
-    """The messages of one origin, answered on the same stream. `wake`: there are answers."""
+    """Receives one origin's messages and returns their results; `wake` signals new results."""
 
     executes = True
 
@@ -155,14 +155,14 @@ class InboundForward(MemberStream):
         host.add_writer(self._destination, wake)
 
     def received(self, body: bytes) -> None:
-        """Take a frame."""
+        """Pass a frame of forwarded messages to the router."""
         batch = forward_batch(decoded(peer_pb2.ForwardFrame, body))
         self._meter.frame_in(FORWARD, len(batch.ids))
         self._router.inbound_frame(self._stream, batch, self._host.now_ms())
         self._host.settle()
 
     def take(self) -> bytes | None:
-        """Give the next frame of answers."""
+        """Return the next frame of results, or None."""
         batch = self._router.take_inbound(self._stream)
         if batch is None:
             return None
@@ -170,7 +170,7 @@ class InboundForward(MemberStream):
         return forward_results(batch).SerializeToString()
 
     def close(self) -> None:
-        """The stream is over."""
+        """Unregister the ended stream from the router."""
         self._host.remove_writer(self._destination)
         self._router.close_inbound(self._stream, self._host.now_ms())
         self._host.settle()
@@ -179,9 +179,9 @@ class InboundForward(MemberStream):
 def open_inbound(
     kind: int, host: Host, meter: RpcMeter, sender: MemberId, wake: Callable[[], None]
 ) -> InboundStream:
-    """Give what a kind of stream needs. Raises PartiError for a kind that nobody knows."""
+    """Create the handler for a stream of this kind. Raises PartiError for an unknown kind."""
     if kind == peer_pb2.STREAM_KIND_FRAMES:
         return InboundFrames(host, meter, sender)
     if kind == peer_pb2.STREAM_KIND_FORWARD:
         return InboundForward(host, meter, sender, wake)
-    raise MalformedFrameError(f"there is no kind {kind} of streams")
+    raise MalformedFrameError(f"unknown stream kind {kind}")

@@ -1,9 +1,8 @@
-"""Carries a unary call to the leader, once.
+"""Forwards a unary call to the leader, at most one hop.
 
-Every member answers for the cluster: what only the leader can do goes to the leader's peer API,
-marked with the leader's id. So it is never carried a second time, and never obeyed by a member, of
-this cluster or another, that has taken over the leader's address. Each call has a channel of its
-own; calls are rare, and a fresh channel means a freshly resolved address.
+The forwarded call carries the leader's id. So it is never forwarded again, and never executed by
+another member that has taken over the leader's address. Each call opens its own channel: such calls
+are rare, and a new channel resolves the address again.
 """
 
 from __future__ import annotations
@@ -21,24 +20,25 @@ from parti_sidecar.peer_api.member_calls import call_member
 from parti_sidecar.rpc.access import CALLER_KEY, HOP_KEY, CallerLookup, named
 
 CALL_TIMEOUT_MS = 10_000  # for callers without a deadline
-DEADLINE_MARGIN_MS = 50  # the answer still has to come back
-RETRY_AFTER_MS = 200  # an election takes some times as long
+DEADLINE_MARGIN_MS = 50  # time for the reply to travel back
+RETRY_AFTER_MS = 200  # a fraction of an election's duration
 
 Reply = TypeVar("Reply", bound=Message)
 
 
 class LeaderCalls:
-    """The way from any member to the leader."""
+    """Forwards calls from this member to the leader."""
 
     def __init__(self, host: Host, who: CallerLookup | None = None) -> None:
         self._host = host
         self._who = who
 
     def leads_here(self, context: grpc.aio.ServicerContext) -> bool:
-        """Whether this member leads and its state is complete. Raises PartiError when the call was
-        carried to somebody else.
+        """Return whether this member is the leader and has caught up.
+
+        Raises PartiError if the call was forwarded to a different member's id.
         """
-        if _carried_to(context) not in ("", _hop(self._host.me)):
+        if _forwarded_to(context) not in ("", _hop(self._host.me)):
             _no_leader("the leader that was asked is not at this address any more")
         member = self._host.member
         return member is not None and member.is_leader
@@ -50,9 +50,9 @@ class LeaderCalls:
         reply: type[Reply],
         context: grpc.aio.ServicerContext,
     ) -> Reply:
-        """Let the leader answer. Raises PartiError: NO_LEADER, or what the leader says."""
-        if _carried_to(context):
-            _no_leader("this member was asked as the leader, and is not")
+        """Forward a call and return the leader's reply. Raises NO_LEADER or the leader's error."""
+        if _forwarded_to(context):
+            _no_leader("the call was forwarded to this member, but it is not the leader")
         member = self._host.member
         if member is not None and member.me == self._host.leader():
             _no_leader("this member leads, but has not caught up with its predecessors yet")
@@ -67,15 +67,15 @@ class LeaderCalls:
         caller: str,
         remaining_s: float | None = None,
     ) -> Reply:
-        """Call the leader, even if it is this member, for a caller whose rights were checked."""
+        """Call the leader, even if it is this member, on behalf of an authorized caller."""
         host, leader = self._host, self._host.leader()
         if leader == NO_MEMBER:
             _no_leader("no leader is known here")
         if not host.address_of(leader):
             _no_leader("the leader's address is not known here")
-        said = ((HOP_KEY, _hop(leader)), (CALLER_KEY, caller))
+        metadata = ((HOP_KEY, _hop(leader)), (CALLER_KEY, caller))
         timeout_s = _timeout_s(remaining_s)
-        return await call_member(host, leader, method, request, reply, timeout_s, said)
+        return await call_member(host, leader, method, request, reply, timeout_s, metadata)
 
     def _caller(self, context: grpc.aio.ServicerContext) -> str:
         return named(self._who(context) if self._who is not None else None, context)
@@ -85,8 +85,8 @@ def _hop(leader: MemberId) -> str:
     return f"{leader:016x}"
 
 
-def _carried_to(context: grpc.aio.ServicerContext) -> str:
-    """Whom a member took for the leader; empty for a call of anybody else."""
+def _forwarded_to(context: grpc.aio.ServicerContext) -> str:
+    """Return the id that a forwarded call is addressed to; "" for a direct call."""
     return str(dict(context.invocation_metadata() or ()).get(HOP_KEY, ""))
 
 

@@ -1,9 +1,8 @@
-"""Keeps one stream to another member open for as long as it is wanted.
+"""Keeps one outgoing stream to another member open while it is needed.
 
-The address is asked for anew before every attempt, since it is no identity and may change. After a
-failure the link waits, longer each time and by a random share, so that members do not march in
-step; a peer that says it is someone else, or of another cluster, is retried slowly and logged once.
-What runs on the stream runs in the callbacks of the stream; the task of a link only waits.
+The address is looked up before every attempt, because it may change. Failures are retried with
+exponential backoff and jitter. A peer that refuses the handshake is retried more slowly and logged
+once. The stream's work runs in callbacks; the link's task only dials and waits.
 """
 
 from __future__ import annotations
@@ -33,9 +32,9 @@ RETRY_FIRST_MS = 50
 RETRY_LAST_MS = 2_000
 REFUSED_FIRST_MS = 500
 REFUSED_LAST_MS = 10_000
-UNREACHABLE_AFTER_MS = 5_000  # a restart takes less; then it is said where nobody answers
-STEADY_AFTER_MS = 2_000  # a link that lived so long starts over with short waits
-HOLD_FIRST_S = 0.1  # twice as long each time, until the slowest handler fits
+UNREACHABLE_AFTER_MS = 5_000  # warn only after this long, which a normal restart stays below
+STEADY_AFTER_MS = 2_000  # a link that lasted this long resets the backoff
+HOLD_FIRST_S = 0.1  # doubles with each attempt, until the slowest handler fits
 HOLD_POLL_S = 0.002
 
 _WRONG_PEER = frozenset(
@@ -48,8 +47,8 @@ _WRONG_PEER = frozenset(
 )
 
 
-def _for_good(failure: Failure) -> bool:
-    """Whether the peer refuses this member, and not only this attempt."""
+def _is_permanent(failure: Failure) -> bool:
+    """Return whether the peer refuses this member permanently, not just this attempt."""
     duplicate = failure.reason is Reason.CONFLICT and failure.executed is Executed.NO
     return duplicate or failure.reason in _WRONG_PEER
 
@@ -60,7 +59,7 @@ class LinkStats:
 
     opened: int = 0
     failed: int = 0  # attempts and links that ended with a failure
-    refused: int = 0  # of them by the peer's judgement of the handshake
+    refused: int = 0  # failures in which the peer refused the handshake
     messages_dropped: int = 0  # a queue was full or its link broke
     snapshots_sent: int = 0
     snapshots_failed: int = 0
@@ -74,7 +73,7 @@ def retry_schedule(*, refused: bool) -> Schedule:
 
 
 class MemberLink(ABC):
-    """One kind of stream to one member. Kinds say when it is wanted and what runs on it."""
+    """The base class of outgoing streams to one member; subclasses define demand and content."""
 
     kind: peer_pb2.StreamKind
 
@@ -84,29 +83,29 @@ class MemberLink(ABC):
         self.stats = stats
         self._local = local
         self._backoff = Backoff()
-        self._complained = False
+        self._warned = False
         self._route = Route()
         self._failing_since: float | None = None
-        self._shown: Credentials | None = None  # when the present stream was dialled
-        self._replaced = False  # the stream ended because this side wants another one
-        self.holding = False  # nothing new goes out, so that the last answer can come
+        self._dialled_with: Credentials | None = None  # used to dial the current stream
+        self._replaced = False  # this side ended the stream in order to redial
+        self.holding = False  # sending is paused, so that outstanding answers can arrive
         self._hurried = asyncio.Event()
         self._stream: FrameStream | None = None
         self._renewal: asyncio.Task[None] | None = None
         self._task = asyncio.create_task(self._keep())
 
     def hurry(self) -> None:
-        """The peer was heard: what waits for another attempt waits no longer."""
+        """Reset the backoff and retry at once, because the peer has just been heard from."""
         self._backoff.reset()
         self._hurried.set()
 
     @property
     def is_outdated(self) -> bool:
-        """Whether the present stream was dialled with other credentials than those of now."""
-        return self._stream is not None and self._shown is not self.host.credentials
+        """Whether the current stream was dialled with superseded TLS credentials."""
+        return self._stream is not None and self._dialled_with is not self.host.credentials
 
     def renew(self, after_s: float = 0.0) -> None:
-        """Dial an outdated stream anew."""
+        """Redial the stream after `after_s` seconds if its credentials are outdated."""
         if self.is_outdated and self._stream is not None and self._renewal is None:
             self._renewal = asyncio.create_task(self._renew(self._stream, after_s))
 
@@ -119,36 +118,36 @@ class MemberLink(ABC):
 
     @abstractmethod
     async def wanted(self) -> None:
-        """Wait until there is a reason to have the stream."""
+        """Wait until the stream is needed."""
 
-    def opened(self, stream: FrameStream, greeting: bytes) -> None:  # for kinds
-        """The peer has accepted: run on this stream."""
+    def opened(self, stream: FrameStream, greeting: bytes) -> None:
+        """Start using a stream that the peer has accepted."""
         if greeting:
-            raise BadFrameError("between members an acceptance has no words")
+            raise BadFrameError("an ACCEPTED frame from a member must be empty")
         self.stats.opened += 1
-        self._complained = False
+        self._warned = False
         self._failing_since = None
         self._stream = stream
         self.renew()  # the credentials may have changed since it was dialled
 
     @abstractmethod
     def received(self, body: bytes) -> None:
-        """Take a frame of the stream."""
+        """Handle a received frame."""
 
     @abstractmethod
     def take(self) -> bytes | None:
-        """Give the next frame for the stream; None for nothing now."""
+        """Return the next frame to send, or None if there is none now."""
 
     def closed(self) -> None:
-        """The stream that was opened is over."""
+        """Handle the end of an opened stream."""
         self._stream = None
 
     def owed(self) -> bool:
-        """Whether somebody waits for an answer on this stream."""
+        """Return whether answers are outstanding on this stream."""
         return False
 
-    def broken(self) -> None:  # noqa: B027  # not every kind has to
-        """Put things in order after a stream ended or could not be opened, unless on `close`."""
+    def broken(self) -> None:  # noqa: B027  # optional hook
+        """Clean up after a stream failed or could not be opened; not called on `close`."""
 
     async def _keep(self) -> None:
         try:
@@ -157,7 +156,7 @@ class MemberLink(ABC):
                 await self._try_once()
         except asyncio.CancelledError:
             raise
-        except Exception as error:  # noqa: BLE001  # a link that dies takes the process down
+        except Exception as error:  # noqa: BLE001  # a failed link is fatal to the process
             self.host.fail(error)
 
     async def _try_once(self) -> None:
@@ -171,10 +170,10 @@ class MemberLink(ABC):
                 return
             self.stats.failed += 1
             self.broken()
-            refused = _for_good(error.failure)
+            refused = _is_permanent(error.failure)
             if self._failing_since is None:
                 self._failing_since = started
-            self._complain(error, refused=refused)
+            self._log_failure(error, refused=refused)
             if error.failure.reason is Reason.LEFT_BEHIND:
                 self.host.membership.left_behind(f"{self.member:016x}")
             if (loop.time() - started) * 1000 > STEADY_AFTER_MS + HANDSHAKE_MS:
@@ -182,10 +181,10 @@ class MemberLink(ABC):
             await self._pause(self._backoff.next_s(retry_schedule(refused=refused)))
 
     async def _renew(self, stream: FrameStream, after_s: float) -> None:
-        """End a stream between two messages.
+        """End the stream at a moment with no outstanding answers, so that it is redialled.
 
-        One that is never idle is held until its answers are there. While a handler takes longer
-        than that, messages go on in between.
+        Sending pauses until the answers have arrived. If that takes too long, sending resumes for a
+        while, and the next pause is twice as long.
         """
         hold_s = HOLD_FIRST_S
         try:
@@ -207,7 +206,8 @@ class MemberLink(ABC):
     async def _all_answered(self, within_s: float) -> bool:
         loop = asyncio.get_running_loop()
         until = loop.time() + within_s
-        while self.owed() and loop.time() < until:  # noqa: ASYNC110 - deadlines answer, too
+        # polled, because timeouts also settle messages
+        while self.owed() and loop.time() < until:  # noqa: ASYNC110
             await asyncio.sleep(HOLD_POLL_S)
         return not self.owed()
 
@@ -224,13 +224,13 @@ class MemberLink(ABC):
         handshake = self._local.handshake(self.member)
         hello = peer_pb2.StreamHello(handshake=handshake, kind=self.kind)
         blocked = self._route.blocked if self._fails_for_long else ""
-        self._shown = self.host.credentials
+        self._dialled_with = self.host.credentials
         await run_stream(
             self,
             hello,
             address,
             self._route,
-            self._shown,
+            self._dialled_with,
             unreachable=blocked,
             answered=lambda level: self.host.peer_answered(self.member, level),
         )
@@ -240,11 +240,11 @@ class MemberLink(ABC):
         since, now = self._failing_since, asyncio.get_running_loop().time()
         return since is not None and (now - since) * 1000 >= UNREACHABLE_AFTER_MS
 
-    def _complain(self, error: PartiError, *, refused: bool) -> None:
+    def _log_failure(self, error: PartiError, *, refused: bool) -> None:
         self.stats.refused += refused
-        telling = refused or self._fails_for_long
-        level = logging.WARNING if telling and not self._complained else logging.DEBUG
-        self._complained |= telling
+        should_warn = refused or self._fails_for_long
+        level = logging.WARNING if should_warn and not self._warned else logging.DEBUG
+        self._warned |= should_warn
         event(
             log,
             "link to peer failed" if refused else "cannot reach a member",

@@ -1,4 +1,4 @@
-"""One unary call to a member, on a channel of its own, and so to a freshly resolved address."""
+"""Unary calls to another member, each on a new channel, which resolves the address again."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from parti_shard.ids import MemberId
 from parti_sidecar.host.host import Host
 from parti_sidecar.rpc.status import failure_of
 
-# For those who ask every member something on behalf of a person.
+# Limits for admin requests that query every member.
 ASK_TIMEOUT_S: Final = 1.0
 CALLS_AT_ONCE: Final = 32
 _STATUS_METHOD: Final = "/parti.v1.Admin/GetStatus"
@@ -31,7 +31,7 @@ async def call_member(
     timeout_s: float,
     metadata: tuple[tuple[str, str], ...] = (),
 ) -> Reply:
-    """Raises PartiError with what the member says, or because it cannot be reached."""
+    """Call a method of a member and return its reply. Raises PartiError if that fails."""
     address = host.address_of(member)
     if not address:
         refuse(Reason.UNKNOWN_MEMBER, "the member's address is not known here")
@@ -57,5 +57,5 @@ async def status_at(host: Host, member: MemberId) -> admin_pb2.Status | None:
         )
     except PartiError:
         return None
-    # Somebody else may have taken over its address.
+    # Another member may have taken over the address.
     return status if status.member_id == member else None

@@ -1,7 +1,6 @@
-"""All streams from this member to the others: Frames, Forward and snapshots.
+"""All outgoing streams to other members: Frames, Forward and snapshots.
 
-The driver hands over what is to be sent and forgets it. Members come and go: links are made when
-they are first needed and end with `forget`.
+Sending is fire-and-forget for the driver. Links are created on first use and closed by `forget`.
 """
 
 from __future__ import annotations
@@ -24,41 +23,41 @@ from parti_sidecar.peer_api.raft_link import FramesLink
 from parti_sidecar.peer_api.snapshot_transfer import SnapshotSender
 
 RENEW_EVERY_S = 0.05
-UNREACHED_S = 5.0  # a member that has something to answer dials within a fraction of this
+UNREACHED_S = 5.0  # warn if no peer has dialled back within this time
 
 _log = logging.getLogger(__name__)
 
 
 class MemberLinks(Links, Protocol):
-    """The links of a member as its driver sees them."""
+    """The outgoing links as the driver uses them."""
 
     def hold_forwards(self, members: Iterable[MemberId]) -> None:
-        """Have a Forward link to each of these owners."""
+        """Ensure that there is a Forward link to each of these owners."""
         ...
 
     def heard(self, member: MemberId) -> None:
-        """Try again at once: the peer is back."""
+        """Redial at once, because the peer has just connected to this member."""
         ...
 
     def forget(self, member: MemberId) -> None:
-        """End everything that goes to a member that has left."""
+        """Close all links to a member that has left."""
         ...
 
     def outdated(self) -> int:
-        """How many streams were dialled with other credentials than those of now."""
+        """Return the number of streams that were dialled with superseded TLS credentials."""
         ...
 
     def renew(self) -> None:
-        """Dial those anew."""
+        """Redial the streams whose TLS credentials are outdated."""
         ...
 
     async def close(self) -> None:
-        """End everything."""
+        """Close all links."""
         ...
 
 
 class PeerLinks:
-    """The outgoing side of this member."""
+    """The `MemberLinks` over real connections."""
 
     def __init__(self, host: Host, router: Router, local: LocalPeer) -> None:
         self.stats = LinkStats()
@@ -72,7 +71,7 @@ class PeerLinks:
         self._expect_call()
 
     def send(self, member: MemberId, raft: list[bytes], session: list[bytes]) -> None:
-        """Send Raft and session messages, or lose them: a full queue drops."""
+        """Queue Raft and session messages; they are dropped if the queue is full."""
         link = self._frames.get(member)
         if link is None:
             link = FramesLink(self._host, member, self.stats, self._local)
@@ -80,7 +79,9 @@ class PeerLinks:
         link.send(raft, session)
 
     def send_snapshot(self, member: MemberId, message: bytes, data: bytes) -> None:
-        """Send a snapshot in place of one that is still under way; `snapshot_sent` follows."""
+        """Start a snapshot transfer, replacing a running one; `snapshot_sent` reports the
+        result.
+        """
         older = self._snapshots.get(member)
         if older is not None:
             older.cancel()
@@ -89,7 +90,7 @@ class PeerLinks:
         self._snapshots[member] = task
 
     def hold_forwards(self, members: Iterable[MemberId]) -> None:
-        """Have a Forward link to each of these owners (`Router.peers_wanted`)."""
+        """Ensure that there is a Forward link to each of these owners (`Router.peers_wanted`)."""
         for member in members:
             link = self._forwards.get(member)
             if link is None:
@@ -98,7 +99,7 @@ class PeerLinks:
             link.ask()
 
     def heard(self, member: MemberId) -> None:
-        """A peer opened a stream: it is back, so try again at once."""
+        """Redial at once, because the peer has just connected to this member."""
         self._unreached.cancel()
         for links in (self._frames, self._forwards):
             link = links.get(member)
@@ -106,7 +107,7 @@ class PeerLinks:
                 link.hurry()
 
     def forget(self, member: MemberId) -> None:
-        """End everything that goes to a member that has left."""
+        """Close all links to a member that has left."""
         for links in (self._frames, self._forwards):
             link = links.pop(member, None)
             if link is not None:
@@ -117,19 +118,19 @@ class PeerLinks:
             self._end(snapshot)
 
     def outdated(self) -> int:
-        """How many streams were dialled with other credentials than those of now."""
+        """Return the number of streams that were dialled with superseded TLS credentials."""
         links = (*self._frames.values(), *self._forwards.values())
         return sum(link.is_outdated for link in links)
 
     def renew(self) -> None:
-        """Dial those anew; one after the other, for it costs time."""
+        """Redial the outdated streams, staggered to spread the cost of the handshakes."""
         links = [*self._frames.values(), *self._forwards.values()]
-        random.shuffle(links)  # all members do it in the same moment
+        random.shuffle(links)  # all members renew at the same time
         for position, link in enumerate(links):
             link.renew(position * RENEW_EVERY_S)
 
     async def close(self) -> None:
-        """End everything, and wait until it has."""
+        """Close all links and wait until they have ended."""
         self._unreached.cancel()
         members = [*self._frames, *self._forwards, *self._snapshots]
         for member in members:
@@ -138,9 +139,11 @@ class PeerLinks:
             await asyncio.wait(self._ending)
 
     def _expect_call(self) -> None:
-        """Others answer on streams that they dial, and cannot tell this member if that fails.
+        """Schedule a warning for the case that no peer connects to this member.
 
-        One owes an answer once it was reached, or has taken this member in without a table.
+        Peers answer on streams that they dial, so they cannot report that dialling fails. A
+        connection is expected once this member has reached a peer, or has joined and awaits the
+        table.
         """
         member = self._host.member
         owed = self.stats.opened or (member is not None and not member.table.partitions)
@@ -160,7 +163,7 @@ class PeerLinks:
             sent = await SnapshotSender(self._host, self._local, member).send(message, data)
         except asyncio.CancelledError:
             raise
-        except Exception as error:  # noqa: BLE001  # nobody awaits this task: the host must know
+        except Exception as error:  # noqa: BLE001  # this task is never awaited: fail the process
             self._host.fail(error)
             return
         if self._snapshots.get(member) is asyncio.current_task():

@@ -1,9 +1,9 @@
 """Sends Raft and session messages to one member.
 
-Messages wait in a bounded queue; the writer sends all that wait as one frame. A full queue drops
-what does not fit, and a broken link drops what waits: Raft and sessions say again what matters, and
-old messages would only be late. Raft hears of it as `peer_unreachable`, never from inside a send,
-which the driver makes while it executes effects.
+Messages wait in a bounded queue and are sent together as one frame. A full queue drops new messages
+and a broken link drops the queued ones, which is safe because Raft and sessions retransmit. The
+loss is reported through `peer_unreachable`, but never from inside `send`, which the driver calls
+while it executes effects.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from parti_sidecar.peer_api.link import LinkStats, MemberLink
 
 QUEUE_BYTES_MAX = 8 << 20
 QUEUE_MESSAGES_MAX = 8_192
-FRAME_BYTES_TARGET = 256 << 10  # a frame is closed when it holds so much
-RAFT_MESSAGE_BYTES_MAX = MESSAGE_BYTES_MAX - (64 << 10)  # what a frame has to carry besides
+FRAME_BYTES_TARGET = 256 << 10  # a frame is complete once it reaches this size
+RAFT_MESSAGE_BYTES_MAX = MESSAGE_BYTES_MAX - (64 << 10)  # leaves room for the frame's overhead
 
 
 class FramesLink(MemberLink):
@@ -51,7 +51,7 @@ class FramesLink(MemberLink):
         size_bytes = self._queued_bytes + len(message)
         count = len(self._raft) + len(self._session)
         too_long = len(message) > RAFT_MESSAGE_BYTES_MAX
-        # An empty queue takes even a long message, or that would never go out.
+        # An empty queue accepts even an oversized message, which could otherwise never be sent.
         full = count > 0 and (size_bytes > QUEUE_BYTES_MAX or count >= QUEUE_MESSAGES_MAX)
         if full or too_long:
             self.stats.messages_dropped += 1
@@ -78,7 +78,7 @@ class FramesLink(MemberLink):
         stream.wake()
 
     def received(self, body: bytes) -> None:
-        raise MalformedFrameError(f"{len(body)} bytes on a stream that nothing is sent back on")
+        raise MalformedFrameError(f"received {len(body)} bytes on a send-only stream")
 
     def broken(self) -> None:
         self.stats.messages_dropped += len(self._raft) + len(self._session)
@@ -101,7 +101,9 @@ class FramesLink(MemberLink):
         return frame.SerializeToString()
 
     def _take_part(self) -> tuple[list[bytes], list[bytes]]:
-        """Take from the front, session messages first: they are small and leases hang on them."""
+        """Dequeue one frame's messages; session messages go first, because leases depend on
+        them.
+        """
         session = _cut_front(self._session, FRAME_BYTES_TARGET)
         room = FRAME_BYTES_TARGET - sum(map(len, session))
         raft = _cut_front(self._raft, room) if room > 0 else []
@@ -110,7 +112,7 @@ class FramesLink(MemberLink):
 
 
 def _cut_front(queue: list[bytes], room_bytes: int) -> list[bytes]:
-    """Take messages until the room is filled; the last one may stand out."""
+    """Remove and return messages from the front until `room_bytes` is reached or exceeded."""
     count = 0
     while count < len(queue) and room_bytes > 0:
         room_bytes -= len(queue[count])

@@ -1,7 +1,7 @@
-"""`parti.v1.Peer`: what other members ask and send here, apart from the streams of frames.
+"""`parti.v1.Peer`: the gRPC calls between members (stream port, snapshots and join).
 
-Nothing of a snapshot is used before its handshake is accepted. A newer snapshot of the same member
-takes the place of an older one, which may belong to a connection that died unnoticed.
+No snapshot data is used before its handshake is accepted. A new snapshot stream replaces an older
+one from the same member, whose connection may have died unnoticed.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from parti_sidecar.rpc.meter import RpcMeter
 SNAPSHOT = "Peer.Snapshot"
 ADDRESS_CHARS_MAX = 300
 JOIN_METHOD = "/parti.v1.Peer/Join"
-# What an applicant says of itself is held to what the settings of a member allow.
+# A join request's fields are validated like the corresponding settings.
 _APPLICANT_KINDS: dict[str, Kind] = {"name": LABEL, "zone": LABEL, "address": DialAddress()}
 _SENDER_KINDS = {**_APPLICANT_KINDS, "name": Text(SENDER_NAME_BYTES_MAX)}
 
@@ -63,13 +63,13 @@ class PeerService:
     async def stream_port(
         self, request: peer_pb2.StreamPortRequest, _context: grpc.aio.ServicerContext
     ) -> peer_pb2.StreamPortReply:
-        """Tell where streams are dialled.
+        """Return the port at which frame streams are dialled.
 
-        The stream tells that the member is back, not this: two members that hear only each other's
-        questions would make each other ask again at once, for ever.
+        This does not call `peer_heard`, which resets the backoff: two members that can reach only
+        each other's peer API would then make each other retry without pause.
         """
-        said = await self._check_peer(request)
-        self._note_unreachable(said.from_member, request.unreachable)
+        handshake = await self._check_peer(request)
+        self._note_unreachable(handshake.from_member, request.unreachable)
         return peer_pb2.StreamPortReply(
             port=self._stream_port, run=this_run(), level=self._host.newest_level
         )
@@ -77,16 +77,16 @@ class PeerService:
     async def snapshot_offset(
         self, request: peer_pb2.SnapshotOffsetRequest, _context: grpc.aio.ServicerContext
     ) -> peer_pb2.SnapshotOffsetReply:
-        """Tell how much of a snapshot is here."""
-        said = await self._check_peer(request)
-        self._host.peer_heard(said)
-        sender = said.from_member
+        """Return how many bytes of this snapshot have already been received."""
+        handshake = await self._check_peer(request)
+        self._host.peer_heard(handshake)
+        sender = handshake.from_member
         key = SnapshotKey(request.index, request.term, request.size_bytes, request.crc32c)
         offset = self._snapshots.offset(sender, key)
         return peer_pb2.SnapshotOffsetReply(offset=offset, level=self._host.newest_level)
 
     async def snapshot(self, context: grpc.aio.ServicerContext) -> peer_pb2.SnapshotReply:
-        """Take one snapshot."""
+        """Receive one snapshot."""
         chunk = await first_frame(context)
         sender = accept_handshake(self._host, chunk).from_member
         await self._as_newest(sender, self._read_snapshot(context, sender, chunk))
@@ -95,7 +95,7 @@ class PeerService:
     async def join(
         self, request: peer_pb2.JoinRequest, context: grpc.aio.ServicerContext
     ) -> peer_pb2.JoinReply:
-        """Take a new member in, or let the leader do it."""
+        """Admit a new member, or forward the request to the leader."""
         member = self._host.member
         if member is not None:  # without one, `admit` refuses and says why
             _check_applicant(request)
@@ -127,7 +127,7 @@ class PeerService:
         )
 
     def _note_unreachable(self, sender: MemberId, address: str) -> None:
-        """Say it here, too, once: this end may have the firewall, or the port that is mapped."""
+        """Log once that a peer cannot reach the stream port; the cause may be on this side."""
         if address and address != self._unreachable_for.get(sender):
             event(
                 _log,
@@ -140,10 +140,10 @@ class PeerService:
         self._unreachable_for[sender] = address
 
     async def _check_peer(self, frame: HasHandshake) -> PeerHandshake:
-        """Check who speaks, and that no other process does so in the same name."""
-        said = check_handshake_frame(self._host, frame)
-        await self._duplicates.refuse(said.from_member, said.from_address, said.run)
-        return said
+        """Check the handshake, and that no other process uses the sender's member id."""
+        handshake = check_handshake_frame(self._host, frame)
+        await self._duplicates.refuse(handshake.from_member, handshake.from_address, handshake.run)
+        return handshake
 
     async def _read_snapshot(
         self, context: grpc.aio.ServicerContext, sender: MemberId, first: peer_pb2.SnapshotChunk
@@ -162,7 +162,7 @@ class PeerService:
         self._host.settle()
 
     async def _as_newest(self, sender: MemberId, work: Coroutine[Any, Any, None]) -> None:
-        """Do the work of a stream until it ends or a newer one takes its place."""
+        """Run `work` until it ends, or until a newer stream from the same sender cancels it."""
         working = asyncio.create_task(work)
         older, self._newest[sender] = self._newest.get(sender), working
         if older is not None:
@@ -180,9 +180,9 @@ class PeerService:
 
 
 def _check_applicant(request: peer_pb2.JoinRequest) -> None:
-    """Refuse what no member can be: the log would carry it to everybody, for ever."""
+    """Reject invalid member data, which the log would replicate to all members permanently."""
     if request.member_id in RESERVED_IDS:
-        refuse(Reason.INVALID_ARGUMENT, f"member_id {request.member_id:#x} is nobody's")
+        refuse(Reason.INVALID_ARGUMENT, f"member_id {request.member_id:#x} is reserved")
     kinds = _SENDER_KINDS if is_sender(request.name) else _APPLICANT_KINDS
     for setting, kind in kinds.items():
         try:
@@ -190,4 +190,4 @@ def _check_applicant(request: peer_pb2.JoinRequest) -> None:
         except BadValueError as error:
             refuse(Reason.INVALID_ARGUMENT, f"{setting} {error}")
     if not request.address:
-        refuse(Reason.INVALID_ARGUMENT, "address is empty: nobody could reach this member")
+        refuse(Reason.INVALID_ARGUMENT, "address is empty: no peer could reach this member")

@@ -1,9 +1,8 @@
-"""Snapshots between members: in chunks, checked as a whole, resumed after a cut.
+"""Resumable, checksummed transfer of snapshots between members, in chunks.
 
-A snapshot travels on a connection of its own and at a bounded rate, so that heartbeats never wait
-behind it. The receiver keeps what it got of one snapshot per sender; a sender asks how much that is
-before each attempt. A checksum over the whole decides at the end: a snapshot that does not match is
-dropped and begins anew.
+A snapshot uses its own rate-limited connection, so that it never delays heartbeats. The receiver
+keeps one partial snapshot per sender, and the sender asks for its length before each attempt. If
+the final checksum does not match, the snapshot is dropped and the transfer starts again.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ CHUNK_BYTES = 128 << 10
 SNAPSHOT_BYTES_MAX = 256 << 20
 BYTES_PER_SECOND_MAX = 64 << 20
 OFFSET_TIMEOUT_MS = 3_000
-REPLY_TIMEOUT_MS = 30_000  # the receiver checks the whole before it answers
+REPLY_TIMEOUT_MS = 30_000  # the receiver verifies the snapshot before it replies
 ATTEMPTS_MAX = 5
 RETRY_FIRST_MS = 200
 
@@ -46,7 +45,7 @@ OFFSET_METHOD = "/parti.v1.Peer/SnapshotOffset"
 
 
 class SnapshotKey(msgspec.Struct, frozen=True):
-    """What makes two transfers the same snapshot."""
+    """Identifies a snapshot across transfer attempts."""
 
     index: int
     term: int
@@ -68,7 +67,7 @@ class SnapshotReceiver:
         self._partials: dict[MemberId, _Partial] = {}
 
     def offset(self, sender: MemberId, key: SnapshotKey) -> int:
-        """How much of this snapshot is here; another one of this sender is dropped."""
+        """Return the bytes received of this snapshot, dropping any other from the same sender."""
         if key.size_bytes > SNAPSHOT_BYTES_MAX:
             text = f"snapshot of {key.size_bytes} bytes, limit {SNAPSHOT_BYTES_MAX}"
             refuse(Reason.PAYLOAD_TOO_LARGE, text)
@@ -78,7 +77,7 @@ class SnapshotReceiver:
         return len(partial.data)
 
     def begin(self, sender: MemberId, chunk: peer_pb2.SnapshotChunk) -> None:
-        """Match a stream's first chunk with what the offset was asked for."""
+        """Check that a stream's first chunk belongs to the snapshot announced through `offset`."""
         partial = self._partials.get(sender)
         if partial is None:
             raise MalformedFrameError("a snapshot begins by asking for its offset")
@@ -86,10 +85,10 @@ class SnapshotReceiver:
             raise MalformedFrameError("the snapshot is not the one whose offset was asked for")
 
     def add(self, sender: MemberId, chunk: peer_pb2.SnapshotChunk) -> bool:
-        """Take a chunk; says whether the snapshot is whole."""
+        """Append a chunk and return whether the snapshot is complete."""
         partial = self._partials.get(sender)
         if partial is None or chunk.offset != len(partial.data):
-            raise MalformedFrameError(f"offset {chunk.offset} is not where the snapshot goes on")
+            raise MalformedFrameError(f"offset {chunk.offset} does not continue the snapshot")
         data = chunk.data
         if len(partial.data) + len(data) > partial.key.size_bytes:
             raise MalformedFrameError("more data than size_bytes says")
@@ -98,9 +97,9 @@ class SnapshotReceiver:
         return len(partial.data) == partial.key.size_bytes
 
     def finish(self, sender: MemberId) -> bytes:
-        """Take the whole data out. Raises MalformedFrameError when the checksum does not match.
+        """Remove and return the complete data. Raises MalformedFrameError on a checksum mismatch.
 
-        What other senders have sent in part is dropped: state moves on past it.
+        Partial snapshots from other senders are dropped, because this one supersedes them.
         """
         partial = self._partials.pop(sender)
         if partial.crc32c != partial.key.crc32c:
@@ -119,7 +118,7 @@ class SnapshotSender:
         self.attempts = 0
 
     async def send(self, message: bytes, data: bytes) -> bool:
-        """Send until it has arrived or the attempts are used up; says whether it has."""
+        """Send the snapshot, retrying up to ATTEMPTS_MAX times; return whether it arrived."""
         snapshot = decode_message(message).snapshot
         assert snapshot is not None, "only a message with a snapshot is sent this way"
         key = SnapshotKey(snapshot.index, snapshot.term, len(data), google_crc32c.value(data))
@@ -186,7 +185,7 @@ class SnapshotSender:
     def _chunks(
         self, key: SnapshotKey, message: bytes, data: bytes, offset: int
     ) -> Iterator[peer_pb2.SnapshotChunk]:
-        """Give the chunks from `offset`; there is always a first one, even without data."""
+        """Yield the chunks from `offset` on; at least one, even if no data remains."""
         chunk = peer_pb2.SnapshotChunk(
             handshake=self._local.handshake(self._to),
             message=message,
@@ -220,7 +219,7 @@ class SnapshotSender:
         try:
             await call.done_writing()
         except Exception as error:
-            # As with a write: gRPC raises internal classes here.
+            # gRPC raises private exception classes here.
             raise StreamBrokenError("the stream is closed") from error
         replying = asyncio.ensure_future(call.code())
         done, _ = await asyncio.wait({replying}, timeout=REPLY_TIMEOUT_MS / 1000)
@@ -232,5 +231,5 @@ class SnapshotSender:
 
 
 def _retry_s(attempt: int) -> float:
-    """Wait longer after each attempt, by a random share, so that senders do not march in step."""
-    return (RETRY_FIRST_MS << attempt) * random.uniform(0.8, 1.2) / 1000  # noqa: S311  # no secret
+    """Return the delay before the next attempt: exponential backoff with jitter."""
+    return (RETRY_FIRST_MS << attempt) * random.uniform(0.8, 1.2) / 1000  # noqa: S311  # jitter

@@ -1,9 +1,9 @@
-"""`addresses.json` in the data directory: where the running sidecar listens.
+"""`addresses.json` in the data directory: the addresses on which the running sidecar listens.
 
-Ports may be chosen by the system (0), so whoever started the process reads them here. The file is
-there while the process serves: it is replaced as a whole when everything listens, and removed at
-the end. One that a killed process left behind is removed at the next start, but not before the
-data directory is locked: whoever starts the process and waits for the file removes it first.
+The program that started the sidecar reads ports chosen by the system (port 0) from here. The file
+is written atomically once all ports are bound, and removed on exit. A killed process leaves it
+behind until the next start has locked the directory, so a program that waits for the file must
+delete it before it starts the sidecar.
 """
 
 from __future__ import annotations

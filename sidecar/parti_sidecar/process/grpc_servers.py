@@ -1,12 +1,11 @@
-"""The three gRPC servers of a sidecar: for applications, for members, for operators and people.
+"""The sidecar's three gRPC servers: the app API, the peer API and the admin API.
 
-Each has health and reflection. The Admin service is also on the peer server, where other members
-carry what only the leader can do. Beside the servers for members and for applications stand the
-sockets of their streams.
+Each has health and reflection services. The peer server also offers Admin, for calls that members
+forward to the leader. The app and peer servers each have a listener for frame streams beside them.
 
-Shutdown order: `drain` says NOT_SERVING and leaves everything running; `stop` closes the ports,
-gives streams a grace and then waits for the handlers themselves, because gRPC returns before they
-have cleaned up. Only after that may the store be closed.
+Shutdown order: `drain` reports NOT_SERVING but keeps serving. `stop` closes the ports, gives
+streams a grace period and waits for the handlers, because gRPC returns before they have cleaned up.
+Only then may the storage be closed.
 """
 
 from __future__ import annotations
@@ -55,7 +54,7 @@ from parti_sidecar.traffic.survey import Survey
 
 _log = logging.getLogger(__name__)
 
-HANDLERS_END_MS = 5_000  # after the grace: handlers only clean up
+HANDLERS_END_MS = 5_000  # time for handlers to clean up after the grace period
 
 ROUTER = app_pb2.DESCRIPTOR.services_by_name["Router"]
 KV = kv_pb2.DESCRIPTOR.services_by_name["KV"]
@@ -65,30 +64,30 @@ ADMIN = admin_pb2.DESCRIPTOR.services_by_name["Admin"]
 
 
 class ApiAddresses(msgspec.Struct, frozen=True):
-    """Where to listen, or, as a result, where the servers listen; port 0 means any free one."""
+    """The requested or the bound addresses of the servers; port 0 requests any free port."""
 
     app: str
     peer: str
     peer_streams: str
     admin: str
     app_socket: str = ""  # path of a unix socket; empty: none
-    usual_peer_streams: str = ""  # in place of `peer_streams`, unless it is taken
+    usual_peer_streams: str = ""  # preferred to `peer_streams` if its port is free
 
 
 class ApiSettings(msgspec.Struct, frozen=True):
-    """What the services have to know of the configuration."""
+    """The part of the configuration that the services need."""
 
     limits: RouterLimits = msgspec.field(default_factory=RouterLimits)
     version: str = ""
-    workers_refused_because: str = ""  # not empty in a sidecar that only routes
-    advertise_stream_port: int = 0  # where others reach `peer_streams`, if not there
+    workers_refused_because: str = ""  # set if this sidecar accepts no workers
+    advertise_stream_port: int = 0  # the externally visible stream port, if it differs
     connections: Connections = msgspec.field(default_factory=Connections)
-    tls_listeners: TlsListeners | None = None  # of a sidecar that has certificates
-    survey: Survey | None = None  # that the admin API shares with the live page
+    tls_listeners: TlsListeners | None = None  # None without certificates
+    survey: Survey | None = None  # shared by the admin API and the live page
 
 
 class ApiServers:
-    """The running servers. Make it with `start`."""
+    """The running gRPC servers and stream listeners. Create it with `start`."""
 
     def __init__(self, meter: RpcMeter) -> None:
         self._guard = RpcGuard(meter, LargeRequests().readers)
@@ -115,7 +114,7 @@ class ApiServers:
         return servers, bound
 
     async def drain(self) -> None:
-        """Say NOT_SERVING from now on; everything goes on working."""
+        """Report NOT_SERVING to health checks, but keep serving."""
         for servicer in self._health:
             await servicer.enter_graceful_shutdown()
 
@@ -125,12 +124,12 @@ class ApiServers:
             await self._members.answers_read()
 
     async def leave_clients(self) -> None:
-        """Take no more messages of applications; wait until those taken are answered."""
+        """Stop accepting messages from applications, and wait until accepted ones are answered."""
         if self._router is not None:
             await self._router.leave()
 
     async def stop(self, *, grace_ms: int) -> None:
-        """Close the ports, end the streams after the grace, wait for the handlers."""
+        """Close the ports, end the streams after the grace period, and wait for the handlers."""
         if self._kv is not None:
             self._kv.prepare_to_stop()
         if self._tls_listeners is not None:
@@ -150,7 +149,7 @@ class ApiServers:
     ) -> ApiAddresses:
         self._tls_listeners = settings.tls_listeners
         sends = UnarySends(host)
-        peer, streams, admin = await self._start_for_machines(
+        peer, streams, admin = await self._start_peer_and_admin(
             host, addresses, settings, meter, sends
         )
         app = await self._start_for_application(host, addresses, settings, meter, sends)
@@ -158,7 +157,7 @@ class ApiServers:
             await server.start()
         return ApiAddresses(app, peer, streams, admin, addresses.app_socket)
 
-    async def _start_for_machines(
+    async def _start_peer_and_admin(
         self,
         host: Host,
         addresses: ApiAddresses,
@@ -166,7 +165,7 @@ class ApiServers:
         meter: RpcMeter,
         sends: UnarySends,
     ) -> tuple[str, str, str]:
-        """Serve members, people and the operator; gives the addresses that were bound."""
+        """Set up the peer API, its streams and the admin API; return their bound addresses."""
         who = self._tls_listeners.caller_of if self._tls_listeners is not None else None
         limits = settings.connections
         calls = LeaderCalls(host, who)
@@ -179,7 +178,7 @@ class ApiServers:
         stream_port = settings.advertise_stream_port or split_address(streams)[1]
         peer = PeerService(host, meter, calls, stream_port)
         peer_server = await self._serve(
-            # Patient for snapshots; it sheds because all members dial a leader at once.
+            # `patient` for snapshots; `sheds` because all members dial a new leader at once.
             make_server(patient=True, sheds=True, connections_max=limits.peer_calls),
             {PEER: peer, ADMIN: admin},
             who,
@@ -201,7 +200,7 @@ class ApiServers:
         meter: RpcMeter,
         sends: UnarySends,
     ) -> str:
-        """Serve the application beside this process; gives the address that was bound."""
+        """Set up the app API and its streams; return its bound address."""
         worker = WorkerService(
             host, meter, settings.limits, refused_because=settings.workers_refused_because
         )
@@ -234,7 +233,10 @@ class ApiServers:
         return bound
 
     async def _listen_for_members(self, streams: StreamListener, addresses: ApiAddresses) -> str:
-        """Listen at the usual port, which a firewall may let through, or where there is room."""
+        """Listen for members' streams at the default port if it is free, else at any port.
+
+        The default port is preferred because firewalls are likely to allow it.
+        """
         usual, tls_listeners = addresses.usual_peer_streams, self._tls_listeners
 
         async def listen(address: str) -> str:
@@ -252,7 +254,7 @@ class ApiServers:
         return bound
 
     def _bind(self, server: grpc.aio.Server, address: str, name: str, min_role: Role) -> str:
-        """Listen for other machines, behind a front door if there are certificates."""
+        """Bind a server to a network address, through a TLS proxy if there are certificates."""
         if self._tls_listeners is None:
             return bind(server, address)
         proxy = self._tls_listeners.new_proxy(name)
@@ -271,7 +273,7 @@ class ApiServers:
         services: dict[ServiceDescriptor, object],
         who: CallerLookup | None = None,
     ) -> grpc.aio.Server:
-        """Have a server offer these services, health and reflection."""
+        """Register these services, health and reflection on the server."""
         names = [descriptor.full_name for descriptor in services]
         for descriptor, target in services.items():
             server.add_generic_rpc_handlers((self._guard.service(descriptor, target, who),))
@@ -288,6 +290,6 @@ class ApiServers:
 
 
 async def _beside(listener: StreamListener, address: str) -> int:
-    """Listen on the host of an address; gives the port."""
+    """Start `listener` on a free port of the same host as `address`, and return the port."""
     host, _ = split_address(address)
     return split_address(await listener.start(join_address(host, 0)))[1]

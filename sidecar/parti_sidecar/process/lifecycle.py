@@ -1,10 +1,9 @@
-"""The life of the process on the event loop: start, serve, drain, stop; signals and failures.
+"""The process lifecycle on the event loop: start, serve, drain and stop.
 
-- A first SIGTERM or SIGINT drains: partitions are handed over, leadership is transferred, the
-  session is closed. A member that cannot finish in `drain_ms` stops all the same; its session
-  then ends by its lease.
-- A second signal leaves at once with 128 + its number. Nothing is lost that was acknowledged:
-  the disk is as after a crash.
+- The first SIGTERM or SIGINT starts a drain: partitions and leadership are handed over and the
+  session is closed. After `drain_ms` the member stops anyway, and its session expires.
+- A second signal exits immediately with 128 + its number. As after a crash, nothing acknowledged is
+  lost.
 - The failure of any supervised task stops the process and is raised to the caller.
 """
 
@@ -24,7 +23,7 @@ from parti_sidecar.process.supervisor import Supervisor, settle_memory
 
 Result = TypeVar("Result")
 
-STOP_TIMEOUT_S = 10.0  # after it the process leaves with what hangs
+STOP_TIMEOUT_S = 10.0  # after this, the process exits without waiting further
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 _log = logging.getLogger(__name__)
@@ -34,11 +33,11 @@ class Process(Protocol):
     """What is started, drained and stopped as a whole."""
 
     async def start(self) -> BoundAddresses:
-        """Start everything; gives the address of each API once it listens."""
+        """Start everything and return the addresses once all APIs listen."""
         ...
 
     async def drain(self) -> str:
-        """Hand over everything that others depend on; gives what it could not."""
+        """Hand over partitions and leadership; return a description of what remains."""
         ...
 
     async def stop(self) -> None:
@@ -47,17 +46,17 @@ class Process(Protocol):
 
 
 async def live(config: SidecarConfig, make: Callable[[Supervisor], Process]) -> None:
-    """Live until a signal asks to leave; raises the reason if the process failed."""
+    """Run the process until a signal stops it; raise the reason if it fails."""
     supervisor = Supervisor()
     asked = _leave_on_signals()
     process = make(supervisor)
     forget_addresses(config.data_dir)
     try:
-        addresses = await _unless(supervisor.failed, asked, process.start())
+        addresses = await _run_until_stopped(supervisor.failed, asked, process.start())
         if addresses is not None:
             _announce(config, addresses)
             settle_memory()
-            await _unless(supervisor.failed, asked, _for_ever())
+            await _run_until_stopped(supervisor.failed, asked, _for_ever())
             await _drain(config, supervisor, process)
     finally:
         forget_addresses(config.data_dir)
@@ -65,7 +64,7 @@ async def live(config: SidecarConfig, make: Callable[[Supervisor], Process]) -> 
 
 
 def _leave_on_signals() -> asyncio.Event:
-    """The event is set by the first signal; the second ends the process."""
+    """Install signal handlers: the first signal sets the returned event, the second exits."""
     loop = asyncio.get_running_loop()
     asked = asyncio.Event()
 
@@ -82,10 +81,10 @@ def _leave_on_signals() -> asyncio.Event:
     return asked
 
 
-async def _unless(
+async def _run_until_stopped(
     failed: asyncio.Future[None], asked: asyncio.Event, work: Coroutine[Any, Any, Result]
 ) -> Result | None:
-    """The result of `work`; None if the process was asked to leave first; raises a failure."""
+    """Return the result of `work`, or None if `asked` is set first; raise if `failed` fails."""
     working = asyncio.ensure_future(work)
     waiting = asyncio.ensure_future(asked.wait())
     try:
@@ -99,7 +98,7 @@ async def _unless(
 
 
 async def _cancel(works: set[asyncio.Future[Any]]) -> None:
-    """End what still runs; what became of it was either read before or does not matter now."""
+    """Cancel the futures, wait for them, and discard their exceptions."""
     for work in works:
         work.cancel()
     done, _ = await asyncio.wait(works, timeout=STOP_TIMEOUT_S)

@@ -1,8 +1,8 @@
-"""Writes the log without waiting for its reader.
+"""A log handler that never blocks on the reader of standard error.
 
-A pipe whose reader hangs, or a paused terminal, would stop the event loop at the next line, and the
-member would lose its lease. A line is written at once if there is room. Otherwise it waits here for
-a thread; beyond a limit lines are dropped, and the log says later how many.
+A hung pipe or a paused terminal would block the event loop, and the member would lose its lease. A
+line is written at once if there is room, and otherwise buffered for a background thread. Beyond a
+limit lines are dropped, and their number is logged later.
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ import time
 from parti_common.logs import event
 
 UNWRITTEN_BYTES_MAX = 4 << 20
-LAST_LINES_S = 1.0  # at the end of the process the reader has so long
+LAST_LINES_S = 1.0  # how long the exit waits for buffered lines to be read
 
 _log = logging.getLogger(__name__)
 
 
 def log_output() -> LogOutput | None:
-    """The handler for standard error; None if that is closed, or a file, which has no reader."""
+    """Return a handler for standard error; None if that is closed or a file, which never blocks."""
     if sys.stderr is None or sys.stderr.seekable():
         return None
     return LogOutput(sys.stderr.fileno(), sys.stderr.encoding)
 
 
 class LogOutput(logging.Handler):
-    """The descriptor stays blocking, because other processes may share its flags."""
+    """Writes only when `poll` shows room; O_NONBLOCK would affect other users of the descriptor."""
 
     def __init__(self, descriptor: int, encoding: str) -> None:
         super().__init__()
@@ -50,11 +50,11 @@ class LogOutput(logging.Handler):
             if self._unwritten and not self._catching_up:
                 threading.Thread(target=self._catch_up, name="log output", daemon=True).start()
                 self._catching_up = True
-        except Exception:  # noqa: BLE001 - a handler never raises at whoever logs
+        except Exception:  # noqa: BLE001  # a log handler must not raise
             self.handleError(record)
 
     def flush(self) -> None:
-        """`logging` calls this when the process ends."""
+        """Write the buffered lines for up to LAST_LINES_S; `logging` calls this at exit."""
         deadline = time.monotonic() + LAST_LINES_S
         assert self.lock is not None
         with self.lock:
@@ -72,19 +72,24 @@ class LogOutput(logging.Handler):
                     dropped, self._dropped = self._dropped, 0
                     break
         if dropped:
-            event(_log, "log lines dropped: nobody read them", level=logging.ERROR, lines=dropped)
+            event(
+                _log,
+                "log lines dropped: standard error was not read",
+                level=logging.ERROR,
+                lines=dropped,
+            )
 
     def _write_what_fits(self) -> None:
         try:
             while self._unwritten and self._has_room(0):
                 written = os.write(self._descriptor, self._unwritten[: select.PIPE_BUF])
                 del self._unwritten[:written]
-        except BlockingIOError:  # another writer took the room
+        except BlockingIOError:  # another writer filled the pipe
             return
         except OSError:  # the reader is gone
             self._unwritten.clear()
 
     def _has_room(self, within_s: float | None) -> bool:
-        asking = select.poll()
-        asking.register(self._descriptor, select.POLLOUT)
-        return bool(asking.poll(None if within_s is None else within_s * 1000))
+        poller = select.poll()
+        poller.register(self._descriptor, select.POLLOUT)
+        return bool(poller.poll(None if within_s is None else within_s * 1000))

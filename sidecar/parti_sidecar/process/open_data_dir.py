@@ -1,9 +1,8 @@
-"""Opens the data directory: locked, verified, with what was left to be done before anything runs.
+"""Locks, verifies and loads the data directory, and performs pending recovery steps.
 
-A removed member's directory is given up here if the settings want that, and in any case one whose
-member never was of a cluster. Its id may be in a machine's image from which others were made, too,
-and a founding that was cut short may be asked for again. An
-order to go on without the quorum is carried out here.
+The directory is wiped if its member was removed and the settings ask to rejoin. It is also wiped if
+its member never joined a cluster, because its id may have been cloned with a machine image, or a
+bootstrap may have been interrupted. A pending force-new-quorum order is executed here.
 """
 
 from __future__ import annotations
@@ -33,13 +32,15 @@ _log = logging.getLogger(__name__)
 
 
 def open_storage(config: SidecarConfig, force_new_quorum: str = "") -> tuple[Storage, StoredState]:
-    """Lock, verify and load; `force_new_quorum` is the cluster of which to be the only voter."""
+    """Lock, verify and load the storage; `force_new_quorum` names a cluster to recover alone."""
     new_id = _new_member_id()
     storage, stored = _open(config, new_id)
     try:
-        useless = _why_useless(config, stored, new_id)
-        if useless:
-            event(_log, f"{useless}, begins anew", id=f"{stored.identity.member_id:016x}")
+        reason = _reason_to_wipe(config, stored, new_id)
+        if reason:
+            event(
+                _log, f"{reason}, starting as a new member", id=f"{stored.identity.member_id:016x}"
+            )
             forget_addresses(config.data_dir)
             remove_order(config.data_dir)
             storage.give_up()
@@ -52,7 +53,7 @@ def open_storage(config: SidecarConfig, force_new_quorum: str = "") -> tuple[Sto
             try:
                 execute_order(storage, stored, order)
             except OrderRefusedError:
-                remove_order(config.data_dir)  # or it would be refused at every start
+                remove_order(config.data_dir)  # otherwise every later start would fail on it
                 raise
             remove_order(config.data_dir)
             storage.close()
@@ -64,17 +65,19 @@ def open_storage(config: SidecarConfig, force_new_quorum: str = "") -> tuple[Sto
 
 
 def note_removal(config: SidecarConfig) -> None:
-    """Write it down, so that the next start does not ask its former cluster again."""
+    """Record on disk that this member was removed, so that a restart does not contact the
+    cluster.
+    """
     storage, stored = _open(config, _new_member_id())
     with closing(storage):
         storage.set_identity(replace(stored.identity, removed=True))
 
 
-def _why_useless(config: SidecarConfig, stored: StoredState, new_id: MemberId) -> str:
-    """Why nobody needs what is stored; empty if somebody may."""
+def _reason_to_wipe(config: SidecarConfig, stored: StoredState, new_id: MemberId) -> str:
+    """Return the reason to wipe the stored state, or "" to keep it."""
     identity = stored.identity
     rejoins = config.rejoin_after_removal or config.role is Role.SENDER
-    # Who is set to bootstrap would not join anew, but found a second cluster.
+    # A member configured to bootstrap would not rejoin, but create a second cluster.
     if identity.removed and rejoins and not config.bootstrap:
         return "was removed"
     if not identity.cluster_id and identity.member_id != new_id:
@@ -87,7 +90,7 @@ def _new_member_id() -> MemberId:
 
 
 def _open(config: SidecarConfig, new_id: MemberId) -> tuple[SqliteStorage, StoredState]:
-    """Open it; a blank directory becomes that of a member with the new id."""
+    """Open and load the storage; an empty directory is initialized with `new_id`."""
     storage = SqliteStorage(config.data_dir, new_id)
     try:
         return storage, storage.load()

@@ -1,8 +1,8 @@
-"""How many files the process may open, and who gets them.
+"""Raises the limit on open files and divides it among the kinds of connections.
 
-Every connection is an open file, and a process that has none left can write no snapshot: it ends.
-So the limit that systemd, shells and container hosts set is raised as far as it may be. Where it
-stays low, fewer connections are accepted, and the disk and the other members always have theirs.
+Every connection uses a file descriptor, and a process that runs out cannot write a snapshot and
+exits. If the limit stays low, fewer client connections are accepted, so that the disk and the other
+members always have enough.
 """
 
 from __future__ import annotations
@@ -19,15 +19,16 @@ FILES_WANTED = 65_536
 MACOS_OPEN_MAX = 10_240
 # Disk, logs, the loop, gRPC's threads, the HTTP port, and links to about 20 other members.
 FILES_RESERVED = 256
-# Of a call through a front door: the caller's connection, and both ends of the inner one.
+# A call through the TLS proxy uses the caller's connection and both ends of the inner one.
 FILES_PER_PROXIED_CALL = 3
-UNAUTHENTICATED_PART = 48  # of the files, at each of the three front doors
+# each of the three TLS listeners may use 1/48 of the files for handshakes
+UNAUTHENTICATED_PART = 48
 
 _log = logging.getLogger(__name__)
 
 
 def raise_limit() -> int:
-    """Raise the soft limit as far as the hard one allows; gives what holds now."""
+    """Raise the soft limit as far as the hard limit allows, and return the resulting limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return FILES_WANTED
@@ -42,7 +43,7 @@ def raise_limit() -> int:
 
 
 def connections_for(files: int, client_streams_max: int, *, proxied: bool = False) -> Connections:
-    """Who may connect where so many files may be open; says so if those are too few."""
+    """Return the connection limits that fit into `files`; warn if client streams are reduced."""
     room = files - min(FILES_RESERVED, files // 2)
     found = Connections.sharing(
         room, client_streams_max, files_per_call=FILES_PER_PROXIED_CALL if proxied else 1
@@ -50,7 +51,7 @@ def connections_for(files: int, client_streams_max: int, *, proxied: bool = Fals
     if found.client_streams < client_streams_max:
         event(
             _log,
-            "few files may be open, so fewer clients are taken: raise the hard limit",
+            "the open-file limit is low, so fewer clients are accepted: raise the hard limit",
             level=logging.WARNING,
             open_files_max=files,
             client_streams_max=found.client_streams,
@@ -59,12 +60,12 @@ def connections_for(files: int, client_streams_max: int, *, proxied: bool = Fals
 
 
 def http_connections_for(files: int, others: Connections) -> int:
-    """How many programs of this machine may connect by HTTP: they get the files that are left."""
+    """Return the limit on local HTTP connections, which get the files that remain."""
     calls = (others.peer_calls + others.admin_calls) * FILES_PER_PROXIED_CALL
     taken = others.client_streams + others.client_calls + others.peer_streams + calls
     return max(CONNECTIONS_MAX, min(LOCAL_CONNECTIONS_MAX, files - FILES_RESERVED - taken))
 
 
 def unauthenticated_for(files: int) -> int:
-    """How many connections may wait at one front door for their handshake."""
+    """Return how many unauthenticated connections one TLS listener may hold."""
     return max(1, min(UNAUTHENTICATED_MAX, files // UNAUTHENTICATED_PART))

@@ -1,4 +1,4 @@
-"""What the sidecar needs of the Python that runs it, told before anything fails of it."""
+"""Checks at start-up that the Python installation has what the sidecar needs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ SQLITE_MIN = (3, 37, 0)  # the first with STRICT tables
 
 
 def unmet_prerequisite() -> str:
-    """Why the sidecar cannot run here, in one sentence; empty if it can."""
+    """Return the reason why the sidecar cannot run here, or "" if it can."""
     if find_spec("prometheus_client") is None:  # only the first scrape would notice
         return extra_missing("sidecar", missing_packages("sidecar") or ["prometheus-client"])
     if sqlite3.sqlite_version_info >= SQLITE_MIN:
@@ -25,9 +25,9 @@ def unmet_prerequisite() -> str:
 
 
 def _slow_checksums() -> str:
-    """Where google-crc32c has no wheel, as on Alpine, it may be built without its C part."""
+    """Return an error text if google-crc32c is missing or lacks its C extension, as on Alpine."""
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", RuntimeWarning)  # it warns in other words
+        warnings.simplefilter("ignore", RuntimeWarning)  # replaced by the message below
         try:
             import google_crc32c  # noqa: PLC0415
         except ImportError as error:

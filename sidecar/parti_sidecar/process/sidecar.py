@@ -1,8 +1,7 @@
-"""The wiring of one sidecar: driver, gRPC servers, HTTP port, metrics; and their order.
+"""Wires one sidecar together: driver, gRPC servers, HTTP port and metrics.
 
-Start: servers first, for the driver tells others the port that was bound; until there is a member
-they answer NOT_READY. Stop is the reverse, and the driver, which owns the disk, comes last: gRPC's
-handlers must have ended before it.
+The servers start first, because the member advertises the bound port; they answer NOT_READY until
+there is a member. The driver, which owns the disk, stops last, after all gRPC handlers have ended.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.traffic.survey import Survey
 
-SOCKETS = "sockets"  # folder beside the data: ways from this process to itself
+SOCKETS = "sockets"  # subdirectory of the data directory for the TLS proxy's sockets
 STREAMS_END_MS = 1_000  # streams get this long to end by themselves
 
 
@@ -52,11 +51,11 @@ class SidecarDriver(Host, SidecarView, Protocol):
 
     @property
     def membership(self) -> LocalMembership:
-        """Its way into the cluster and out again."""
+        """The operations for entering and leaving the cluster."""
         ...
 
     async def stop(self) -> None:
-        """End the driver and close the storage; safe after a start that failed or never was."""
+        """Stop the driver and close the storage; safe even if it never started."""
         ...
 
     def reading(self) -> MemberReading | None:
@@ -65,7 +64,7 @@ class SidecarDriver(Host, SidecarView, Protocol):
 
 
 class Sidecar:
-    """A `Process` (see `lifecycle`)."""
+    """The sidecar's components as one `lifecycle.Process`."""
 
     def __init__(
         self,
@@ -135,7 +134,7 @@ class Sidecar:
         assert apis is not None, "it was started"
         await apis.drain()
         await membership.hand_over_partitions()
-        await apis.answers_read()  # who waits for an answer gives it up when the session ends
+        await apis.answers_read()  # origins stop waiting for answers when the session ends
         left = await membership.leave()
         await asyncio.gather(apis.leave_clients(), self._data_paths.leave(membership.stranded))
         return left
@@ -171,7 +170,8 @@ class Sidecar:
         self._supervisor.spawn(spans.run(), "overdue spans")
 
     def _start_bridge(self) -> None:
-        from parti_sidecar.http_worker.bridge import Bridge  # noqa: PLC0415 - others save its memory
+        # imported lazily to save memory
+        from parti_sidecar.http_worker.bridge import Bridge  # noqa: PLC0415
 
         bridge = Bridge(self._config, self._driver, self._meters.worker_requests)
         self._bridge = self._supervisor.spawn(bridge.run(), "HTTP worker")

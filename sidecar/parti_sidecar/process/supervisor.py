@@ -1,8 +1,8 @@
-"""The process around the event loop: its set-up and its supervision.
+"""Event-loop set-up and task supervision.
 
-A sidecar that goes on after one of its tasks died would hold leases without serving. So every
-task is started by the `Supervisor`: the first exception that leaves a task becomes the reason of
-the process's end. Nothing is restarted inside; the process is the unit of restart.
+A sidecar that outlived one of its tasks would hold leases without serving. So the `Supervisor`
+starts every task, and the first unhandled exception stops the process. Tasks are never restarted;
+the process is the unit of restart.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ _GC_THRESHOLDS = (50_000, 20, 100)
 
 
 def run(main: Coroutine[Any, Any, None]) -> None:
-    """Run the process on the fast event loop to its end."""
+    """Run `main` to completion on uvloop."""
     uvloop.run(main)
 
 
 def settle_memory() -> None:
-    """Call once after start: what lives now lives for ever, so no collection looks at it again.
+    """Freeze the objects created at start-up, and make garbage collection rarer; call it once.
 
-    A full collection would stop the loop for longer than a heartbeat on a large table.
+    With a large table, a full collection would block the loop for longer than a heartbeat.
     """
     gc.collect()
     gc.freeze()
@@ -43,10 +43,9 @@ class TaskFailedError(Exception):
 
 
 class Supervisor:
-    """Starts the tasks of the process; the first failure completes `failed` with its reason.
+    """Starts the tasks of the process, and sets `failed` to the first exception among them.
 
-    Belongs to one running loop. `failed` never gives a value: it is waited for beside whatever
-    else may end the process.
+    `failed` never completes with a value. Create the supervisor inside the running loop.
     """
 
     def __init__(self) -> None:
@@ -60,10 +59,10 @@ class Supervisor:
         return task
 
     def fail(self, reason: BaseException) -> None:
-        """End the process for this reason; the first one counts."""
+        """Stop the process with this reason; later reasons are ignored."""
         if not self.failed.done():
             self.failed.set_exception(reason)
-            # Whoever waits for it reports it; at exit it may be that nobody waits any more.
+            # Mark the exception as retrieved, because `failed` may have no waiter at exit.
             self.failed.exception()
 
     async def cancel_all(self) -> None:

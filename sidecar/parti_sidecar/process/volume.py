@@ -1,7 +1,7 @@
-"""Settings that a small volume cannot hold are brought down to what it can.
+"""Lowers the size settings to what the data volume can hold.
 
-The log between two snapshots, two snapshots of the store at once and the write-ahead log must fit
-beside the space that is kept free. Where they do not, the disk would be full in ordinary work.
+The log between two snapshots, two snapshots and the write-ahead log must fit beside the reserved
+free space. Otherwise normal operation would fill the disk.
 """
 
 from __future__ import annotations
@@ -14,20 +14,20 @@ from parti_common.logs import event
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.storage.limits import FREE_SPACE_FLOOR_BYTES
 
-LOG_PART = 16  # of the volume, between two snapshots; the log before a snapshot is kept for a while
-STORE_PART = 8  # twice, while a snapshot takes the place of another
+LOG_PART = 16  # the log between two snapshots may use 1/16 of the volume
+STORE_PART = 8  # the store may always use 1/8; it is on disk twice during a snapshot
 
 _log = logging.getLogger(__name__)
 
 
 def fit_to_volume(config: SidecarConfig) -> SidecarConfig:
-    """The settings, less what the volume of `data_dir` has no room for."""
+    """Return the settings, reduced to fit the volume of `data_dir`."""
     volume = os.statvfs(config.data_dir)
     return fit_to_size(config, volume.f_blocks * volume.f_frsize)
 
 
 def fit_to_size(config: SidecarConfig, volume_bytes: int) -> SidecarConfig:
-    """The same for a volume of this size."""
+    """Return the settings, reduced to fit a volume of this size."""
     if not volume_bytes:  # ramfs, tmpfs without a limit and some FUSE file systems report none
         return config
     room_bytes = max(volume_bytes // STORE_PART, volume_bytes - FREE_SPACE_FLOOR_BYTES)

@@ -1,1 +1,1 @@
-"""Frames and calls below all services: codecs, errors on the wire, listeners, guards."""
+"""RPC plumbing shared by all services: codecs, error statuses, listeners and limits."""

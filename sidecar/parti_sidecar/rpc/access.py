@@ -1,7 +1,7 @@
-"""Who may make which call, and one line in the log for each that changes something.
+"""Role-based authorization of admin and peer calls, and the audit log.
 
-The role is checked where a call enters the cluster. A member that carries it to the leader says who
-made it; so the leader's log names people, and no member's certificate stands in for theirs.
+The role is checked where a call enters the cluster. A member that forwards it to the leader passes
+the caller's name along, so that the leader's audit log names the user and not the member.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from parti_shard.errors import Executed, Failure, PartiError, Reason
 CALLER_KEY: Final = "parti-caller"
 HOP_KEY: Final = "parti-hop"
 
-# Every call that other machines can make. What people may not do has a way through the
-# PartiCluster on Kubernetes, where rights are checked and changes are recorded.
+# The minimum role for every remote call. On Kubernetes, users reach the operator-only calls through
+# the PartiCluster, where RBAC applies and changes are recorded.
 ROLES: Final[Mapping[str, Role]] = {
     "Admin.GetStatus": Role.READER,
     "Admin.ListMembers": Role.READER,
@@ -30,8 +30,8 @@ ROLES: Final[Mapping[str, Role]] = {
     "Admin.Plan": Role.READER,
     "Admin.Ping": Role.READER,
     "Admin.GetLevel": Role.READER,
-    "Admin.GetTraffic": Role.READER,  # but with keys: see `needed_role`
-    "Admin.SetIntent": Role.ADMIN,  # but to remove a member: see `needed_role`
+    "Admin.GetTraffic": Role.READER,  # ADMIN if it asks for keys
+    "Admin.SetIntent": Role.ADMIN,  # OPERATOR to remove a member
     "Admin.Move": Role.ADMIN,
     "Admin.TransferLeader": Role.ADMIN,
     "Admin.PrepareToStop": Role.MEMBER,
@@ -55,11 +55,11 @@ CallerLookup = Callable[[grpc.aio.ServicerContext], Caller]
 
 
 class NotAllowedError(PartiError):
-    """Who calls may not do this."""
+    """The caller's role does not permit this call."""
 
 
 def needed_role(rpc: str, request: Any) -> Role:
-    """Give the lowest role that may make this call. What is not named above is for the operator."""
+    """Return the minimum role for this call; unlisted calls require OPERATOR."""
     intent = request.intent if isinstance(request, admin_pb2.SetIntentRequest) else None
     if intent == admin_pb2.INTENT_REMOVE:
         return Role.OPERATOR
@@ -69,26 +69,28 @@ def needed_role(rpc: str, request: Any) -> Role:
 
 
 def check_access(caller: Caller, rpc: str, request: Any, context: grpc.aio.ServicerContext) -> None:
-    """Raise NotAllowedError if this caller may not. Members have checked what they carry."""
-    if _is_carried(caller, context):
+    """Raise NotAllowedError if the caller's role is too low; forwarded calls are already
+    checked.
+    """
+    if _is_forwarded(caller, context):
         return
     needed = needed_role(rpc, request)
     if caller.role is None or caller.role < needed:
-        role = caller.role.name.lower() if caller.role is not None else "nothing here"
-        text = f"{caller.name or 'this caller'} is {role}; {rpc} is for {needed.name.lower()}"
+        role = caller.role.name.lower() if caller.role is not None else "none"
+        text = f"{caller.name or 'this caller'} has role {role}; {rpc} needs {needed.name.lower()}"
         raise NotAllowedError(Failure(Reason.INVALID_ARGUMENT, Executed.NO, text))
 
 
 def audit(
     caller: Caller | None, rpc: str, request: Any, context: grpc.aio.ServicerContext, outcome: str
 ) -> None:
-    """Write down a call that changes something, at each member that it comes through."""
+    """Log an admin call that changes something; each member on its path logs it."""
     if not rpc.startswith("Admin.") or ROLES.get(rpc) is Role.READER:
         return
     event(
         _log,
         "admin call",
-        caller=(_is_carried(caller, context) and _said(context, CALLER_KEY))
+        caller=(_is_forwarded(caller, context) and _metadata(context, CALLER_KEY))
         or named(caller, context),
         rpc=rpc,
         target=" ".join(str(request).split())[:_TARGET_CHARACTERS_MAX],
@@ -97,21 +99,21 @@ def audit(
 
 
 def named(caller: Caller | None, context: grpc.aio.ServicerContext) -> str:
-    """Who makes a call, for people: the name of a certificate, else an address."""
+    """Describe the caller for logs: its certificate's name and role, or else its address."""
     if caller is None:
         return str(context.peer())
     role = caller.role.name.lower() if caller.role is not None else "unknown"
     return f"{caller.name} ({role})"
 
 
-def _is_carried(caller: Caller | None, context: grpc.aio.ServicerContext) -> bool:
-    """Whether a member has this call from somebody else; only members are believed that.
+def _is_forwarded(caller: Caller | None, context: grpc.aio.ServicerContext) -> bool:
+    """Return whether a member forwarded this call; the claim is trusted only from members.
 
-    None: without certificates, where nobody can know.
+    Without TLS (`caller` is None) the claim cannot be checked and is trusted.
     """
     known = caller is None or (caller.role is not None and caller.role >= Role.MEMBER)
-    return known and bool(_said(context, HOP_KEY))
+    return known and bool(_metadata(context, HOP_KEY))
 
 
-def _said(context: grpc.aio.ServicerContext, key: str) -> str:
+def _metadata(context: grpc.aio.ServicerContext, key: str) -> str:
     return str(dict(context.invocation_metadata() or ()).get(key, ""))

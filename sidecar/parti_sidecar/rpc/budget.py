@@ -1,10 +1,10 @@
-"""Limits the bytes that gRPC calls hold together. Calls beyond the limit wait for their turn.
+"""Limits the total bytes that gRPC calls hold in memory; calls beyond the limit wait.
 
-gRPC cannot take back a reply that its client does not read, so a budget may stay full for ever.
-Two rules keep such a client from starving the others. A connection that holds nothing may always
-take one message. And when nothing of a connection has moved for a while, its waiting calls are
-refused and its later calls count as those of a new connection: readers may share it with
-non-readers, as all clients of a unix socket do, which gRPC does not tell apart.
+gRPC cannot discard a reply that its client does not read, so a budget may stay full forever. Two
+rules keep such a client from starving others. A connection that holds nothing may always take one
+message. And when a connection makes no progress for a while, its waiting calls are refused and
+later ones count as a new connection. That is needed because gRPC reports all clients of a unix
+socket as one peer.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from parti_common.streams.frame_stream import WRITE_STALL_MS
 from parti_shard.errors import Reason, refuse
 from parti_sidecar.rpc.deadlines import timeout_ms_of
 
-SMALL_BYTES_MAX = 32 << 10  # such messages need no share: the number of calls limits them
+SMALL_BYTES_MAX = 32 << 10  # smaller messages bypass the budget; the call limit bounds them
 
 
 @dataclass(slots=True, eq=False)
@@ -38,7 +38,7 @@ class Share:
 
 
 class Budget:
-    """`what` names the messages in refusals."""
+    """A byte limit shared by calls; `what` names the messages in errors."""
 
     def __init__(self, bytes_max: int, what: str) -> None:
         self._bytes_max = bytes_max
@@ -48,7 +48,7 @@ class Budget:
         self._queued: dict[_Connection, None] = {}  # those with waiting calls
 
     async def take(self, context: grpc.aio.ServicerContext, size_bytes: int) -> Share:
-        """Wait for room. Raises PartiError with `executed` NO, so call it before any effect."""
+        """Wait for room and return the share. Raises PartiError (not executed): call it first."""
         peer, now_s = context.peer(), _now_s()
         connection = self._connections.get(peer)
         if connection is None or now_s >= _stalls_at_s(connection):
@@ -65,13 +65,13 @@ class Budget:
         return share
 
     def resize(self, share: Share, size_bytes: int) -> None:
-        """Replace an estimate by the real size."""
+        """Replace a share's estimated size with the real one."""
         self._held_bytes += size_bytes - share.size_bytes
         share.size_bytes = size_bytes
         self._admit()
 
     def release(self, share: Share) -> None:
-        """Give back the room, or the place in the queue; harmless when repeated."""
+        """Return the share to the budget, or leave the queue; idempotent."""
         connection = share.connection
         connection.waiting.pop(share, None)
         if share in connection.holders:
@@ -90,15 +90,15 @@ class Budget:
 
     async def _wait(self, share: Share, timeout_ms: int) -> None:
         connection = share.connection
-        turn = connection.waiting[share] = asyncio.get_running_loop().create_future()
+        granted = connection.waiting[share] = asyncio.get_running_loop().create_future()
         self._queued[connection] = None
         deadline_s = _now_s() + timeout_ms / 1000 if timeout_ms else float("inf")
-        while not turn.done():
+        while not granted.done():
             rest_s = min(deadline_s, _stalls_at_s(connection)) - _now_s()
             if rest_s <= 0:
                 reason = Reason.DEADLINE_EXCEEDED if _now_s() >= deadline_s else Reason.OVERLOADED
                 refuse(reason, f"{self._what} fill their limit of {self._bytes_max} bytes")
-            await asyncio.wait((turn,), timeout=rest_s)
+            await asyncio.wait((granted,), timeout=rest_s)
 
     def _has_room(self, connection: _Connection) -> bool:
         return self._held_bytes < self._bytes_max or not connection.holders

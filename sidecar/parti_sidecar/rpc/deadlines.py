@@ -1,9 +1,9 @@
-"""How long a unary call may take here, so that its caller still hears the answer."""
+"""Derives a request's timeout from its gRPC deadline, leaving time for the reply."""
 
 from __future__ import annotations
 
-# The answer leaves a little before the call's own deadline, so that the caller learns whether the
-# request ran. At most this share of the time is given away.
+# Reply a little before the call's deadline, so that the caller learns whether the request ran. The
+# margin is at most 1/DEADLINE_MARGIN_SHARE of the remaining time.
 DEADLINE_MARGIN_MS = 60
 DEADLINE_MARGIN_SHARE = 8
 # gRPC's C library rounds a timeout up to three digits on the wire: 10 s arrive as 10.1 s.
@@ -11,7 +11,7 @@ ROUNDING_SHARE = 100
 
 
 def timeout_ms_of(remaining_s: float | None) -> int:
-    """A caller's remaining time less the margin; 0 for a caller without a deadline."""
+    """Return the caller's remaining time minus the margin, or 0 if it has no deadline."""
     if remaining_s is None:
         return 0
     remaining_ms = int(remaining_s * 1000)

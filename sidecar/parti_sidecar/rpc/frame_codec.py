@@ -1,11 +1,12 @@
-"""Frames of the protocol as batches, and back.
+"""Converts between protobuf frames and the router's batches.
 
-A frame costs its Python objects, not its bytes: each array is copied out by one slice and written
-by one extend, nothing is done per item, and payloads, keys and headers are relayed as they are.
-Arrays that are empty mean the default for every item; any other difference in length is
-MalformedFrameError and names the array. Extending the arrays of a nested message in place costs
-half of building it apart and copying it in. Even an empty array costs a microsecond to touch, and
-more to loop over than to slice.
+An empty array means the default for every item; any other length mismatch raises
+MalformedFrameError with the array's name.
+
+This is a hot path, whose cost is Python objects, not bytes. So each array is read with one slice
+and written with one `extend`, nothing is done per item, and payloads, keys and headers are passed
+through undecoded. Nested messages are filled in place, which costs half of building and copying
+them. Even an empty array costs a microsecond to access, and more to iterate than to slice.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ def send_batch(frame: app_pb2.SendFrame) -> SendBatch:
 
 
 def waiting_for(headers: Mapping[int, bytes]) -> dict[int, dict[int, str]]:
-    """Which partitions wait for the replies to messages with these headers (`SendBatch`)."""
+    """Return `SendBatch.waiting`: by position, the partitions blocked on each message's reply."""
     found = {at: chains.waiting_partitions(each) for at, each in headers.items()}
     return {at: partitions for at, partitions in found.items() if partitions}
 
@@ -94,7 +95,7 @@ def result_batch(frame: peer_pb2.ForwardResults) -> ResultBatch:
 
 
 def worker_input(frame: app_pb2.WorkerFrame) -> WorkerInput:
-    """Read what a worker says after its Hello."""
+    """Decode a worker's frame after its Hello."""
     if frame.HasField("hello"):
         raise MalformedFrameError("hello is for the first frame only")
     released = frame.released[:]
@@ -150,7 +151,8 @@ def sidecar_frame(output: WorkerOutput) -> app_pb2.SidecarFrame:
     frame = app_pb2.SidecarFrame()
     if output.closed or output.closed_reason:
         frame.closed = output.closed
-        frame.closed_reason = int(output.closed_reason)  # type: ignore[assignment]  # same numbers
+        # the enums have the same values
+        frame.closed_reason = int(output.closed_reason)  # type: ignore[assignment]
     if output.lease_until_ms:
         frame.lease.until_boottime_ms = output.lease_until_ms
         frame.lease.written_boottime_ms = output.taken_ms
@@ -188,21 +190,21 @@ def _item_errors(failures: dict[int, Failure]) -> Iterable[errors_pb2.ItemError]
 
 
 def _checked(values: list[T], count: int, name: str) -> list[T]:
-    """One value per item, or none at all."""
+    """Return `values` if it has one element per item or is empty."""
     if values and len(values) != count:
         raise MalformedFrameError(f"{name} has {len(values)} elements for {count} items")
     return values
 
 
 def _exact(values: list[T], count: int, name: str) -> list[T]:
-    """One value per item: there is no default that makes sense."""
+    """Return `values` if it has exactly one element per item."""
     if len(values) != count:
         raise MalformedFrameError(f"{name} has {len(values)} elements for {count} items")
     return values
 
 
 def _full(values: list[T], count: int, default: T, name: str) -> list[T]:
-    """One value per item; the default for all when the array is empty."""
+    """Return one value per item, using `default` for all if the array is empty."""
     if not values:
         return [default] * count
     return _exact(values, count, name)

@@ -1,16 +1,13 @@
-"""Reads and writes the frames of a stream: one writer, one reader, one operation of each in flight.
+"""Reads and writes frames on a gRPC stream, with at most one read and one write in flight.
 
-The writer takes frames until none is left and then waits for a wake. What is queued when it takes
-goes out as one frame, so batches form by themselves under load and nothing lingers without it.
-Waking is a plain function call that costs nothing while the writer is busy.
+The writer pulls frames until none is left and then waits for `wake`, which is free while it is
+busy. Everything queued goes out as one frame, so batches form under load without added delay.
 
-A write is never cancelled by its own timer: gRPC would end the whole call. A stall is noticed from
-outside instead, and then the stream is given up as a whole. And when the
-stream is over, the write under way may end first: gRPC goes on with it even if it is cancelled, and
-cannot send the status meanwhile.
+A write has no timeout of its own, because cancelling it would end the whole call. A watchdog
+detects stalls and fails the stream instead. When a stream ends, a write in flight gets time to
+finish: gRPC continues it even if it is cancelled, and cannot send the status until then.
 
-The end of a stream says nothing about why it ended: a frozen, killed and a satisfied peer look
-alike, so what has to be known is said in frames.
+A frozen, a killed and a finished peer all end a stream alike, so reasons must be sent in frames.
 """
 
 from __future__ import annotations
@@ -26,24 +23,24 @@ from google.protobuf.message import DecodeError, Message
 from parti_common.streams.frame_stream import WRITE_STALL_MS
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 
-FIRST_FRAME_MS = 5_000  # a stream has to say who it is in this time
-LAST_WRITE_MS = 1_000  # the write that is under way when the stream is over may take so long
+FIRST_FRAME_MS = 5_000  # deadline for a stream's first frame, which identifies it
+LAST_WRITE_MS = 1_000  # how long a write in flight may delay the end of a stream
 
-_UNDECODABLE = "these bytes are no message of this call"
+_UNDECODABLE = "the bytes cannot be decoded as a message of this call"
 
 Frame = TypeVar("Frame")
 Decoded = TypeVar("Decoded", bound=Message)
 
 
 class StreamBrokenError(PartiError):
-    """The other side is gone, or takes nothing any more."""
+    """The peer has disconnected or stopped reading."""
 
     def __init__(self, message: str) -> None:
         super().__init__(Failure(Reason.CONNECTION_LOST, Executed.UNKNOWN, message))
 
 
 class StreamWriter(Generic[Frame]):
-    """The writer of one stream. `take` gives the next frame, or None for nothing now."""
+    """The write loop of one stream. `take` returns the next frame, or None if there is none now."""
 
     def __init__(
         self,
@@ -63,7 +60,7 @@ class StreamWriter(Generic[Frame]):
         self._frames = 0
 
     def wake(self) -> None:
-        """Say that there may be something to take."""
+        """Notify the writer that there may be frames to send."""
         idle = self._idle
         if idle is not None:
             self._idle = None
@@ -71,12 +68,12 @@ class StreamWriter(Generic[Frame]):
                 idle.set_result(None)
 
     def end(self) -> None:
-        """Let `run` return as soon as nothing is left to take."""
+        """Make `run` return once all pending frames are written."""
         self._ending = True
         self.wake()
 
     def halt(self) -> None:
-        """Let `run` return as soon as no write is under way."""
+        """Make `run` return after the current write, dropping pending frames."""
         self._halted = True
         self.wake()
 
@@ -90,7 +87,7 @@ class StreamWriter(Generic[Frame]):
         except asyncio.CancelledError:
             if not self._stalled:
                 raise
-            raise StreamBrokenError("the other side takes no frames") from None
+            raise StreamBrokenError("the other side has stopped reading frames") from None
         finally:
             watch.cancel()
 
@@ -103,7 +100,7 @@ class StreamWriter(Generic[Frame]):
                 try:
                     await self._write(frame)
                 except Exception as error:
-                    # gRPC raises internal classes here, so that only the base can be named.
+                    # gRPC raises private exception classes here.
                     raise StreamBrokenError("the stream is closed") from error
                 self._writing = False
                 self._frames += 1
@@ -114,7 +111,9 @@ class StreamWriter(Generic[Frame]):
                 await self._idle
 
     async def _watch(self, task: asyncio.Task[Any]) -> None:
-        """Give the stream up when one write takes a whole period; costs nothing per frame."""
+        """Cancel the write loop if one write lasts a whole stall period; costs nothing per
+        frame.
+        """
         while True:
             before = self._frames if self._writing else -1
             await asyncio.sleep(self._stall_s)
@@ -127,10 +126,10 @@ class StreamWriter(Generic[Frame]):
 async def run_stream(
     read: Coroutine[Any, Any, None], writer: StreamWriter[Frame], *, linger_ms: int = 0
 ) -> None:
-    """Run both directions; when one ends the other is stopped.
+    """Run the reader and the writer until one ends, then stop the other.
 
-    With `linger_ms` the writer may finish by itself after the reader, for so long. The first
-    exception of the two is raised.
+    After the reader ends cleanly, the writer may continue for `linger_ms`. An exception from either
+    is raised.
     """
     reading = asyncio.create_task(read)
     writing = asyncio.create_task(writer.run())
@@ -150,18 +149,18 @@ async def run_stream(
 
 
 async def stop_tasks(tasks: tuple[asyncio.Task[Any], ...]) -> None:
-    """Cancel tasks and wait until they have ended; their outcomes stay with them."""
+    """Cancel the tasks and wait until they have ended, without raising their exceptions."""
     for task in tasks:
         task.cancel()
     await asyncio.wait(tasks)
 
 
 class Undecodable:
-    """Stands for bytes that are no message: gRPC takes what a deserializer raises for our bug."""
+    """Placeholder for undecodable bytes; gRPC would report a raising deserializer as INTERNAL."""
 
 
 def decoded_or_stand_in(message: type[Message]) -> Callable[[bytes], Message | Undecodable]:
-    """A deserializer of bytes that strangers sent."""
+    """Return a deserializer for untrusted bytes that yields `Undecodable` instead of raising."""
 
     def decode(data: bytes) -> Message | Undecodable:
         try:
@@ -173,14 +172,14 @@ def decoded_or_stand_in(message: type[Message]) -> Callable[[bytes], Message | U
 
 
 def require_decoded(message: Any) -> Any:
-    """The message. Raises MalformedFrameError for the stand-in."""
+    """Return the message. Raises MalformedFrameError if it is `Undecodable`."""
     if isinstance(message, Undecodable):
         raise MalformedFrameError(_UNDECODABLE)
     return message
 
 
 def decoded(message: type[Decoded], data: bytes) -> Decoded:
-    """Read a message that a stranger sent. Raises MalformedFrameError."""
+    """Decode untrusted bytes. Raises MalformedFrameError."""
     try:
         return message.FromString(data)
     except DecodeError as error:
@@ -206,7 +205,7 @@ async def read_within(source: Any, limit_ms: int) -> Any | None:
 
 
 async def first_frame(context: grpc.aio.ServicerContext) -> Any:
-    """Read the frame that says who speaks. Raises MalformedFrameError when none comes in time."""
+    """Read a stream's first frame. Raises MalformedFrameError if none arrives in time."""
     try:
         frame = await read_within(context, FIRST_FRAME_MS)
     except StreamBrokenError as error:

@@ -1,9 +1,10 @@
-"""What every RPC handler runs inside: statuses, counters, and the list of running handlers.
+"""The wrapper around every RPC handler: authorization, error statuses, metrics and tracking.
 
-A handler says "refused" by raising PartiError. Any other exception is a bug of ours: it is logged
-and counted, and the caller gets a fixed text, because gRPC would send the exception's own words.
-The guard knows the task of every running handler, because a server's `stop` returns before its
-handlers have cleaned up: `wait_idle` is what shutdown waits for.
+A handler refuses a call by raising PartiError. Any other exception is a bug: it is logged and
+counted, and the caller gets a fixed text instead of the exception's message.
+
+Running handlers are tracked because a server's `stop` returns before they have cleaned up; shutdown
+waits for `wait_idle`.
 """
 
 from __future__ import annotations
@@ -45,9 +46,9 @@ class RpcGuard:
     def service(
         self, descriptor: ServiceDescriptor, target: object, who: CallerLookup | None = None
     ) -> grpc.GenericRpcHandler:
-        """Serve each method of a service by the method of `target` of the same name.
+        """Return a handler that dispatches each RPC to the snake_case method of `target`.
 
-        `who` tells who makes a call; without it nobody asks, and everybody may do everything.
+        `who` identifies the caller; without it, calls are not authorized and all are allowed.
         """
         handlers = {
             method.name: self._method_handler(descriptor.name, method, target, who)
@@ -101,7 +102,8 @@ class RpcGuard:
             assert task is not None
             self._running.add(task)
             started = self.meter.begin(rpc)
-            caller = who(context) if who is not None else None  # while the connection is there
+            # look up while the connection is open
+            caller = who(context) if who is not None else None
             outcome = "CANCELLED"
             try:
                 require_decoded(arguments[0])
@@ -132,16 +134,17 @@ class RpcGuard:
 async def _read_and_handle(
     read: Reader, inner: Handler, context: grpc.aio.ServicerContext
 ) -> object:
-    return await inner(await read(context), context)  # unnamed, so that the handler can free it
+    # no local reference, so the handler can free it
+    return await inner(await read(context), context)
 
 
 async def _refuse(
     context: grpc.aio.ServicerContext, failure: Failure, code: grpc.StatusCode | None = None
 ) -> NoReturn:
-    """End the call, and free its request as soon as its task is over.
+    """Abort the call, and free its request as soon as its task is done.
 
-    gRPC keeps the exception in the call, whose traceback holds the call and the request. The
-    garbage collector counts objects and not bytes: it would find such cycles gigabytes later.
+    gRPC stores the exception in the call, and its traceback references the call and the request.
+    The garbage collector counts objects, not bytes, so it would find these cycles gigabytes later.
     """
     try:
         await abort(context, failure, code)

@@ -1,6 +1,6 @@
-"""Builds a large reply only when there is room for it until its client has read it.
+"""Delays building a large reply until the memory budget has room for it.
 
-A call that waits holds no data: it looks at the store again when its turn has come.
+A waiting call holds no data: it reads the store again once it is admitted.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import grpc.aio
 from parti_sidecar.rpc.budget import SMALL_BYTES_MAX, Budget, Share
 
 Found = TypeVar("Found")
-Look = Callable[[], tuple[Found, int]]  # gives the content of a reply and its size, without effect
+ReadReply = Callable[[], tuple[Found, int]]  # returns a reply's content and size; no side effects
 
 
 class LargeReplies:
@@ -22,24 +22,24 @@ class LargeReplies:
     def __init__(self, bytes_max: int, what: str) -> None:
         self._budget = Budget(bytes_max, what)
 
-    async def for_reply(self, context: grpc.aio.ServicerContext, look: Look[Found]) -> Found:
-        """The content of the reply that ends this call."""
-        found, share = await self.when_it_fits(context, look)
+    async def for_reply(self, context: grpc.aio.ServicerContext, read: ReadReply[Found]) -> Found:
+        """Return the content of a unary reply, holding its budget until the reply is sent."""
+        found, share = await self.when_it_fits(context, read)
         if share is not None:
             self._budget.release_after_call(share)
         return found
 
     async def when_it_fits(
-        self, context: grpc.aio.ServicerContext, look: Look[Found]
+        self, context: grpc.aio.ServicerContext, read: ReadReply[Found]
     ) -> tuple[Found, Share | None]:
-        """The content of a stream's next reply. If it is large, pass its share to `write`."""
-        found, size_bytes = look()
+        """Return the content of a stream's next reply and, if it is large, a share for `write`."""
+        found, size_bytes = read()
         if size_bytes <= SMALL_BYTES_MAX:
             return found, None
         del found
         share = await self._budget.take(context, size_bytes)
         try:
-            found, size_bytes = look()
+            found, size_bytes = read()
         except BaseException:
             self._budget.release(share)
             raise
@@ -49,7 +49,7 @@ class LargeReplies:
     async def write(
         self, context: grpc.aio.ServicerContext, reply: object, share: Share | None
     ) -> None:
-        """Write to a stream, and give the room back when gRPC has sent it."""
+        """Write a reply to a stream, and release its share once gRPC has sent it."""
         try:
             await context.write(reply)
         finally:

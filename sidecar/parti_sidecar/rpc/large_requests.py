@@ -1,7 +1,7 @@
-"""Leaves unary requests that may be large with their clients until there is room for them.
+"""Delays reading potentially large unary requests until the memory budget has room.
 
-gRPC reads the request of a unary handler at once. So these methods are served as client streams of
-one message, which is the same on the wire, by a server with fixed flow-control windows.
+gRPC reads a unary request eagerly. So these methods are served as client streams of one message,
+which is identical on the wire, by a server with fixed flow-control windows.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ from parti_sidecar.rpc.budget import SMALL_BYTES_MAX, Budget, Share
 from parti_sidecar.rpc.grpc_streams import read_frame
 
 ARRIVING_SENDS_BYTES_MAX = 32 << 20
-# A message counts until it is answered, so that a burst waits for the workers. After this time
-# only the router's limits apply: slow handlers must not hold up other partitions.
+# A message holds its share until it is answered, so that a burst waits for the workers, but at most
+# this long, so that slow handlers do not block other partitions.
 SEND_COUNTS_MS = 1_000
 PENDING_WRITES_BYTES_MAX = 8 << 20
-REQUEST_BYTES_ASSUMED = 1 << 20  # gRPC tells the size only after it has read everything
+REQUEST_BYTES_ASSUMED = 1 << 20  # gRPC reveals the size only after reading the whole request
 
 Reader = Callable[[grpc.aio.ServicerContext], Awaitable[object]]
 
 
 class LargeRequests:
-    """`readers` has, by the name of an RPC, what reads its request."""
+    """Budgeted request readers; `readers` maps each RPC name to its reader."""
 
     def __init__(self) -> None:
         self._sends = Budget(ARRIVING_SENDS_BYTES_MAX, "arriving messages")
@@ -51,12 +51,14 @@ class LargeRequests:
 
 
 async def _read(budget: Budget, context: grpc.aio.ServicerContext) -> tuple[Message, Share | None]:
-    """The request and, if it is large, the share that it keeps until the call ends."""
+    """Read the request; return it and, if it is large, the share that it holds until the call
+    ends.
+    """
     share = await budget.take(context, REQUEST_BYTES_ASSUMED)
     size_bytes = 0
     try:
         request = await read_frame(context)
-        if request is None:  # as a rule it was cancelled
+        if request is None:  # usually a cancelled call
             refuse(Reason.CONNECTION_LOST, "the call ended before its request")
         size_bytes = request.ByteSize()
     finally:

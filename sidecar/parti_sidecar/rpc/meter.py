@@ -32,7 +32,7 @@ BUCKET_BOUNDS_SECONDS = (
 
 @dataclass(slots=True)
 class Durations:
-    """A histogram of seconds; the last bucket takes what is over every bound."""
+    """A histogram of seconds; the last bucket counts values above all bounds."""
 
     buckets: list[int] = field(default_factory=lambda: [0] * (len(BUCKET_BOUNDS_SECONDS) + 1))
     sum_seconds: float = 0.0
@@ -52,10 +52,10 @@ class RpcMeter:
         self.seconds: dict[str, Durations] = defaultdict(Durations)
         self.messages: dict[tuple[str, str], int] = Counter()  # (rpc, "in" or "out")
         self.frames: dict[tuple[str, str], int] = Counter()
-        self.bugs = 0  # handlers that ended with an exception nobody expected
+        self.bugs = 0  # handlers that raised an unexpected exception
 
     def begin(self, rpc: str) -> float:
-        """Count a request; gives what `finish` wants back."""
+        """Count a request and return its start time, for `finish`."""
         self.requests[rpc] += 1
         return time.perf_counter()
 

@@ -1,4 +1,4 @@
-"""The sidecar's side of streams of frames: its errors on the wire, and its patience."""
+"""The sidecar's `Side` settings for frame streams: error conversion and timeouts."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.rpc.status import INTERNAL_TEXT, detail_of, failure_from
 
-# An application's handlers may run on the loop that should answer: a little more patience.
+# Longer than for members, because an application's handlers may block the loop that answers pings.
 APP_ANSWER_MS = 10_000
 
 
 def _detail_of(error: Exception) -> errors_pb2.ErrorDetail:
-    """The words of a bug stay inside."""
+    """Convert an error for the peer, hiding the text of unexpected exceptions."""
     if isinstance(error, PartiError):
         return detail_of(error.failure)
     return detail_of(Failure(Reason.INTERNAL, Executed.UNKNOWN, INTERNAL_TEXT))

@@ -1,8 +1,7 @@
-"""Accepts streams of frames, of other members or of applications.
+"""The server side of frame streams, for other members and for applications.
 
-Nothing of a stream is used before its hello is accepted; who is accepted, and for what, is decided
-by the reception. Streams are metered like calls; one that ends before it has said what it is counts
-as a call of its own.
+A `StreamAcceptor` decides on each stream's HELLO, and no data is processed before that. Streams are
+metered like RPCs; one that ends before its HELLO is counted under the acceptor's `unnamed`.
 """
 
 from __future__ import annotations
@@ -25,67 +24,67 @@ from parti_sidecar.rpc.meter import RpcMeter
 log = logging.getLogger(__name__)
 
 HELLO_BYTES_MAX = 4 << 10
-# A refused stream stays open for a moment, so that the reason arrives. Each one takes a file.
+# Refused streams stay open briefly, so that the reason arrives; each uses a file descriptor.
 REFUSED_OPEN_MAX = 16
 
-_LEAVING = Failure(Reason.DRAINING, Executed.UNKNOWN, "this member ends")
+_LEAVING = Failure(Reason.DRAINING, Executed.UNKNOWN, "this member is stopping")
 
 
 class InboundStream(Protocol):
-    """One stream that was accepted."""
+    """The handler of one accepted stream."""
 
     @property
     def executes(self) -> bool:
-        """Whether what is sent here is executed, and a bad end must not deny it."""
+        """Whether incoming frames may be executed, so that a failure must not deny execution."""
         ...
 
     def greeting(self) -> bytes:
-        """What is said with the acceptance."""
+        """Return the body of the ACCEPTED frame."""
         ...
 
     def received(self, body: bytes) -> None:
-        """Take a frame. Raises PartiError: the stream must end."""
+        """Handle a DATA frame. Raises PartiError to end the stream."""
         ...
 
     def done(self) -> None:
-        """The other side sends nothing more."""
+        """Handle the peer's DONE frame: no more DATA will arrive."""
         ...
 
     def take(self) -> bytes | None:
-        """Give the next frame of answers; None for nothing now."""
+        """Return the next frame to send, or None if there is none now."""
         ...
 
     def close(self) -> None:
-        """Put things in order: the stream is over."""
+        """Clean up after the stream has ended."""
         ...
 
 
 class ParsedHello(Protocol):
-    """What a stream said first."""
+    """A stream's decoded HELLO frame."""
 
     @property
     def rpc(self) -> str:
-        """What it counts as."""
+        """The RPC name under which the stream is metered."""
         ...
 
     def accept(self, stream: FrameStream) -> InboundStream:
-        """Judge it. Raises PartiError when it must be refused."""
+        """Accept the stream and return its handler. Raises PartiError to refuse it."""
         ...
 
 
 class StreamAcceptor(Protocol):
-    """Decides who is accepted, and for what."""
+    """Decodes the HELLO frames of one kind of peer."""
 
-    unnamed: str  # in the meter: a stream that has not said what it is
+    unnamed: str  # the metered RPC name of a stream that has sent no valid HELLO
     side: Side
 
     def parse_hello(self, hello: bytes) -> ParsedHello:
-        """Read a hello. Raises MalformedFrameError."""
+        """Decode a HELLO frame. Raises MalformedFrameError."""
         ...
 
 
 class StreamListener:
-    """The sockets that streams are dialled at, and all streams that came in there."""
+    """Listens for frame streams and tracks the open ones."""
 
     def __init__(self, acceptor: StreamAcceptor, meter: RpcMeter, streams_max: int) -> None:
         self.acceptor = acceptor
@@ -95,13 +94,13 @@ class StreamListener:
         self._streams: set[FrameStream] = set()
 
     async def start(self, address: str) -> str:
-        """Listen; gives the address with the port that was bound. Raises BindError."""
+        """Listen on `address` and return it with the bound port. Raises BindError."""
         server, bound = await listen_for_streams(address, self._make)
         self._servers.append(server)
         return bound
 
     def admit(self, _caller: Caller) -> FrameStream:
-        """Serve a connection that came in elsewhere."""
+        """Return the protocol for a connection that a TLS listener has accepted."""
         return self._make()
 
     async def start_unix(self, held: UnixSocket) -> None:
@@ -120,13 +119,13 @@ class StreamListener:
             await server.wait_closed()
 
     def add(self, stream: FrameStream) -> None:
-        """Keep a stream in mind until it is closed. Raises PartiError when there are too many."""
+        """Track a stream until it is closed. Raises PartiError if there are too many."""
         self._streams.add(stream)
         stream.closed.add_done_callback(lambda _: self._streams.discard(stream))
         if len(self._streams) > self._streams_max + REFUSED_OPEN_MAX:
             asyncio.get_running_loop().call_soon(stream.close)
         if len(self._streams) > self._streams_max:
-            text = f"{self._streams_max} streams, no more are taken"
+            text = f"the limit of {self._streams_max} streams is reached"
             refuse(Reason.OVERLOADED, text)
 
     def _make(self) -> FrameStream:
@@ -134,7 +133,7 @@ class StreamListener:
 
 
 class AcceptedStream:
-    """The side of one stream that was dialled."""
+    """The `StreamUser` of one incoming connection: waits for HELLO, then runs its handler."""
 
     def __init__(self, listener: StreamListener) -> None:
         self._listener = listener
@@ -159,7 +158,7 @@ class AcceptedStream:
         elif kind is FrameKind.DONE and self._inbound is not None:
             self._inbound.done()
         else:
-            raise BadFrameError(f"a frame {kind.name} out of turn")
+            raise BadFrameError(f"unexpected {kind.name} frame")
 
     def received(self, body: bytes) -> None:
         if self._inbound is None:
@@ -178,14 +177,14 @@ class AcceptedStream:
         if self._inbound is not None:
             try:
                 self._inbound.close()
-            except Exception as bug:  # noqa: BLE001  # told below
+            except Exception as bug:  # noqa: BLE001  # logged below
                 error, silently = bug, False
         if not self._begun:
             self._begin(self._rpc)
         if not isinstance(error, PartiError):
             self._meter.bugs += 1
             event(log, "stream failed", level=logging.ERROR, error=error, rpc=self._rpc)
-        # The end without a word is how streams end.
+        # Ending without an END frame is the normal case, and is not counted as an error.
         self._meter.finish(self._rpc, self._begun, "" if silently else _outcome(error))
 
     def _begin(self, rpc: str) -> None:
@@ -200,7 +199,7 @@ class AcceptedStream:
         stream.accept_frames_of(MESSAGE_BYTES_MAX)
         stream.send_frame(FrameKind.ACCEPTED, inbound.greeting())
         self._inbound = inbound
-        stream.wake()  # what came up meanwhile
+        stream.wake()  # send any output produced during the acceptance
 
     def _too_late(self) -> None:
         assert self._stream is not None
@@ -214,5 +213,5 @@ class AcceptedStream:
 
 
 def _outcome(error: Exception) -> str:
-    """What the meter counts."""
+    """Return the reason label under which the meter counts this error."""
     return error.failure.reason.name if isinstance(error, PartiError) else Reason.INTERNAL.name

@@ -1,8 +1,8 @@
-"""Failures as gRPC statuses and back. The reason decides, never the gRPC code alone.
+"""Converts failures to gRPC statuses and back.
 
-gRPC itself answers with UNAVAILABLE, INTERNAL, CANCELLED, UNKNOWN, RESOURCE_EXHAUSTED and
-DEADLINE_EXCEEDED; only a status with our detail says whether something ran. Details and text
-together stay below 4 KB, because gRPC drops metadata at random from 8 KB on.
+The gRPC code alone is not enough, because gRPC itself produces UNAVAILABLE, INTERNAL, CANCELLED,
+UNKNOWN, RESOURCE_EXHAUSTED and DEADLINE_EXCEEDED. Only parti's ErrorDetail shows whether a request
+ran. Detail and text stay below 4 KB together, because gRPC randomly drops metadata above 8 KB.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from parti_shard.ids import Epoch, LogIndex, MemberId
 from parti_shard.levels import FIRST_LEVEL
 from parti_shard.packing import known_at
 
-STATUS_TEXT_BYTES_MAX = 512  # said three times, and percent-encoded once
+STATUS_TEXT_BYTES_MAX = 512  # the text is sent three times, once percent-encoded
 INTERNAL_TEXT = "internal error; see the sidecar's log"
 
 _Code = grpc.StatusCode
@@ -30,7 +30,8 @@ CODES: dict[Reason, grpc.StatusCode] = {
     Reason.BAD_PARTITION: _Code.INVALID_ARGUMENT,
     Reason.EMPTY_KEY: _Code.INVALID_ARGUMENT,
     Reason.BAD_TARGET: _Code.INVALID_ARGUMENT,
-    Reason.PAYLOAD_TOO_LARGE: _Code.RESOURCE_EXHAUSTED,  # as gRPC calls it
+    # the code that gRPC uses for its own size limit
+    Reason.PAYLOAD_TOO_LARGE: _Code.RESOURCE_EXHAUSTED,
     Reason.MALFORMED_FRAME: _Code.INVALID_ARGUMENT,
     Reason.INVALID_ARGUMENT: _Code.INVALID_ARGUMENT,
     Reason.WRONG_CLUSTER: _Code.FAILED_PRECONDITION,
@@ -59,10 +60,10 @@ CODES: dict[Reason, grpc.StatusCode] = {
     Reason.INTERNAL: _Code.INTERNAL,
 }
 
-# What a status without our detail means for a call that may have reached the other side.
+# The reason for a status without an ErrorDetail, by gRPC code.
 _FOREIGN: dict[grpc.StatusCode, Reason] = {
     _Code.DEADLINE_EXCEEDED: Reason.DEADLINE_EXCEEDED,
-    _Code.OK: Reason.CONNECTION_LOST,  # a stream that ended without a word
+    _Code.OK: Reason.CONNECTION_LOST,  # a stream that ended without a reason
     _Code.UNAVAILABLE: Reason.CONNECTION_LOST,
     _Code.CANCELLED: Reason.CONNECTION_LOST,
     _Code.UNIMPLEMENTED: Reason.PROTOCOL_VERSION,
@@ -74,11 +75,11 @@ _EXECUTED = {int(executed): executed for executed in Executed}
 
 
 def detail_of(failure: Failure) -> errors_pb2.ErrorDetail:
-    """Write a failure as a message, with a reason that programs of every version know."""
+    """Convert a failure to an ErrorDetail whose `reason` every version understands."""
     reason = known_at(FIRST_LEVEL, failure.reason)
     newer = failure.reason if reason is not failure.reason else Reason.OK
     return errors_pb2.ErrorDetail(
-        reason=int(reason),  # type: ignore[arg-type]  # same numbers; a test compares
+        reason=int(reason),  # type: ignore[arg-type]  # the enums have the same values
         newer_reason=int(newer),  # type: ignore[arg-type]
         executed=int(failure.executed),  # type: ignore[arg-type]
         not_executed=failure.executed is Executed.NO,
@@ -92,7 +93,7 @@ def detail_of(failure: Failure) -> errors_pb2.ErrorDetail:
 
 
 def failure_from(detail: errors_pb2.ErrorDetail) -> Failure:
-    """Read a failure; what a newer version may say is taken as unknown, never as not executed."""
+    """Convert an ErrorDetail to a failure; unknown values never become "not executed"."""
     reason = _REASONS.get(exact_reason(detail), Reason.INTERNAL)
     return Failure(
         reason=reason,
@@ -109,7 +110,7 @@ def failure_from(detail: errors_pb2.ErrorDetail) -> Failure:
 async def abort(
     context: grpc.aio.ServicerContext, failure: Failure, code: grpc.StatusCode | None = None
 ) -> NoReturn:
-    """End a call with the status of a failure, or with another one that says it better."""
+    """Abort a call with the failure's status; `code` overrides the default gRPC code."""
     text = _cut(failure.message or failure.reason.name)
     detail = detail_of(failure)
     detail.message = text
@@ -121,12 +122,12 @@ async def abort(
 
 
 def failure_of(error: grpc.aio.AioRpcError) -> Failure:
-    """Read the failure of a unary call that was made from here."""
+    """Return the failure of an outgoing unary call."""
     return _failure(error.code(), error.details(), error.trailing_metadata())
 
 
 async def failure_of_call(call: grpc.aio.Call) -> Failure:
-    """Read the failure of a stream that was opened from here and is over."""
+    """Return the failure of an outgoing streaming call that has ended."""
     return _failure(await call.code(), await call.details(), await call.trailing_metadata())
 
 

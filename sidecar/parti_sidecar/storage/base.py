@@ -1,20 +1,19 @@
 """Durable storage of one member: the protocol, its values and its errors.
 
-A member keeps four things on disk: who it is (`Identity`), its Raft hard state, the tail of its
-log and one snapshot. They change together, one `WriteBatch` per durable step; a step is there
-as a whole or not at all.
+A member stores its `Identity`, its Raft hard state, the tail of its log and one snapshot. They
+change atomically, one `WriteBatch` per durable step.
 
-What every implementation promises:
-- `write` returns only when the step survives a power cut. What it did not return for may be
-  there or not; it is never there in part.
-- `load` (or opening, before it) returns what was written or raises. State that is damaged, or
-  older than what the member is known to have acknowledged, is an error (`CorruptState`), never
-  a shorter log.
-- After `WriteFailed` nothing more is written: an operating system that failed to sync may have
-  dropped the data, so trying again would acknowledge what is lost.
+Every implementation guarantees:
 
-One thread at a time uses a storage (`StorageWriter` is that thread once the member runs);
-`read_snapshot` alone may be called from any thread.
+- `write` returns only when the step would survive a power cut. If it does not return, the step is
+  either complete or absent.
+- `load` returns what was written, or raises. State that is damaged, or older than what the member
+  is known to have acknowledged, raises `CorruptState` and never yields a shorter log.
+- After `WriteFailed` nothing more is written. The kernel may drop data after a failed sync, so a
+  retry could acknowledge lost data.
+
+One thread at a time may use a storage (`StorageWriter`, once the member runs); only `read_snapshot`
+may be called from any thread.
 """
 
 # ruff: noqa: N818 - the errors are named for the condition, as the design's glossary has them
@@ -37,8 +36,8 @@ from parti_raft.types import (
 )
 from parti_shard.levels import FIRST_LEVEL, NEWEST_LEVEL
 
-# The format of the identity record rises with the cluster's level, and so tells an old program in
-# words that it must not go on here: formats 1 and 2 are of level 1, each level has one more.
+# The identity record's format rises with the cluster's level, so that an old version refuses the
+# directory with a clear error. Formats 1 and 2 belong to level 1; each later level adds one.
 FORMAT_VERSION = NEWEST_LEVEL + 1
 
 
@@ -54,11 +53,10 @@ LOG_START = LogPosition(NO_INDEX, Term(0))
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """Who the member is; `cluster_id` is "" until it bootstrapped or joined, then fixed.
+    """The member's identity; `cluster_id` is "" until bootstrap or join, and then never changes.
 
-    `incarnation` counts how often the cluster went on without its quorum; members of different
-    ones never speak with each other. A member that was `removed` is never again one of its cluster.
-    `level` is the cluster's, as far as anything on this disk was written by it.
+    `incarnation` counts forced quorum recoveries; members of different incarnations refuse each
+    other. `removed` is permanent. `level` is the highest cluster level of any data on this disk.
     """
 
     cluster_id: str
@@ -69,7 +67,7 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 class SnapshotRecord(msgspec.Struct, frozen=True):
-    """What is known of the current snapshot's file, read or sent only if its checksum fits."""
+    """The metadata of the current snapshot file, including the checksum that verifies it."""
 
     index: LogIndex
     term: Term
@@ -82,8 +80,8 @@ class SnapshotRecord(msgspec.Struct, frozen=True):
 class StoredState(msgspec.Struct, frozen=True):
     """All of the durable state; `entries` begin right after `floor`.
 
-    `floor` is the last compacted entry (or the snapshot that replaced the log): the term there
-    answers the consistency check of the entry that follows. It is never beyond the snapshot.
+    `floor` is the last compacted entry, or the snapshot that replaced the log. Its term serves
+    Raft's consistency check for the next entry. It is never beyond the snapshot.
     """
 
     identity: Identity
@@ -94,14 +92,14 @@ class StoredState(msgspec.Struct, frozen=True):
 
 
 class WriteBatch(msgspec.Struct, frozen=True):
-    """One durable step, carried out in the order: snapshot, entries, hard state, compaction.
+    """One durable step, applied in this order: snapshot, entries, hard state, compaction.
 
-    - `snapshot` becomes the current one; it must be newer. Where the stored log does not hold
-      the snapshot's last entry (shorter, or another term there) the whole log is discarded.
+    - `snapshot` becomes the current one and must be newer. If the stored log lacks its last entry
+      (the log is shorter, or the term differs), the whole log is discarded.
     - `entries` are contiguous and replace the stored tail from `entries[0].index` on.
-    - `compact_to` drops entries up to and including it, never beyond the current snapshot.
-      0, or an index that was compacted already, drops nothing.
-    - `level` is the newest that anything in it was written at; the identity says so before it.
+    - `compact_to` drops entries up to and including it, never beyond the current snapshot. 0, or an
+      index that is already compacted, drops nothing.
+    - `level` is the highest level of any data in the batch; it is stored in the identity first.
     """
 
     hard_state: HardState | None = None
@@ -115,25 +113,26 @@ class Storage(Protocol):
     """The durable state of one member."""
 
     def load(self) -> StoredState:
-        """Verify and return everything; must come first, once."""
+        """Verify and return the stored state; call it once, before any other method."""
         ...
 
     def set_identity(self, identity: Identity) -> None:
-        """Fix the cluster id, a later incarnation, or that the member was removed, durably; the
-        same again is fine, what contradicts it is `ForeignIdentity`.
+        """Durably store the cluster id, a later incarnation or the removal; idempotent.
+
+        Raises `ForeignIdentity` if it contradicts the stored identity.
         """
         ...
 
     def write(self, batch: WriteBatch) -> None:
-        """Carry out one durable step; returns when it would survive a power cut."""
+        """Write one step; returns when it would survive a power cut."""
         ...
 
     def maintain(self, *, idle: bool) -> None:
-        """Do housekeeping: what cannot wait, or with `idle` also what better happens now."""
+        """Do the urgent housekeeping, and with `idle` also the deferrable part."""
         ...
 
     def read_snapshot(self) -> Snapshot:
-        """The current snapshot with its data, checksum verified; index 0 if there is none."""
+        """Return the current snapshot with verified data; its index is 0 if there is none."""
         ...
 
     def close(self) -> None:
@@ -194,15 +193,15 @@ class DiskFull(StorageError):
 
 
 class WriteFailed(StorageError):
-    """The disk or the file system failed: the process must end, whether it wrote is unknown."""
+    """The disk or file system failed. The write's outcome is unknown, and the process must exit."""
 
 
 class BatchRejected(StorageError):
-    """The batch would break the log or take back a promise; nothing of it was written.
+    """The batch would corrupt the log or revoke a Raft promise; nothing of it was written.
 
-    Always a bug of the caller, raised (not asserted) because the disk would keep the damage.
+    This is always a bug in the caller. It is not an assertion, because the damage would be durable.
     """
 
 
 class StorageQueueFull(StorageError):
-    """The writer's queue is at its limit; the batch was not taken."""
+    """The writer's queue is full; the batch was not accepted."""

@@ -1,13 +1,11 @@
-"""A data directory: which files it has, and how a blank one becomes a member's.
+"""Crash-safe initialization and wiping of a data directory.
 
-A blank directory is filled so that a crash at any point leaves it either finished or
-recognisably unfinished: the database is built under a name of its own (`creating.db`), which
-exists until the rename that finishes the creation. Files without a database, and without that
-name, are therefore the remains of a member that lost its database, or somebody else's: never a
-blank directory.
+The database is built as `creating.db` and renamed as the last step, so a crash leaves the directory
+either complete or recognizably unfinished. Files without either database therefore belong to a
+member that lost its database, or to another program, and are never treated as blank.
 
-The directory of a member that is of no cluster, or no more, is given up by the reverse rename: from
-then on it counts as one whose creation was cut short.
+The directory of a removed or never-joined member is given up by the reverse rename, after which it
+counts as unfinished.
 """
 
 from __future__ import annotations
@@ -24,12 +22,12 @@ from parti_sidecar.storage.snapshots import SnapshotFiles
 from parti_sidecar.storage.witness import WITNESS_NAME, create_witness
 
 _CREATING_NAME = "creating.db"
-_MEMBER_FILES = (DATABASE_NAME, WITNESS_NAME, "snapshot")  # how the names of a member's files begin
+_MEMBER_FILES = (DATABASE_NAME, WITNESS_NAME, "snapshot")  # name prefixes
 _NOT_OURS = frozenset({LOCK_NAME, "lost+found"})  # the latter is in the root of ext volumes
 
 
 def ensure_member(data_dir: Path, new_member_id: MemberId, step_hook: StepHook) -> None:
-    """Make a blank directory that of a new member; leave a member's directory as it is."""
+    """Initialize a blank or unfinished directory for a new member; leave an existing one alone."""
     if new_member_id == NO_MEMBER:
         raise ValueError("a member id is not zero")
     with os_errors("creating the member"):
@@ -55,7 +53,7 @@ def ensure_member(data_dir: Path, new_member_id: MemberId, step_hook: StepHook) 
 
 
 def give_up(data_dir: Path, step_hook: StepHook) -> None:
-    """Let the closed database count as unfinished: `ensure_member` empties the directory then."""
+    """Mark the closed database as unfinished, so that `ensure_member` wipes the directory."""
     with os_errors("giving up the directory"):
         (data_dir / DATABASE_NAME).rename(data_dir / _CREATING_NAME)
         step_hook("database-given-up")
@@ -67,13 +65,13 @@ def _refuse_unless_blank(data_dir: Path) -> None:
     found = sorted(path.name for path in data_dir.iterdir() if path.name not in _NOT_OURS)
     if found and not any(name.startswith(_MEMBER_FILES) for name in found):
         text = f"data directory {data_dir} holds other files, such as {found[0]}"
-        raise StorageError(f"{text}: name an empty one")
+        raise StorageError(f"{text}: use an empty directory")
     if found:
         raise CorruptState(f"{DATABASE_NAME} is missing beside {', '.join(found)}")
 
 
 def _empty_unfinished(data_dir: Path, step_hook: StepHook) -> None:
-    """Remove what a member is made of; whatever else came to lie there since stays."""
+    """Remove the member's files, and leave unrelated files alone."""
     for name in (_CREATING_NAME, DATABASE_NAME):
         for path in data_dir.glob(f"{name}-*"):
             path.unlink()
@@ -81,6 +79,6 @@ def _empty_unfinished(data_dir: Path, step_hook: StepHook) -> None:
     (data_dir / WITNESS_NAME).unlink(missing_ok=True)
     sync_dir(data_dir)
     step_hook("unfinished-emptied")
-    # The name that says "unfinished" stays, else a crash here would leave mere remains.
+    # Keep the name `creating.db`; without it, a crash here would look like a lost database.
     os.truncate(data_dir / _CREATING_NAME, 0)
     step_hook("unfinished-removed")

@@ -66,7 +66,7 @@ _SQLITE_PRIMARY_CODE = 0xFF
 
 
 def create_database(path: Path, identity: Identity, step_hook: StepHook) -> None:
-    """Create the file with the identity and an empty log; durable except for its name."""
+    """Create the database with the identity and an empty log; the caller syncs the directory."""
     path.touch(mode=0o600)
     step_hook("database-created")
     database = Database(path, step_hook)
@@ -87,7 +87,7 @@ def create_database(path: Path, identity: Identity, step_hook: StepHook) -> None
 
 
 class Database:
-    """The one connection; used by one thread at a time."""
+    """The only connection to the database; used by one thread at a time."""
 
     def __init__(self, path: Path, step_hook: StepHook) -> None:
         self._path = path
@@ -132,7 +132,9 @@ class Database:
         self._step_hook("committed")
 
     def check_structure(self) -> None:
-        """Raise `CorruptState` if schema or b-trees are damaged (contents are not looked at)."""
+        """Raise `CorruptState` if the schema or the b-trees are damaged; row contents are not
+        checked.
+        """
         self._check_table("entries", _CREATE_ENTRIES)
         findings = self.execute("PRAGMA quick_check(1)")
         if findings != [("ok",)]:
@@ -144,7 +146,7 @@ class Database:
             raise CorruptState(f"{self._path.name}: table {name} is missing or another one")
 
     def records(self) -> dict[int, bytes]:
-        """All records; their table is the same in every format."""
+        """Return all records by kind; this table is the same in every format version."""
         self._check_table("records", _CREATE_RECORDS)
         found = {}
         for kind, body in self.execute("SELECT kind, body FROM records"):
@@ -157,11 +159,11 @@ class Database:
         self.execute("INSERT OR REPLACE INTO records VALUES (?, ?)", (int(kind), body))
 
     def live_rows(self, floor: LogIndex) -> list[Row]:
-        """The rows that hold entries above the floor, in order."""
+        """Return the rows that hold entries above the floor, in order."""
         return [_row(found) for found in self.execute(_LIVE_ROWS, (floor + 1,))]
 
     def row_holding(self, index: LogIndex) -> Row | None:
-        """The row that begins nearest at or before the index."""
+        """Return the last row that begins at or before `index`, or None."""
         found = self.execute(_ROW_HOLDING, (index,))
         return _row(found[0]) if found else None
 
@@ -220,5 +222,5 @@ def _storage_error(path: Path, error: sqlite3.Error) -> StorageError:
             return CorruptState(what)
         case sqlite3.SQLITE_BUSY:
             return DataDirLocked(path.parent, None)
-        case _:  # above all SQLITE_IOERR: never retried
+        case _:  # mainly SQLITE_IOERR, which is never retried
             return WriteFailed(what)

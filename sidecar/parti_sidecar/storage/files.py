@@ -21,7 +21,7 @@ _NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
 
 
 def no_step(_name: str) -> None:
-    """Do nothing at every step: the hook in service."""
+    """Do nothing; the `StepHook` used in production."""
 
 
 @contextmanager
@@ -62,23 +62,24 @@ def sync_dir(directory: Path) -> None:
 
 
 def sync_parents(directory: Path) -> None:
-    """Make the names that lead to the directory durable, up to the root of its volume."""
+    """Sync all parent directories up to the mount point, so that the path to it is durable."""
     directory = directory.resolve()
     while not directory.is_mount():
         directory = directory.parent
-        # Where the names may not be read, somebody else has made them.
+        # An unreadable parent was not created by this process.
         with suppress(PermissionError):
             sync_dir(directory)
 
 
 def sync_existing_files(directory: Path) -> None:
-    """Make durable what is in the directory: a killed process may have left it to the kernel only.
+    """Sync the directory's files, which a killed process may have left only in the page cache.
 
-    What has been read from here is promised to others. So it is read from the disk itself: pages
-    that could not be written in the past count as clean, and would be taken for what is there.
+    Their cached pages are then dropped, so that loading reads the disk itself. The kernel marks
+    pages as clean even after a failed write, and the member must not acknowledge such data.
     """
     for path in directory.iterdir():
-        # A copy that root made, say. Files of ours are opened in a moment, and complained of there.
+        # For example, a copy made by root. An unreadable member file fails later, when it is
+        # opened.
         with suppress(PermissionError):
             if path.is_file():
                 _sync_and_forget(path)

@@ -26,7 +26,7 @@ WITNESS_AGE_MS_MAX: Final = 1000
 # of the write-ahead log still work on a disk that fills up.
 FREE_SPACE_FLOOR_BYTES: Final = 64 << 20
 
-# On a small volume the space that is left alone and the write-ahead log are parts of it.
+# On a small volume, the reserved space and the write-ahead log are capped at 1/N of its size.
 FREE_SPACE_FLOOR_PART: Final = 8
 WAL_PART: Final = 16
 
@@ -43,9 +43,9 @@ QUEUE_BYTES_MAX: Final = 64 << 20
 GROUP_BATCHES_MAX: Final = 256
 GROUP_BYTES_MAX: Final = 4 << 20
 
-# Housekeeping starts after this pause; then again now and then, for the witness's age.
+# Housekeeping starts after this idle time, and repeats periodically to keep the witness fresh.
 IDLE_AFTER_MS: Final = 20
 IDLE_PERIOD_MS: Final = 500
 
-# Closing waits for the queue, one checkpoint and the witness; a hung disk does not come back.
+# Closing waits for the queue, one checkpoint and the witness, but not forever on a hung disk.
 CLOSE_TIMEOUT_MS: Final = 5_000

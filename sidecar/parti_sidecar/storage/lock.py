@@ -1,8 +1,8 @@
-"""The lock on a data directory: one process at a time may use a member's disk.
+"""The lock on a data directory: only one process at a time may use a member's disk.
 
-Two processes with one identity would vote twice. The lock is `flock` on an open file: the
-kernel releases it when the process is gone, however it died, so a lock file left behind means
-nothing. The process id inside is for the message of the one who comes second.
+Two processes with one identity would vote twice. The lock is an `flock`, which the kernel releases
+when the process dies, so a leftover lock file is harmless. The process id in the file is only for
+the error message of a second process.
 """
 
 from __future__ import annotations

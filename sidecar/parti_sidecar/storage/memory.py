@@ -1,12 +1,10 @@
-"""The in-memory twin of the storage, for the simulator: a disk that fails on demand.
+"""In-memory storage for the simulator, on a disk model with injectable faults.
 
 It shares planning (`steps`), encoding (`rows`, `records`) and verification (`recovery`) with the
-real storage; only the medium differs. The medium, `MemoryDisk`, is modelled on what SQLite does:
-a base image plus a write-ahead log of transactions, of which a prefix is synced. A crash keeps
-the synced ones and as many unsynced ones as the caller says; of a torn one nothing is left but
-what lies outside of the transaction (its snapshot file). A killed process loses nothing, but leaves
-unsynced what was. Nothing here draws random numbers or
-reads a clock: the caller decides, so a seed replays exactly.
+real storage. `MemoryDisk` models SQLite: a base image plus a write-ahead log of transactions, of
+which a prefix is synced. A power cut keeps the synced transactions and as many unsynced ones as the
+caller chooses; a torn one leaves only its snapshot file. A killed process loses nothing, but
+unsynced data stays unsynced. Nothing here uses randomness or a clock, so a seed replays exactly.
 """
 
 from __future__ import annotations
@@ -53,7 +51,7 @@ Key = TypeVar("Key")
 
 
 class DiskPart(Enum):
-    """Where a bit can decay."""
+    """The parts of the disk in which a bit can be flipped."""
 
     RECORDS = "records"
     ROWS = "rows"
@@ -93,10 +91,10 @@ class _Image:
 
 
 class MemoryDisk:
-    """What outlives a crash; faults are asked for here.
+    """The simulated disk, which outlives a crash and on which faults are injected.
 
-    `fail_write` is raised by the next write before it leaves a trace, `fail_sync` by the next
-    sync, after which it is the caller's choice at `crash` what has survived.
+    The next write raises `fail_write` without any effect. The next sync raises `fail_sync`, after
+    which the caller of `crash` chooses what survives.
     """
 
     def __init__(self) -> None:
@@ -105,7 +103,7 @@ class MemoryDisk:
         self.user: MemoryStorage | None = None
         self.files: dict[str, bytes] = {}
         self.witness: bytes | None = None
-        self.decayed = False  # a bit was flipped: nothing else may ever be found damaged
+        self.decayed = False  # a bit was flipped, the only legitimate cause of corruption
         self._base = _Image()
         self._wal: list[_Transaction] = []
         self._synced = 0
@@ -156,7 +154,7 @@ class MemoryDisk:
         self.user = None
 
     def release(self) -> None:
-        """Lose the process that used it: all that was written is there, synced or not."""
+        """Simulate a killed process: all written data remains, synced or not."""
         self.user = None
 
     def decay_log(self, keep: int) -> None:
@@ -184,9 +182,9 @@ class MemoryDisk:
 
 
 class MemoryStorage:
-    """`Storage` on a `MemoryDisk`; a blank one becomes that of member `new_member_id`.
+    """`Storage` on a `MemoryDisk`; a blank disk is initialized with `new_member_id`.
 
-    `write` is `stage` and `sync`; the simulator calls the two apart to crash in between.
+    `write` is `stage` plus `sync`; the simulator calls them separately to crash in between.
     """
 
     def __init__(self, disk: MemoryDisk, new_member_id: MemberId) -> None:
@@ -214,7 +212,7 @@ class MemoryStorage:
         self._disk.witness = encode_claim(claim_of(identity, state, sequence=0))
 
     def load(self) -> StoredState:
-        self._disk.sync()  # others are told of what is found: it must survive a power cut
+        self._disk.sync()  # loaded state is acknowledged to peers, so it must be durable
         image = self._disk.image()
         decode_identity(image.records.get(RecordKind.IDENTITY))
         floor = decode_log_state(image.records.get(RecordKind.LOG_STATE)).floor
@@ -249,7 +247,7 @@ class MemoryStorage:
         self.sync()
 
     def stage(self, batch: WriteBatch) -> None:
-        """Write without syncing: the step is there, unless the power fails."""
+        """Write without syncing, so that a power cut may lose the step."""
         self._require_usable()
         if batch.level > self._identity.level:
             self._identity = replace(self._identity, level=batch.level)
@@ -317,7 +315,7 @@ class MemoryStorage:
         if self._failed:
             raise WriteFailed("an earlier write failed")
         if not self._loaded:
-            raise BatchRejected("load comes first")
+            raise BatchRejected("load must be called first")
 
     def close(self) -> None:
         if self._disk.user is not self:

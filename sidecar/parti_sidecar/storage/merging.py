@@ -1,8 +1,8 @@
-"""Group commit: several queued batches as one durable step, without changing what results.
+"""Group commit: merges several queued batches into one durable step with the same result.
 
-A batch with a snapshot stands alone, since a step installs its snapshot before its entries.
-What the storage would refuse is never merged away: a batch that takes back a term, a vote or
-a commit of the group begins a step of its own, where the storage sees it.
+A batch with a snapshot is never merged, because a step installs its snapshot before its entries.
+Neither is a batch that reverts a term, vote or commit of the group: merging would hide it from the
+storage's checks.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _NOTHING_PROMISED = HardState()
 
 
 def mergeable(group: Sequence[WriteBatch], later: WriteBatch) -> bool:
-    """Whether the later batch may join the step of the group."""
+    """Return whether the later batch may be merged into the group."""
     if later.snapshot is not None or group[0].snapshot is not None:
         return False
     promised = _last_hard_state(group) or _NOTHING_PROMISED
@@ -26,7 +26,7 @@ def mergeable(group: Sequence[WriteBatch], later: WriteBatch) -> bool:
 
 
 def merged(group: Sequence[WriteBatch]) -> WriteBatch:
-    """One batch with the effect of all, in order."""
+    """Return one batch with the effect of all batches in order."""
     if len(group) == 1:
         return group[0]
     entries: list[Entry] = []

@@ -1,8 +1,8 @@
-"""Records: the small facts beside the log, each as checksummed bytes.
+"""Encoding of the small checksummed records stored beside the log.
 
-A record's checksum covers its kind too, so that one stored in the place of another is noticed.
-The identity's first four bytes (format version) and its last four (checksum) keep their place
-in every future format: an old program can then tell new data from damaged data.
+A checksum also covers the record's kind, which detects a record stored in the wrong place. The
+identity's first four bytes (format version) and last four (checksum) keep their position in every
+future format, so that an old version can distinguish new data from damaged data.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ class RecordKind(IntEnum):
 
 
 class LogState(msgspec.Struct, frozen=True):
-    """Hard state and the log's outline, rewritten in every step together with the entries.
+    """The hard state and the bounds of the log, rewritten with the entries in every step.
 
-    `step` counts the steps ever written: of two states of one member it tells the older.
-    `tail_chain` is the checksum of the last row ever written to the current log: the next
-    row continues from it, and at load the last row found must carry it.
+    `step` counts all steps ever written, and so orders two states of one member. `tail_chain` is
+    the checksum of the last row written to the current log: the next row chains to it, and loading
+    checks it against the last row found.
     """
 
     step: int = 0
@@ -61,7 +61,7 @@ class LogState(msgspec.Struct, frozen=True):
 
 
 class Claim(msgspec.Struct, frozen=True):
-    """What the witness knows to be durable: the store may be at a later step, never earlier."""
+    """The witness's record of a durable state; the database may be newer, but never older."""
 
     sequence: int
     member_id: MemberId
@@ -195,6 +195,6 @@ def decode_claim(body: bytes) -> Claim:
 
 
 def cluster_checksum(cluster_id: str) -> int:
-    """Stands for the cluster id in a claim; 0 while the member belongs to no cluster."""
+    """Return the checksum that represents the cluster id in a claim; 0 without a cluster."""
     crc32c: int = google_crc32c.value(cluster_id.encode()) if cluster_id else 0
     return crc32c

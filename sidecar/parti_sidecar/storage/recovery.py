@@ -1,16 +1,18 @@
-"""What was found on disk, verified: either the whole state or an error. Pure.
+"""Verifies the data found on disk, and returns the whole state or raises. Pure.
 
-SQLite notices damage to its own structure only. It returns damaged row contents as they are, and
-it takes a decayed write-ahead log for one that ends earlier. So everything is checked here:
-- each record and each row carries a checksum (decay of contents);
-- rows are chained, contiguous, begin at the floor and end at the recorded tail (lost rows);
-- the witness, a separate file, claims a step that was durable some time ago (a lost tail of the
-  write-ahead log, a lost write-ahead log, an older database).
+SQLite detects damage only to its own structure. It returns corrupt row contents unchanged, and
+treats a corrupt write-ahead log as a shorter one. So everything is checked here:
 
-Not detected: the loss, after a crash, of steps that the witness does not cover yet (at most
-`WITNESS_LAG_COMMITS_MAX` commits under load; at rest those of the last `WITNESS_AGE_MS_MAX` plus
-`IDLE_PERIOD_MS`; none after a proper close), since a decayed last commit looks like an
-unfinished one; and a whole directory, witness included, replaced by an older copy of itself.
+- each record and row has a checksum (detects corrupt contents);
+- rows are chained and contiguous, from the floor to the recorded tail (detects lost rows);
+- the witness, a separate file, records a recent durable step (detects a truncated or lost
+  write-ahead log, and an older database).
+
+Two cases are not detected. One is a whole directory, including the witness, replaced by an older
+copy. The other is the loss, after a crash, of steps that the witness does not cover yet, since a
+corrupt last commit looks like an unfinished one. Those are at most `WITNESS_LAG_COMMITS_MAX`
+commits under load, the last `WITNESS_AGE_MS_MAX` plus `IDLE_PERIOD_MS` when idle, and none after a
+clean close.
 """
 
 from __future__ import annotations
@@ -41,7 +43,7 @@ from parti_sidecar.storage.rows import Row, decode_row
 
 
 class Recovered(msgspec.Struct, frozen=True):
-    """The verified state and the log's outline to go on from."""
+    """The verified state, and the log state from which writing continues."""
 
     stored: StoredState
     log_state: LogState
@@ -126,5 +128,5 @@ def _takes_back(state: LogState, witnessed: LogState) -> bool:
 
 
 def claim_of(identity: Identity, state: LogState, sequence: int) -> Claim:
-    """What may be claimed once `state` is durable."""
+    """Build the witness claim for `state`, which must already be durable."""
     return Claim(sequence, identity.member_id, cluster_checksum(identity.cluster_id), state)

@@ -89,7 +89,7 @@ def _encode_row(entries: Sequence[Entry], prev_chain: int) -> Row:
 
 
 def decode_row(row: Row) -> list[Entry]:
-    """The entries of a row; `CorruptState` if it is not what was written."""
+    """Decode a row's entries. Raises `CorruptState` if the row is damaged."""
     where = f"log row {row.first_index}..{row.last_index}"
     if len(row.body) < _HEAD_END:
         raise CorruptState(f"{where}: too short")

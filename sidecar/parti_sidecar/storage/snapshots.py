@@ -31,7 +31,7 @@ def record_of(snapshot: Snapshot) -> SnapshotRecord:
 
 
 def verified(record: SnapshotRecord, data: bytes) -> Snapshot:
-    """The snapshot of the record with its data; `CorruptState` unless they belong together."""
+    """Return the snapshot with `data`. Raises `CorruptState` if that does not match the record."""
     if len(data) != record.size_bytes:
         raise CorruptState(f"{record.name}: {len(data)} bytes, expected {record.size_bytes}")
     if google_crc32c.value(data) != record.crc32c:
@@ -61,7 +61,9 @@ class SnapshotFiles:
         return record
 
     def read(self, record: SnapshotRecord) -> Snapshot:
-        """Read and verify; `FileNotFoundError` is left to the caller, who knows what it means."""
+        """Read and verify a snapshot. `FileNotFoundError` propagates, as it may be a benign
+        race.
+        """
         path = self._data_dir / record.name
         with os_errors("reading a snapshot", but_not=FileNotFoundError):
             data = path.read_bytes()

@@ -1,11 +1,10 @@
-"""The storage of a running member: one SQLite file, snapshot files, the witness, the lock.
+"""The storage of a running member: one SQLite file, snapshot files, the witness and the lock.
 
-A step is carried out in this order: write the snapshot's file; one transaction with records and
-rows; remove superseded snapshot files. Whatever the moment of a crash, the transaction decides
-what is there.
+A step writes the snapshot file, commits one transaction with the records and rows, and then removes
+superseded snapshot files. After a crash at any point, the transaction decides the state.
 
-Housekeeping (`maintain`) is separate from `write`, so that no acknowledgement waits for it:
-the witness, deletion of dead rows beyond the first few hundred, and checkpoints.
+Housekeeping (`maintain`) is separate from `write`, so that no acknowledgement waits for it. It
+updates the witness, deletes dead rows beyond the first few hundred, and runs checkpoints.
 """
 
 from __future__ import annotations
@@ -69,7 +68,7 @@ def monotonic_ms() -> int:
 
 
 class SqliteStorage:
-    """`Storage` in a data directory; a blank one becomes that of member `new_member_id`."""
+    """`Storage` in a data directory; a blank directory is initialized with `new_member_id`."""
 
     def __init__(
         self,
@@ -119,7 +118,7 @@ class SqliteStorage:
 
     def load(self) -> StoredState:
         records = self._database.records()
-        decode_identity(records.get(RecordKind.IDENTITY))  # a newer format ends it here
+        decode_identity(records.get(RecordKind.IDENTITY))  # fail early on a newer format
         self._database.check_structure()
         floor = decode_log_state(records.get(RecordKind.LOG_STATE)).floor
         rows = self._database.live_rows(floor.index)
@@ -178,15 +177,15 @@ class SqliteStorage:
                 return
             if step.rows or batch.snapshot is not None:
                 self._require_room()
-            self._carry_out(step, batch.snapshot)
+            self._execute(step, batch.snapshot)
         except DiskFull:
-            self._snapshots.remove_others(self._snapshot)  # a part of the new one takes room
+            self._snapshots.remove_others(self._snapshot)  # free the space of a partial snapshot
             raise
         except StorageError as error:
             self._note_failure(error)
             raise
 
-    def _carry_out(self, step: Step, snapshot: Snapshot | None) -> None:
+    def _execute(self, step: Step, snapshot: Snapshot | None) -> None:
         record = None if snapshot is None else self._snapshots.save(snapshot)
         self._commit(step, record)
         if record is not None:
@@ -216,7 +215,7 @@ class SqliteStorage:
         if self._failure is not None:
             raise WriteFailed(f"an earlier write failed: {self._failure}") from self._failure
         if not self._loaded:
-            raise BatchRejected("load comes first")
+            raise BatchRejected("load must be called first")
 
     def _require_room(self) -> None:
         volume_bytes, free_bytes = self._volume()
@@ -225,13 +224,14 @@ class SqliteStorage:
             raise DiskFull(f"{free_bytes} bytes free, {reserved_bytes} are reserved")
 
     def _volume(self) -> tuple[int, int]:
-        """Its size, which may grow, and what is free of it."""
+        """Return the volume's total and free bytes; read each time, because a volume can grow."""
         with os_errors("reading the free space"):
             volume = os.statvfs(self._data_dir)
         return volume.f_blocks * volume.f_frsize, volume.f_bavail * volume.f_frsize
 
     def _note_failure(self, error: StorageError) -> None:
-        if not isinstance(error, (DiskFull, BatchRejected)):  # those left everything as it was
+        # these errors leave the state unchanged
+        if not isinstance(error, (DiskFull, BatchRejected)):
             self._failure = error
 
     # -- housekeeping ---------------------------------------------------------------------
@@ -263,10 +263,12 @@ class SqliteStorage:
         self._witness_written_ms = self._now_ms()
 
     def give_up(self) -> None:
-        """Close, and leave the directory to a new member: this one is of no cluster, or no more."""
+        """Close the storage and mark the directory for wiping; only for a member without a
+        cluster.
+        """
         self._require_usable()
         if self._identity.cluster_id and not self._identity.removed:
-            raise BatchRejected("only the state of none or of a removed member may be given up")
+            raise BatchRejected("only a removed member or one without a cluster may be given up")
         self._closed = True
         try:
             self._witness.close()
@@ -293,7 +295,7 @@ class SqliteStorage:
 
 
 def _wal_bytes(step: Step) -> int:
-    """About how much a step added to the write-ahead log; SQLite does not tell."""
+    """Estimate the bytes that a step added to the write-ahead log; SQLite does not report them."""
     pages = _PAGES_PER_COMMIT
     for row in step.rows:
         pages += len(row.body) // (PAGE_BYTES - _OVERFLOW_LINK_BYTES) + 1

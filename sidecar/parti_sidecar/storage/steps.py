@@ -1,9 +1,9 @@
-"""What one durable step does to the log: pure, shared by every implementation.
+"""Plans the effect of one durable step on the log; pure, and shared by all implementations.
 
-`plan_step` checks a batch against the log's outline and says which rows go, which come and what
-the outline is afterwards; the implementation carries that out as one transaction. The checks
-refuse whatever would leave a gap, overwrite a committed entry, or take back a term, a vote, a
-commit index or a snapshot: a bug above must not become durable.
+`plan_step` checks a batch against the log state and returns the rows to delete and insert, and the
+new state. The implementation executes that as one transaction. The checks reject anything that
+would leave a gap, overwrite a committed entry, or revert a term, vote, commit index or snapshot, so
+that a caller's bug never becomes durable.
 """
 
 from __future__ import annotations
@@ -43,9 +43,10 @@ class Step(msgspec.Struct, frozen=True):
 
 
 def changes_identity(stored: Identity, asked: Identity) -> bool:
-    """Whether to store `asked`; raises unless it is the same, names the cluster for the first time,
-    names a later incarnation or a higher level of it, or says that the member was removed. Nothing
-    is taken back.
+    """Return whether `asked` differs from the stored identity; raise if the change is not allowed.
+
+    Allowed changes: setting the cluster id for the first time, a later incarnation, a higher level,
+    and removal. None can be reverted.
     """
     if asked == stored:
         return False
@@ -60,9 +61,9 @@ def changes_identity(stored: Identity, asked: Identity) -> bool:
 
 
 def plan_step(state: LogState, batch: WriteBatch, row_holding: RowLookup) -> Step | None:
-    """Plan the batch; `row_holding` finds the stored row that holds a given live entry.
+    """Plan the batch; return None if it changes nothing.
 
-    None if the batch changes nothing: there is nothing to make durable then.
+    `row_holding` returns the stored row that holds a given live entry.
     """
     before = state
     delete_from = None

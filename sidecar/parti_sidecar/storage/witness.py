@@ -1,11 +1,11 @@
-"""The witness: a small file beside the database that claims what had become durable.
+"""The witness: a small file beside the database that records a state known to be durable.
 
-SQLite cannot tell a write-ahead log that lost its tail to decay from one whose tail was never
-finished; either way it carries on with less. The witness, which lags behind the database and is
-checked against it at load, can tell: the database may be at a later step, never at an earlier.
+SQLite cannot distinguish a write-ahead log with a corrupt tail from an unfinished one, and silently
+drops the tail. The witness lags behind the database, so a database that is older than the witness
+at load has lost data.
 
-Two slots are written in turn, each in a page of its own with its own checksum and sync, so that
-a torn write leaves the other slot's older claim.
+Writes alternate between two slots, each with its own page, checksum and sync, so that a torn write
+leaves the other slot's claim intact.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ WITNESS_NAME = "witness"
 
 
 def create_witness(path: Path, identity: Identity) -> None:
-    """Write the first claim: a member with this id, and nothing else yet."""
+    """Create the witness file with an initial claim: this member id and an empty log."""
     claim = claim_of(identity, LogState(), sequence=0)
     write_synced(path, encode_claim(claim).ljust(2 * PAGE_BYTES, b"\0"))
 
@@ -45,7 +45,7 @@ class Witness:
         self.claim = max(readable, key=lambda claim: claim.sequence, default=None)
 
     def write(self, identity: Identity, state: LogState) -> None:
-        """Claim `state`, which must be durable."""
+        """Record `state`, which must already be durable, in the older slot."""
         assert self._descriptor is not None, "written only after a load that requires it"
         assert self.claim is not None
         sequence = self.claim.sequence + 1

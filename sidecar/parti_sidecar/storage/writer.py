@@ -1,15 +1,13 @@
-"""The writer thread: owns the storage, commits in groups, reports in order.
+"""The storage thread: commits queued batches in groups and reports them in order.
 
-Whatever waits in the queue when the thread is ready goes into one transaction with one sync
-(group commit), so a slow disk makes groups larger instead of the queue longer. Completions are
-reported once per group, in the order of submission, from the writer thread.
+Everything queued when the thread is ready goes into one transaction with one sync (group commit),
+so a slow disk makes groups larger instead of the queue longer. Completions are reported once per
+group, in submission order, from the writer thread.
 
-The first error ends the thread: `on_failure` is told, nothing is written after it, and what was
-not reported durable is unknown. The storage then stays open, for its lock tells other processes
-that this one still runs: whoever opened it closes it.
+The first error stops the thread and calls `on_failure`; the outcome of unreported batches is
+unknown. The storage stays open, and so locked, until the code that opened it closes it.
 
-`submit` and the callbacks' consumers belong to one thread (the event loop's), and `close` comes
-after the last `submit`; only the hand-over between that thread and the writer is concurrent.
+Call `submit` and `close` from one thread (the event loop's), and `close` after the last `submit`.
 """
 
 from __future__ import annotations
@@ -43,7 +41,7 @@ Token = TypeVar("Token")
 
 
 class CommitStats(msgspec.Struct, frozen=True):
-    """One group: what went into it and how long the disk took."""
+    """The size and duration of one group commit."""
 
     batches: int
     entries: int
@@ -73,7 +71,7 @@ class StorageWriter(Generic[Token]):
         self._on_failure = on_failure
         self._on_commit = on_commit
         self._queue: SimpleQueue[_Queued[Token] | None] = SimpleQueue()  # None: close
-        self._held: _Queued[Token] | None = None  # taken, but not fit for the group before it
+        self._held: _Queued[Token] | None = None  # dequeued, but not mergeable into the last group
         self._closing = False
         self._failure: Exception | None = None
         # Each counter is written by one thread only; the difference is what is queued.
@@ -92,7 +90,7 @@ class StorageWriter(Generic[Token]):
 
     def submit(self, batch: WriteBatch, token: Token) -> None:
         """Queue the batch; its token comes back through `on_durable`, or never."""
-        if self._failure is not None:  # the caller may get here before `on_failure` reaches it
+        if self._failure is not None:  # `on_failure` may not have reached the caller yet
             cause = f"{type(self._failure).__name__}: {self._failure}"
             raise WriteFailed(f"the storage writer has ended: {cause}") from self._failure
         if self._closing:
@@ -122,7 +120,7 @@ class StorageWriter(Generic[Token]):
     def _run(self) -> None:
         try:
             self._write_until_closed()
-        except Exception as error:  # noqa: BLE001 - whatever it is, nothing more is written
+        except Exception as error:  # noqa: BLE001  # any error stops all writing
             self._fail(error)
             return
         try:
@@ -164,7 +162,7 @@ class StorageWriter(Generic[Token]):
             except Empty:
                 break
             if queued is None:
-                self._queue.put(None)  # nothing is submitted after it: it stays the last
+                self._queue.put(None)  # put the close marker back; nothing is queued after it
                 break
             size_bytes += queued.size_bytes
             if size_bytes > GROUP_BYTES_MAX or not mergeable(batches, queued.batch):
@@ -187,5 +185,5 @@ class StorageWriter(Generic[Token]):
 
 
 def _size_bytes(batch: WriteBatch) -> int:
-    """Without snapshots: there are few, each may be as large as the whole queue."""
+    """Return the size of a batch's entries; snapshots, which are rare and large, do not count."""
     return sum(len(entry.data) for entry in batch.entries)

@@ -1,8 +1,7 @@
-"""The connections that a front door has let in, and on whose word.
+"""Tracks accepted connections and the certificate chains that authenticated them.
 
-A connection outlives the certificate and the CA that it was made with, and the mode. Members dial
-anew by themselves when something changes; whoever is still here a while later, and would not be let
-in now, is shown out.
+A connection outlives changes of certificate, CA and TLS mode. Members redial after a change; any
+connection that remains after a grace period, and that the new settings reject, is closed.
 """
 
 from __future__ import annotations
@@ -18,22 +17,22 @@ PLAIN_CHAIN: Final[frozenset[bytes]] = frozenset()
 
 
 class AcceptedConnections:
-    """Those of one door. A connection that ends is forgotten with its socket."""
+    """The connections of one listener. An entry disappears when its socket is garbage-collected."""
 
     def __init__(self) -> None:
         self._chains: WeakKeyDictionary[socket.socket, frozenset[bytes]] = WeakKeyDictionary()
 
     def add(self, sock: socket.socket, chain: frozenset[bytes]) -> None:
-        """Keep in mind through which certificates it is trusted; PLAIN_CHAIN: it showed none."""
+        """Record a connection's verified certificate chain; PLAIN_CHAIN for one without TLS."""
         self._chains[sock] = chain
 
     @property
     def plain(self) -> int:
-        """How many are here without TLS."""
+        """The number of open connections without TLS."""
         return sum(chain is PLAIN_CHAIN for chain in self._chains.values())
 
     def close_rejected(self, tls: Tls) -> int:
-        """End the connections that would not be let in now; gives their number."""
+        """Close the connections that the current TLS settings reject, and return their number."""
         anchors = tls.credentials.anchors
         rejected = [
             sock
@@ -42,6 +41,6 @@ class AcceptedConnections:
         ]
         for sock in rejected:
             del self._chains[sock]
-            with suppress(OSError):  # it has ended just now
+            with suppress(OSError):  # already closed
                 sock.shutdown(socket.SHUT_RDWR)
         return len(rejected)

@@ -1,8 +1,8 @@
-"""A gRPC server behind a front door: it hears plain HTTP/2, and knows who makes each call.
+"""Relays connections from a TLS listener to a plaintext gRPC server, keeping the caller's identity.
 
-Each connection goes on to the server through a unix socket in a folder that only this process
-reads. Its own end of that socket has a name that nobody had before, and gRPC tells that name with
-each call: so a call leads to the caller that the front door has met.
+Each connection is relayed through a unix socket in a private directory. The relay's end of that
+socket has a unique name, which gRPC reports as the peer of each call. That name maps the call to
+the caller that the listener authenticated.
 """
 
 from __future__ import annotations
@@ -19,64 +19,64 @@ import grpc.aio
 from parti_common.net.credentials import Caller
 from parti_common.streams.sockets import UNWRITTEN_BYTES_HIGH, UNWRITTEN_BYTES_LOW
 
-LINGER_S: Final = 10.0  # what was written before the end may take so long to arrive
+LINGER_S: Final = 10.0  # time to flush buffered data after the other end has closed
 
-_NAMED: Final = "unix-abstract:"  # how gRPC tells the name of an end
+_NAMED: Final = "unix-abstract:"  # prefix of gRPC's peer string for an abstract socket
 _UNKNOWN_CALLER: Final = Caller("", None)
 
 
 class GrpcProxy:
-    """Belongs to one server; `path` is where that has to listen. `callers`: by connection."""
+    """The proxy for one gRPC server, which must listen at `path`. It registers into `callers`."""
 
     def __init__(self, directory: Path, name: str, callers: dict[str, Caller]) -> None:
         directory.mkdir(mode=0o700, exist_ok=True)
-        # The path of a socket has 107 bytes at most; this one is short wherever the folder is.
+        # Socket paths are limited to 107 bytes; this one is short wherever the directory is.
         self._directory = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
         self.path = f"/proc/self/fd/{self._directory}/{name}"
-        Path(self.path).unlink(missing_ok=True)  # of a process that was killed
+        Path(self.path).unlink(missing_ok=True)  # left behind by a killed process
         self._callers = callers
         self._numbers = itertools.count(1)
 
     def close(self) -> None:
-        """After the server has ended."""
+        """Release the socket directory; call it after the server has stopped."""
         os.close(self._directory)
 
     def admit(self, caller: Caller) -> asyncio.Protocol:
-        """Carry a connection to the server."""
+        """Return a protocol that relays this caller's connection to the server."""
         name = f"parti/{os.getpid()}/{id(self):x}/{next(self._numbers)}"
         self._callers[name] = caller
         return _ClientRelay(self.path, name, self._callers)
 
 
 def caller_of_call(callers: dict[str, Caller], context: grpc.aio.ServicerContext) -> Caller:
-    """Tell who makes a call; whoever found the socket itself has no role."""
+    """Return the caller of a proxied call; a direct connection to the socket gets no role."""
     return callers.get(str(context.peer()).removeprefix(_NAMED), _UNKNOWN_CALLER)
 
 
 class _Relay(asyncio.Protocol):
-    """One of two connections of which each gets what the other receives."""
+    """One half of a relay: writes the bytes that it receives to the other half's transport."""
 
     def __init__(self) -> None:
         self.transport: asyncio.Transport | None = None
         self.other: _Relay | None = None
-        self._early: list[bytes] = []  # until the other one is there
+        self._early: list[bytes] = []  # received before the other half is connected
         self._late: asyncio.TimerHandle | None = None
 
     def join(self, other: _Relay) -> None:
-        """From now on the other one gets what comes here."""
+        """Start relaying to `other`, beginning with the bytes buffered so far."""
         self.other = other
         for data in self._early:
             self.data_received(data)
         self._early.clear()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        transport = cast("asyncio.Transport", transport)  # uvloop's for TLS has no such class
+        transport = cast("asyncio.Transport", transport)  # uvloop's TLS transport is not a subclass
         self.transport = transport
         transport.set_write_buffer_limits(high=UNWRITTEN_BYTES_HIGH, low=UNWRITTEN_BYTES_LOW)
 
     def data_received(self, data: bytes) -> None:
         if self.other is None:
-            self._early.append(data)  # uvloop reads once before a pause counts
+            self._early.append(data)  # uvloop reads once before a pause takes effect
             return
         assert self.other.transport is not None
         self.other.transport.write(data)
@@ -96,7 +96,7 @@ class _Relay(asyncio.Protocol):
             self.other.leave()
 
     def leave(self) -> None:
-        """End when what was written has arrived, and soon in any case."""
+        """Close after flushing the write buffer, or abort after LINGER_S."""
         if self.transport is not None and not self.transport.is_closing():
             self.transport.close()
             loop = asyncio.get_running_loop()
@@ -104,7 +104,9 @@ class _Relay(asyncio.Protocol):
 
 
 class _ClientRelay(_Relay):
-    """The caller's connection; the one to the server is made when it is there."""
+    """The caller's half of the relay; it connects to the gRPC server once it is connected
+    itself.
+    """
 
     def __init__(self, path: str, name: str, callers: dict[str, Caller]) -> None:
         super().__init__()
@@ -127,7 +129,7 @@ class _ClientRelay(_Relay):
         loop = asyncio.get_running_loop()
         inner = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         inside = _Relay()
-        inside.join(self)  # the server speaks first
+        inside.join(self)  # the server sends first
         assert self.transport is not None
         self.transport.pause_reading()
         try:
@@ -138,7 +140,7 @@ class _ClientRelay(_Relay):
         except BaseException as error:
             inner.close()
             self.transport.abort()
-            if isinstance(error, OSError):  # the server ends
+            if isinstance(error, OSError):  # the server is stopping
                 return
             raise
         self.join(inside)

@@ -1,10 +1,10 @@
-"""One listener for TLS and plain callers alike, in front of a service.
+"""A listener that accepts both TLS and plaintext connections in front of a service.
 
-The first byte of a connection tells which it is. Modes, reloads, names and counters are in this one
-place, for streams and for gRPC, which stands behind it on a unix socket (`GrpcProxy`).
+The first byte of a connection shows which it is. TLS modes, reloads, roles and counters are handled
+here for frame streams and for gRPC, which sits behind a `GrpcProxy`.
 
-A handshake takes a millisecond or more of the event loop, and after an outage everybody comes at
-once: so one begins in each turn of the loop, and leases are renewed in between.
+A handshake blocks the event loop for a millisecond or more, and after an outage all peers connect
+at once. So only one handshake starts per loop iteration, and leases are renewed in between.
 """
 
 from __future__ import annotations
@@ -23,20 +23,18 @@ from parti_sidecar.tls.rejection_log import RejectionLog
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.tls.stats import ListenerStats
 
-TLS_HANDSHAKE: Final = (
-    b"\x16"  # the first byte of every TLS connection; no other protocol here has it
-)
-HANDSHAKE_S: Final = 5.0  # a stranger has so long, from connecting to the end of the handshake
-UNAUTHENTICATED_MAX: Final = 1_024  # connections that have not said who they are
-ACCEPT_AGAIN_S: Final = 1.0  # after the process had no file left for another connection
+TLS_HANDSHAKE: Final = b"\x16"  # the first byte of a TLS connection, and of no other protocol here
+HANDSHAKE_S: Final = 5.0  # timeout for the first byte, the handshake queue and the handshake, each
+UNAUTHENTICATED_MAX: Final = 1_024  # connections that have not completed a handshake
+ACCEPT_AGAIN_S: Final = 1.0  # pause after running out of file descriptors
 
-PLAIN: Final = Caller("plain", Role.OPERATOR)  # as everybody is without TLS
+PLAIN: Final = Caller("plain", Role.OPERATOR)  # an accepted plaintext caller has all rights
 
 Admit = Callable[[Caller], asyncio.Protocol]
 
 
 class TlsListener:
-    """Accepts connections at a listening socket; `admit` gives the protocol for a known caller."""
+    """Accepts and authenticates connections on a socket; `admit` returns the protocol for each."""
 
     def __init__(
         self,
@@ -49,14 +47,14 @@ class TlsListener:
         unauthenticated_max: int = UNAUTHENTICATED_MAX,
     ) -> None:
         self._unauthenticated_max = unauthenticated_max
-        self._min_role = min_role  # who has a lower role does not get in at all
+        self._min_role = min_role  # callers with a lower role are refused
         self._listening = listening
         self._tls = tls
         self._stats = stats
         self._admit = admit
         self._loop = asyncio.get_running_loop()
         self._pending: dict[socket.socket, asyncio.TimerHandle] = {}
-        self._hellos: deque[socket.socket] = deque()  # strangers that wait for their handshake
+        self._hellos: deque[socket.socket] = deque()  # connections queued for their handshake
         self._handshakes: set[asyncio.Task[None]] = set()
         self._rejections = RejectionLog()
         self._accept_retry: asyncio.TimerHandle | None = None
@@ -66,7 +64,7 @@ class TlsListener:
         self._loop.add_reader(listening, self._accept)
 
     async def stop(self) -> None:
-        """Accept nobody more, and send those away who have not come in yet."""
+        """Stop accepting, and close the connections that are not yet authenticated."""
         if self._accept_retry is not None:
             self._accept_retry.cancel()
         self._loop.remove_reader(self._listening)
@@ -82,7 +80,7 @@ class TlsListener:
             sock, _ = self._listening.accept()
         except (BlockingIOError, ConnectionAbortedError):
             return
-        except OSError as error:  # out of files: the socket would call again at once, for ever
+        except OSError as error:  # out of files: pause, or the ready socket would spin the loop
             self._loop.remove_reader(self._listening)
             self._accept_retry = self._loop.call_later(
                 ACCEPT_AGAIN_S, self._loop.add_reader, self._listening, self._accept
@@ -94,14 +92,14 @@ class TlsListener:
         self._pending[sock] = late
         self._loop.add_reader(sock, self._peek, sock)
         if len(self._pending) + len(self._handshakes) > self._unauthenticated_max:
-            # The one that has been silent longest goes, so that idle ones shut no member out.
+            # Evict the longest-silent connection, so that idle ones cannot lock members out.
             has_sent_hello = set(self._hellos)
             self._close_pending(
                 next(each for each in self._pending if each not in has_sent_hello), "crowded"
             )
 
     def _peek(self, sock: socket.socket) -> None:
-        """The first byte is there, or the end."""
+        """Inspect the first byte, then refuse the connection, accept it or queue its handshake."""
         try:
             first = sock.recv(1, socket.MSG_PEEK)
         except BlockingIOError:
@@ -158,7 +156,8 @@ class TlsListener:
             self._refuse(address, "handshake", _cause(error))
             return
         if check.refused:
-            text = f"{check.refused} is no {self._min_role.name.lower()} of {credentials.cluster}"
+            role = self._min_role.name.lower()
+            text = f"{check.refused} lacks the role {role} in {credentials.cluster}"
             self._refuse(address, "role", text)
         else:
             self.connections.add(sock, check.chain)
@@ -178,14 +177,14 @@ class TlsListener:
 
 
 _REFUSAL_TEXTS: Final = {
-    "plain": "it speaks without TLS, which this cluster requires",
-    "silent": f"it said nothing for {HANDSHAKE_S:g} s",
-    "crowded": "too many connections have not said yet who they are",
+    "plain": "it connected without TLS, which this cluster requires",
+    "silent": f"it sent nothing for {HANDSHAKE_S:g} s",
+    "crowded": "too many connections are waiting for their TLS handshake",
 }
 
 
 class _RoleCheck(asyncio.Protocol):
-    """Stands in until the caller is known, and hands the connection over."""
+    """A temporary protocol that checks the caller's role, then installs the service's protocol."""
 
     def __init__(self, admit: Admit, cluster: str, min_role: Role, *, encrypted: bool) -> None:
         self._admit = admit
@@ -196,7 +195,7 @@ class _RoleCheck(asyncio.Protocol):
         self.chain = PLAIN_CHAIN
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        transport = cast("asyncio.Transport", transport)  # uvloop's for TLS has no such class
+        transport = cast("asyncio.Transport", transport)  # uvloop's TLS transport is not a subclass
         caller = PLAIN
         if self._encrypted:
             connection = transport.get_extra_info("ssl_object")
@@ -212,7 +211,7 @@ class _RoleCheck(asyncio.Protocol):
 
 
 def _peer_has_closed(sock: socket.socket) -> bool:
-    """Whether he has given up meanwhile; only Linux tells."""
+    """Return whether the peer has closed the connection (Linux only)."""
     hang_up = getattr(select, "POLLRDHUP", 0)
     poller = select.poll()
     poller.register(sock, hang_up)
@@ -235,7 +234,7 @@ def _cause(error: Exception) -> str:
 
 
 def _address_of(sock: socket.socket) -> str:
-    """Without the port, which is another one each time."""
+    """Return the peer's IP address, without the port, which differs for each connection."""
     try:
         return str(sock.getpeername()[0])
     except (OSError, IndexError):

@@ -1,4 +1,4 @@
-"""All front doors of a sidecar that has certificates."""
+"""Manages all TLS listeners and gRPC proxies of a sidecar that has certificates."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from parti_sidecar.tls.listener import UNAUTHENTICATED_MAX, Admit, TlsListener
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.tls.stats import ListenerStats
 
-GRACE_PERIOD_S: Final = 60.0  # members replace their streams in that time
+GRACE_PERIOD_S: Final = 60.0  # time for members to redial after a TLS change
 
 _log = logging.getLogger(__name__)
 
 
 class TlsListeners:
-    """`directory` is for sockets between this process and itself; nobody else may read it."""
+    """The sidecar's TLS listeners. `directory` holds the proxies' sockets and must be private."""
 
     def __init__(
         self,
@@ -45,22 +45,22 @@ class TlsListeners:
 
     @property
     def plain_members(self) -> int:
-        """Connections of members, and of whoever says he is one, without TLS."""
+        """The number of plaintext connections at the listeners for members."""
         return sum(
             listener.connections.plain for listener in self._listeners if listener.for_members
         )
 
     def new_proxy(self, name: str) -> GrpcProxy:
-        """Make the place where a gRPC server listens."""
+        """Create the proxy for one gRPC server."""
         self._proxies.append(GrpcProxy(self._directory, name, self._callers))
         return self._proxies[-1]
 
     def caller_of(self, context: grpc.aio.ServicerContext) -> Caller:
-        """Tell who makes a call."""
+        """Return the authenticated caller of a proxied call."""
         return caller_of_call(self._callers, context)
 
     def open(self, address: str, admit: Admit, min_role: Role) -> str:
-        """Listen; gives the address with the port that was bound. Raises BindError."""
+        """Start a listener and return its address with the bound port. Raises BindError."""
         listening, bound = bind_socket(address)
         self._listeners.append(
             TlsListener(
@@ -75,7 +75,7 @@ class TlsListeners:
         return bound
 
     async def close(self) -> None:
-        """Let nobody in any more."""
+        """Stop all listeners; established connections stay open."""
         if self._changed in self.tls.watchers:
             self.tls.watchers.remove(self._changed)
         for check in self._checks:
@@ -84,13 +84,13 @@ class TlsListeners:
         self._listeners.clear()
 
     def release(self) -> None:
-        """After the servers have ended."""
+        """Release the proxies; call it after the gRPC servers have stopped."""
         for proxy in self._proxies:
             proxy.close()
         self._proxies.clear()
 
     def _changed(self) -> None:
-        """Who would not get in any more goes, after the time to dial anew."""
+        """After a grace period, close connections that the new TLS settings reject."""
         loop = asyncio.get_running_loop()
         self._checks = [check for check in self._checks if check.when() > loop.time()]
         self._checks.append(loop.call_later(GRACE_PERIOD_S, self._close_rejected))
@@ -99,5 +99,5 @@ class TlsListeners:
         gone = sum(listener.connections.close_rejected(self.tls) for listener in self._listeners)
         if gone:
             self._stats.refused["outdated"] += gone
-            text = "connections ended that would not be let in any more"
+            text = "closed connections that the new TLS settings reject"
             event(_log, text, level=logging.WARNING, connections=gone)

@@ -1,4 +1,4 @@
-"""Says in the log who was refused and why, without filling it: a wrong certificate comes back."""
+"""Rate-limited logging of refused connections, since a misconfigured peer retries forever."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from typing import Final
 from parti_common.logs import event
 
 AGAIN_AFTER_S: Final = 600.0
-DIFFERENT_MAX: Final = 256  # in that time; the rest is only counted
+DIFFERENT_MAX: Final = 256  # distinct lines per period; further refusals are only counted
 
 _log = logging.getLogger(__name__)
 
 
 class RejectionLog:
-    """One line for each caller and cause, and another one when it still goes on later."""
+    """Logs each combination of address and cause at most once per AGAIN_AFTER_S."""
 
     def __init__(self) -> None:
         self._logged_at: dict[tuple[str, str], float] = {}
 
     def log(self, address: str, reason: str, text: str) -> None:
-        """Write it down unless that was done a moment ago."""
+        """Log a refused connection, unless the same one was logged recently."""
         now = time.monotonic()
         self._logged_at = {
             what: at for what, at in self._logged_at.items() if at + AGAIN_AFTER_S > now

@@ -1,9 +1,9 @@
-"""How this process shows who it is and asks the same of others, read anew while it runs.
+"""The TLS credentials and mode of this process, reloaded when their files change.
 
-`tls_dir` holds the files of `net.credentials`, and `mode` if a running cluster is on its
-way to encryption or back. In every mode members of the neighbouring ones reach each other:
+`tls_dir` holds the files of `net.credentials`, plus a file `mode` while a running cluster turns
+encryption on or off. Members in adjacent modes can reach each other:
 
-| mode | takes | dials |
+| mode | accepts | dials |
 |---|---|---|
 | accept | TLS and plain | plain |
 | prefer | TLS and plain | TLS |
@@ -30,7 +30,7 @@ _log = logging.getLogger(__name__)
 
 
 class TlsMode(StrEnum):
-    """See the module's docstring."""
+    """How strictly TLS is used: accepted only, also used for dialling, or required."""
 
     ACCEPT = "accept"
     PREFER = "prefer"
@@ -38,10 +38,10 @@ class TlsMode(StrEnum):
 
 
 class Tls:
-    """The present state of the folder. What does not load is left, logged and counted."""
+    """The current contents of `tls_dir`. Unusable new files are ignored, logged and counted."""
 
     def __init__(self, directory: Path) -> None:
-        """Raises CredentialsError."""
+        """Load the directory. Raises CredentialsError."""
         self.directory = directory
         self.credentials = load_credentials(directory)
         self.mode = _mode(directory)
@@ -50,44 +50,44 @@ class Tls:
         self.watchers: list[Callable[[], None]] = []  # called after each change
         self._seen = _file_stamps(directory)
         self._complaint = ""
-        self._expiry_logged_for: Credentials | None = None  # that they have run out
+        self._expiry_logged_for: Credentials | None = None
 
     @property
     def complaint(self) -> str:
-        """Why the files that lie there now do not serve; empty if they do."""
+        """The reason why the files now on disk are unusable; empty if they are in use."""
         return self._complaint
 
     @property
     def accepts_plain(self) -> bool:
-        """Whether callers who do not say who they are get in."""
+        """Whether connections without TLS are accepted."""
         return self.mode is not TlsMode.REQUIRE
 
     @property
     def dials(self) -> Credentials | None:
-        """What to show to other members; None: dial plain."""
+        """The credentials for dialling other members; None to dial without TLS."""
         return None if self.mode is TlsMode.ACCEPT else self.credentials
 
     async def run(self) -> None:
-        """Look after the folder for ever; a task for the supervisor."""
+        """Poll the directory for changes until cancelled; run it as a supervised task."""
         while True:
             await asyncio.sleep(POLL_EVERY_S)
             self.reload_if_changed()
 
     def reload_if_changed(self) -> None:
-        """Take what is new in the folder."""
+        """Reload the credentials and the mode if any file has changed, and notify the watchers."""
         self._log_expiry()
         stamps = _file_stamps(self.directory)
         if stamps == self._seen:
             return
         try:
             credentials, mode = load_credentials(self.directory), _mode(self.directory)
-        except CredentialsError as error:  # perhaps half written: looked at again
+        except CredentialsError as error:  # perhaps half written; the next poll retries
             if str(error) != self._complaint:
                 self._complaint = str(error)
                 self.reloads_failed += 1
                 event(
                     _log,
-                    "new TLS files cannot serve, the old ones stay",
+                    "new TLS files are unusable, keeping the old ones",
                     level=logging.ERROR,
                     why=str(error),
                 )
@@ -96,7 +96,7 @@ class Tls:
         self.credentials, self.mode = credentials, mode
         self.reloads += 1
         days = round((credentials.expires_unix_s - time.time()) / 86_400)
-        event(_log, "TLS files read anew", mode=mode.value, days_left=days)
+        event(_log, "TLS files reloaded", mode=mode.value, days_left=days)
         for notify in list(self.watchers):
             notify()
 
@@ -106,7 +106,7 @@ class Tls:
             and self._expiry_logged_for is not self.credentials
         ):
             self._expiry_logged_for = self.credentials
-            text = "the certificate of this member has run out: others refuse new connections"
+            text = "the certificate of this member has expired: others refuse new connections"
             event(_log, text, level=logging.ERROR, directory=str(self.directory))
 
 
@@ -121,11 +121,11 @@ def _mode(directory: Path) -> TlsMode:
         return TlsMode(text or TlsMode.REQUIRE)
     except ValueError:
         known = ", ".join(TlsMode)
-        raise CredentialsError(f"{directory / MODE_FILE}: {text!r} is none of {known}") from None
+        raise CredentialsError(f"{directory / MODE_FILE}: {text!r} is not one of {known}") from None
 
 
 def _file_stamps(directory: Path) -> tuple[tuple[str, int, int, int], ...]:
-    """What tells that a file is another one; Kubernetes replaces them all by one link."""
+    """Return each file's name, inode, size and mtime, following Kubernetes' symlinks."""
     found = []
     for path in sorted(directory.iterdir()) if directory.is_dir() else ():
         try:

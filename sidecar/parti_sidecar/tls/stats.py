@@ -1,4 +1,4 @@
-"""What front doors count."""
+"""Counters of the TLS listeners."""
 
 from __future__ import annotations
 
@@ -6,14 +6,15 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
-# Why a caller was refused; `tls_listener` has the words.
+# The reasons for refusing a connection, as metric labels.
 REFUSALS: Final = ("handshake", "role", "plain", "silent", "crowded", "files", "outdated")
 
 
 class ListenerStats:
-    """Counters of all doors of a process."""
+    """Counters shared by all TLS listeners of a process."""
 
     def __init__(self) -> None:
         self.admitted: Counter[str] = Counter()  # "tls" or "plain"
         self.refused: Counter[str] = Counter()  # by reason
-        self.count_plain: Callable[[], int] = int  # members that are here without TLS now
+        # returns the number of plaintext member connections
+        self.count_plain: Callable[[], int] = int

@@ -28,8 +28,8 @@ def test_one_that_has_run_out_is_read(tmp_path: Path) -> None:
         ("tls.key", None, "No such file"),
         ("ca.crt", b"hello", "no certificates in PEM"),
         ("tls.key", "-----BEGIN".encode("utf-16"), "UTF-16"),
-        ("tls.key", "of another", "do not fit"),
-        ("ca.crt", "of another", "does not confirm"),
+        ("tls.key", "of another", "do not match"),
+        ("ca.crt", "of another", "does not verify"),
     ],
 )
 def test_what_does_not_fit_is_refused_with_the_cause(

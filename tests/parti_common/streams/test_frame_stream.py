@@ -100,7 +100,7 @@ async def test_a_side_that_takes_nothing_is_given_up(monkeypatch: pytest.MonkeyP
             one.send(bytes(1 << 20))
             await asyncio.sleep(0.001)
         assert one.failure.reason is Reason.CONNECTION_LOST
-        assert "takes no frames" in one.failure.message
+        assert "stopped reading" in one.failure.message
 
 
 @on_uvloop
@@ -124,7 +124,7 @@ async def test_a_silent_side_is_given_up(monkeypatch: pytest.MonkeyPatch) -> Non
     async with raw_stream(side=replace(TO_MEMBERS, answer_ms=30)) as (user, _):
         await until(lambda: user.error, "the end")
         assert user.failure.reason is Reason.CONNECTION_LOST
-        assert "nothing was heard for 80 ms" in user.failure.message
+        assert "nothing was received for 80 ms" in user.failure.message
 
 
 @on_uvloop
@@ -137,7 +137,7 @@ async def test_a_side_that_must_give_signs_is_asked_and_given_up_earlier(
         user.stream.set_silence_timeout(60)
         assert await raw.read() == (PING, b"")
         await until(lambda: user.error, "the end")
-        assert "nothing was heard for 60 ms" in user.failure.message
+        assert "nothing was received for 60 ms" in user.failure.message
 
 
 @on_uvloop

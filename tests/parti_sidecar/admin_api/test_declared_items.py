@@ -41,7 +41,7 @@ async def test_only_declared_items_follow_the_list() -> None:
 @pytest.mark.parametrize(
     ("items", "words"),
     [
-        ([DeclaredItem(set="a/b", name="x")], "cannot name a set"),
+        ([DeclaredItem(set="a/b", name="x")], "not a valid item set name"),
         ([DeclaredItem(set="a", name="x", data="{")], "item 'x' of 'a'"),
         ([DeclaredItem(set="a", name="x")] * 2, "twice"),
         ([DeclaredItem()] * 1_000, "the limit is 1000"),

@@ -181,7 +181,7 @@ async def test_the_last_member_that_stays_is_not_removed(client: Client, leader:
     table.apply(LogIndex(table.applied_index + 1), 0, SetIntent(TWO, Intent.REMOVE))
     refused = await client.fails("Admin.SetIntent", removal(1))
     assert refused.reason is Reason.CONFLICT
-    assert "m1 is the last member that stays, and cannot be removed: let another" in refused.message
+    assert "m1 is the last remaining member" in refused.message
     await client.open("Admin.SetIntent", removal(2))  # the same again
     assert leader.proposed == [SetIntent(TWO, Intent.REMOVE)] * 2
 
@@ -232,7 +232,7 @@ async def test_a_status_tells_which_certificate_serves(leader: FakeHost, tmp_pat
     assert said.expires_unix_ms == tls_listeners.tls.credentials.expires_unix_s * 1_000
     (files / "tls.key").write_text("half")
     tls_listeners.tls.reload_if_changed()
-    assert "do not fit" in (await service.get_status(request, unused)).tls.complaint
+    assert "do not match" in (await service.get_status(request, unused)).tls.complaint
     plain = await AdminService(leader, unused, unused, "").get_status(request, unused)
     assert not plain.HasField("tls")
 

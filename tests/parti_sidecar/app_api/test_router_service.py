@@ -270,7 +270,7 @@ async def test_a_client_that_does_not_hear_of_the_end_is_heard_no_more(
     leaving = asyncio.create_task(servers.leave_clients())
     assert servers._router is not None
     (stream,) = servers._router._streams
-    await until(lambda: not stream._taking, "the end of patience")
+    await until(lambda: not stream._accepting, "the end of patience")
     await call.write(app_pb2.SendFrame(id=[2], partition=[2], payload=[b"too late"]))
     await worker.answer_all()
     assert (await ends_with(call)).reason is Reason.DRAINING

@@ -376,7 +376,7 @@ async def test_a_client_that_does_not_hear_of_the_end_is_heard_no_more(
     leaving = asyncio.create_task(node.servers.leave_clients())
     assert node.servers._router is not None
     (machine,) = node.servers._router._streams
-    await until(lambda: not machine._taking, "the end of patience")
+    await until(lambda: not machine._accepting, "the end of patience")
     await stream.send(_data(app_pb2.SendFrame(id=[2], partition=[2], payload=[b"too late"])))
     await stream.send(frame(PING))
     while (await stream.read())[0] != PONG:

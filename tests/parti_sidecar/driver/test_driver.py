@@ -107,8 +107,14 @@ async def test_handshakes_are_judged(world: DriverHarness) -> None:
     [
         (b"junk", "not a Raft message"),
         (encode_message(Message(MessageType.VOTE, ME, MemberId(2), Term(9))), "VOTE"),
-        (encode_message(Message(MessageType.SNAP, ME, MemberId(3), Term(9))), "somebody else"),
-        (encode_message(Message(MessageType.SNAP, MemberId(3), MemberId(2))), "somebody else"),
+        (
+            encode_message(Message(MessageType.SNAP, ME, MemberId(3), Term(9))),
+            "wrong sender or recipient",
+        ),
+        (
+            encode_message(Message(MessageType.SNAP, MemberId(3), MemberId(2))),
+            "wrong sender or recipient",
+        ),
     ],
 )
 async def test_only_the_senders_snapshot_for_this_member_is_taken(

@@ -27,7 +27,7 @@ from parti_sidecar.membership.forced_quorum import (
     write_order,
 )
 from parti_sidecar.membership.removal import RemovedError
-from parti_sidecar.peer_api.handshake import LocalPeer, judge
+from parti_sidecar.peer_api.handshake import LocalPeer, handshake_failure
 from parti_sidecar.storage.base import Identity, WriteFailed
 from parti_sidecar.storage.memory import MemoryDisk, MemoryStorage
 from tests.parti_sidecar.driver_harness import DriverHarness, Run, drivers, until
@@ -187,7 +187,7 @@ async def test_an_order_that_was_carried_out_long_ago_does_nothing(world: Driver
 @pytest.mark.parametrize(
     ("identity", "why"),
     [
-        (Identity("", ONE), "no state of a cluster"),
+        (Identity("", ONE), "no cluster state"),
         (Identity("d", ONE), "a member of d, not of c"),
         (Identity("c", ONE, removed=True), "was removed"),
     ],
@@ -278,7 +278,7 @@ def said(**changes: object) -> PeerHandshake:
 def test_members_of_different_incarnations_do_not_speak(
     handshake: PeerHandshake, reason: Reason | None
 ) -> None:
-    failure = judge(handshake, LocalPeer("c", ONE, "here", incarnation=2))
+    failure = handshake_failure(handshake, LocalPeer("c", ONE, "here", incarnation=2))
     assert (failure.reason if failure is not None else None) is reason
 
 

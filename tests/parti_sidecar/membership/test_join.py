@@ -225,7 +225,7 @@ async def test_nobody_stands_back_beside_a_cluster(
 ) -> None:
     play(NO_CLUSTER, answer, ADMITTED)
     asked = joiner("a", "b")
-    with pytest.raises(PartiError, match="b may be of a cluster already"):
+    with pytest.raises(PartiError, match="b may already belong"):
         await asked.stop_for_bootstrap()
     assert await asked.admission() is ADMITTED
 
@@ -248,7 +248,7 @@ async def test_nobody_stands_back_before_all_names_are_looked_up(
 async def test_a_yes_to_the_last_question_is_not_lost(play: Callable[..., Script]) -> None:
     play(ADMITTED)
     asked = joiner("a")
-    with pytest.raises(PartiError, match="was taken into cluster c"):
+    with pytest.raises(PartiError, match="admitted to cluster c"):
         await asked.stop_for_bootstrap()
     assert await asked.admission() is ADMITTED
 

@@ -185,7 +185,7 @@ async def test_after_a_founding_that_was_cut_short_no_other_cluster_is_joined(
     failure = await run.failed()
     assert isinstance(failure, TaskFailedError)
     assert isinstance(failure.__cause__, PartiError)
-    assert "founding" in str(failure)
+    assert "bootstrap was interrupted" in str(failure)
     assert run.storage.read_snapshot().index == 1
 
 

@@ -36,7 +36,7 @@ def test_nobody_can_be_given_the_name_of_a_sender() -> None:
 
 async def test_a_sender_cannot_be_told_to_begin_a_cluster(world: DriverHarness) -> None:
     run = await world.start(1, role=Role.SENDER)
-    with pytest.raises(PartiError, match="cannot begin a cluster"):
+    with pytest.raises(PartiError, match="cannot bootstrap"):
         await run.driver.membership.bootstrap("c", 4, Policy(), 2_000)
 
 
@@ -66,7 +66,7 @@ async def test_a_sender_does_not_let_the_last_member_be_removed(world: DriverHar
     run = await world.found()
     await run.driver.membership.admit(sender(5))
     _check_others_stay(MemberId(5), run.member.table)
-    with pytest.raises(PartiError, match="the last member that stays"):
+    with pytest.raises(PartiError, match="last remaining member"):
         _check_others_stay(run.member.me, run.member.table)
 
 

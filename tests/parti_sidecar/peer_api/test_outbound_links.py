@@ -229,7 +229,7 @@ async def test_a_stream_of_old_credentials_is_replaced_when_its_answers_are_ther
         slow = asyncio.create_task(_send(client, b"slow"))
         await until(lambda: worker.delivered, "the slow message")
         before = links._forwards[TWO]._stream
-        links._forwards[TWO]._shown = cast("Credentials", "those of before")
+        links._forwards[TWO]._dialled_with = cast("Credentials", "those of before")
         assert links.outdated() == 1
         links.renew()
         late = asyncio.create_task(_send(client, b"late"))

@@ -179,7 +179,7 @@ def test_the_receiver_refuses_what_does_not_fit() -> None:
     with pytest.raises(MalformedFrameError, match="not the one whose offset"):
         receiver.begin(ONE, _chunk(b"", 0, _key(b"other")))
     receiver.begin(ONE, _chunk(b"", 0, key))
-    with pytest.raises(MalformedFrameError, match="offset 3 is not where"):
+    with pytest.raises(MalformedFrameError, match="offset 3 does not continue"):
         receiver.add(ONE, _chunk(b"def", 3, key))
     with pytest.raises(MalformedFrameError, match="more data than"):
         receiver.add(ONE, _chunk(b"abcdefg", 0, key))

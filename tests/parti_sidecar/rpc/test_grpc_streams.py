@@ -69,7 +69,7 @@ async def test_a_write_that_stalls_gives_the_stream_up() -> None:
     sink.open.clear()
     sink.queue.append(1)
     writer = StreamWriter(sink.write, sink.take, stall_ms=20)
-    with pytest.raises(StreamBrokenError, match="takes no frames"):
+    with pytest.raises(StreamBrokenError, match="stopped reading"):
         await asyncio.wait_for(writer.run(), 5)
 
 

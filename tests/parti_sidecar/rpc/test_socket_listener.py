@@ -251,7 +251,7 @@ async def test_a_second_hello_and_what_only_applications_say_are_out_of_turn(
     await stream.send(late)
     failure = await stream.ends_with()
     assert failure.reason is Reason.MALFORMED_FRAME
-    assert "out of turn" in failure.message
+    assert "unexpected" in failure.message
 
 
 @BOTH_KINDS

@@ -178,7 +178,7 @@ def test_it_is_used_as_the_other_one() -> None:
     with pytest.raises(ValueError, match="not zero"):
         MemoryStorage(MemoryDisk(), MemberId(0))
     storage = MemoryStorage(MemoryDisk(), MEMBER)
-    with pytest.raises(BatchRejected, match="load comes first"):
+    with pytest.raises(BatchRejected, match="load must be called"):
         storage.write(append(1, 1))
     storage.load()
     assert storage.read_snapshot() == Snapshot()

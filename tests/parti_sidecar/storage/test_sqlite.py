@@ -162,7 +162,7 @@ def test_a_refused_batch_leaves_no_trace_and_no_failure(tmp_path: Path) -> None:
 
 def test_nothing_is_written_before_the_load(tmp_path: Path) -> None:
     storage = SqliteStorage(tmp_path, MEMBER)
-    with pytest.raises(BatchRejected, match="load comes first"):
+    with pytest.raises(BatchRejected, match="load must be called"):
         storage.write(append(1, 1))
     storage.close()
     with pytest.raises(WriteFailed, match="closed"):

@@ -136,12 +136,12 @@ REFUSALS = {
     "other cluster": Refusal(
         _issued(dns=["cart-peers.default.svc"], uris=["parti://cart-peers.default.svc/member"]),
         "role",
-        f"parti://cart-peers.default.svc/member is no member of {CLUSTER}",
+        f"parti://cart-peers.default.svc/member lacks the role member in {CLUSTER}",
     ),
     "role too low": Refusal(
         _issued(uris=[f"parti://{CLUSTER}/admin"]),
         "role",
-        f"parti://{CLUSTER}/admin is no member of {CLUSTER}",
+        f"parti://{CLUSTER}/admin lacks the role member in {CLUSTER}",
     ),
 }
 
@@ -267,6 +267,7 @@ def test_an_unfinished_handshake_is_not_blamed_on_trust(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
     loop_factory: Callable[[], asyncio.AbstractEventLoop],
+    *,
     peer_closes: bool,
     cause: str,
 ) -> None:

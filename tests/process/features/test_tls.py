@@ -153,7 +153,7 @@ async def test_a_founder_with_a_wrong_certificate_is_refused_beside_a_cluster(
         await ready_with([first], folder(tmp_path / "files", authority(), role=""))
         stranger.shown = str(folder(tmp_path / "wrong", authority("other"), role=""))
         stranger.start(*join_flags(everybody), "--cluster-id", "uid", "--tls-dir", stranger.shown)
-        with pytest.raises(CliError, match="may be of a cluster already: somebody listens"):
+        with pytest.raises(CliError, match="accepts connections but no gRPC calls"):
             await bootstrap(stranger)
         await eventually(lambda: "connection refused" in first.log.read_text(), "it is logged")
 
@@ -173,7 +173,7 @@ async def test_a_cluster_that_was_off_while_its_certificate_ran_out_comes_back(
             pod.start(*join_flags(everybody), "--cluster-id", "uid", "--tls-dir", str(files))
         for pod in everybody:
             await pod.wait(
-                lambda pod=pod: "has run out" in pod.log.read_text(),
+                lambda pod=pod: "has expired" in pod.log.read_text(),
                 lambda: "is silent",
             )
             assert pod.probe("/healthz") == (200, []), "restarting it would not help"

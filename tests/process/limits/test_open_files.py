@@ -74,7 +74,7 @@ async def test_clients_beyond_the_limit_are_told_why_and_counted(
             for _ in range(70):
                 await clients.enter_async_context(parti.Client(address))
             async with asyncio.timeout(30):
-                while "no more are taken" not in caplog.text:  # noqa: ASYNC110 - a log tells nobody
+                while "streams is reached" not in caplog.text:  # noqa: ASYNC110 - a log tells nobody
                     await asyncio.sleep(0.05)
             late = await clients.enter_async_context(parti.Client(address))
             with pytest.raises(parti.PartiError):

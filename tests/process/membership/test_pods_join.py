@@ -36,7 +36,7 @@ async def test_a_pod_that_lost_its_disk_founds_nothing_beside_its_cluster(tmp_pa
         second.start(*join_flags(everybody), "--cluster-id", "uid")
         await second.wait_state("waiting", "joining")  # for its former self still has a lease
         request = admin_pb2.BootstrapRequest(cluster_id="uid", partitions=8)
-        with pytest.raises(CliError, match="may be of a cluster already: a member named pod-1"):
+        with pytest.raises(CliError, match="may already belong to a cluster: a member named pod-1"):
             await asyncio.to_thread(second.call, "Bootstrap", request)
         status = await second.wait_state("ready")
         leader = first.status()

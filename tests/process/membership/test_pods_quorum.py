@@ -88,7 +88,7 @@ async def test_a_survivor_is_chosen_at_its_start(tmp_path: Path) -> None:
         for pod, cluster_id, why in (
             (impostor, "uid", "in use by process"),
             (first, "other", "a member of uid, not of other"),
-            (Pod(tmp_path, "blank", first.ports), "uid", "no state of a cluster here"),
+            (Pod(tmp_path, "blank", first.ports), "uid", "holds no cluster state"),
         ):
             pod.start(*join_flags(everybody), "--force-new-quorum", cluster_id)
             assert await pod.ended() == CANNOT_START

@@ -142,7 +142,7 @@ async def test_without_rebalancing_the_plan_says_that_moves_wait(tmp_path: Path)
         async with grpc.aio.insecure_channel(address) as channel:
             said = ""
             deadline = time.monotonic() + WAIT_S
-            while "a person moves them" not in said:  # once the new worker has attached
+            while "would be better elsewhere" not in said:  # once the new worker has attached
                 assert time.monotonic() < deadline, said
                 await asyncio.sleep(POLL_S)
                 plan = await AdminStub(channel).Plan(admin_pb2.PlanRequest(), timeout=WAIT_S)

@@ -1,10 +1,10 @@
-"""Every metric of the sidecar, in one table; each subject has a module of this folder.
+"""The table of all sidecar metrics, with one module per subject.
 
-Where a number is needed of the whole cluster, the help says how to get it from those of the
-members (sum, or the leader's).
+Where a cluster-wide value is useful, the help text says how to derive it: the sum over members, or
+the leader's value.
 
-Failures are there from the start, as zeros: Prometheus sees no increase in a series that begins
-with the first failure, and an alert would miss it.
+Failure counters are exported as zero from the start. Prometheus sees no increase in a series that
+first appears with a failure, so an alert would miss it.
 """
 
 from __future__ import annotations

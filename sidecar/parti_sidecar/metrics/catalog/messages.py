@@ -47,7 +47,7 @@ MESSAGES = (
     ),
     counter(
         "parti_messages_put_back_total",
-        "Messages an owner refused or that were not sent, parked again. Over forwarded: the "
+        "Messages parked again, refused by an owner or unsent. Divided by forwarded: the "
         "misrouted ratio.",
         of_member(lambda member: member.router.put_back),
     ),
@@ -58,7 +58,7 @@ MESSAGES = (
     ),
     counter(
         "parti_results_late_total",
-        "Results of messages that had been given up.",
+        "Results that arrived after their message had failed.",
         of_member(lambda member: member.router.results_late),
     ),
     counter(
@@ -102,8 +102,8 @@ GATE = (
     ),
     counter(
         "parti_gate_overtime_admitted_total",
-        "Of them after the lease had ended (mode available): one owner is not guaranteed. "
-        "Alarm on any.",
+        "Messages admitted after lease expiry (mode available): one owner is not guaranteed. "
+        "Alert on any.",
         of_member(lambda member: member.router.admitted_overtime),
     ),
     counter(
@@ -129,7 +129,7 @@ GATE = (
     ),
     counter(
         "parti_workers_lost_total",
-        "Application processes that went away without saying so.",
+        "Application processes that disconnected without notice.",
         of_member(lambda member: member.router.workers_lost),
     ),
     counter(
@@ -139,7 +139,7 @@ GATE = (
     ),
     counter(
         "parti_partitions_given_back_total",
-        "Partitions that the worker could not take: on_assigned raised. It is asked again later.",
+        "Partitions that the worker gave back because on_assigned raised; retried later.",
         of_member(lambda member: member.router.given_back),
     ),
 )

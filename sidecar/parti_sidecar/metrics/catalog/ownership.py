@@ -61,9 +61,7 @@ OWNERSHIP = (
         "Partitions this member owns.",
         of_member(lambda m: m.partitions_owned),
     ),
-    gauge(
-        "parti_partitions_free", "Partitions nobody owns.", of_member(lambda m: m.partitions_free)
-    ),
+    gauge("parti_partitions_free", "Unowned partitions.", of_member(lambda m: m.partitions_free)),
     gauge(
         "parti_partitions_unsplit",
         "Partitions that the split under way has still to divide.",
@@ -75,8 +73,8 @@ OWNERSHIP = (
         of_member(lambda member: member.partitions_revoking),
     ),
     gauge("parti_members", "Members of the cluster.", of_member(lambda member: member.members)),
-    gauge("parti_level", "What members write (`parti level`).", of_member(lambda m: m.level)),
-    gauge("parti_level_newest", "Highest level it supports.", of_member(lambda m: m.newest_level)),
+    gauge("parti_level", "Cluster's level (`parti level`).", of_member(lambda m: m.level)),
+    gauge("parti_level_newest", "Newest supported level.", of_member(lambda m: m.newest_level)),
     gauge(
         "parti_items",
         "Named items of the cluster. Sets after the first 100 count as (other).",
@@ -91,7 +89,7 @@ OWNERSHIP = (
     ),
     gauge(
         "parti_load_imbalance_ratio",
-        "Largest number of partitions of a member over the mean; the leader's.",
+        "Largest number of partitions of a member divided by the mean; leader only.",
         of_member_by(_imbalance),
     ),
     histogram(
@@ -101,7 +99,7 @@ OWNERSHIP = (
     ),
     gauge(
         "parti_lease_margin_seconds",
-        "Until this member's lease ends; 0 without a lease.",
+        "Time until this member's lease ends; 0 without a lease.",
         of_member(lambda member: member.lease_margin_ms / 1000),
     ),
     counter(

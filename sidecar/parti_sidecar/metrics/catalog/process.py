@@ -23,7 +23,7 @@ from parti_sidecar.rpc.meter import BUCKET_BOUNDS_SECONDS
 
 
 def _rpc_errors(sources: Sources) -> list[Sample]:
-    """Of calls that somebody has made."""
+    """Return the error counts, including zeros, of the RPCs that have been called."""
     called = ((rpc, reason.name) for rpc in sources.rpc.requests for reason in FAILURES)
     return by_pair({**dict.fromkeys(called, 0), **sources.rpc.errors})
 
@@ -45,7 +45,7 @@ PROCESS = (
     ),
     counter(
         "parti_storage_batches_total",
-        "Steps written; over commits: the group size.",
+        "Steps written; divided by commits: the group size.",
         of_process(lambda sources: sources.disk.batches),
     ),
     counter(
@@ -88,7 +88,7 @@ PROCESS = (
     ),
     counter(
         "parti_rpc_bugs_total",
-        "Calls that ended with an exception nobody expected. Alarm on any.",
+        "Calls that ended with an unexpected exception. Alert on any.",
         of_process(lambda sources: sources.rpc.bugs),
     ),
     counter(
@@ -115,7 +115,7 @@ PROCESS = (
     ),
     counter(
         "parti_spans_total",
-        "Spans of traces. Outcome failed: the collector did not take them; dropped: too many "
+        "Spans of traces. Outcome failed: the collector did not accept them; dropped: too many "
         "were open or waiting.",
         of_process_by(lambda sources: by_name(asdict(sources.spans))),
         "outcome",
@@ -127,7 +127,7 @@ PROCESS = (
     ),
     counter(
         "parti_loop_lag_seconds_total",
-        "Sum of the probed delays; over probes: the mean.",
+        "Sum of the probed delays; divided by probes: the mean.",
         of_process(lambda sources: sources.loop.lag_ms_total / 1000),
     ),
     counter(

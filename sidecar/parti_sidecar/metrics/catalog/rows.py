@@ -1,4 +1,4 @@
-"""What the rows of the catalog are written with."""
+"""Helpers for writing the rows of the metrics catalog."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ REASONS = tuple(reason.name.lower() for reason in FAILURES)
 
 
 def of_member(read: Callable[[MemberReading], Value]) -> Read:
-    """One sample of the member's state; none before there is a member."""
+    """Return a reader of one sample from the member; it yields none before there is a member."""
     return lambda readings: [] if readings.member is None else [((), read(readings.member))]
 
 

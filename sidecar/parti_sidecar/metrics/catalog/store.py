@@ -37,11 +37,10 @@ STORE = (
     ),
     counter(
         "parti_kv_sessions_expired_total",
-        "Client sessions this member, leading, has ended because they were silent (of the "
-        "cluster: the sum).",
+        "Client sessions that this member expired as the leader (of the cluster: the sum).",
         of_member(lambda member: member.store.sessions_expired),
     ),
-    gauge("parti_kv_locks", "Locks that somebody holds.", of_member(lambda m: m.store.locks)),
+    gauge("parti_kv_locks", "Locks that are held.", of_member(lambda m: m.store.locks)),
     gauge(
         "parti_kv_watchers",
         "Watches of keys and locks at this sidecar, and calls that wait for a lock.",
@@ -50,7 +49,7 @@ STORE = (
     counter(
         "parti_kv_operations_total",
         "Requests to the store made at this sidecar that have their outcome (of the cluster: the "
-        "sum). Outcome refused: nothing was changed; unknown: nobody can tell.",
+        "sum). Outcome refused: nothing was changed; unknown: possibly applied.",
         of_member_by(lambda member: by_pair(member.store.operations)),
         "kind",
         "outcome",

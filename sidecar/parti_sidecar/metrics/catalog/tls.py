@@ -1,4 +1,4 @@
-"""The rows of the catalog about certificates and callers from other machines."""
+"""Metrics of TLS certificates and refused connections."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from parti_sidecar.tls.stats import REFUSALS
 
 
 def _of(read: Callable[[Tls], Value]) -> Callable[[Readings], Iterable[Sample]]:
-    """One sample of a sidecar that has certificates; none of another one."""
+    """Return a reader of one sample from the TLS state; it yields none without certificates."""
     return lambda readings: (
         [] if readings.sources.tls is None else [((), read(readings.sources.tls))]
     )
@@ -25,13 +25,13 @@ TLS_METRICS = (
     MetricDefinition(
         "parti_tls_certificate_expires_timestamp_seconds",
         MetricKind.GAUGE,
-        "When the certificate of this sidecar runs out; absent without one.",
+        "When the certificate of this sidecar expires; absent without one.",
         _of(lambda tls: tls.credentials.expires_unix_s),
     ),
     MetricDefinition(
         "parti_tls_files_refused",
         MetricKind.GAUGE,
-        "1 while the newest files of tls_dir cannot serve and older ones do; the log says why.",
+        "1 while the newest files of tls_dir are unusable and older ones serve; the log says why.",
         _of(lambda tls: int(bool(tls.complaint))),
     ),
     MetricDefinition(
@@ -55,7 +55,7 @@ TLS_METRICS = (
     MetricDefinition(
         "parti_connections_refused_total",
         MetricKind.COUNTER,
-        "Callers from other machines that were not let in; the log names them.",
+        "Refused connections from other machines; the log names them.",
         _refused,
         ("reason",),
     ),
