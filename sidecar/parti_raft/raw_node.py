@@ -112,7 +112,7 @@ class RawNode:
         tick(self._core)
 
     def step(self, message: Message) -> None:
-        """Process a message from a member or from the own storage.
+        """Process a message from a member or from this member's storage.
 
         Raises `InvalidMessageError` for messages that must not come from the network, and
         `DroppedError` for forwarded requests that this member cannot take.

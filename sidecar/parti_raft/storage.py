@@ -2,7 +2,7 @@
 
 `LogStorage` is the read side: Raft reads entries, terms and snapshots from it and never writes.
 The driver writes: entries, hard state and snapshots reach the storage when the driver has made
-them durable, and only then is Raft told. `MemoryLog` is what every driver uses as the cache of
+them durable, and only then is Raft notified. Every driver uses `MemoryLog` as the cache of
 the stable log.
 
 Invariant of `MemoryLog`: entries are contiguous from `first_index` to `last_index`; the term of

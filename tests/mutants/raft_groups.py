@@ -281,7 +281,7 @@ RAFT_GROUPS: Final = (
         "a restart of an idle member forgets the last change of its group",
         "parti_raft/replica/replica.py",
         "Replica._apply_conf_change",
-        "self.write_commit_index()",
+        "self.write_commit_index()  # so that a restart knows the membership in force",
         "_ = self.write_commit_index",
         (_REPLICA + "a_member_that_restarts_knows_the_membership_that_was_in_force",),
         bugs=(48,),

@@ -40,7 +40,7 @@ class Nemesis:
 
     def __init__(self, sim: Simulation) -> None:
         self.sim = sim
-        self.rng = sim.fork_rng("troubles")
+        self.rng = sim.fork_rng("troubles")  # part of the seed: renaming it changes every run
         self._lost: set[MemberId] = set()  # members whose disk is gone
         self._mover: Machine | None = None
         self._plan_next()

@@ -64,7 +64,7 @@ class Simulation:
         self.counts: Counter[str] = Counter()
         self.event_log: deque[str] = deque(maxlen=EVENT_LOG_LINES_MAX)
         self.network = Network(self.timeline, self.fork_rng("network"), self.counts)
-        self.rng = self.fork_rng("world")
+        self.rng = self.fork_rng("world")  # part of the seed: renaming it changes every run
         self.frames_lost = 0.0
         self.load_on = True
         self.healthy = False  # no more faults are injected

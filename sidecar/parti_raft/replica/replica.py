@@ -1,13 +1,11 @@
 """A replicated state machine: one member's Raft core, its log, and the batching around them.
 
-The replica:
-- packs all waiting commands into one log entry (or several if too large), so that a command needs
-  no message, sync or task of its own;
-- confirms all waiting reads with one read round (ReadIndex, Raft thesis 6.4);
-- applies committed entries to a `StateMachine` and reports each command's outcome;
-- takes snapshots incrementally and compacts the log;
-- writes asynchronously: a `PersistJob` goes to disk while the loop continues, and responses that
-  promise durability are sent only after `persisted(job)`.
+- It packs waiting commands into as few log entries as fit, to share their messages and syncs.
+- It confirms all waiting reads with one read round (ReadIndex, Raft thesis 6.4).
+- It applies committed entries to a `StateMachine` and reports each command's outcome.
+- It takes snapshots incrementally and compacts the log.
+- It writes asynchronously: a `PersistJob` goes to disk while the loop continues, and responses
+  that promise durability are sent only after `persisted(job)`.
 
 To drive it, feed events (`tick`, `receive`, `propose`, `read`, `persisted`, ...), then call
 `turn()` and execute its result in this order: pass `jobs` to the disk (in order), send `messages`,
@@ -191,10 +189,7 @@ class Replica:
         self._expect(LogIndex(before + 1), [tag])
 
     def read(self, tag: Tag) -> None:
-        """Request a read index: state applied up to it includes every acknowledged write.
-
-        The read round starts after this call, so the read is linearizable (Raft thesis 6.4).
-        """
+        """Request the index for a linearizable read, from a round that starts after this call."""
         if len(self._reads_waiting) >= self.limits.reads_waiting_max:
             self._out.reads_dropped.append(tag)
         else:
@@ -379,10 +374,7 @@ class Replica:
             self._settle_job(PersistJob(hard_state=state, responses=responses))
 
     def write_commit_index(self, *, always: bool = False) -> None:
-        """Write a deferred commit index now, so that a restart knows the current membership.
-
-        With `always`, submit a job even if there is nothing to write.
-        """
+        """Write a deferred commit index now; with `always`, submit a job even if there is none."""
         state, self._unwritten = self._unwritten, None
         if always or state is not None:
             self._submit(PersistJob(hard_state=state))
@@ -441,7 +433,7 @@ class Replica:
         change = decode_conf_change(entry.type, entry.data)
         self.conf_state = self.raw.apply_conf_change(change)
         self._machine.configured(entry.index, change, self.conf_state)
-        self.write_commit_index()
+        self.write_commit_index()  # so that a restart knows the membership in force
         return self.conf_state
 
     def _resolve(

@@ -20,7 +20,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass
 from itertools import takewhile
 
 from msgspec.structs import replace
@@ -30,6 +29,7 @@ from parti_shard.ids import NO_MEMBER, Epoch, LogIndex, MemberId, PartitionId, S
 from parti_shard.leader.debounce import Coalescing
 from parti_shard.leader.load_meter import LoadMeter
 from parti_shard.leader.proposals import GRANTS_AT_ONCE, Proposals, cost, entries, moves_at_once
+from parti_shard.leader.stats import CoordinatorStats
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, judge, may_be_urgent, receivers
 from parti_shard.placement.failing_workers import (
@@ -45,19 +45,6 @@ from parti_shard.state_machine.table import Phase, Table
 
 EVENT_LOG_LINES_MAX = 256
 QUICK_MOVE_MS = 250
-
-
-@dataclass(slots=True)
-class CoordinatorStats:
-    """Counts since the process began."""
-
-    expired: int = 0
-    orphans_placed: int = 0
-    releases_answered: int = 0
-    revokes: int = 0
-    moves_overdue: int = 0
-    rejected: int = 0
-    plans: int = 0
 
 
 class Coordinator:
@@ -399,11 +386,7 @@ class Coordinator:
         return commands
 
     def _answer_release(self, partition: PartitionId, now_ms: int) -> Grant | Cause | None:
-        """Decide what follows a release.
-
-        Return the grant to the successor, or the cause with which placement must find another
-        owner, or None if there is nothing to do now.
-        """
+        """Answer a release: a grant, the cause with which to place it again, or None to wait."""
         table = self._table
         session, epoch = self._released[partition]
         if epoch > table.epoch[partition]:

@@ -1,0 +1,18 @@
+"""Counters of the coordinator's decisions, for metrics and the simulator."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(slots=True)
+class CoordinatorStats:
+    """Counts since the process began."""
+
+    expired: int = 0
+    orphans_placed: int = 0
+    releases_answered: int = 0
+    revokes: int = 0
+    moves_overdue: int = 0
+    rejected: int = 0
+    plans: int = 0
