@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from parti.entities._model.values.codec import warn_once
 from parti.entities.stores import store_at
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
@@ -41,3 +42,9 @@ async def box(store: Tapped) -> AsyncIterator[Sandbox]:
     kinds.GATES.clear()
     async with Sandbox(kinds.Log, kinds.Diary, store=store, drain_timeout=5) as sandbox:
         yield sandbox
+
+
+@pytest.fixture(autouse=True)
+def _repeat_warnings() -> None:
+    """Let each test see warnings that a process logs only once."""
+    warn_once.cache_clear()

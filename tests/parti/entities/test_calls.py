@@ -20,13 +20,13 @@ from tests.parti.entities.tapped import Tapped, until
 
 MISTAKES: dict[str, Any] = {
     "cannot wait for Log.read: use self.tell": lambda me: me.entity(Log, "b").read(),
-    "Clumsy.cuont is no field": lambda me: setattr(me, "cuont", 1),
+    "Clumsy.cuont is not a field": lambda me: setattr(me, "cuont", 1),
     "state of Clumsy is not as annotated": lambda me: setattr(me, "text", 1),
     "state has 1048": lambda me: setattr(me, "text", "x" * (1 << 20)),
     "result of Clumsy.do is not as annotated": lambda me: 5,
     "answer has 1048": lambda me: "x" * (1 << 20),
     "type object cannot be sent": lambda me: object(),
-    "argument of Log.add is wrong": lambda me: me.tell(Log.add, "b", 5),
+    "argument line of Log.add is wrong": lambda me: me.tell(Log.add, "b", 5),
     "Log.read is shared": lambda me: me.tell(Log.read, "b"),
     "character NUL": lambda me: me.tell(Log.add, "\0"),
     "of a turn exceed": lambda me: [me.tell(Log.add, "b", "x" * 10**6) for _ in range(17)],

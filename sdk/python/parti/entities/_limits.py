@@ -7,6 +7,7 @@ from typing import Final
 NAME_BYTES_MAX: Final = 512  # of a kind or a reminder: both fit into an index entry with the key
 STATE_BYTES_WARNING: Final = 64 << 10  # the loop stands still while state is decoded
 VALUE_BYTES_MAX: Final = 1 << 20  # of a state, an answer, a tell or a reminder
+EXACT_BYTES_MAX: Final = 8 << 20  # of a state together with the exact forms of its fields
 TURN_BYTES_MAX: Final = 16 << 20  # of all tells and reminders of one turn
 ROW_BYTES: Final = 256  # what a row counts beside its data
 
@@ -19,6 +20,7 @@ CALLS_PER_ENTITY_MAX: Final = 2_048  # half of the credits
 CALLS_PER_SLOW_ENTITY_MAX: Final = 64  # a quarter of the sidecar's window for a partition
 SLOW_ENTITY_WAIT_S: Final = 1.0  # an entity is slow when a call beyond that limit waits this long
 SHARED_PER_ENTITY_MAX: Final = 128  # running shared calls, and as many more for each depth
+AWAITED_CALL_S: Final = 5.0  # then a turn is assumed to wait for the call in its task
 BUSY_PAUSE_S: Final = 0.02  # doubled each time, jittered
 BUSY_PAUSE_S_MAX: Final = 1.0
 

@@ -1,42 +1,69 @@
-"""The call of an entity that is running now, and what it has asked for so far."""
+"""Context variables for the entity call that is running, and what it has requested so far."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import asyncio
+from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from parti.entities._model.wire import Call
 
 
 @dataclass(slots=True)
 class Turn:
-    """What a turn wants saved beside its state."""
+    """A running turn, with the reminders and tells to save beside its state."""
 
     title: str
+    task: asyncio.Task[Any] | None
     missed_ticks: int = 0
-    running: bool = True  # tasks that it began may outlive it
+    running: bool = True  # tasks that the turn started may outlive it
     blank: bytes | None = None  # the state after `delete_state`
+    deleted: Sequence[Any] = ()  # the values of the fields before `delete_state`
     size_bytes: int = 0
     reminders: dict[str, tuple[int, bytes] | None] = field(default_factory=dict)  # time, plan
     tells: list[tuple[str, str, bytes]] = field(default_factory=list)  # kind, key, plan
+    _ended: asyncio.Event | None = None
+
+    def end(self) -> None:
+        """Mark the turn as finished, and wake the tasks in `until_ended`."""
+        self.running = False
+        if self._ended is not None:
+            self._ended.set()
+
+    async def until_ended(self) -> None:
+        """Wait until the turn has finished, which the turn's time limit bounds."""
+        if self.running:
+            self._ended = self._ended or asyncio.Event()
+            await self._ended.wait()
 
 
 @dataclass(slots=True)
 class SharedCall:
-    """A shared call, from whose id those of its own calls are derived."""
+    """A running shared call. The ids of the calls that it makes are derived from its id."""
 
     call: Call
     key: str
     on_first_call: Callable[[], None]
     running: bool = True
-    made: dict[tuple[str, str], int] = field(default_factory=dict)  # by method and key
+    call_counts: dict[tuple[str, str], int] = field(default_factory=dict)  # by method and key
+
+
+@dataclass(slots=True)
+class TaskOwner:
+    """The entity to which new tasks belong."""
+
+    id: tuple[str, str]  # kind, key
+    entity: Any
+    tasks: dict[asyncio.Task[Any], Any]  # unfinished tasks, with the object that started each
 
 
 ACTIVITY: Final[ContextVar[Turn | SharedCall | None]] = ContextVar("parti-entity", default=None)
+TASK_OWNER: Final[ContextVar[TaskOwner | None]] = ContextVar("parti-task-owner", default=None)
 
 
 def current() -> Turn | SharedCall | None:
+    """Return the turn or shared call of the current context, unless it has finished."""
     activity = ACTIVITY.get()
     return activity if activity is not None and activity.running else None

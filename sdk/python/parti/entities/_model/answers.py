@@ -34,6 +34,7 @@ class Answer(msgspec.Struct):
     unknown: str = ""  # it may have run: try again under the same id
     attributes: dict[str, Any] = {}  # of the error
     module: str = ""  # of the error, for classes of the same name
+    exact: bytes = b""  # the exact form of the result, if it needs one
 
     def raised(self, called: type) -> EntityError:
         """Make the error again, without its constructor, whose arguments nobody knows."""

@@ -7,6 +7,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import (
+    TYPE_CHECKING,
     Any,
     ClassVar,
     Concatenate,
@@ -33,6 +34,10 @@ E = TypeVar("E", bound="Entity")
 P = ParamSpec("P")
 Ts = TypeVarTuple("Ts")
 
+_assign = (
+    object.__setattr__
+)  # faster than `Entity.__setattr__`, and an application may override that
+
 
 class Surroundings(NamedTuple):
     """What a worker gives its entities."""
@@ -58,9 +63,10 @@ class Entity:
     it is called and saved; the default is that of the class.
     """
 
-    __slots__ = ("__dict__", "_parti_key", "_parti_surroundings")
+    __slots__ = ("__dict__", "_parti_key", "_parti_surroundings", "_parti_writable")
     _parti_key: str
     _parti_surroundings: Surroundings
+    _parti_writable: bool  # while a method or `__init__` runs on this object
 
     version: ClassVar[int] = 1
 
@@ -75,6 +81,16 @@ class Entity:
     def __new__(cls, *_args: object, **_kwargs: object) -> Self:
         text = f"use client.entity({cls.__name__}, key), or parti.entities.testing.Sandbox"
         raise TypeError(f"only its worker makes an entity: {text}")
+
+    if not TYPE_CHECKING:  # type checkers would otherwise accept assignments to any name
+
+        def __setattr__(self, name: str, value: object) -> None:
+            if name[0] != "_" and not self._parti_writable and name in kind_for(type(self)).fields:
+                raise RuntimeError(
+                    f"{type(self).__name__}.{name} cannot be saved outside a turn: "
+                    "from a task, change state by calling self.entity(...)"
+                )
+            super().__setattr__(name, value)
 
     @classmethod
     def upgrade(cls, raw: dict[str, Any], version: int) -> dict[str, Any]:  # noqa: ARG003
@@ -168,15 +184,28 @@ class Entity:
     def delete_state(self) -> None:
         """Set all fields to their defaults and delete the entity's row; its reminders stay."""
         turn, kind = _turn("delete_state"), kind_for(type(self))
-        vars(self).update(kind.values(kind.initial()))
+        turn.deleted = [*turn.deleted, *(vars(self).get(name) for name in kind.fields)]
+        vars(self).update(kind.state.defaults())
         turn.blank = kind.state_of(self)
 
 
-def make(kind: Kind, key: str, surroundings: Surroundings) -> Any:
+def new_entity(kind: Kind, key: str, surroundings: Surroundings) -> Any:
     """Return an entity without fields, whose `__init__` has not run."""
-    entity = object.__new__(kind.made_of)
-    entity._parti_key, entity._parti_surroundings = key, surroundings
+    entity = object.__new__(kind.cls)
+    _assign(entity, "_parti_key", key)
+    _assign(entity, "_parti_surroundings", surroundings)
+    _assign(entity, "_parti_writable", False)
     return entity
+
+
+def set_writable(entity: object, *, writable: bool) -> None:
+    """Allow or forbid assignments to the fields of an entity."""
+    _assign(entity, "_parti_writable", writable)
+
+
+def is_writable(entity: Entity) -> bool:
+    """Return whether a method or `__init__` is running on this object."""
+    return entity._parti_writable  # noqa: SLF001 - private only for the application
 
 
 def _turn(what: str) -> activity.Turn:
@@ -208,10 +237,11 @@ def _plan(
     *,
     cron: Cron | None = None,
 ) -> bytes:
-    arguments = method.write(args, kwargs)
-    method.read(*arguments, packed=True)  # later nobody would be there to hear of a mistake
     name = "|".join((method.name, *(cron or ())))
-    plan = within_limit(pack(Plan(name, at_ms, *arguments, every_ms)), "call")
+    by_position, by_name, exact = method.write(args, kwargs)
+    planned = Plan(name, at_ms, by_position, by_name, every_ms, exact=exact)
+    method.read(planned, packed=True)  # when it runs, there is no caller to receive an error
+    plan = within_limit(pack(planned), "call")
     turn.size_bytes += len(plan) + limits.ROW_BYTES
     if turn.size_bytes > limits.TURN_BYTES_MAX:
         raise ValueError(f"the tells and reminders of a turn exceed {limits.TURN_BYTES_MAX} bytes")

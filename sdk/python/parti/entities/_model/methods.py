@@ -9,13 +9,18 @@ from typing import Any, Final, TypeVar, get_type_hints
 
 import msgspec
 from msgspec import Raw
+from xxhash import xxh3_64_digest
 
 from parti.entities._model.answers import answer
-from parti.entities._model.wire import ANY, Reader, pack, to_json
+from parti.entities._model.values.codec import VALUE_ERRORS, Codec
+from parti.entities._model.values.plain import to_builtin, to_json
+from parti.entities._model.wire import Call, ExactForms, Plan
 
 F = TypeVar("F", bound=Callable[..., Awaitable[object]])
 Arguments = tuple[list[Any], dict[str, Any]]
+Encoded = tuple[list[Raw], dict[str, Raw], ExactForms]
 
+_pack_sorted: Final = msgspec.msgpack.Encoder(enc_hook=to_builtin, order="sorted").encode
 _SHARED: Final = "_parti_shared"
 
 
@@ -51,50 +56,76 @@ class Method:
         self.title = f"{kind}.{name}"
         self.shared: bool = getattr(function, _SHARED, False)
         hints = get_type_hints(function, include_extras=True)
-        self.result = Reader(hints.get("return", Any))
+        self.result = Codec(hints.get("return", Any), f"the result of {self.title}")
         self._signature = inspect.signature(function)
-        self._by_position: list[Reader] = []
-        self._by_name: dict[str, Reader] = {}
-        self._more_by_position = self._more_by_name = ANY
+        self._by_position: list[Codec] = []
+        self._by_name: dict[str, Codec] = {}
+        self._more_by_position = self._more_by_name = Codec(Any, f"an argument of {self.title}")
         self._fitting_counts: set[int] = set()  # `bind` costs more than the rest of a call
         for parameter in list(self._signature.parameters.values())[1:]:
-            self._add(parameter, Reader(hints.get(parameter.name, Any)))
+            title = f"the argument {parameter.name} of {self.title}"
+            self._add(parameter, Codec(hints.get(parameter.name, Any), title))
 
-    def write(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Arguments:
-        """Encode arguments; raises TypeError."""
+    def write(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Encoded:
+        """Encode arguments; raise TypeError if they do not fit the signature or cannot be sent."""
         self._bind(args, kwargs)
-        return [Raw(pack(one)) for one in args], {k: Raw(pack(one)) for k, one in kwargs.items()}
+        exact: ExactForms = {}
 
-    def read(self, args: Sequence[Raw], kwargs: Mapping[str, Raw], *, packed: bool) -> Arguments:
-        """Decode arguments as their annotations say; raises TypeError."""
-        self._bind(args, kwargs)
-        readers = self._by_position + [self._more_by_position] * len(args)
-        named = {}
+        def encode(name: int | str, value: object) -> Raw:
+            data, form = self._codec(name).send(value, checked=False)
+            if form:
+                exact[str(name)] = form
+            return Raw(data)
+
+        named = {name: encode(name, value) for name, value in kwargs.items()}
+        return [encode(at, value) for at, value in enumerate(args)], named, exact
+
+    def read(self, call: Call | Plan, *, packed: bool) -> Arguments:
+        """Decode the arguments of a call; raise TypeError if they do not fit the annotations."""
+        self._bind(call.args, call.kwargs)
+        if not (call.args or call.kwargs):
+            return [], {}
+
+        def decode(name: int | str, data: Raw) -> Any:
+            codec, exact = self._codec(name), call.exact.get(str(name), b"")
+            try:
+                return codec.receive(data, exact, packed=packed)
+            except msgspec.DecodeError as error:
+                raise TypeError(f"{codec.title} is wrong: {error}") from None
+
+        named = {name: decode(name, data) for name, data in call.kwargs.items()}
+        return [decode(at, data) for at, data in enumerate(call.args)], named
+
+    def digest(self, arguments: Arguments) -> bytes:
+        """Return a hash of decoded arguments, the same whether they are positional or named."""
+        bound = self._signature.bind(None, *arguments[0], **arguments[1])
+        bound.apply_defaults()
         try:
-            for name, one in kwargs.items():
-                named[name] = self._by_name.get(name, self._more_by_name).read(one, packed=packed)
-            return [readers[at].read(one, packed=packed) for at, one in enumerate(args)], named
-        except msgspec.DecodeError as error:
-            raise TypeError(f"an argument of {self.title} is wrong: {error}") from None
+            return xxh3_64_digest(_pack_sorted([*bound.arguments.values()]))
+        except VALUE_ERRORS:  # items that cannot be sorted, or a default that cannot be encoded
+            return b""
 
     def answer(self, result: object, *, packed: bool) -> bytes:
-        """Encode a result. One that the caller could not read fails before anything is saved."""
-        data = pack(result)
-        try:
-            self.result.unpack(data)
-        except msgspec.DecodeError as error:
-            raise TypeError(f"the result of {self.title} is not as annotated: {error}") from None
+        """Encode a result. One that is not as annotated raises TypeError and fails the turn."""
+        data, exact = self.result.send(result, checked=True)
+        if exact and packed:
+            return answer(packed=packed, ok=Raw(data), exact=exact)
         return answer(packed=packed, ok=Raw(data if packed else to_json(result)))
 
-    def _add(self, parameter: inspect.Parameter, reader: Reader) -> None:
+    def _codec(self, name: int | str) -> Codec:
+        if isinstance(name, str):
+            return self._by_name.get(name, self._more_by_name)
+        return self._by_position[name] if name < len(self._by_position) else self._more_by_position
+
+    def _add(self, parameter: inspect.Parameter, codec: Codec) -> None:
         if parameter.kind is parameter.VAR_POSITIONAL:
-            self._more_by_position = reader
+            self._more_by_position = codec
         elif parameter.kind is parameter.VAR_KEYWORD:
-            self._more_by_name = reader
+            self._more_by_name = codec
         else:
-            self._by_name[parameter.name] = reader
+            self._by_name[parameter.name] = codec
             if parameter.kind is not parameter.KEYWORD_ONLY:
-                self._by_position.append(reader)
+                self._by_position.append(codec)
 
     def _bind(self, args: Sequence[object], kwargs: Mapping[str, object]) -> None:
         if not kwargs and len(args) in self._fitting_counts:

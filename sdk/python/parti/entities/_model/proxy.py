@@ -26,6 +26,7 @@ from parti.entities._model import activity
 from parti.entities._model.answers import ANSWERS, Answer
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.methods import Method
+from parti.entities._model.values.codec import warn_once
 from parti.entities._model.wire import Call, entity_key, is_packed, pack
 
 Send = Callable[..., Awaitable[Reply]]  # as `Client.send`
@@ -68,30 +69,28 @@ class Proxy:
         return call if block is None else lambda *args, **kwargs: block(call(*args, **kwargs))
 
     async def _call(self, method: Method, /, *args: object, **kwargs: object) -> Any:
-        call = Call(method.title, *method.write(args, kwargs))
+        by_position, by_name, exact = method.write(args, kwargs)
+        call = Call(method.title, by_position, by_name, exact=exact)
+        if isinstance(turn := activity.current(), activity.Turn):
+            await _until_turn_ends(turn, call)
         call.until_ms = int((time.time() + self._timeout_s) * 1000)
         self._identify(call)
         try:
             answer, packed = await self._ask(pack(call))
             if answer.error is None:
-                return method.result.read(answer.ok, packed=packed)
+                return method.result.receive(answer.ok, answer.exact, packed=packed)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             text = (
                 f"the reply to {call.call} cannot be read ({error}): "
                 "is the worker an EntityWorker, with the same version of this class?"
             )
             raise PartiError(text, Reason.INVALID_ARGUMENT, Executed.YES) from None
-        raise answer.raised(self._kind.made_of)
+        raise answer.raised(self._kind.cls)
 
     def _identify(self, call: Call) -> None:
         outer = activity.current()
-        if isinstance(outer, activity.Turn):
-            raise RuntimeError(  # noqa: TRY004 - the place is wrong, not a type
-                f"the turn {outer.title} cannot wait for {call.call}: "
-                f"use self.tell({call.call}, key, ...), or call it from a @parti.shared method"
-            )
         call.id = self._call_id
-        if outer is not None:
+        if isinstance(outer, activity.SharedCall):
             _derive(call, self._key, outer)
         if not call.id:
             call.id, call.generated = os.urandom(12).hex(), True
@@ -129,6 +128,29 @@ class Proxy:
         return ANSWERS.read(reply.payload, packed=packed), packed
 
 
+async def _until_turn_ends(turn: activity.Turn, call: Call) -> None:
+    """Delay a call from a task until the turn that started the task has ended.
+
+    Raises RuntimeError if the turn itself waits for the call, which could deadlock. That is assumed
+    after a while for a task that consists of the call alone, as `asyncio.gather` creates them.
+    """
+    text = (
+        f"the turn {turn.title} cannot wait for {call.call}: "
+        f"use self.tell({call.call}, key, ...), or call it from a @parti.shared method"
+    )
+    task, loop = turn.task, asyncio.get_running_loop()
+    if task is None or task is asyncio.current_task() or task.get_loop() is not loop:
+        raise RuntimeError(text)
+    try:
+        async with asyncio.timeout(limits.AWAITED_CALL_S):
+            await turn.until_ended()
+    except TimeoutError:
+        if activity.TASK_OWNER.get() is None:
+            raise RuntimeError(text) from None
+        warn_once(f"a task waits for the end of {turn.title}, which may be waiting for it; {text}")
+        await turn.until_ended()
+
+
 async def _pause(answer: Answer, pause_s: float, deadline: float) -> float:
     """Wait before the next attempt and return the time left for it; raise if there is none."""
     if answer.refused:
@@ -144,9 +166,9 @@ async def _pause(answer: Answer, pause_s: float, deadline: float) -> float:
 
 def _derive(call: Call, key: str, outer: activity.SharedCall) -> None:
     """Give a call the id that it will have again when the shared call around it is repeated."""
-    if not outer.made:
+    if not outer.call_counts:
         outer.on_first_call()
-    count = outer.made[call.call, key] = outer.made.get((call.call, key), 0) + 1
+    count = outer.call_counts[call.call, key] = outer.call_counts.get((call.call, key), 0) + 1
     call.depth = outer.call.depth + 1
     call.until_ms = max(call.until_ms, outer.call.until_ms)  # so long it may come again
     if not call.id and outer.call.id != "":

@@ -11,6 +11,12 @@ from msgspec import Raw
 from parti._arguments import as_text, checked_key
 from parti.entities import _limits as limits
 from parti.entities._model.cron import Cron
+from parti.entities._model.values.decoding import Reader as Reader  # noqa: PLC0414
+from parti.entities._model.values.plain import pack as pack  # noqa: PLC0414
+from parti.entities._model.values.plain import to_json as to_json  # noqa: PLC0414
+
+# The exact forms of those arguments that need one, by position or name.
+ExactForms = dict[str, bytes]
 
 
 class Call(msgspec.Struct, omit_defaults=True):
@@ -25,6 +31,7 @@ class Call(msgspec.Struct, omit_defaults=True):
     depth: int = 0  # how many shared calls wait for this one
     due: str | None = None  # of a worker to itself: run the entity's claimed rows
     bell_ms: int | None = None  # of a worker to another: a row with this time was stored
+    exact: ExactForms = {}
 
 
 class Plan(msgspec.Struct, omit_defaults=True):
@@ -38,6 +45,7 @@ class Plan(msgspec.Struct, omit_defaults=True):
     kwargs: dict[str, Raw] = {}
     every_ms: int = 0
     failures: int = 0
+    exact: ExactForms = {}
     attempts: int = 0  # that were recorded before the turn began, and did not finish
 
     @property
@@ -55,35 +63,6 @@ class Plan(msgspec.Struct, omit_defaults=True):
         else:
             return 0, None
         return missed, msgspec.structs.replace(self, at_ms=at_ms, failures=0)
-
-
-def _plain(value: Any) -> Any:
-    if hasattr(value, "model_dump"):  # pydantic
-        return value.model_dump(mode="json", by_alias=True, round_trip=True)
-    raise TypeError(f"a value of type {type(value).__name__} cannot be sent or saved")
-
-
-def _typed(kind: Any, value: Any) -> Any:
-    if hasattr(kind, "model_validate_json"):
-        return kind.model_validate_json(to_json(value))
-    return value  # msgspec refuses it unless it is of that type
-
-
-pack: Final = msgspec.msgpack.Encoder(enc_hook=_plain).encode
-to_json: Final = msgspec.json.Encoder(enc_hook=_plain).encode
-
-
-class Reader:
-    """Decodes and checks values of one type."""
-
-    def __init__(self, kind: Any) -> None:
-        self._kind = kind
-        self.unpack = msgspec.msgpack.Decoder(kind, dec_hook=_typed).decode
-
-    def read(self, data: bytes | Raw, *, packed: bool) -> Any:
-        if packed:
-            return self.unpack(data)
-        return msgspec.json.decode(data, type=self._kind, dec_hook=_typed)
 
 
 ANY: Final = Reader(Any)
@@ -124,7 +103,8 @@ def checked_name(name: object, what: str) -> str:
     return text
 
 
-def within_limit(data: bytes, what: str) -> bytes:
-    if len(data) > limits.VALUE_BYTES_MAX:
-        raise ValueError(f"the {what} has {len(data)} bytes, the limit is {limits.VALUE_BYTES_MAX}")
+def within_limit(data: bytes, what: str, limit: int = limits.VALUE_BYTES_MAX) -> bytes:
+    """Return the data; raise ValueError if it exceeds the size limit."""
+    if len(data) > limit:
+        raise ValueError(f"the {what} has {len(data)} bytes, the limit is {limit}")
     return data

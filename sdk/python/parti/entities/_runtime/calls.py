@@ -29,7 +29,7 @@ from parti.entities._runtime.common import Common
 from parti.entities._runtime.due_runner import DueRunner
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.memory import Memory, NewerStateError
-from parti.entities._runtime.receipts import receipt_id
+from parti.entities._runtime.receipts import arguments_id, receipt_id
 from parti.entities._runtime.records import Cell, Effect, Outcome
 from parti.entities._runtime.scheduler import Scheduler
 from parti.entities._runtime.turns import Turns
@@ -105,7 +105,7 @@ class Calls:
         method = kind.methods.get(name)
         if method is None:
             raise ValueError(f"{of} has no method {name!r}, only {', '.join(kind.methods)}")
-        return Target(kind, method, method.read(given.args, given.kwargs, packed=packed))
+        return Target(kind, method, method.read(given, packed=packed))
 
     # -- turns
 
@@ -113,10 +113,13 @@ class Calls:
         self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
     ) -> bytes:
         name = b"" if call.id == "" else receipt_id(message.key, call)
+        # Before the turn, which may change its arguments. Only an application can reuse an id.
+        digest = target.method.digest(target.arguments) if name and not call.generated else b""
         try:
             await acquire_turn(cell)  # before loading, so that no later call overtakes this one
         except BusyError:
             if first := cell.holding.receipts.answers.get(name):  # "busy" would deny that it ran
+                self._check_arguments(cell, call, name, digest)
                 return await self._repeated(cell, first, packed=packed)
             raise
         assert cell.lock is not None
@@ -125,19 +128,34 @@ class Calls:
             if first is None:
                 effect, reply = await self._run(message, cell, target, packed=packed)
                 if name:
-                    effect.receipt = name, reply, self._receipt_until_ms(message, call)
+                    until_ms = self._receipt_until_ms(message, call)
+                    effect.receipts = [(name, reply, until_ms)]
+                    if digest:
+                        effect.receipts.append((arguments_id(name), digest, until_ms))
                 outcome = self.committer.add(effect)
         finally:
             cell.lock.release()
         if first is None:
             return _concluded(await outcome, effect, reply, packed=packed)
+        self._check_arguments(cell, call, name, digest)
         return await self._repeated(cell, first, packed=packed)
+
+    def _check_arguments(self, cell: Cell, call: wire.Call, name: bytes, digest: bytes) -> None:
+        """Log and count a repeated id whose arguments differ from those of the first call."""
+        if digest and cell.holding.receipts.answers.get(arguments_id(name), digest) != digest:
+            self.common.counts.reused_ids += 1
+            self.common.warn(
+                f"call_id of {call.call}",
+                f"call_id {call.id!r} of {call.call} for {cell.id[1]!r} was reused with other "
+                "arguments: the call did not run and got the first call's answer; use a new id",
+            )
 
     async def _repeated(self, cell: Cell, first: bytes, *, packed: bool) -> bytes:
         self.common.counts.repeats += 1
         await _until_saved(cell)
-        as_it_is = packed or not wire.is_packed(first)
-        return first if as_it_is else wire.to_json(wire.ANY.unpack(first))
+        if packed or not wire.is_packed(first):
+            return first
+        return wire.to_json({k: v for k, v in wire.ANY.unpack(first).items() if k != "exact"})
 
     async def _run(
         self, message: Message, cell: Cell, target: Target, *, packed: bool

@@ -36,8 +36,9 @@ class Committer:
         holding = effect.cell.holding
         effect.cell.unsaved = effect
         effect.revision, effect.cell.revision = effect.cell.revision, None
-        if effect.receipt is not None and not holding.dropped:
-            holding.receipts.add(*effect.receipt)
+        if not holding.dropped:
+            for receipt in effect.receipts:
+                holding.receipts.add(*receipt)
         if effect.due:
             holding.agenda.changing(effect.due)
         self._queue.append(effect)
@@ -136,7 +137,7 @@ def _merged(holding: Holding, effects: list[Effect]) -> Write:
             write.due[row[:3]] = row
         if effect.revision is not None:
             write.revisions.setdefault(effect.cell.id, effect.revision)
-    if receipts := [effect.receipt for effect in effects if effect.receipt is not None]:
+    if receipts := [receipt for effect in effects for receipt in effect.receipts]:
         write.receipts = pack(receipts)
         write.receipts_until_ms = max(until_ms for _, _, until_ms in receipts)
     return write

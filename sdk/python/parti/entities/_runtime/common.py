@@ -33,6 +33,7 @@ class EntityCounts:
     fenced: int = 0  # writes that the store's fence refused
     awake: int = 0  # entities in memory now
     receipt_bytes: int = 0  # in memory now
+    reused_ids: int = 0  # repeats whose arguments differed from those of the first call
 
 
 class StoreAwayError(Exception):

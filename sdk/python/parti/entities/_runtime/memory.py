@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
+from collections.abc import Collection
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._model.kinds import Kind
-from parti.entities._runtime.common import Batcher, Common, StoreAwayError
+from parti.entities._runtime import instances
+from parti.entities._runtime.common import Batcher, Common, StoreAwayError, logger
 from parti.entities._runtime.records import Cell, Holding
-from parti.entities.stores import EntityId, revision_of
+from parti.entities._runtime.tasks import track_tasks
+from parti.entities.stores import EntityId, Store, revision_of
 
 
 class Memory:
@@ -58,8 +61,9 @@ class Memory:
         if cell.state:
             return  # another call was faster, and turns may have run since
         cell.revision = revision_of(saved)
+        track_tasks()
         if saved is None:
-            cell.state = kind.initial()
+            cell.state, cell.is_new = kind.initial(), True
         elif saved.version > kind.version:
             text = f"this {kind.name} was saved as version {saved.version}"
             raise NewerStateError(f"{text}, and its owner still runs version {kind.version}")
@@ -84,10 +88,28 @@ class Memory:
         self._not_idle(cell)
         del cell.holding.cells[cell.id]
         self._common.counts.awake -= 1
-        if cell.instance is not None:
-            for value in vars(cell.instance).values():
-                if isinstance(value, asyncio.Task):
-                    value.cancel()
+        if cell.instance is not None or cell.tasks:
+            instances.close(cell)
+
+
+async def warn_of_unserved_kinds(store: Store, served: Collection[str]) -> None:
+    """Log each kind with saved state that no class serves, as after a class was renamed."""
+    list_kinds = getattr(store, "kinds", None)  # optional in an application's own store
+    if list_kinds is None:
+        return
+    try:
+        async with asyncio.timeout(limits.STORE_CALL_S_MAX):
+            saved = await list_kinds()
+    except Exception as error:  # noqa: BLE001 - the worker can serve without this check
+        logger.warning("cannot check the database for kinds that no class serves: %r", error)
+        return
+    for name in (name for name in saved if name not in served):
+        logger.warning(
+            "the database has entities of kind %r, which this worker does not serve; "
+            "if the class was renamed, declare it with name=%r to keep their state",
+            name,
+            name,
+        )
 
 
 class NewerStateError(Exception):

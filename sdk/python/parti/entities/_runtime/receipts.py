@@ -24,6 +24,14 @@ def receipt_id(key: bytes, call: Call) -> bytes:
     return xxh3_64_digest(key) + hashlib.blake2b(name, digest_size=16).digest()
 
 
+def arguments_id(name: bytes) -> bytes:
+    """Return the id under which the hash of a call's arguments is kept.
+
+    The hash is a receipt of its own, because release 0.2 only reads receipts with three items.
+    """
+    return name + b"a"
+
+
 class Receipts:
     """Answers by id, each at least until its time."""
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import enum
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -40,7 +41,9 @@ class Cell:
     state: bytes = b""  # after the last turn, saved or not; empty until it is loaded
     unknown: bytes = b""  # saved fields that this code does not have
     in_store: bool = False  # the store has, or is about to get, exactly this state
+    is_new: bool = False  # it has no row in the store, or its row is about to be deleted
     instance: Any = None  # only if it has attributes that are not saved
+    tasks: dict[asyncio.Task[Any], Any] | None = None  # with the object that started each
     unsaved: Effect | None = None  # the last one
     revision: bytes | None = None  # of the loaded state, until a commit checks it
     users: int = 0
@@ -67,7 +70,7 @@ class Effect:
     due: dict[DueId, Due | None] = field(default_factory=dict)
     attempts: list[Due] = field(default_factory=list)  # rows that are rewritten but stay claimed
     revision: bytes | None = None  # of the loaded state, if this is the first effect based on it
-    receipt: Receipt | None = None
+    receipts: Sequence[Receipt] = ()
     size_bytes: int = 0
     why: str = ""  # it was not saved
     waiters: list[asyncio.Future[Outcome]] = field(default_factory=list)

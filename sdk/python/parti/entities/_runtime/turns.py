@@ -1,4 +1,4 @@
-"""Runs the application's methods, and writes down what a turn has done as an effect."""
+"""Runs the application's methods, and records what a turn has changed as an `Effect`."""
 
 from __future__ import annotations
 
@@ -12,10 +12,12 @@ from xxhash import xxh3_64_intdigest
 from parti.entities import _limits as limits
 from parti.entities._model.activity import ACTIVITY, SharedCall, Turn
 from parti.entities._model.answers import EntityError, error_answer
-from parti.entities._model.entity import Surroundings, make
-from parti.entities._model.kinds import Kind, with_unknown
+from parti.entities._model.entity import Surroundings, new_entity, set_writable
+from parti.entities._model.kinds import Kind
 from parti.entities._model.methods import Arguments, Method
 from parti.entities._model.proxy import Send
+from parti.entities._model.values.codec import warn_once
+from parti.entities._runtime import instances
 from parti.entities._runtime.common import Common, logger
 from parti.entities._runtime.records import Cell, Effect
 from parti.entities._runtime.time_limit import within
@@ -44,24 +46,30 @@ class Turns:
         missed_ticks: int = 0,
     ) -> bytes:
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
-        cell, turn = effect.cell, Turn(method.title, missed_ticks)
-        entity = self._instance(cell, kind)
+        cell, turn = effect.cell, Turn(method.title, asyncio.current_task(), missed_ticks)
+        entity = instances.acquire(cell, kind, self._surroundings)
+        instances.own_tasks(cell, entity)
         ACTIVITY.set(turn)
+        set_writable(entity, writable=True)
         try:
             work = getattr(entity, method.name)(*arguments[0], **arguments[1])
             result = await within(self._timeout_s, work, method.title)
             state = kind.state_of(entity)
-        except asyncio.CancelledError as error:
-            task = asyncio.current_task()
-            if task is None or task.cancelling():
-                raise
-            raise RuntimeError(f"{method.title} awaited something that was cancelled") from error
+            answer = method.answer(result, packed=packed)
+            self._record_state(effect, kind, state, turn.blank)
+        except BaseException as error:
+            instances.roll_back(cell, kind, entity)
+            if isinstance(error, asyncio.CancelledError) and not _is_cancelling(turn.task):
+                text = f"{method.title} awaited something that was cancelled"
+                raise RuntimeError(text) from error
+            raise
         finally:
-            turn.running = False
-            _keep(cell, kind, entity)
-        answer = method.answer(result, packed=packed)
-        self._note_state(effect, kind, state, turn.blank)
-        self._note_due(effect, turn)
+            set_writable(entity, writable=False)
+            turn.end()
+        instances.keep(cell, kind, entity)
+        if turn.deleted and instances.refers_to_removed(kind, entity, turn.deleted):
+            instances.discard(cell)
+        self._record_due(effect, turn)
         return answer
 
     async def shared(
@@ -76,50 +84,47 @@ class Turns:
         packed: bool,
     ) -> bytes:
         """Run a shared method on a copy of the entity, and return its answer."""
-        if cell.instance is None and kind.made_of.__init__ is not object.__init__:
-            self._instance(cell, kind)
-        entity = make(kind, cell.id[1], self._surroundings)
-        if cell.instance is not None:
-            vars(entity).update(item for item in vars(cell.instance).items() if item[0][0] == "_")
-        vars(entity).update(kind.values(state))
-        before = kind.state_of(entity)
+        if cell.instance is None and kind.has_init:
+            instances.acquire(cell, kind, self._surroundings)
+        if cell.is_new and cell.unsaved is None:
+            state = cell.state  # with what `__init__` has assigned
+        private = {} if cell.instance is None else instances.private_attributes(cell.instance)
+        entity = new_entity(kind, cell.id[1], self._surroundings)
+        vars(entity).update(kind.state.decode(state), **private)
+        instances.own_tasks(cell, entity)
         ACTIVITY.set(call)
+        set_writable(entity, writable=True)
         try:
             result = await getattr(entity, method.name)(*arguments[0], **arguments[1])
         except EntityError as error:
             return error_answer(error, packed=packed)
         finally:
             call.running = False
-        if kind.state_of(entity) != before:
+            set_writable(entity, writable=False)
+        changed = kind.state.changed(kind.values_of(entity), state)
+        if changed or (private and instances.discard_if_changed(cell)):
             raise RuntimeError(f"{method.title} is shared and changed the state: only a turn can")
+        if len(vars(entity)) > len(kind.fields):
+            _warn_of_assignments(method, instances.private_attributes(entity), private)
         return method.answer(result, packed=packed)
 
-    def _instance(self, cell: Cell, kind: Kind) -> Any:
-        entity = cell.instance
-        if entity is None:
-            entity = make(kind, cell.id[1], self._surroundings)
-        vars(entity).update(kind.values(cell.state))
-        if cell.instance is None and kind.made_of.__init__ is not object.__init__:
-            entity.__init__()
-            vars(entity).update(kind.values(cell.state))  # it runs at each waking: saved fields win
-            cell.instance = entity
-        return entity
-
-    def _note_state(self, effect: Effect, kind: Kind, state: bytes, blank: bytes | None) -> None:
+    def _record_state(self, effect: Effect, kind: Kind, state: bytes, blank: bytes | None) -> None:
         cell, deleted = effect.cell, state == blank
-        unknown = cell.unknown if blank is None else b""  # `delete_state` means those fields, too
+        unknown = cell.unknown if blank is None else b""  # `delete_state` deletes that data, too
         if deleted:
             effect.states[cell.id] = None
         elif state != cell.state or unknown != cell.unknown or not cell.in_store:
-            data = with_unknown(kind.checked(state), unknown)
+            data = state
+            if unknown:
+                data, unknown = kind.state.with_unknown(state, cell.state, unknown)
             effect.states[cell.id] = Saved(kind.version, data)
             effect.size_bytes += len(data)
-        cell.state, cell.unknown, cell.in_store = state, unknown, not deleted
+        cell.state, cell.unknown, cell.in_store, cell.is_new = state, unknown, not deleted, deleted
         if len(state) > limits.STATE_BYTES_WARNING and kind not in self._large:
             self._large.add(kind)
             logger.warning("%s %r has %d bytes, which each turn encodes", *cell.id, len(state))
 
-    def _note_due(self, effect: Effect, turn: Turn) -> None:
+    def _record_due(self, effect: Effect, turn: Turn) -> None:
         cell = effect.cell
         effect.size_bytes += turn.size_bytes
         for title, reminder in turn.reminders.items():
@@ -131,16 +136,19 @@ class Turns:
 
 
 def due_row(name: DueId, at_ms: int, plan: bytes, buckets: int) -> Due:
+    """Return the database row of a reminder or tell."""
     key_hash = xxh3_64_intdigest(name[1].encode())
     return Due(*name, at_ms, plan, key_hash % buckets, *divmod(key_hash, 1 << 32))
 
 
-def _keep(cell: Cell, kind: Kind, entity: Any) -> None:
-    """Keep an entity that has private attributes, without any that were set by mistake."""
-    attributes = vars(entity)
-    if len(attributes) > len(kind.fields):
-        for name in attributes.keys() - kind.fields.keys():
-            if name.startswith("_"):
-                cell.instance = entity
-            else:
-                del attributes[name]
+def _is_cancelling(task: asyncio.Task[Any] | None) -> bool:
+    return task is None or bool(task.cancelling())
+
+
+def _warn_of_assignments(method: Method, after: dict[str, Any], before: dict[str, Any]) -> None:
+    for name, value in after.items():
+        if name not in before or before[name] is not value:
+            warn_once(
+                f"{method.title} is shared and runs on a copy, so its assignment to self.{name} "
+                "ends with the call: assign it in `__init__` or in a turn"
+            )

@@ -25,7 +25,7 @@ from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common, EntityCounts
 from parti.entities._runtime.database_check import DatabaseCheck
 from parti.entities._runtime.holdings import Holdings
-from parti.entities._runtime.memory import Memory
+from parti.entities._runtime.memory import Memory, warn_of_unserved_kinds
 from parti.entities._runtime.scheduler import Scheduler
 from parti.entities._runtime.turns import Turns
 from parti.entities.stores import Store, store_at
@@ -82,6 +82,7 @@ class EntityWorker(Worker):
             self._has_lease,
         )
         self._clients: dict[int, Client] | None = {}  # by depth; None at the end
+        self._kinds_checked = False
         self._bug: BaseException | None = None
         super().__init__(
             self._calls.handle,
@@ -138,6 +139,9 @@ class EntityWorker(Worker):
 
     async def _take(self, partition: int, epoch: int, lineage: Lineage) -> None:
         await self._calls.holdings.take(lineage.partitions, partition, epoch)
+        if not self._kinds_checked:
+            self._kinds_checked = True
+            self._common.spawn(warn_of_unserved_kinds(self._common.store, self._calls.kinds))
 
     async def _release(self, partition: int, _epoch: int) -> None:
         self._calls.holdings.release(partition)

@@ -93,6 +93,10 @@ class PostgresStore:
         rows = await self._fetch("SELECT {}.parti_keys($1, $2, $3, $4)", kind, after, limit)
         return [key for (key,) in rows]
 
+    async def kinds(self) -> list[str]:
+        """Return the names of all kinds that have saved state."""
+        return [kind for (kind,) in await self._fetch("SELECT {}.parti_kinds($1)")]
+
     async def adopt(self, cluster_id: str) -> None:
         await self._fetch("CALL {}.parti_run_adopt($1, $2)", cluster_id)
 

@@ -46,6 +46,17 @@ BEGIN
     ORDER BY key LIMIT rows_max;
 END $$;
 
+-- One index lookup per kind, however many entities there are.
+CREATE OR REPLACE FUNCTION parti_kinds(home text) RETURNS SETOF text LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM set_config('search_path', home, true);
+    PERFORM parti_begin();
+    RETURN QUERY WITH RECURSIVE seen (name) AS (
+        SELECT min(kind) FROM parti_entity UNION ALL
+        SELECT (SELECT min(kind) FROM parti_entity WHERE kind > name) FROM seen WHERE name NOTNULL)
+    SELECT name FROM seen WHERE name NOTNULL;
+END $$;
+
 CREATE OR REPLACE FUNCTION parti_receipts(home text, m int, p int, now_ms bigint)
 RETURNS SETOF bytea LANGUAGE plpgsql AS $$
 BEGIN

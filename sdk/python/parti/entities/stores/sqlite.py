@@ -93,6 +93,12 @@ SELECT * FROM parti_due WHERE bucket = :bucket AND at_ms BETWEEN :from_ms AND :t
     AND (hash_high % :modulus * 4294967296 + hash_low) % :modulus = :partition {}
 ORDER BY at_ms, name LIMIT :rows_max
 """
+_KINDS: Final = """
+WITH RECURSIVE seen (name) AS (
+    SELECT min(kind) FROM parti_entity UNION ALL
+    SELECT (SELECT min(kind) FROM parti_entity WHERE kind > name) FROM seen WHERE name NOTNULL)
+SELECT name FROM seen WHERE name NOTNULL
+"""
 _PRUNE: Final = """
 DELETE FROM parti_receipt WHERE rowid IN (
     SELECT rowid FROM parti_receipt WHERE until_ms < ? LIMIT 50000)
@@ -130,6 +136,10 @@ class _Tables(ABC):
     async def keys(self, kind: str, *, after: str = "", limit: int = 1_000) -> list[str]:
         query = "SELECT key FROM parti_entity WHERE kind = ? AND key > ? ORDER BY key LIMIT ?"
         return await self._column(query, (kind, after, limit))
+
+    async def kinds(self) -> list[str]:
+        """Return the names of all kinds that have saved state."""
+        return await self._column(_KINDS, ())
 
     async def adopt(self, cluster_id: str) -> None:
         def change(database: sqlite3.Connection) -> None:

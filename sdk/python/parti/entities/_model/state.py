@@ -1,0 +1,270 @@
+"""Converts the fields of one kind to the bytes that are saved, and back.
+
+The bytes are a map from field names to plain forms. If a field needs an exact form, the map also
+has the key `_parti`, which release 0.2 preserves like any field that it does not know. Each exact
+form has a digest of its plain form, and is ignored once a worker of 0.2 has changed that field.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
+
+import msgspec
+from msgspec import Raw
+from xxhash import xxh3_64_digest
+
+from parti.entities import _limits as limits
+from parti.entities._model.values import records, unknown
+from parti.entities._model.values.codec import VALUE_ERRORS, Codec, warn_once
+from parti.entities._model.values.compare import Comparison, same
+from parti.entities._model.values.conform import Conformer
+from parti.entities._model.values.decoding import Reader, build
+from parti.entities._model.values.hints import mentioned
+from parti.entities._model.values.plain import pack, unpack
+from parti.entities._model.wire import within_limit
+
+Values = dict[str, Any]
+Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
+
+_EXACT_KEY: Final = "_parti"
+_EXACT_MARK: Final = pack(_EXACT_KEY)
+_MAP: Final = Reader(dict[str, Raw])
+_EXACT_FORMS: Final = Reader(dict[str, tuple[bytes, bytes]])  # digest, exact form
+
+
+class Forms(NamedTuple):
+    """The encoded value of one field."""
+
+    plain: bytes
+    exact: bytes = b""
+
+
+class StateCodec:
+    """Encodes and decodes the fields of one kind. Errors are TypeErrors that name the field."""
+
+    def __init__(
+        self, name: str, hints: dict[str, Any], defaults: dict[str, Callable[[], Any]]
+    ) -> None:
+        self._name = name
+        self._defaults = defaults
+        self._codecs = {field: Codec(hint, f"{name}.{field}") for field, hint in hints.items()}
+        self._struct = Reader(msgspec.defstruct(name, list(hints.items())))
+        # Only records can run application code when they are decoded.
+        classes = (cls for hint in hints.values() for cls in mentioned(hint))
+        self._has_records = any(records.fields(cls) is not None for cls in classes)
+
+    def defaults(self) -> Values:
+        """Return new default values."""
+        return {name: default() for name, default in self._defaults.items()}
+
+    def encode(self, values: Values) -> bytes:
+        """Return bytes that decode to the same values. Converts `values` to their annotations."""
+        try:
+            state = pack(values)
+            decoded = msgspec.structs.astuple(self._struct.unpack(state))
+            comparison = Comparison()
+            if comparison.same([*values.values()], [*decoded]):
+                if not comparison.aliased:
+                    return within_limit(state, "state")
+                self._warn_of_aliases()
+        except VALUE_ERRORS:
+            pass  # it is raised again below, with the name of the field
+        conformer = Conformer()
+        return _joined({name: self._forms(name, values, conformer) for name in self._codecs})
+
+    def decode(self, state: bytes) -> Values:
+        """Return new values from bytes that `encode` has returned."""
+        if _EXACT_MARK not in state:
+            try:
+                values = msgspec.structs.asdict(self._struct.unpack(state))
+                if not self._has_records or pack(values) == state:
+                    return values
+            except msgspec.DecodeError:
+                pass  # it is raised again below, with the name of the field
+        return self._values(self._split(state))
+
+    def matches(self, attributes: Values, state: bytes) -> bool:
+        """Return whether the fields among an entity's attributes are exactly those of a state."""
+        values = [attributes.get(name, records.MISSING) for name in self._codecs]
+        try:
+            return same(values, [*self.decode(state).values()])
+        except VALUE_ERRORS:
+            return False
+
+    def changed(self, attributes: Values, state: bytes) -> bool:
+        """Return the opposite of `matches`, but trust equal plain forms, which is much faster."""
+        with contextlib.suppress(*VALUE_ERRORS):
+            if pack({name: attributes[name] for name in self._codecs}) == state:
+                return False
+        return not self.matches(attributes, state)
+
+    def load(self, data: bytes, upgrade: Upgrade | None) -> tuple[bytes, bytes]:
+        """Return saved data as this code encodes it, and the `kept` for `with_unknown`.
+
+        The second item is empty if this code knows all of the data.
+        """
+        if upgrade is None and _EXACT_MARK not in data:
+            with contextlib.suppress(msgspec.DecodeError):
+                if pack(self._struct.unpack(data)) == data:
+                    return data, b""
+        stored = self._split(data)
+        if upgrade is None:
+            state = self.encode(self._values(stored))
+        else:
+            state, stored = self._upgraded(stored, upgrade)
+        known = self._split(state)
+        kept = {name: one for name, one in stored.items() if self._has_unknown(name, one, known)}
+        return state, _joined(kept) if kept else b""
+
+    def with_unknown(self, state: bytes, before: bytes, kept: bytes) -> tuple[bytes, bytes]:
+        """Return the data to save for a state that followed `before`, and the next `kept`."""
+        forms, known, still_kept = self._split(state), self._split(before), {}
+        for name, stored in self._split(kept).items():
+            if name in forms:
+                forms[name] = self._merged(name, stored, known[name], forms[name])
+            still_kept[name] = forms.setdefault(name, stored)
+        return _joined(forms), _joined(still_kept)
+
+    # -- one field
+
+    def _forms(self, name: str, values: Values, conformer: Conformer) -> Forms:
+        codec = self._codecs[name]
+        try:
+            pack(values[name])  # refuses cycles and unsupported types before they are walked
+            conformer.converted = ""
+            value = values[name] = conformer.conform(values[name], codec.hint)
+            plain = pack(value)
+            forms = Forms(
+                plain, b"" if same(value, codec.unpack(plain)) else codec.exact_form(value)
+            )
+        except msgspec.DecodeError as error:
+            text = f"the state of {self._name} is not as annotated: {codec.title}: {error}"
+            raise TypeError(text) from None
+        except VALUE_ERRORS as error:
+            raise TypeError(f"{codec.title} cannot be saved: {error}") from None
+        if conformer.converted:
+            text = "assign a value of the annotated type"
+            warn_once(f"a value in {codec.title} was converted from {conformer.converted}: {text}")
+        return forms
+
+    def _values(self, stored: dict[str, Forms]) -> Values:
+        values = {}
+        for name, codec in self._codecs.items():
+            with self._reading(name):
+                forms = stored.get(name)
+                values[name] = self._defaults[name]() if forms is None else _value(codec, forms)
+        return values
+
+    def _upgraded(self, old: dict[str, Forms], upgrade: Upgrade) -> tuple[bytes, dict[str, Forms]]:
+        """Return the upgraded state, and the fields that `upgrade` returned and the class lacks."""
+        raw = {}
+        for name, forms in old.items():
+            codec = self._codecs.get(name) or Codec(Any, name)
+            with self._reading(name):
+                exact = forms.exact
+                raw[name] = codec.read_exact(exact, as_dicts=True) if exact else unpack(forms.plain)
+        raw, values = upgrade(raw), self.defaults()
+        for name in values.keys() & raw.keys():
+            with self._reading(name):
+                values[name] = _upgraded_value(raw[name], self._codecs[name])
+        rest = {name: Forms(pack(value)) for name, value in raw.items() if name not in values}
+        return self.encode(values), rest
+
+    def _has_unknown(self, name: str, stored: Forms, known: dict[str, Forms]) -> bool:
+        """Return whether a saved field has data that this code does not read, and warn if so."""
+        paths, hidden = [""], []
+        if name in known:
+            paths = _unknown_paths(stored.plain, known[name].plain)
+            if stored.exact:
+                hidden = _unknown_paths(stored.exact, self._as_exact(name, known[name]))
+        if paths or hidden:
+            # Keys of dicts are part of a path, so only its end is logged.
+            where = f"`{(paths or hidden)[0].rpartition('.')[2]}` in " if name in known else ""
+            warn_once(
+                f"saved state has {where}{self._name}.{name}, which this code does not read; it is "
+                "preserved. If it was renamed or removed, raise `version` and define `upgrade`"
+            )
+        return bool(paths or hidden)
+
+    def _merged(self, name: str, stored: Forms, known: Forms, changed: Forms) -> Forms:
+        if changed == known:
+            return stored
+        try:
+            forms = changed._replace(plain=_merged(stored.plain, known.plain, changed.plain))
+            if stored.exact:
+                exact = (self._as_exact(name, known), self._as_exact(name, changed))
+                forms = forms._replace(exact=_merged(stored.exact, *exact))
+            self._codecs[name].unpack(forms.plain)
+        except (unknown.AmbiguousChangeError, msgspec.DecodeError):
+            raise TypeError(
+                f"this change of {self._name}.{name} would lose saved data that this code does not "
+                "know: repeat the call after the update, or raise `version` to drop that data"
+            ) from None
+        return forms
+
+    def _as_exact(self, name: str, forms: Forms) -> bytes:
+        codec = self._codecs[name]
+        return forms.exact or codec.exact_form(_value(codec, forms))
+
+    def _split(self, data: bytes) -> dict[str, Forms]:
+        plain = _MAP.unpack(data)
+        exact = _EXACT_FORMS.unpack(plain.pop(_EXACT_KEY)) if _EXACT_KEY in plain else {}
+        forms = {name: Forms(bytes(raw)) for name, raw in plain.items()}
+        for name, (digest, form) in exact.items():
+            if name in forms and digest == xxh3_64_digest(forms[name].plain):
+                forms[name] = Forms(forms[name].plain, form)
+            else:
+                text = "which keeps only what the annotation describes"
+                warn_once(f"{self._name}.{name} was last saved by parti 0.2, {text}")
+        return forms
+
+    @contextlib.contextmanager
+    def _reading(self, name: str) -> Iterator[None]:
+        try:
+            yield
+        except VALUE_ERRORS as error:
+            text = f"saved state does not fit {self._name}.{name}: {error}"
+            raise TypeError(f"{text}; raise `version` and define `upgrade`") from None
+
+    def _warn_of_aliases(self) -> None:
+        warn_once(
+            f"the fields of {self._name} hold one object in two places, and it is saved as two "
+            "copies: store a copy or a key, or keep an index in an attribute that begins with `_`"
+        )
+
+
+def _value(codec: Codec, forms: Forms) -> Any:
+    if forms.exact:
+        return codec.read_exact(forms.exact)
+    with contextlib.suppress(msgspec.DecodeError):
+        value = codec.unpack(forms.plain)
+        if not mentioned(codec.hint) or pack(value) == forms.plain:
+            return value
+        return build(unpack(forms.plain), codec.hint, saved=True)
+    return codec.unpack(forms.plain)
+
+
+def _upgraded_value(raw: Any, codec: Codec) -> Any:
+    try:
+        return build(raw, codec.hint, saved=True)
+    except msgspec.ValidationError:
+        return codec.unpack(pack(raw))  # such as a dataclass of the former version
+
+
+def _unknown_paths(stored: bytes, known: bytes) -> list[str]:
+    return [] if stored == known else unknown.paths(unpack(stored), unpack(known))
+
+
+def _merged(stored: bytes, known: bytes, changed: bytes) -> bytes:
+    return pack(unknown.merged(unpack(stored), unpack(known), unpack(changed)))
+
+
+def _joined(forms: dict[str, Forms]) -> bytes:
+    fields: dict[str, Any] = {name: Raw(one.plain) for name, one in forms.items()}
+    state = within_limit(pack(fields), "state")
+    exact = {name: (xxh3_64_digest(x.plain), x.exact) for name, x in forms.items() if x.exact}
+    if not exact:
+        return state
+    return within_limit(pack(fields | {_EXACT_KEY: exact}), "state", limits.EXACT_BYTES_MAX)

@@ -1,0 +1,101 @@
+"""Encodes values of one annotation so that they are decoded unchanged, or raises TypeError."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import functools
+import logging
+from typing import Any, Final
+
+import msgspec
+from msgspec import Raw
+
+from parti.entities._model.values import exact
+from parti.entities._model.values.compare import SCALARS, Comparison, same
+from parti.entities._model.values.conform import Conformer
+from parti.entities._model.values.decoding import Reader
+from parti.entities._model.values.hints import mentioned
+from parti.entities._model.values.plain import pack, unpack
+
+# What encoding or decoding raises for a value that it cannot handle.
+VALUE_ERRORS: Final = (
+    msgspec.MsgspecError,
+    TypeError,
+    ValueError,
+    ArithmeticError,
+    LookupError,
+    AttributeError,
+    RecursionError,
+)
+
+logger = logging.getLogger("parti.entities")
+
+
+@functools.lru_cache(4_096)
+def warn_once(text: str) -> None:
+    """Log a warning about the application's code, unless this process has logged it already."""
+    logger.warning(text)
+
+
+class Codec(Reader):
+    """The codec of one field, parameter or result. `title` names it in errors."""
+
+    def __init__(self, hint: Any, title: str) -> None:
+        super().__init__(hint)
+        self.title = title
+
+    def exact_form(self, value: Any) -> bytes:
+        """Return the exact form of a value, after checking that it reads back the same."""
+        data = pack(exact.Writer().write(value, mentioned(self.hint)))
+        comparison = Comparison()
+        if not comparison.same([value], [self.read_exact(data)]) or comparison.aliased:
+            text = (
+                "an attribute would be lost or changed; declare it as a field of a supported type"
+            )
+            raise TypeError(text)
+        return data
+
+    def read_exact(self, data: bytes, *, as_dicts: bool = False) -> Any:
+        """Decode an exact form."""
+        return exact.read(unpack(data), mentioned(self.hint), as_dicts=as_dicts)
+
+    def send(self, value: Any, *, checked: bool) -> tuple[bytes, bytes]:
+        """Return the plain form of an argument or result, and its exact form if one is needed.
+
+        A value that does not fit the annotation is an error if `checked`, and is otherwise left
+        for the receiver to refuse.
+        """
+        try:
+            data = pack(value)
+        except VALUE_ERRORS as error:
+            raise TypeError(f"{self.title} cannot be sent: {error}") from None
+        if not checked and type(value) in SCALARS:
+            return data, b""
+        try:
+            decoded = self.unpack(data)
+        except msgspec.DecodeError as error:
+            if checked:
+                raise TypeError(f"{self.title} is not as annotated: {error}") from None
+            return data, b""
+        if type(value) in SCALARS or same(value, decoded, fields_set=True):
+            return data, b""
+        with contextlib.suppress(*VALUE_ERRORS):  # `receive` converts what cannot be copied here
+            value = Conformer(may_drop=True).conform(copy.deepcopy(value), self.hint)
+        try:
+            return data, b"" if same(value, decoded, fields_set=True) else self.exact_form(value)
+        except VALUE_ERRORS as error:
+            raise TypeError(f"{self.title} cannot be sent: {error}") from None
+
+    def receive(self, data: bytes | Raw, exact_data: bytes, *, packed: bool) -> Any:
+        """Decode what `send` has encoded; raise `msgspec.DecodeError` if it does not fit."""
+        plain = self.read(data, packed=packed)
+        if not exact_data:
+            return plain
+        try:
+            return Conformer(may_drop=True).conform(self.read_exact(exact_data), self.hint)
+        except exact.UnknownClassError as error:
+            warn_once(f"{self.title} is decoded by its annotation alone, because {error}")
+            return plain
+        except VALUE_ERRORS as error:
+            raise msgspec.ValidationError(f"{type(error).__name__}: {error}") from None

@@ -1,0 +1,192 @@
+"""Strict comparison of a value with its decoded copy.
+
+`==` is not enough: it ignores types (`1 == True`), time zones and private attributes. This check
+runs after every turn, so it compares whole columns of values with built-in functions.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable
+from datetime import datetime, time
+from decimal import Decimal
+from itertools import chain
+from operator import attrgetter, is_
+from typing import Any, Final
+
+from parti.entities._model.values import records
+from parti.entities._model.values.hints import per_class
+
+SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
+CONTAINERS: Final = (dict, list, tuple, set, frozenset, deque)
+
+Column = list[Any]
+_CLOCK: Final = attrgetter("tzinfo", "fold")
+_flat: Final = chain.from_iterable
+
+
+class Comparison:
+    """Compares values once. `fields_set` also compares which fields of pydantic models were set."""
+
+    __slots__ = ("_copies", "_fields_set", "_repeats", "aliased")
+
+    def __init__(self, *, fields_set: bool = False) -> None:
+        self.aliased = False  # one mutable object of the original became two in the copy
+        self._fields_set = fields_set
+        self._copies: dict[int, int] = {}
+        self._repeats: set[tuple[int, int]] = set()
+
+    def same(self, xs: Column, ys: Column) -> bool:
+        """Return whether each item of `xs` has the type and content of its counterpart in `ys`."""
+        types = [*map(type, xs)]
+        if types != [*map(type, ys)]:
+            return False
+        classes = set(types)
+        if classes <= SCALARS:
+            return xs == ys or repr(xs) == repr(ys)  # NaN is not equal to itself
+        if len(classes) == 1:
+            return _rule(types[0])(self, xs, ys)
+        return all(
+            _rule(cls)(self, [x for x in xs if type(x) is cls], [y for y in ys if type(y) is cls])
+            for cls in classes
+        )
+
+    def _unvisited(self, xs: Column, ys: Column) -> tuple[Column, Column]:
+        """Drop the pairs that were compared before, which ends cycles, and detect aliases."""
+        copies = dict(zip(map(id, xs), map(id, ys), strict=True))
+        if len(copies) == len(xs) and self._copies.keys().isdisjoint(copies):
+            self._copies.update(copies)
+            return xs, ys
+        new = []
+        for x, y in zip(xs, ys, strict=True):
+            if id(x) not in self._copies:
+                self._copies[id(x)] = id(y)
+                new.append((x, y))
+            elif self._copies[id(x)] != id(y) and (id(x), id(y)) not in self._repeats:
+                self._repeats.add((id(x), id(y)))
+                self.aliased = True
+                new.append((x, y))
+        return [x for x, _ in new], [y for _, y in new]
+
+    def _sequences(self, xs: Column, ys: Column) -> bool:
+        return [*map(len, xs)] == [*map(len, ys)] and self.same([*_flat(xs)], [*_flat(ys)])
+
+    def _lists(self, xs: Column, ys: Column) -> bool:
+        return self._sequences(*self._unvisited(xs, ys))
+
+    def _dicts(self, xs: Column, ys: Column) -> bool:
+        xs, ys = self._unvisited(xs, ys)
+        values = [*_flat(map(dict.values, xs))], [*_flat(map(dict.values, ys))]
+        return self._sequences(xs, ys) and self.same(*values)
+
+    def _sets(self, xs: Column, ys: Column) -> bool:
+        if xs and isinstance(xs[0], set):
+            xs, ys = self._unvisited(xs, ys)
+        ordered = (map(dict(zip(y, y, strict=True)).get, x) for x, y in zip(xs, ys, strict=True))
+        return xs == ys and self.same([*_flat(xs)], [*_flat(ordered)])
+
+    def _subclasses(self, xs: Column, ys: Column) -> bool:
+        """Compare instances of a subclass of a built-in container, and deques."""
+        base = next(base for base in CONTAINERS if isinstance(xs[0], base))
+        if not same([*map(_settings, xs)], [*map(_settings, ys)]):
+            return False
+        held = ([getattr(one, "__dict__", None) or None for one in side] for side in (xs, ys))
+        return _rule(list if base is deque else base)(self, xs, ys) and self.same(*held)
+
+    def _records(self, xs: Column, ys: Column) -> bool:
+        cls = type(xs[0])
+        if not records.is_frozen(cls):
+            xs, ys = self._unvisited(xs, ys)
+        by_set = self._fields_set and records.is_model(cls)
+        if by_set and [x.model_fields_set for x in xs] != [y.model_fields_set for y in ys]:
+            return False
+        return self._attributes(xs, ys)
+
+    def _attributes(self, xs: Column, ys: Column) -> bool:
+        ours, theirs = records.attributes_of_all(xs), records.attributes_of_all(ys)
+        missing = records.MISSING
+        return all(
+            self.same([x.get(name, missing) for x in ours], [y.get(name, missing) for y in theirs])
+            for name in set().union(*ours, *theirs)
+        )
+
+    def _times(self, xs: Column, ys: Column) -> bool:
+        if xs == ys and [*map(_CLOCK, xs)] == [*map(_CLOCK, ys)]:
+            return True
+        return [*map(_wall_clock, xs)] == [*map(_wall_clock, ys)]
+
+    def _texts(self, xs: Column, ys: Column) -> bool:
+        return [*map(str, xs)] == [*map(str, ys)]
+
+    def _equal(self, xs: Column, ys: Column) -> bool:
+        return xs == ys
+
+    def _objects(self, xs: Column, ys: Column) -> bool:
+        """Compare objects that do not define `==`, such as a lock that `__post_init__` creates."""
+        return all(map(is_, xs, ys)) or self._attributes(*self._unvisited(xs, ys))
+
+
+def same(value: object, copy: object, *, fields_set: bool = False) -> bool:
+    """Return whether two values have the same types and content at every depth."""
+    return Comparison(fields_set=fields_set).same([value], [copy])
+
+
+def zone_name(moment: datetime | time) -> str | None:
+    """Return the IANA name of the time zone, if it is a `ZoneInfo`."""
+    return getattr(moment.tzinfo, "key", None)
+
+
+def reachable(values: Iterable[Any], *, into_objects: bool = True) -> dict[int, Any]:
+    """Return by id all objects that the values hold, except for scalars."""
+    found: dict[int, Any] = {}
+    pending = list(values)
+    while pending:
+        value = pending.pop()
+        if type(value) in SCALARS or id(value) in found:
+            continue
+        found[id(value)] = value
+        if isinstance(value, CONTAINERS):
+            pending += [*value, *value.values()] if isinstance(value, dict) else value
+        elif into_objects and records.fields(type(value)) is not None:
+            pending += records.attributes(value).values()
+    return found
+
+
+def is_mutable(value: object) -> bool:
+    """Return whether the value is a container or record that can be changed in place."""
+    cls = type(value)
+    if isinstance(value, dict | list | set | deque):
+        return True
+    return records.fields(cls) is not None and not records.is_frozen(cls)
+
+
+@per_class
+def _rule(cls: Any) -> Callable[[Comparison, Column, Column], bool]:
+    # ruff: noqa: SLF001 - the rules are private to this module
+    exact: dict[Any, Callable[[Comparison, Column, Column], bool]] = {
+        **dict.fromkeys(SCALARS, Comparison.same),
+        **dict.fromkeys((set, frozenset), Comparison._sets),
+        **dict.fromkeys((datetime, time), Comparison._times),
+        list: Comparison._lists,
+        tuple: Comparison._sequences,
+        dict: Comparison._dicts,
+        Decimal: Comparison._texts,
+    }
+    if cls in exact:
+        return exact[cls]
+    if issubclass(cls, CONTAINERS):
+        return Comparison._subclasses
+    if records.fields(cls) is not None:
+        return Comparison._records
+    return Comparison._objects if cls.__eq__ is object.__eq__ else Comparison._equal
+
+
+def _wall_clock(moment: datetime | time) -> tuple[str, str | None, int]:
+    return moment.isoformat(), zone_name(moment), moment.fold
+
+
+def _settings(container: Any) -> Any:
+    """Return what distinguishes two containers with equal items: a bound, or a default value."""
+    if isinstance(container, defaultdict) and (factory := container.default_factory):
+        return [factory()]
+    return getattr(container, "maxlen", None)

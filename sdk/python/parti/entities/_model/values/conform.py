@@ -1,0 +1,108 @@
+"""Conversion of values to their annotated types, such as a tuple in a `list[int]` field.
+
+Only parts that are not instances of their annotation are converted. Mutable objects are changed in
+place, so that an entity's private references to them stay valid.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections import deque
+from enum import Enum
+from operator import is_
+from typing import Any
+
+from msgspec import ValidationError
+
+from parti.entities._model.values import records, unknown
+from parti.entities._model.values.compare import is_mutable
+from parti.entities._model.values.decoding import build
+from parti.entities._model.values.hints import Option, entry_hints, item_hints, members, options
+from parti.entities._model.values.plain import pack, unpack
+
+
+class Conformer:
+    """Converts values, and copies each mutable object that it meets for the second time."""
+
+    def __init__(self, *, may_drop: bool = False) -> None:
+        self.converted = ""  # describes a conversion whose result is not equal to the original
+        self._may_drop = may_drop
+        self._seen: dict[int, object] = {}
+
+    def conform(self, value: Any, hint: Any) -> Any:
+        """Return the value as annotated; raise ValidationError if it cannot be converted."""
+        option = _matching(value, hint)
+        if option is None:
+            return self._converted(value, hint)
+        if is_mutable(value):
+            if id(value) in self._seen:
+                value = copy.deepcopy(value)
+            self._seen[id(value)] = value
+        if records.fields(type(value)) is not None:
+            self._record(value, option)
+        elif isinstance(value, dict):
+            self._mapping(value, option)
+        elif isinstance(value, list | tuple | set | frozenset | deque):
+            return self._sequence(value, option)
+        return value
+
+    def _converted(self, value: Any, hint: Any) -> Any:
+        plain = unpack(pack(value))
+        if isinstance(value, list | tuple | set | frozenset | deque):
+            result = build(list(value), hint, saved=True)  # the items keep their types
+        else:
+            result = build(plain, hint)
+        if not self._may_drop and (lost := unknown.paths(plain, unpack(pack(result)))):
+            raise ValidationError(f"`{type(result).__name__}` has no place for `{lost[0]}`")
+        if result != value:
+            self.converted = f"{type(value).__name__} to {type(result).__name__}"
+        return result
+
+    def _record(self, record: Any, option: Option) -> None:
+        cls = type(record)
+        model = records.is_model(cls)
+        generic = members(option.hint) if option.args and not model else {}
+        for name, field in (records.fields(cls) or {}).items():
+            value = getattr(record, name)
+            try:
+                result = self.conform(value, generic.get(name, field.hint))
+            except (ValidationError, TypeError):
+                if model:  # pydantic has its own types and rules, and has checked the value
+                    continue
+                raise
+            as_value = (
+                model and isinstance(result, Enum) and cls.model_config.get("use_enum_values")
+            )
+            if result is not value and not as_value:
+                records.assign(record, name, result)
+
+    def _mapping(self, mapping: dict[Any, Any], option: Option) -> None:
+        key_hint, hint, named = entry_hints(option)
+        entries = {
+            self.conform(key, key_hint): self.conform(value, named.get(key, hint))
+            for key, value in mapping.items()
+        }
+        if len(entries) < len(mapping):
+            raise ValidationError("two keys are equal after conversion to the annotated type")
+        if not all(map(is_, [*entries, *entries.values()], [*mapping, *mapping.values()])):
+            mapping.clear()
+            for key, value in entries.items():
+                mapping[key] = value  # noqa: PERF403 - in place, and `Counter.update` adds
+
+    def _sequence(self, sequence: Any, option: Option) -> Any:
+        items = [self.conform(*pair) for pair in zip(sequence, item_hints(option), strict=False)]
+        if all(map(is_, items, sequence)):
+            return sequence
+        if isinstance(sequence, tuple | frozenset):
+            return getattr(sequence, "_make", type(sequence))(items)
+        sequence.clear()
+        (sequence.update if isinstance(sequence, set) else sequence.extend)(items)
+        return sequence
+
+
+def _matching(value: object, hint: Any) -> Option | None:
+    """Return the member of the annotation of which the value is an instance, if there is one."""
+    matches = [option for option in options(hint) if isinstance(value, option.cls)]
+    if len(matches) > 1 and not all(records.fields(option.cls) for option in matches):
+        return Option(object, (), Any)  # as in `list[int] | list[str]`: convert nothing inside
+    return matches[0] if matches else None

@@ -1,0 +1,250 @@
+"""The exact form: a tree of MessagePack values that records types, zones and hidden attributes.
+
+Scalars and lists represent themselves. Every other value is a map with these keys:
+
+    t  the tag: a key of `_TEXTS` or `_CONTAINERS`, "time", "enum", "secret", "text" or "record"
+    v  the content
+    c  the class as module, name, and whether it is the only class that the annotation names
+    x  a time zone, a `maxlen`, the default of a `defaultdict`, or a record's undeclared attributes
+    h  true if the record's `__post_init__` has to recreate attributes that cannot be saved
+    s  the fields of a pydantic model that were set explicitly
+
+Reading never imports a module, and creates only records, enums, containers and a few value types.
+"""
+
+from __future__ import annotations
+
+import copy
+import functools
+import sys
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable, Iterator
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from typing import Any, Final
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+import msgspec
+
+from parti.entities._model.values import records
+from parti.entities._model.values.compare import CONTAINERS, SCALARS, is_mutable, same, zone_name
+from parti.entities._model.values.hints import mentioned
+from parti.entities._model.values.plain import pack, unpack
+
+Scope = tuple[type, ...]  # the classes that the annotation of the enclosing field names
+
+_TEXTS: Final = {x.__name__: x for x in (Decimal, UUID, date, timedelta, bytearray)}
+_CONTAINERS: Final[dict[str, Any]] = {
+    x.__name__: x for x in (defaultdict, OrderedDict, Counter, *CONTAINERS)
+}
+_FACTORIES: Final = {x.__name__: x for x in (*SCALARS, *CONTAINERS, Counter, Decimal)}
+_VALUE_PACKAGES: Final = {"fractions", "ipaddress", "pathlib", "pydantic", "pydantic_core"}
+
+
+class UnknownClassError(TypeError):
+    """A value names a class that this process has not loaded."""
+
+
+class Writer:
+    """Writes the exact form of one value; raises TypeError for a type that it does not support."""
+
+    def __init__(self) -> None:
+        self._seen: dict[int, object] = {}
+        self._undeclared = False
+
+    def write(self, value: Any, scope: Scope) -> Any:
+        """Return the tree for a value."""
+        cls = type(value)
+        if cls in SCALARS:
+            return value
+        if is_mutable(value):
+            if self._undeclared and id(value) in self._seen:
+                raise TypeError("an undeclared attribute refers to another part of the value")
+            self._seen[id(value)] = value
+        if cls is list:
+            return [self.write(item, scope) for item in value]
+        if isinstance(value, CONTAINERS) and not isinstance(value, Enum):
+            return self._container(value, scope)
+        if records.fields(cls) is not None:
+            return self._record(value, scope)
+        return self._leaf(value, scope)
+
+    def _leaf(self, value: Any, scope: Scope) -> dict[str, Any]:
+        cls = type(value)
+        if cls in _TEXTS.values():
+            return {"t": cls.__name__, "v": unpack(pack(value))}
+        if cls in (datetime, time):
+            return {"t": "time", "v": value.isoformat(), "x": [zone_name(value), value.fold]}
+        if value is msgspec.UNSET:
+            return {"t": "unset", "v": None}
+        if isinstance(value, Enum):
+            return {"t": "enum", "c": _name(cls, scope), "v": self.write(value.value, scope)}
+        if hasattr(cls, "get_secret_value"):
+            secret = self.write(value.get_secret_value(), scope)
+            return {"t": "secret", "c": _name(cls, scope), "v": secret}
+        if _is_value_type(cls):
+            return {"t": "text", "c": _name(cls, scope), "v": str(value)}
+        raise TypeError(f"a value of type {cls.__name__} cannot be sent or saved")
+
+    def _container(self, value: Any, scope: Scope) -> dict[str, Any]:
+        tag = next(tag for tag, base in _CONTAINERS.items() if isinstance(value, base))
+        node: dict[str, Any] = {"t": tag}
+        if type(value) is not _CONTAINERS[tag]:
+            node["c"] = _name(type(value), scope)
+        if not isinstance(value, dict):
+            node["v"] = [self.write(item, scope) for item in value]
+        elif all(type(key) in (str, int) for key in value):
+            node["v"] = {key: self.write(item, scope) for key, item in value.items()}
+        else:
+            node["v"] = [[self.write(x, scope) for x in pair] for pair in value.items()]
+        if isinstance(value, deque):
+            node["x"] = value.maxlen
+        elif isinstance(value, defaultdict) and value.default_factory is not None:
+            node["x"] = self._factory(value.default_factory, scope)
+        return node
+
+    def _factory(self, factory: Any, scope: Scope) -> Any:
+        """Return the name of a built-in factory, or a list with the constant that it returns."""
+        if factory in _FACTORIES.values():
+            return factory.__name__
+        if getattr(factory, "__closure__", None) or not same(factory(), factory()):
+            raise TypeError("the factory of a defaultdict must always return the same value")
+        return [self.write(factory(), scope)]
+
+    def _record(self, record: Any, scope: Scope) -> dict[str, Any]:
+        cls, held = type(record), records.attributes(record)
+        declared = records.fields(cls) or {}
+        node: dict[str, Any] = {"t": "record", "c": _name(cls, scope), "v": {}}
+        for name, field in declared.items():
+            node["v"][name] = self.write(getattr(record, name), mentioned(field.hint) or scope)
+        outer, self._undeclared = self._undeclared, True
+        for name in (name for name in held if name not in declared):
+            try:
+                node["x"] = node.get("x", {}) | {name: self.write(held[name], scope)}
+            except TypeError:
+                node["h"] = True  # the caller checks that the hook does recreate it
+        self._undeclared = outer
+        if records.is_model(cls):
+            node["s"] = sorted(record.model_fields_set)
+        return node
+
+
+def read(node: Any, scope: Scope, *, as_dicts: bool = False) -> Any:
+    """Return the value of a tree. With `as_dicts`, records of the annotated class become dicts."""
+    inner = functools.partial(read, scope=scope, as_dicts=as_dicts)
+    if isinstance(node, list):
+        return [*map(inner, node)]
+    if not isinstance(node, dict):
+        return node
+    tag, content = node["t"], node["v"]
+    if tag in _CONTAINERS:
+        return _read_container(node, scope, inner)
+    if as_dicts and tag in {"record", "enum"} and node["c"][2]:
+        if tag == "enum":
+            return inner(content)
+        return {name: inner(item) for name, item in (content | node.get("x", {})).items()}
+    return _read_record(node, scope) if tag == "record" else _read_leaf(node, scope)
+
+
+def _read_leaf(node: dict[str, Any], scope: Scope) -> Any:
+    tag, content = node["t"], node["v"]
+    if tag in _TEXTS:
+        return msgspec.convert(content, _TEXTS[tag])
+    if tag == "time":
+        moment = (datetime if "T" in content else time).fromisoformat(content)
+        zone, fold = node["x"]
+        return moment.replace(tzinfo=ZoneInfo(zone) if zone else moment.tzinfo, fold=fold)
+    if tag == "unset":
+        return msgspec.UNSET
+    accepted: dict[str, Callable[[Any], bool]] = {
+        "enum": lambda cls: issubclass(cls, Enum),
+        "secret": lambda cls: hasattr(cls, "get_secret_value"),
+        "text": _is_value_type,
+    }
+    return _find(node["c"], scope, accepted[tag])(read(content, scope))
+
+
+def _read_container(node: dict[str, Any], scope: Scope, inner: Callable[[Any], Any]) -> Any:
+    base, content = _CONTAINERS[node["t"]], node["v"]
+    cls = _find(node["c"], scope, lambda cls: issubclass(cls, base)) if "c" in node else base
+    if base in (tuple, frozenset):
+        return (
+            cls(*inner(content)) if hasattr(cls, "_fields") else base.__new__(cls, inner(content))
+        )
+    value = base.__new__(cls)
+    if not issubclass(base, dict):
+        base.__init__(value, inner(content), *([node["x"]] if base is deque else []))
+        return value
+    for key, item in content.items() if isinstance(content, dict) else content:
+        base.__setitem__(value, inner(key), inner(item))
+    if isinstance(factory := node.get("x"), str):
+        value.default_factory = _FACTORIES[factory]
+    elif factory:
+        value.default_factory = functools.partial(copy.deepcopy, inner(factory[0]))
+    return value
+
+
+def _read_record(node: dict[str, Any], scope: Scope) -> Any:
+    cls = _find(node["c"], scope, lambda cls: records.fields(cls) is not None)
+    declared = records.fields(cls) or {}
+
+    def read_fields() -> dict[str, Any]:
+        known = (name for name in node["v"] if name in declared)
+        return {x: read(node["v"][x], mentioned(declared[x].hint) or scope) for x in known}
+
+    record = records.create(cls, read_fields())
+    extras = {name: read(item, scope) for name, item in node.get("x", {}).items()}
+    private = cls.__private_attributes__.keys() if records.is_model(cls) else set()
+    hooked = node.get("h") or private - extras.keys() - records.attributes(record).keys()
+    if (hooked and issubclass(cls, scope)) or isinstance(record, msgspec.Struct):
+        if not isinstance(record, msgspec.Struct):
+            records.run_post_init(record)
+        for name, value in read_fields().items():
+            if not same(value, getattr(record, name)):
+                records.assign(record, name, value)
+    for name, value in extras.items():
+        if name == records.EXTRA or not name.startswith("__"):
+            records.assign(record, name, value)
+    if "s" in node and records.is_model(cls):
+        records.assign(record, "__pydantic_fields_set__", set(node["s"]) & _settable(record))
+    return record
+
+
+def _settable(model: Any) -> set[str]:
+    return {*type(model).model_fields, *(model.model_extra or ())}
+
+
+def _is_value_type(cls: Any) -> bool:
+    """Return whether the class is a library's type that can be created from its `str`."""
+    return cls.__module__.partition(".")[0] in _VALUE_PACKAGES and cls.__str__ is not object.__str__
+
+
+def _name(cls: type, scope: Scope) -> list[Any]:
+    return [cls.__module__, cls.__qualname__, scope == (cls,)]
+
+
+def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
+    """Return the named class: an annotated one or its subclass, even if moved, or a loaded one."""
+    module, qualname, was_only = name
+    related = [cls for base in scope for cls in (base, *_descendants(base))]
+    named = [cls for cls in related if cls.__qualname__ == qualname and accepts(cls)]
+    if not named and was_only and len(scope) == 1 and accepts(scope[0]):
+        return scope[0]  # the annotated class was renamed
+    loaded: Any = sys.modules.get(module)
+    for part in qualname.split("."):
+        loaded = getattr(loaded, "__dict__", {}).get(part)
+    if isinstance(loaded, type) and accepts(loaded):
+        named.append(loaded)
+    if not named:
+        text = "import it in every process, or name it in the annotation"
+        raise UnknownClassError(f"the class {module}.{qualname} is not known: {text}")
+    return next((cls for cls in named if cls.__module__ == module), named[0])
+
+
+def _descendants(cls: type) -> Iterator[type]:
+    children: list[type] = type.__subclasses__(cls)
+    for child in children:
+        yield child
+        yield from _descendants(child)

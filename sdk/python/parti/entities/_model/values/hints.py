@@ -1,0 +1,120 @@
+"""Inspection of type annotations."""
+
+from __future__ import annotations
+
+import functools
+import types
+import typing
+from collections.abc import Callable, Iterable
+from itertools import chain, repeat
+from typing import Any, Final, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
+
+T = TypeVar("T")
+
+_WRAPPERS: Final = (typing.Annotated, typing.Final, typing.Required, typing.NotRequired)
+
+
+class Option(NamedTuple):
+    """One member of a union, or the whole annotation if it is not a union."""
+
+    cls: Any  # `object` if every value is accepted
+    args: tuple[Any, ...]
+    hint: Any
+
+
+ANYTHING: Final = Option(object, (), Any)
+
+
+def per_class(function: Callable[[Any], T]) -> Callable[[Any], T]:
+    """Cache a function of a class. mypy does not accept classes for `functools.cache` itself."""
+    return functools.cache(function)
+
+
+def cached(function: Callable[[Any], T]) -> Callable[[Any], T]:
+    """Cache a function of one annotation, except for annotations that are not hashable."""
+    remembering = functools.lru_cache(4_096)(function)
+
+    def call(hint: Any) -> T:
+        try:
+            hash(hint)
+        except TypeError:
+            return function(hint)
+        return remembering(hint)
+
+    return call
+
+
+@cached
+def options(hint: Any) -> tuple[Option, ...]:
+    """Return the classes that an annotation accepts, with aliases and wrappers resolved."""
+    origin, args = get_origin(hint), get_args(hint)
+    if origin in (typing.Union, types.UnionType):
+        return tuple(chain.from_iterable(map(options, args)))
+    if origin in _WRAPPERS:
+        inner = options(args[0])
+        constrained = origin is typing.Annotated and len(inner) == 1
+        return (inner[0]._replace(hint=hint),) if constrained else inner
+    if origin is typing.Literal:
+        return tuple(Option(cls, (), hint) for cls in dict.fromkeys(map(type, args)))
+    cls = origin or (type(None) if hint is None else hint)
+    if not isinstance(cls, type):  # a NewType, an alias of the `type` statement, or a TypeVar
+        target = getattr(cls, "__supertype__", None) or getattr(cls, "__value__", None)
+        return options(target) if target else (ANYTHING,)
+    if cls in (Any, object) or getattr(cls, "_is_protocol", False):
+        return (ANYTHING,)
+    return (Option(dict if hasattr(cls, "__required_keys__") else cls, args, hint),)
+
+
+@cached
+def members(hint: Any) -> dict[str, Any]:
+    """Return the annotations inside a class, with the arguments of a generic class filled in."""
+    if get_origin(hint) is typing.Annotated:
+        return members(get_args(hint)[0])
+    cls = get_origin(hint) or hint
+    try:
+        found = get_type_hints(cls, include_extras=True)
+    except (NameError, TypeError):
+        return {}
+    given = dict(zip(getattr(cls, "__parameters__", ()), get_args(hint), strict=False))
+    return {name: _filled_in(one, given) for name, one in found.items()} if given else found
+
+
+def item_hints(option: Option) -> Iterable[Any]:
+    """Return an endless iterable with the annotation of each item of a sequence or set."""
+    if hasattr(option.cls, "_fields"):
+        return chain(members(option.hint).values(), repeat(Any))
+    if option.cls is tuple and Ellipsis not in option.args:
+        return chain(option.args, repeat(Any))
+    return repeat(option.args[0] if option.args else Any)
+
+
+def entry_hints(option: Option) -> tuple[Any, Any, dict[str, Any]]:
+    """Return the annotations of a mapping's keys and values, and of a TypedDict's members."""
+    if named := members(option.hint):
+        return Any, Any, named
+    key, value = (*option.args, Any, Any)[:2]
+    return key, value, {}
+
+
+@cached
+def mentioned(hint: Any) -> tuple[type, ...]:
+    """Return the classes that an annotation names, without built-in ones and those in fields."""
+    found: dict[type, None] = {}
+    pending, visited = [hint], []
+    while pending:
+        for option in options(pending.pop()):
+            if option.hint not in visited:
+                visited.append(option.hint)
+                pending += option.args
+                if issubclass(option.cls, dict | tuple):
+                    pending += members(option.hint).values()
+                if option.cls.__module__ not in {"builtins", "collections", "collections.abc"}:
+                    found[option.cls] = None
+    return tuple(found)
+
+
+def _filled_in(hint: Any, given: dict[Any, Any]) -> Any:
+    if isinstance(hint, TypeVar):
+        return given.get(hint, Any)
+    wanted = getattr(hint, "__parameters__", ()) if get_origin(hint) else ()
+    return hint[tuple(given.get(one, Any) for one in wanted)] if wanted else hint

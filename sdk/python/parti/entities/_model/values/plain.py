@@ -1,0 +1,22 @@
+"""The plain form of values, as MessagePack and as JSON."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any, Final
+
+import msgspec
+
+
+def to_builtin(value: Any) -> Any:
+    """Convert a value that msgspec cannot encode; raise TypeError for unsupported types."""
+    if hasattr(value, "model_dump"):  # pydantic
+        return value.model_dump(mode="json", by_alias=True, round_trip=True)
+    if isinstance(value, deque):
+        return list(value)
+    raise TypeError(f"a value of type {type(value).__name__} cannot be sent or saved")
+
+
+pack: Final = msgspec.msgpack.Encoder(enc_hook=to_builtin).encode
+unpack: Final = msgspec.msgpack.Decoder().decode
+to_json: Final = msgspec.json.Encoder(enc_hook=to_builtin).encode

@@ -1,0 +1,99 @@
+"""Preservation of saved data that the running code does not know, at any depth.
+
+All functions work on decoded MessagePack. `stored` is what the database holds, and `known` is the
+same value after this code has decoded and encoded it. Keys that only `stored` has are unknown.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from typing import Any
+
+from parti.entities._model.values.plain import pack
+
+
+class AmbiguousChangeError(ValueError):
+    """After a change, it is unclear to which item of a list some unknown data belongs."""
+
+
+def paths(stored: Any, known: Any) -> list[str]:
+    """Return the distinct paths of unknown data, such as `.*.note`; `*` is any item of a list."""
+    found: list[str] = []
+    if isinstance(stored, dict) and isinstance(known, dict):
+        for key, value in stored.items():
+            inner = paths(value, known[key]) if key in known else [""]
+            found += (f".{key}{path}" for path in inner)
+    elif isinstance(stored, list) and isinstance(known, list):
+        for pair in zip(stored, known, strict=False):
+            found += (f".*{path}" for path in paths(*pair))
+        if len(stored) > len(known):
+            found.append(f".{len(known)}")
+    return list(dict.fromkeys(found))
+
+
+def merged(stored: Any, known: Any, changed: Any) -> Any:
+    """Return `changed`, a modified `known`, with the unknown data of the parts that remain."""
+    if type(changed) is not type(known) or not paths(stored, known):
+        return changed
+    if isinstance(known, dict):
+        result = {
+            key: merged(stored[key], known[key], value) if key in known and key in stored else value
+            for key, value in changed.items()
+        }
+        return result | {k: v for k, v in stored.items() if k not in known and k not in changed}
+    if changed == known:
+        return stored
+    if len(stored) != len(known) or not all(map(_correspond, stored, known)):
+        raise AmbiguousChangeError
+    origins = _origins(stored, known, changed)
+    return [
+        item if at is None else merged(stored[at], known[at], item)
+        for item, at in zip(changed, origins, strict=True)
+    ]
+
+
+def _correspond(stored: Any, known: Any) -> bool:
+    """Return whether two items are versions of one record. Decoding reorders the items of sets."""
+    if isinstance(stored, dict) and isinstance(known, dict):
+        return all(_correspond(stored[key], known[key]) for key in stored.keys() & known.keys())
+    return isinstance(stored, list) or pack(stored) == pack(known)
+
+
+def _origins(stored: list[Any], known: list[Any], changed: list[Any]) -> list[int | None]:
+    """Return for each item of `changed` its former index, or None if it is new."""
+    places: dict[bytes, deque[int]] = defaultdict(deque)
+    origins: list[int | None] = [None] * len(changed)
+    for at, item in enumerate(known):
+        if len(changed) >= len(known) and changed[at] == item:
+            origins[at] = at
+        else:
+            places[pack(item)].append(at)
+    for at, item in enumerate(changed):
+        if origins[at] is None and (former := places.get(pack(item))):
+            origins[at] = former.popleft()
+    gone = [at for left in places.values() for at in left]
+    if None not in origins or not any(paths(stored[at], known[at]) for at in gone):
+        return origins
+    # Some items are gone and others are new: accept that only as an edit in place.
+    moved = any(origin not in (None, at) for at, origin in enumerate(origins))
+    if moved or len(changed) < len(known) or not _edited_in_place(gone, known, changed):
+        raise AmbiguousChangeError
+    return [at if at < len(known) else None for at in range(len(changed))]
+
+
+def _edited_in_place(edited: list[int], known: list[Any], changed: list[Any]) -> bool:
+    """Return whether each edited item is more like its successor than like another new item."""
+    new = [*edited, *range(len(known), len(changed))]
+    return all(
+        _likeness(known[at], changed[at]) > _likeness(known[at], changed[other])
+        for at in edited
+        for other in new
+        if other != at
+    )
+
+
+def _likeness(one: Any, other: Any) -> int:
+    """Return the number of equal values under equal keys."""
+    if isinstance(one, dict) and isinstance(other, dict):
+        return sum(_likeness(one[key], other[key]) for key in one.keys() & other.keys())
+    return int(one == other)

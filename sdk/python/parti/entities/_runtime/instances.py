@@ -1,0 +1,148 @@
+"""Creates, keeps and discards the Python object of an entity.
+
+An entity with only fields gets a new object for each turn. One with `__init__`, private attributes
+or tasks keeps its object, because those may refer to the objects in its fields. Between turns the
+fields of a kept object equal `Cell.state`; when they do not, the object is discarded.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import Any
+
+from parti.entities._model.activity import TASK_OWNER, TaskOwner
+from parti.entities._model.entity import Surroundings, is_writable, new_entity, set_writable
+from parti.entities._model.kinds import Kind, kind_for
+from parti.entities._model.values.codec import warn_once
+from parti.entities._model.values.compare import is_mutable, reachable, same
+from parti.entities._runtime.common import logger
+from parti.entities._runtime.records import Cell
+
+
+def acquire(cell: Cell, kind: Kind, surroundings: Surroundings) -> Any:
+    """Return the entity's object with the current state, running `__init__` if it is new."""
+    if cell.instance is not None and not discard_if_changed(cell):
+        return cell.instance
+    entity = new_entity(kind, cell.id[1], surroundings)
+    if kind.has_init:
+        _initialize(cell, kind, entity)
+    else:
+        vars(entity).update(kind.state.decode(cell.state))
+    return entity
+
+
+def keep(cell: Cell, kind: Kind, entity: Any) -> None:
+    """Keep the object after a turn if it has private attributes or tasks."""
+    if len(vars(entity)) > len(kind.fields) or (cell.tasks and entity in cell.tasks.values()):
+        cell.instance = entity
+
+
+def roll_back(cell: Cell, kind: Kind, entity: Any) -> None:
+    """Discard the object if a failed turn changed fields, which private attributes may mirror."""
+    attributes = vars(entity)
+    for name in [name for name in attributes if name not in kind.fields and name[0] != "_"]:
+        del attributes[name]
+    keep(cell, kind, entity)
+    if cell.instance is not None and not kind.state.matches(attributes, cell.state):
+        discard(cell)
+
+
+def discard_if_changed(cell: Cell) -> bool:
+    """Log and undo a change of the fields that was made outside a turn; return whether one was."""
+    entity = cell.instance
+    if entity is None or is_writable(entity):
+        return False
+    if not kind_for(type(entity)).state.changed(vars(entity), cell.state):
+        return False
+    logger.error(
+        "a field of %s %r was changed outside a turn, and the change is undone: "
+        "from a task, change state by calling self.entity(...)",
+        *cell.id,
+    )
+    discard(cell)
+    return True
+
+
+def discard(cell: Cell) -> None:
+    """Drop the kept object and cancel its tasks. The next call creates a new one."""
+    entity, cell.instance = cell.instance, None
+    if entity is not None:
+        _cancel_tasks(cell, entity)
+
+
+def close(cell: Cell) -> None:
+    """Cancel all tasks of an entity that leaves memory, also those of its shared methods."""
+    discard_if_changed(cell)
+    cancelled = list(cell.tasks or ())
+    _cancel([*cancelled, *_held_tasks(cell.instance)] if cell.instance is not None else cancelled)
+    cell.instance = None
+
+
+def own_tasks(cell: Cell, entity: Any) -> None:
+    """Attribute the tasks that the current context starts to the entity."""
+    if cell.tasks is None:
+        cell.tasks = {}
+    TASK_OWNER.set(TaskOwner(cell.id, entity, cell.tasks))
+
+
+def private_attributes(entity: object) -> dict[str, Any]:
+    """Return the attributes whose names begin with an underscore."""
+    return {name: value for name, value in vars(entity).items() if name[0] == "_"}
+
+
+def refers_to_removed(kind: Kind, entity: object, removed: Iterable[Any]) -> bool:
+    """Return whether a private attribute holds part of `removed` that the fields no longer hold."""
+    current = reachable(vars(entity)[name] for name in kind.fields)
+    stale = {x for x, value in reachable(removed).items() if x not in current and is_mutable(value)}
+    return not stale.isdisjoint(reachable(private_attributes(entity).values()))
+
+
+def _initialize(cell: Cell, kind: Kind, entity: Any) -> None:
+    values = kind.state.decode(kind.initial() if cell.is_new else cell.state)
+    vars(entity).update(values)
+    own_tasks(cell, entity)
+    set_writable(entity, writable=True)
+    try:
+        entity.__init__()
+        if cell.is_new:
+            cell.state = kind.state_of(entity)
+        else:
+            _restore_saved_fields(cell, kind, entity, values)
+    except BaseException:
+        _cancel_tasks(cell, entity)
+        raise
+    finally:
+        set_writable(entity, writable=False)
+    cell.instance = entity
+
+
+def _restore_saved_fields(cell: Cell, kind: Kind, entity: Any, given: dict[str, Any]) -> None:
+    """Undo what `__init__` did to saved fields. It runs at each waking, and would reset them."""
+    attributes = vars(entity)
+    for name, saved in kind.state.decode(cell.state).items():
+        changed = attributes[name]
+        if same(changed, saved):
+            continue
+        attributes[name] = given[name] if same(given[name], saved) else saved
+        text = f"{kind.name}.__init__ changes the field {name}, but its saved value is used"
+        if refers_to_removed(kind, entity, [changed]):
+            cause = "and a private attribute refers to the discarded value"
+            raise RuntimeError(f"{text}, {cause}: change the field in a turn")
+        warn_once(f"{text}: only a new entity keeps what `__init__` assigns to fields")
+
+
+def _cancel_tasks(cell: Cell, entity: object) -> None:
+    started = (task for task, owner in (cell.tasks or {}).items() if owner is entity)
+    _cancel([*started, *_held_tasks(entity)])
+
+
+def _held_tasks(entity: object) -> list[asyncio.Task[Any]]:
+    """Return the tasks in private attributes and their containers, whichever code they run."""
+    held = reachable(private_attributes(entity).values(), into_objects=False)
+    return [value for value in held.values() if isinstance(value, asyncio.Task)]
+
+
+def _cancel(tasks: list[asyncio.Task[Any]]) -> None:
+    for task in dict.fromkeys(tasks):
+        task.cancel()

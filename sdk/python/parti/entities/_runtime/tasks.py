@@ -1,0 +1,83 @@
+"""Tracks the tasks that entities start, so that they are cancelled and their failures are logged.
+
+A task factory on the event loop sees every new task. A task belongs to an entity if the entity's
+code, or one of its tasks, starts it. Tasks that run a library's coroutine are excluded: a
+connection pool or client that starts one on first use shares it between all entities.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import inspect
+from collections.abc import Coroutine
+from pathlib import Path
+from typing import Any, Final
+
+from parti.entities._model import activity
+from parti.entities._model.activity import TASK_OWNER, TaskOwner
+from parti.entities._runtime.common import logger
+
+_SDK_FOLDER: Final = Path(__file__).parents[2]
+_PACKAGE_FOLDERS: Final = frozenset({"site-packages", "dist-packages"})
+
+
+class _Factory:
+    """Registers the tasks of entities, and leaves their creation to the loop's former factory."""
+
+    def __init__(self, former: Any) -> None:
+        self._create = former or (lambda loop, work, **more: asyncio.Task(work, loop=loop, **more))
+
+    def __call__(self, loop: asyncio.AbstractEventLoop, work: Any, **more: Any) -> Any:
+        context = more.get("context")
+        owner = TASK_OWNER.get() if context is None else context.get(TASK_OWNER)
+        if owner is None:
+            return self._create(loop, work, **more)
+        if not _is_application_code(work, type(owner.entity)):
+            token = TASK_OWNER.set(None)  # the task copies the current context
+            try:
+                return self._create(loop, work, **more)
+            finally:
+                TASK_OWNER.reset(token)
+        task = self._create(loop, work, **more)
+        owner.tasks[task] = owner.entity
+        task.add_done_callback(functools.partial(_finished, owner, activity.current()))
+        return task
+
+
+def track_tasks() -> None:
+    """Install the task factory on the running loop, unless it is installed."""
+    loop = asyncio.get_running_loop()
+    if not isinstance(former := loop.get_task_factory(), _Factory):
+        loop.set_task_factory(_Factory(former))
+
+
+def _finished(
+    owner: TaskOwner,
+    started_in: activity.Turn | activity.SharedCall | None,
+    task: asyncio.Task[Any],
+) -> None:
+    """Forget a task and log its failure, unless the call that started it can still handle that."""
+    del owner.tasks[task]
+    if task.cancelled() or (started_in is not None and started_in.running):
+        return
+    if (error := task.exception()) is not None:
+        name = getattr(task.get_coro(), "__qualname__", task.get_name())
+        logger.error("the task %s of %s %r failed", name, *owner.id, exc_info=error)
+
+
+def _is_application_code(work: Coroutine[Any, Any, Any], cls: type) -> bool:
+    if not inspect.iscoroutine(work):
+        return False
+    library = _library(work.cr_code.co_filename)
+    return not library or library == _library(getattr(inspect.getmodule(cls), "__file__", ""))
+
+
+@functools.lru_cache(1_024)
+def _library(filename: str | None) -> str:
+    """Return the name of the installed package that holds a file, or "" for any other file."""
+    path = Path(filename or "")
+    if path.is_relative_to(_SDK_FOLDER):
+        return "parti"
+    pairs = zip(path.parts, path.parts[1:], strict=False)
+    return next((name for folder, name in pairs if folder in _PACKAGE_FOLDERS), "")
