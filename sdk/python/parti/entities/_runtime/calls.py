@@ -211,7 +211,7 @@ class Calls:
         effect = Effect(cell, size_bytes=len(row.call) + limits.ROW_BYTES)
         try:
             missed, following = plan.tick(self.common.now_ms())
-            effect.due[row[:3]] = following and _moved(row, following, following.at_ms)
+            effect.due[row[:3]] = _moved(row, following, following.at_ms) if following else None
             if row[:3] in self._refused:
                 raise StoreRefusedError(self._refused.pop(row[:3]))  # noqa: TRY301 - as if it ran
             target = self._target(row.kind, plan.name, plan, packed=True)
