@@ -96,7 +96,7 @@ async def test_a_new_lease_does_not_revive_an_old_epoch(sidecar: FakeSidecar, se
         assert seen.begun == []
         sidecar._lease_until_ms = None  # as after a freeze: both come in one frame
         cancel = app_pb2.Cancel(partition=0, epoch=sidecar.epoch_of(0))
-        sidecar._worker.say(app_pb2.SidecarFrame(lease=sidecar._lease(), cancel=[cancel]))
+        sidecar._worker.send(app_pb2.SidecarFrame(lease=sidecar._lease(), cancel=[cancel]))
         epoch = await sidecar.assign(0)
         await seen.wait(2)
     assert [one.epoch for one in seen.messages] == [epoch, epoch]

@@ -20,7 +20,7 @@ from parti import _limits
 from parti._items.names import Names
 from parti._items.runs import Job, Run
 from parti._kv.client import Kv
-from parti._serving import assignments as _assignments
+from parti._serving import owned_partition
 from parti.testing import FakeSidecar
 from tests.feeds.database import Database
 from tests.manual.pages import ROOT, blocks
@@ -207,7 +207,7 @@ async def test_an_item_takes_no_step_after_a_freeze(
     app.work = work
     await app.items.add("a")
     await eventually(lambda: "a" in app.running)
-    monkeypatch.setattr(_assignments, "boottime_ms", lambda: 1 << 62)  # no timer has noticed
+    monkeypatch.setattr(owned_partition, "boottime_ms", lambda: 1 << 62)  # no timer has noticed
     thawed.set()
     await eventually(lambda: not app.running)
     assert steps == []

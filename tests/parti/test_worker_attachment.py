@@ -19,7 +19,7 @@ from parti import (
     WorkerReplaced,
 )
 from parti import _limits as limits
-from parti._serving.attachment import let_go
+from parti._serving.attachment import closed_error
 from parti.testing import FakeSidecar
 from parti_proto import app_pb2, errors_pb2
 from tests.parti.stories import Story, echo
@@ -214,9 +214,9 @@ async def test_replaced_worker_ends_with_the_reason(sidecar: FakeSidecar) -> Non
 
 def test_a_worker_reads_why_it_is_let_go_and_older_sidecars_had_one_reason() -> None:
     old = app_pb2.SidecarFrame(closed="replaced by b")
-    assert isinstance(let_go(old), WorkerReplaced)
+    assert isinstance(closed_error(old), WorkerReplaced)
     other = app_pb2.SidecarFrame(closed="too slow", closed_reason=errors_pb2.REASON_OVERLOADED)
-    error = let_go(other)
+    error = closed_error(other)
     assert not isinstance(error, WorkerReplaced)
     assert error.reason is Reason.OVERLOADED
     assert "too slow" in error.message
@@ -229,7 +229,7 @@ async def test_same_epoch_assigned_twice_ends_the_attachment(
         await sidecar.wait_started()
         stream = sidecar._worker
         assert stream is not None
-        stream.say(app_pb2.SidecarFrame(assign=[app_pb2.Assign(partition=0, epoch=1)]))
+        stream.send(app_pb2.SidecarFrame(assign=[app_pb2.Assign(partition=0, epoch=1)]))
         await eventually(lambda: worker.counts.attaches == 2)
 
 

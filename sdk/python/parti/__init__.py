@@ -8,11 +8,11 @@
 
     parti.Worker(handle).run_forever()
 
-Beside messages there is a replicated key-value store (`client.kv`, `parti.kv`) with locks
+The client also offers a replicated key-value store (`client.kv`, `parti.kv`) with locks
 (`client.lock`) and elections (`client.elect`).
 
-All talk only to the sidecar of their own pod (`PARTI_ADDRESS`, default 127.0.0.1:5100). For
-scripts without asyncio there is `SyncClient`; for unit tests of applications `parti.testing`.
+Clients and workers connect only to their pod's sidecar (`PARTI_ADDRESS`, default 127.0.0.1:5100).
+Use `SyncClient` in programs without asyncio, and `parti.testing` in unit tests.
 """
 
 from typing import TYPE_CHECKING
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 else:
 
     def __getattr__(name: str) -> object:
-        """Import entities for those who use them: every command of the CLI imports this module."""
+        """Import the entity API on first use, because every CLI command imports this module."""
         if name not in {"Entity", "EntityError", "EntityWorker", "field", "shared"}:
             raise AttributeError(f"module 'parti' has no attribute {name!r}")
         from parti import entities  # noqa: PLC0415

@@ -1,7 +1,7 @@
-"""What callers give, made what the SDK works with, or refused in words at the call.
+"""Validation and conversion of the arguments that applications pass to the SDK.
 
-Of a wrong type is a TypeError, wrong in itself a ValueError; what breaks a limit of the cluster is
-`NotExecuted`, as if the sidecar had refused it.
+A wrong type raises TypeError and an invalid value ValueError. A value that exceeds a limit of the
+cluster raises `NotExecuted`, as if the sidecar had refused it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _TIMEOUT_S_MAX: Final = limits.TIMEOUT_MS_MAX // 1000
 
 
 def kind_of(value: object) -> str:
-    """Name a value's type in an error."""
+    """Return the name of a value's type, for error messages."""
     return "None" if value is None else type(value).__name__
 
 
@@ -29,14 +29,14 @@ def kind_of(value: object) -> str:
 
 
 def as_bytes(data: object, what: str) -> bytes:
-    """Text as UTF-8; bytes as they are. `what` names the data in the error."""
+    """Convert text (as UTF-8) or a buffer to bytes. `what` names the argument in errors."""
     if isinstance(data, bytes):
         return data
     if isinstance(data, str):
         try:
             return data.encode()
         except UnicodeEncodeError as error:
-            text = f"the {what} holds {data[error.start]!r}, half a character: it has no UTF-8"
+            text = f"the {what} contains the lone surrogate {data[error.start]!r}: invalid UTF-8"
             raise ValueError(text) from None
     if isinstance(data, bytearray | memoryview):
         return bytes(data)
@@ -44,7 +44,7 @@ def as_bytes(data: object, what: str) -> bytes:
 
 
 def checked(data: object, what: str, bytes_max: int) -> bytes:
-    """Return the data as bytes, within the limit."""
+    """Convert the data to bytes; raise `NotExecuted` if it exceeds `bytes_max`."""
     made = as_bytes(data, what)
     if len(made) > bytes_max:
         text = f"the {what} has {len(made)} bytes, the limit is {bytes_max}"
@@ -53,7 +53,7 @@ def checked(data: object, what: str, bytes_max: int) -> bytes:
 
 
 def checked_key(key: object, bytes_max: int = limits.KEY_BYTES_MAX) -> bytes:
-    """Return the key as bytes, within the limits."""
+    """Convert the key to bytes; raise `NotExecuted` if it is empty or too long."""
     data = checked(key, "key", bytes_max)
     if not data:
         raise NotExecuted("the key is empty", Reason.EMPTY_KEY)
@@ -61,12 +61,12 @@ def checked_key(key: object, bytes_max: int = limits.KEY_BYTES_MAX) -> bytes:
 
 
 def checked_value(value: object) -> bytes:
-    """Return a value of the store as bytes, within the limit."""
+    """Convert a value for the store to bytes; raise `NotExecuted` if it is too long."""
     return checked(value, "value", limits.KV_VALUE_BYTES_MAX)
 
 
 def header_texts(headers: Mapping[Any, Any]) -> dict[str, str]:
-    """Return headers whose names and values are text."""
+    """Return the headers as a dict, after checking that names and values are text."""
     try:
         pairs = dict(headers)
     except (TypeError, ValueError):
@@ -79,7 +79,7 @@ def header_texts(headers: Mapping[Any, Any]) -> dict[str, str]:
 
 
 def header_bytes(headers: Mapping[Any, Any], bytes_max: int = limits.HEADERS_BYTES_MAX) -> bytes:
-    """Serialize headers once, here: they are relayed as they are."""
+    """Serialize the headers and check their size. Sidecars relay these bytes unchanged."""
     data = app_pb2.Headers(values=header_texts(headers)).SerializeToString()
     if len(data) > bytes_max:
         text = f"the headers have {len(data)} bytes, the limit is {bytes_max}"
@@ -88,12 +88,12 @@ def header_bytes(headers: Mapping[Any, Any], bytes_max: int = limits.HEADERS_BYT
 
 
 def as_text(value: object, what: str) -> str:
-    """Return text that can be sent; bytes may be its UTF-8."""
+    """Return the value as a str that UTF-8 can encode; bytes are decoded as UTF-8."""
     if isinstance(value, bytes):
         try:
             return value.decode()
         except UnicodeDecodeError:
-            raise ValueError(f"the {what} must be text, and {value!r} is no UTF-8") from None
+            raise ValueError(f"the {what} must be text, but {value!r} is not UTF-8") from None
     if not isinstance(value, str):
         raise TypeError(f"the {what} must be str, not {kind_of(value)}")
     as_bytes(value, what)
@@ -104,8 +104,8 @@ def as_text(value: object, what: str) -> str:
 
 
 def seconds(value: Any, what: str = "timeout") -> float:
-    """Return a time as a number of seconds; a timedelta is one, too."""
-    if type(value) is float or type(value) is int:  # nearly always
+    """Convert a number or a timedelta to seconds; reject NaN."""
+    if type(value) is float or type(value) is int:  # fast path
         number = float(value)
     elif isinstance(value, timedelta):
         number = value.total_seconds()
@@ -117,13 +117,13 @@ def seconds(value: Any, what: str = "timeout") -> float:
 
 
 def seconds_or_none(value: Any, what: str = "timeout") -> float | None:
-    """The same where None means without a limit, or the default."""
+    """Like `seconds`, but pass None through; it means no limit, or the default."""
     return None if value is None else seconds(value, what)
 
 
 def send_timeout(value: Any) -> float:
-    """Return how long a message may take, which has to be said."""
-    if type(value) is float and 0 < value <= _TIMEOUT_S_MAX:  # nearly always, for each message
+    """Return a message's timeout in seconds; it must be above 0 and at most an hour."""
+    if type(value) is float and 0 < value <= _TIMEOUT_S_MAX:  # fast path
         return value
     number = seconds(value)
     if not 0 < number <= _TIMEOUT_S_MAX:
@@ -133,7 +133,7 @@ def send_timeout(value: Any) -> float:
 
 
 def whole(value: Any, what: str) -> int:
-    """Return a whole number, of whatever library; 1.0 is none."""
+    """Convert an integer of any library to int; reject floats such as 1.0."""
     try:
         return int(index(value))
     except TypeError:
@@ -141,7 +141,7 @@ def whole(value: Any, what: str) -> int:
 
 
 def bounded(value: Any, what: str, least: int, most: int) -> int:
-    """Return a whole number from `least` to `most`."""
+    """Convert the value to int; raise ValueError unless it is from `least` to `most`."""
     number = whole(value, what)
     if not least <= number <= most:
         raise ValueError(f"the {what} must be {least} to {most}, not {number}")
@@ -149,12 +149,12 @@ def bounded(value: Any, what: str, least: int, most: int) -> int:
 
 
 def revision_or_none(value: Any, what: str) -> int | None:
-    """Return a revision of the store, if one is given."""
+    """Validate an optional revision of the store."""
     return None if value is None else bounded(value, what, 0, REVISION_MAX)
 
 
 def _other_seconds(value: Any, what: str) -> float:
-    """Numbers of other libraries say that they are floats; text only looks like one."""
+    """Convert another library's number by `__float__`; reject text, which `float` would parse."""
     if hasattr(value, "__float__"):
         return float(value)
     raise TypeError(f"the {what} must be a number of seconds, not {kind_of(value)}")
@@ -164,20 +164,20 @@ def _other_seconds(value: Any, what: str) -> float:
 
 
 def check_function(value: object, what: str) -> None:
-    """Refuse what cannot be called; most often it was called already."""
+    """Raise TypeError if the value is not callable, typically because it is a call's result."""
     if not callable(value):
         raise TypeError(f"the {what} must be a function, not {kind_of(value)}")
 
 
 def listed(values: Iterable[Any], kinds: type[Any] | tuple[type[Any], ...], what: str) -> list[Any]:
-    """Return a list of values of these types; `what` names one of them."""
+    """Return the values as a list, checking each against `kinds`. `what` names them in errors."""
     if isinstance(values, kinds):
-        raise TypeError(f"a list of {what} is wanted, not one of them")
+        raise TypeError(f"expected a list of {what}, not a single one")
     try:
         made = list(values)
     except TypeError:
-        raise TypeError(f"a list of {what} is wanted, not {kind_of(values)}") from None
+        raise TypeError(f"expected a list of {what}, not {kind_of(values)}") from None
     for value in made:
         if not isinstance(value, kinds):
-            raise TypeError(f"a list of {what} is wanted, not of {kind_of(value)}")
+            raise TypeError(f"expected a list of {what}, not of {kind_of(value)}")
     return made

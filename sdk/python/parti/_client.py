@@ -1,4 +1,4 @@
-"""The client: sends messages by key or partition, and looks at the table."""
+"""The asyncio client: sends messages by key or partition, and reads the partition table."""
 
 from __future__ import annotations
 
@@ -38,26 +38,25 @@ E = TypeVar("E", bound="Entity")
 
 
 class Client:
-    """Sends messages to the owners of their partitions, through the sidecar of this pod.
+    """Sends messages to the owners of their partitions, through this pod's sidecar.
 
-    Use it as `async with Client() as client`, one per process: all its messages share one
-    stream and travel in batches. It connects in the background and again whenever the sidecar
-    restarts; messages wait for that within their timeout.
+    Use one per process, as `async with Client() as client`: its messages share one stream and
+    travel in batches. It connects in the background and reconnects when the sidecar restarts;
+    messages wait for the connection within their timeout.
 
-    Messages are refused, retried and reported by one rule: what certainly did not run is sent
-    again within its timeout (`retry=False`: raised at once); what may have run is sent again
-    only if it is `idempotent`, and is an `UnknownOutcome` otherwise. Messages that one caller
-    awaits one after the other stay in order; of messages in flight together, one that was
-    refused and sent again falls behind the others.
+    A message that certainly did not run is retried until its timeout (with `retry=False` the error
+    is raised at once). A message that may have run is retried only if it is `idempotent`, and
+    raises `UnknownOutcome` otherwise. Messages that a caller awaits one at a time stay in order.
+    Among concurrent messages, a retried one falls behind the others.
     """
 
     def __init__(self, address: str | None = None, *, retry: bool = True) -> None:
-        """Prepare a client.
+        """Create a client; `async with` opens it.
 
         Args:
-            address: of the sidecar, `host:port` or `unix:/path`; default `$PARTI_ADDRESS`,
+            address: the sidecar's `host:port` or `unix:/path`; default `$PARTI_ADDRESS`,
                 then 127.0.0.1:5100.
-            retry: send again what is safe to send again.
+            retry: whether to resend messages when that is safe.
         """
         self.address = transport.resolve_address(address)
         self._retry = bool(retry)
@@ -66,7 +65,7 @@ class Client:
         self._kv: Kv | None = None
 
     async def __aenter__(self) -> Self:
-        """Start connecting; does not wait for it (`ready` does)."""
+        """Start connecting in the background. Use `ready` to wait for the connection."""
         if self._link is not None:
             raise RuntimeError("this client is already open")
         self._sidecar = Sidecar(self.address)
@@ -82,20 +81,20 @@ class Client:
         await self.close()
 
     async def close(self) -> None:
-        """Close the connection; messages still waiting are refused or become unknown."""
-        async with contextlib.AsyncExitStack() as closing:  # all of it, also if it is cancelled
+        """Close the connection. Pending messages fail with `NotExecuted` or `UnknownOutcome`."""
+        async with contextlib.AsyncExitStack() as closing:  # closes every part, even if cancelled
             for part in (self._sidecar, self._link, self._kv):
                 if part is not None:
                     closing.push_async_callback(part.close)
             self._sidecar = self._link = self._kv = None
 
     async def ready(self, timeout: float | timedelta = 30.0) -> None:  # noqa: ASYNC109 - a plain bound
-        """Wait until the sidecar takes messages; raises `NotExecuted` after `timeout` seconds."""
+        """Wait until the sidecar accepts messages; raise `NotExecuted` after `timeout` seconds."""
         await self._open_link().wait_ready(seconds(timeout))
 
     @property
     def counts(self) -> ClientCounts:
-        """What has happened so far, and what waits now."""
+        """Counters of connections, retries and overloads, and the number of pending messages."""
         link = self._open_link()
         pending = link.pending
         return ClientCounts(
@@ -113,7 +112,7 @@ class Client:
         return self._kv
 
     def items(self, name: str, *, timeout: float | timedelta = 30.0) -> ItemSet:
-        """Return a set of named items; `timeout` is that of each request to the store."""
+        """Return a handle to a set of named items; `timeout` applies to each store request."""
         return ItemSet(self.kv, name, timeout)
 
     def entity(
@@ -124,19 +123,19 @@ class Client:
         call_id: str | None = None,
         timeout: float | timedelta = 30.0,
     ) -> E:
-        """Stand for an entity: `await client.entity(Cart, "alice").add("apple")`.
+        """Return a proxy for an entity: `await client.entity(Cart, "alice").add("apple")`.
 
-        Each call is sent until it is answered, and has one effect. It raises the entity's
-        `EntityError`, or what `send` raises.
+        Each call is retried until it is answered, and takes effect once. It raises the entity's
+        `EntityError`, or any error of `send`.
 
         Args:
             kind: a subclass of `Entity`.
-            key: which one.
-            call_id: names the call, so that you can repeat it yourself: the same method of the
-                same entity under the same id gives its first answer and does not run again.
-            timeout: seconds for each call.
+            key: the entity's key.
+            call_id: an idempotency key for retries of your own. Calling the same method of the
+                same entity with the same id returns the first result and does not run again.
+            timeout: seconds allowed for each call.
         """
-        from parti.entities._model.proxy import Proxy  # noqa: PLC0415 - only for their users
+        from parti.entities._model.proxy import Proxy  # noqa: PLC0415  # loaded on first use
 
         return cast("E", Proxy(self.send, kind, key, call_id, timeout))
 
@@ -148,12 +147,12 @@ class Client:
         ttl: float | timedelta | None = None,
         cancel_on_loss: bool = False,
     ) -> Lock:
-        """Make a named lock of the whole cluster: `async with client.lock("reports") as lock`.
+        """Return a cluster-wide lock: `async with client.lock("reports") as lock`.
 
         Args:
-            name: what is locked.
-            value: what others see of the holder.
-            ttl: seconds until the lock of a holder that fell silent is free (default 10).
+            name: the lock's name.
+            value: data about the holder, visible to other clients.
+            ttl: seconds until the lock of an unresponsive holder is released (default 10).
             cancel_on_loss: when the lock is lost, cancel the block and raise `LockLost`.
         """
         return Lock(self.kv, name, value=value, ttl=ttl, cancel_on_loss=cancel_on_loss)
@@ -166,7 +165,10 @@ class Client:
         ttl: float | timedelta | None = None,
         cancel_on_loss: bool = False,
     ) -> Election:
-        """Stand for an election: `async with client.elect("main", "pod-1") as leading`."""
+        """Return a leader election: `async with client.elect("main", "pod-1") as leading`.
+
+        Entering the block waits until this candidate leads. The arguments are those of `lock`.
+        """
         return Election(self.kv, name, value=value, ttl=ttl, cancel_on_loss=cancel_on_loss)
 
     async def send(
@@ -176,27 +178,27 @@ class Client:
         partition: int | None = None,
         payload: bytes | str = b"",
         headers: Mapping[str, str] | None = None,
-        timeout: float | timedelta = 30.0,  # noqa: ASYNC109 - goes with the message to the owner
+        timeout: float | timedelta = 30.0,  # noqa: ASYNC109  # sent to the owner
         idempotent: bool = False,
     ) -> Reply:
-        """Send one message and wait for its reply.
+        """Send one message and return its reply.
 
-        Cancelling the call, as `asyncio.wait_for` does, does not take the message back: it may
-        still run. Give a `timeout` instead.
+        Cancelling the call, as `asyncio.wait_for` does, does not withdraw the message: it may still
+        run. Pass a `timeout` instead.
 
         Args:
-            key: routed by the hash of its bytes; all messages of one key go to one partition. Text
-                that people type has to be normalized before: `unicodedata.normalize("NFC", key)`.
-            partition: routed as it says; give either this or `key`.
-            payload: opaque to parti.
+            key: routes the message by the hash of its bytes, so a key has one partition.
+                Normalize text that users type first: `unicodedata.normalize("NFC", key)`.
+            partition: routes the message to this partition; pass either this or `key`.
+            payload: the message body, opaque to parti.
             headers: small text values for the handler.
-            timeout: seconds until nobody waits for the reply any more.
-            idempotent: it may run more than once, so it is sent again when unsure.
+            timeout: seconds to wait for the reply.
+            idempotent: the message may run more than once, so retry it if its outcome is unknown.
 
         Raises:
-            NotExecuted: it did not run.
-            UnknownOutcome: it may have run.
-            HandlerFailed: it ran and the handler raised.
+            NotExecuted: the message did not run.
+            UnknownOutcome: the message may have run.
+            HandlerFailed: the message ran and the handler raised.
         """
         link = self._link or self._open_link()
         future = link.send(key, partition, payload, headers, timeout, idempotent)
@@ -206,12 +208,12 @@ class Client:
         self,
         messages: Iterable[Outgoing],
         *,
-        timeout: float | timedelta = 30.0,  # noqa: ASYNC109 - goes with the messages to their owners
+        timeout: float | timedelta = 30.0,  # noqa: ASYNC109  # sent to the owners
     ) -> list[Reply | PartiError]:
         """Send many messages and return their outcomes in the same order.
 
-        An outcome that is not a `Reply` is the error that `send` would have raised. The timeout
-        is one for all.
+        Each outcome is a `Reply` or the error that `send` would have raised. The timeout covers the
+        whole call.
         """
         link = self._open_link()
         deadline = link.loop.time() + send_timeout(timeout)
@@ -228,7 +230,7 @@ class Client:
                     link.offer(item)
                 except PartiError as error:
                     batch.settle(index, error)
-                except (TypeError, ValueError) as error:  # others are on their way already
+                except (TypeError, ValueError) as error:  # earlier messages were already sent
                     batch.settle(index, NotExecuted(str(error), Reason.INVALID_ARGUMENT))
             return await batch.wait()
         finally:
@@ -239,11 +241,11 @@ class Client:
         *,
         key: bytes | str | None = None,
         partition: int | None = None,
-        timeout: float | timedelta = 5.0,  # noqa: ASYNC109 - the call's own
+        timeout: float | timedelta = 5.0,  # noqa: ASYNC109  # the RPC's deadline
     ) -> Location:
-        """Say where a key or partition lives now, as far as the sidecar knows.
+        """Return the current owner of a key or partition, as known to the sidecar.
 
-        Raises `NotExecuted` if nobody says so within `timeout` seconds.
+        Raises `NotExecuted` if the sidecar does not answer within `timeout` seconds.
         """
         channel = self._open_sidecar().channel
         request = app_pb2.LocateRequest()
@@ -261,11 +263,11 @@ class Client:
             failure = transport.error_from_status(error)
             if isinstance(failure, NotExecuted):
                 raise failure from None
-            raise NotExecuted(failure.message, failure.reason) from None  # it only reads
+            raise NotExecuted(failure.message, failure.reason) from None  # a read has no effect
         return location(reply.partition, reply.owner_name, reply.table_index)
 
     async def watch_table(self) -> AsyncGenerator[TableChange, None]:
-        """Yield the whole table, then every change; after a lost connection the whole again."""
+        """Yield the whole partition table, then each change; after a reconnect, all of it again."""
         channel = self._open_sidecar().channel
         request = app_pb2.WatchTableRequest()
         backoff = transport.Backoff()
@@ -295,10 +297,10 @@ class Client:
 
 
 class Batch:
-    """Collects the outcomes of one `send_many`, a bounded window of them at a time."""
+    """Collects the outcomes of one `send_many` and limits how many are pending at once."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self.abandoned = False  # nobody waits any more: what is not sent yet stays here
+        self.abandoned = False  # the caller stopped waiting: unsent messages are dropped
         self._loop = loop
         self._outcomes: list[Reply | PartiError | None] = []
         self._open_count = 0
@@ -306,7 +308,7 @@ class Batch:
         self._wake_at_count = 0
 
     def add(self) -> int:
-        """Make room for one outcome and return its index."""
+        """Reserve a slot for one outcome and return its index."""
         self._outcomes.append(None)
         self._open_count += 1
         return len(self._outcomes) - 1
@@ -321,18 +323,18 @@ class Batch:
             waiter.set_result(None)
 
     async def wait_for_room(self) -> None:
-        """Return when another message may be added."""
+        """If the window of pending messages is full, wait until half of it is free."""
         if self._open_count >= limits.SEND_MANY_WINDOW:
             await self._wait_until(limits.SEND_MANY_WINDOW // 2)
 
     async def wait_for_one(self) -> None:
-        """Return when a message is settled, or soon: those of others make room as well."""
+        """Wait until a message settles, or briefly: other callers' messages free space too."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limits.RETRY_DELAY_MS / 1000):
                 await self._wait_until(self._open_count - 1)
 
     async def wait(self) -> list[Reply | PartiError]:
-        """Return all outcomes when there are all."""
+        """Wait for all outcomes and return them."""
         if self._open_count:
             await self._wait_until(0)
         return [outcome for outcome in self._outcomes if outcome is not None]
@@ -347,17 +349,17 @@ class Batch:
 
 
 async def until_room(link: Link, batch: Batch, item: Item) -> None:
-    """Wait in a full client; raises `NotExecuted` when it is too late for the message."""
+    """Wait until the client has room for the message; raise `NotExecuted` at its deadline."""
     while not link.pending.has_room(item, share=limits.BULK_SHARE):
         if link.loop.time() >= item.deadline:
-            await asyncio.sleep(0)  # there may be many of them
+            await asyncio.sleep(0)  # yield to the loop: many messages may expire in a row
             text = "this client held too many other messages until the deadline"
             raise NotExecuted(text, Reason.DEADLINE_EXCEEDED)
         await batch.wait_for_one()
 
 
 def item_of(link: Link, message: Outgoing, deadline: float) -> Item:
-    """Check one message of a `send_many` and make its item."""
+    """Validate one message of a `send_many` and return its pending item."""
     if not hasattr(message, "partition"):
         raise TypeError(f"each message must be an Outgoing, not {kind_of(message)}")
     parts = message.key, message.partition, message.payload, message.headers, message.idempotent
@@ -365,14 +367,14 @@ def item_of(link: Link, message: Outgoing, deadline: float) -> Item:
 
 
 def each_of(messages: Iterable[Outgoing]) -> Iterable[Outgoing]:
-    """Return what can be gone through; a single message cannot."""
+    """Return the argument if it is iterable; raise TypeError otherwise, as for one message."""
     if not (isinstance(messages, Iterable) or hasattr(messages, "__getitem__")):
-        raise TypeError(f"a list of Outgoing is wanted, not {kind_of(messages)}")
+        raise TypeError(f"expected a list of Outgoing, not {kind_of(messages)}")
     return messages
 
 
 def location(state: app_pb2.PartitionState, owner_name: str, table_index: int) -> Location:
-    """Make the public value of a partition's state."""
+    """Convert a partition's protobuf state to a `Location`."""
     return Location(
         state.partition,
         state.owner,
@@ -385,7 +387,7 @@ def location(state: app_pb2.PartitionState, owner_name: str, table_index: int) -
 
 
 def table_change(event: app_pb2.TableEvent) -> TableChange:
-    """Make the public value of one step of the table."""
+    """Convert a protobuf table event to a `TableChange`."""
     names = dict(event.member_names)
     changed = tuple(
         location(state, names.get(state.owner, ""), event.table_index) for state in event.changed

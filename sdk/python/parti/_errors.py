@@ -1,7 +1,7 @@
-"""Errors of the SDK. Their classes answer the one question that matters: did my message run?
+"""The SDK's errors. The class of an error shows whether the message ran.
 
-`NotExecuted`: certainly not. `UnknownOutcome`: nobody can tell. `HandlerFailed`: it ran, and the
-application's own code raised. A result that is not known is never called a failure.
+`NotExecuted`: it did not. `UnknownOutcome`: it may have. `HandlerFailed`: it ran, and the handler
+raised. An unknown outcome is never reported as a failure.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Reason(enum.IntEnum):
 
     @property
     def passing(self) -> bool:
-        """True when the refusal is about this moment: the same message may succeed later."""
+        """Whether the refusal is transient, so that the same message may succeed later."""
         return Reason.NOT_OWNER <= self <= Reason.PROPOSAL_DROPPED
 
 
@@ -63,16 +63,15 @@ class Executed(enum.IntEnum):
 
 
 class PartiError(Exception):
-    """Root of all errors of the SDK.
+    """The base class of the SDK's errors.
 
     Attributes:
-        reason: why, from the closed list.
+        reason: the cause.
         executed: whether the message ran.
-        retry_after_ms: when to try again; 0 without a hint.
-        owner: member id of the owner as known to who refused; 0 if unknown.
-        epoch: epoch of the partition as known to who refused; 0 if unknown.
-        table_index: log index of the table the refusal rests on; 0 if unknown.
-        partitions: the partition count, if a worker refused a misrouted key; otherwise 0.
+        retry_after_ms: the suggested pause before a retry; 0 if there is none.
+        owner: the owner's member id, according to the refusing member; 0 if unknown.
+        epoch: the partition's epoch, according to the refusing member; 0 if unknown.
+        table_index: the log index of the table that the refusal is based on; 0 if unknown.
     """
 
     def __init__(
@@ -98,7 +97,7 @@ class PartiError(Exception):
         self.partitions = partitions
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Errors travel between processes, whatever their classes ask for."""
+        """Pickle the error without calling `__init__`, whose arguments differ by subclass."""
         return Exception.__new__, (type(self), *self.args), self.__dict__
 
     @property
@@ -107,7 +106,7 @@ class PartiError(Exception):
         return self.executed is Executed.NO and self.reason.passing
 
     def __str__(self) -> str:
-        """Reason first: it is what people search for."""
+        """Format the error with its reason first, which users search for."""
         return f"{self.reason.name} (executed: {self.executed.name}): {self.message}"
 
 
@@ -125,7 +124,7 @@ class UnknownOutcome(PartiError):  # noqa: N818 - an unknown result is not calle
         super().__init__(message, reason, Executed.UNKNOWN, **details)
 
 
-class HandlerFailed(PartiError):  # noqa: N818 - reads as the sentence it states
+class HandlerFailed(PartiError):  # noqa: N818  # released name
     """The message ran and the application's handler raised; the text is the handler's error."""
 
     def __init__(self, message: str, **details: int) -> None:
@@ -133,9 +132,9 @@ class HandlerFailed(PartiError):  # noqa: N818 - reads as the sentence it states
 
 
 class WorkerReplaced(NotExecuted):
-    """Another worker has attached to the same sidecar, which serves the newest one only.
+    """Another worker has attached to the same sidecar, which serves only the newest.
 
-    Attached again, this one would only take the partitions back, and so on: let it end.
+    Let this process exit. If it attached again, the two workers would keep displacing each other.
     """
 
     def __init__(self, message: str) -> None:
@@ -143,13 +142,13 @@ class WorkerReplaced(NotExecuted):
 
 
 def error_from_detail(detail: ErrorDetail) -> PartiError:
-    """Make the exception of a refusal the sidecar wrote into a frame or a status."""
-    from parti_common.net import error_details  # noqa: PLC0415 - only who has it needs gRPC
+    """Convert an `ErrorDetail` from a frame or a gRPC status to the matching exception."""
+    from parti_common.net import error_details  # noqa: PLC0415  # imports gRPC
 
     try:
         reason = Reason(error_details.exact_reason(detail))
         executed = Executed(error_details.executed_of(detail))
-    except ValueError:  # a newer sidecar: what is not understood is not known
+    except ValueError:  # a newer sidecar's reason: treat the outcome as unknown
         reason, executed = Reason.INTERNAL, Executed.UNKNOWN
     message = detail.message or reason.name.lower().replace("_", " ")
     details = {

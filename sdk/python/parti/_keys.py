@@ -1,4 +1,4 @@
-"""Which partition a key belongs to: the hash that every sidecar and every language uses."""
+"""Maps keys to partitions, with the same hash as the sidecars."""
 
 from __future__ import annotations
 
@@ -12,6 +12,6 @@ PARTITIONS_MAX: Final = 65_536
 
 
 def partition_of(key: bytes | str, partitions: int) -> int:
-    """Return the partition of a key in a cluster with so many partitions, without asking it."""
+    """Compute the partition of a key locally, for a cluster with `partitions` partitions."""
     count = bounded(partitions, "number of partitions", 1, PARTITIONS_MAX)
     return xxh3_64_intdigest(checked_key(key)) % count

@@ -1,4 +1,4 @@
-"""The values applications handle: what goes out, what comes in, what the table says."""
+"""The SDK's public value types: messages, replies, counters and partition locations."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Reply(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Outgoing:
-    """One message of `send_many`: either `key` or `partition` says where it goes."""
+    """One message of `send_many`. Set either `key` or `partition`."""
 
     payload: bytes | str = b""
     key: bytes | str | None = None
@@ -35,16 +35,16 @@ class Outgoing:
 
 
 class EpochEnd:
-    """Whether an epoch is ending; all its messages share one."""
+    """Signals that an epoch is ending. All messages of the epoch share one instance."""
 
     __slots__ = ("_event", "begun")
 
     def __init__(self, begun: bool = False) -> None:  # noqa: FBT001, FBT002 - as pickle calls it
         self.begun = begun
-        self._event: asyncio.Event | None = None  # few epochs are ever waited for
+        self._event: asyncio.Event | None = None  # created lazily: few epochs are awaited
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Handlers copy messages and pass them to other processes; a loop cannot go along."""
+        """Copy and pickle only the flag; the event belongs to a loop."""
         return EpochEnd, (self.begun,)
 
     def begin(self) -> None:
@@ -62,10 +62,10 @@ class EpochEnd:
 class Message:
     """One message for the handler.
 
-    `epoch` is the fencing token of the partition: store it with what the message changes and
-    refuse writes with a smaller one, and no former owner can overwrite its successor.
-    `key` is empty when the message was sent by partition. `deadline_ms` is a moment of the lease
-    clock (0: none): nobody waits for the reply after it.
+    `epoch` is the partition's fencing token. Store it with the data that the message changes and
+    reject writes with a smaller one; then a former owner cannot overwrite its successor. `key` is
+    empty if the message was sent by partition. `deadline_ms` is the lease-clock time at which the
+    sender stops waiting, or 0 for no deadline.
     """
 
     partition: int
@@ -75,7 +75,7 @@ class Message:
     headers: Mapping[str, str] = field(default_factory=dict)
     deadline_ms: int = 0
     id: int = 0
-    chain: str = field(default="", repr=False, compare=False)  # who waits for the reply
+    chain: str = field(default="", repr=False, compare=False)  # lanes awaiting the reply
     _end: EpochEnd = field(default_factory=EpochEnd, repr=False, compare=False)
 
     @property
@@ -87,7 +87,7 @@ class Message:
         return self._end.begun
 
     async def until_ending(self) -> None:
-        """Return when `ending` has become true: for handlers that wait for something else."""
+        """Wait until `ending` is true. Handlers can race this against their own waits."""
         await self._end.wait()
 
     @property
@@ -100,7 +100,7 @@ class Message:
 
 @dataclass(slots=True)
 class WorkerCounts:
-    """What happened to a worker since it was made."""
+    """A worker's counters since it was created."""
 
     attaches: int = 0  # connections to a sidecar
     handler_failures: int = 0
@@ -110,7 +110,7 @@ class WorkerCounts:
 
 
 class ClientCounts(NamedTuple):
-    """What happened to a client since it was opened, and what it holds now."""
+    """A client's counters since it was opened, and its number of pending messages."""
 
     connects: int  # connections to a sidecar
     retries: int  # messages sent again
@@ -119,7 +119,7 @@ class ClientCounts(NamedTuple):
 
 
 class Phase(enum.IntEnum):
-    """Where a partition stands between owners."""
+    """A partition's ownership state: free, owned, or being revoked from its owner."""
 
     FREE = 0
     OWNED = 1
@@ -128,7 +128,7 @@ class Phase(enum.IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Location:
-    """Where a partition lives now."""
+    """A partition's current owner, epoch and phase."""
 
     partition: int
     owner: int  # member id, 0: none
@@ -141,7 +141,7 @@ class Location:
 
 @dataclass(frozen=True, slots=True)
 class TableChange:
-    """One step of the table; the first of a watch is `whole`: it holds every partition."""
+    """An update of the partition table. If `whole`, as at first, it lists every partition."""
 
     table_index: int
     partitions: int

@@ -1,4 +1,4 @@
-"""The worker: takes the messages of the partitions this pod owns and runs the handler."""
+"""The worker: receives the messages of this pod's partitions and runs the handler."""
 
 from __future__ import annotations
 
@@ -46,26 +46,26 @@ async def _no_handler(_message: Message) -> None:
 class Worker:
     """Serves the partitions of this pod with one handler.
 
-    `async with Worker(handler):` serves inside the block and hands everything over at its end;
-    `await worker.run()` serves until `stop()`; `worker.run_forever()` is for scripts: it makes
-    the loop and stops cleanly on SIGTERM and SIGINT.
+    `async with Worker(handler):` serves inside the block and hands all partitions over at its end.
+    `await worker.run()` serves until `stop()`. `worker.run_forever()` is for scripts: it creates
+    the event loop and stops gracefully on SIGTERM and SIGINT.
 
-    The handler gets a `Message` and returns the reply: bytes, str or nothing. What it raises
-    reaches the sender as `HandlerFailed`, except `GiveBack`. Plain functions run in threads.
+    The handler gets a `Message` and returns the reply: bytes, str or None. Any exception except
+    `GiveBack` reaches the sender as `HandlerFailed`. Plain functions run in threads. Messages run
+    one at a time per partition (the default), one at a time per key, or all concurrently ("free").
+    A handler may send messages. If its own task awaits a reply from its own partition, or from one
+    that waits for it, `send` raises `NotExecuted` at once instead of deadlocking.
 
-    Messages run one after the other per partition (default), per key, or all at once ("free"). A
-    handler may send messages itself. One that awaits the reply of its own partition, or of a
-    partition that waits for it, would wait for ever: `send` raises `NotExecuted` there at once.
-    `on_assigned(partition, epoch)` runs before the first message of an epoch, `on_revoked` after
-    its last; when `on_assigned` raises, the failure is counted and the partition is given back. It
-    comes again under a new epoch, after 100 ms at first and after 10 s at last; after the third
-    failure it goes to another pod, if the application of one can take it.
-    Handlers of an epoch that was cut off, and all handlers when the sidecar is lost, are
-    cancelled. Nothing starts after the lease, which the sidecar prolongs all the time.
+    `on_assigned(partition, epoch)` runs before the first message of an epoch, and `on_revoked`
+    after its last. If `on_assigned` raises, the failure is counted and the partition is released.
+    It is assigned again under a new epoch, with a backoff from 100 ms to 10 s. After the third
+    failure it moves to another pod, if one can take it. Handlers are cancelled when their epoch is
+    cut off or the sidecar is lost. Nothing starts without a valid lease, which the sidecar renews
+    continuously.
 
-    A worker attaches again whenever the sidecar comes back, but ends with `NotExecuted` when the
-    sidecar refuses it for good, and with `WorkerReplaced` when another process has attached: a
-    sidecar serves one worker, the newest.
+    A worker attaches again when the sidecar comes back. It stops with `NotExecuted` if the sidecar
+    refuses it permanently, and with `WorkerReplaced` if another process attaches: a sidecar serves
+    only its newest worker.
     """
 
     def __init__(  # noqa: PLR0913 - settings, by keyword
@@ -83,23 +83,23 @@ class Worker:
         drain_timeout: float | timedelta = 30.0,
         blocked_after: float | timedelta | None = 1.0,
     ) -> None:
-        """Prepare a worker.
+        """Create a worker.
 
         Args:
             handler: `async def handle(message)` or a plain function; not needed for `each` alone.
-            address: of the sidecar; default `$PARTI_ADDRESS`, then 127.0.0.1:5100.
-            sources: streams of brokers whose records the handler gets too; see `parti.feeds`.
-            concurrency: what runs one after the other: "partition", "key" or nothing ("free").
-            credits: messages taken at once, over all partitions; at most 65,536.
-            partition_credits: of them at most so many of one partition; never above `credits`;
-                default 256, or `credits` if that is less.
-            on_assigned: called before the first message of an epoch. If it has a parameter named
-                `lineage`, it is also told which keys the partition holds; a split requires that.
+            address: the sidecar's address; default `$PARTI_ADDRESS`, then 127.0.0.1:5100.
+            sources: broker streams whose records also go to the handler; see `parti.feeds`.
+            concurrency: the unit of serial execution: "partition", "key", or "free" for none.
+            credits: the limit of unanswered messages over all partitions; at most 65,536.
+            partition_credits: the same limit per partition; at most `credits`. The default is
+                256, or `credits` if that is less.
+            on_assigned: called before the first message of an epoch. A parameter named `lineage`
+                receives the partition's `Lineage`; a split requires that parameter.
             on_revoked: called after the last message of an epoch.
-            name: shown to people; default host and process id.
+            name: shown in logs and status output; default host name and process id.
             drain_timeout: seconds that `stop` waits for partitions to be handed over.
-            blocked_after: seconds after which a call that blocks the event loop is logged, with
-                its stack; None: never.
+            blocked_after: seconds after which a call that blocks the event loop is logged with
+                its stack; None turns this off.
         """
         check_function(handler, "handler")
         for what, callback in (("on_assigned", on_assigned), ("on_revoked", on_revoked)):
@@ -121,7 +121,7 @@ class Worker:
         self._watch = LoopWatch(seconds_or_none(blocked_after, "blocked_after"))
         self._handler = handler
         self._threads = thread_pool(limits.HANDLER_THREADS, "parti-handler")
-        # Threads of their own: no partition's move waits for the messages of others.
+        # A separate pool, so that a partition's move never waits for other partitions' handlers.
         self._callback_threads = thread_pool(limits.CALLBACKS_MAX, "parti-callback")
         self._ownership = Ownership(
             on_assigned=async_on_assigned(on_assigned, self._callback_threads),
@@ -133,14 +133,14 @@ class Worker:
             self._ownership.check_key = feeds.check_key
         self._follows_splits = on_assigned is None or takes_lineage(on_assigned)
         self._attachment: Attachment | None = None
-        self._changed = asyncio.Event()  # attached, or ended
+        self._changed = asyncio.Event()  # set when the worker attaches or stops
         self._stopping = asyncio.Event()
         self._started = False
         self._running: asyncio.Task[None] | None = None
 
     @property
     def partitions(self) -> dict[int, int]:
-        """The partitions that take messages here now, with their epochs."""
+        """The partitions that this worker currently serves, with their epochs."""
         if self._attachment is None:
             return {}
         owned = self._attachment.assignments.by_partition.values()
@@ -148,13 +148,13 @@ class Worker:
 
     @property
     def partition_count(self) -> int:
-        """How many partitions the cluster has; 0 until attached, known in every callback."""
+        """The cluster's partition count; 0 until attached, and always known in callbacks."""
         return self._ownership.partition_count
 
     def lineage(self, partition: int) -> Lineage:
-        """Return which keys a partition holds here, in its handlers and callbacks.
+        """Return the lineage of a partition, for use in its handlers and callbacks.
 
-        Raises KeyError for a partition that is not here.
+        Raises KeyError if this worker does not hold the partition.
         """
         assignment = self._ownership.unreleased[partition]
         while (older := assignment.predecessor) and older.partition == partition:
@@ -170,14 +170,14 @@ class Worker:
 
     @property
     def counts(self) -> WorkerCounts:
-        """What has happened so far."""
+        """The worker's counters of attachments and failures."""
         return self._ownership.counts
 
     def each(self, items: str) -> Callable[[ForItems], ForItems]:
-        """Decorate `async def run(item)`, which then runs for each item of a set that is here.
+        """Decorate `async def run(item)` to run it for each item of a set that this worker owns.
 
-        It is cancelled when the item is removed or gets new data, when its partition leaves, and
-        when the lease ends. If it raises, it is called again after a growing pause.
+        It is cancelled when the item is removed or gets new data, when its partition moves, and
+        when the lease expires. If it raises, it is called again after a growing pause.
         """
         name = as_text(items, "name of the set")
 
@@ -190,7 +190,7 @@ class Worker:
         return decorate
 
     async def __aenter__(self) -> Self:
-        """Start serving; does not wait for the sidecar (`ready` does)."""
+        """Start serving in the background. Use `ready` to wait for the sidecar."""
         self._start()
         return self
 
@@ -203,7 +203,7 @@ class Worker:
         await self.stop()
 
     async def run(self) -> None:
-        """Serve until `stop()`; raises if the sidecar refuses this worker for good."""
+        """Serve until `stop()`; raise if the sidecar refuses this worker permanently."""
         running = self._start()
         stopping = asyncio.ensure_future(self._stopping.wait())
         try:
@@ -213,14 +213,14 @@ class Worker:
             await self.stop()
 
     def run_forever(self) -> None:
-        """Serve until SIGTERM or SIGINT, in a loop of its own."""
-        check_place()
+        """Create an event loop and serve until SIGTERM or SIGINT."""
+        check_can_run_forever()
         run_with_best_loop(self._run_until_signal())
 
     async def ready(self, timeout: float | timedelta = 30.0) -> None:  # noqa: ASYNC109 - a plain bound
-        """Wait until attached to a sidecar; raises `NotExecuted` after `timeout` seconds.
+        """Wait until attached to a sidecar; raise `NotExecuted` after `timeout` seconds.
 
-        A worker that has not started yet may still do so: `run` may be a task that is new.
+        This also waits for a worker that has not started, as `run` may be in a task just created.
         """
         timeout = seconds(timeout)
         deadline = asyncio.get_running_loop().time() + timeout
@@ -239,12 +239,12 @@ class Worker:
                 raise NotExecuted(text, Reason.NOT_READY) from None
 
     async def stop(self) -> None:
-        """Hand all partitions over, then detach; after `drain_timeout` what is left is cut off,
-        and at once if this call is cancelled.
+        """Hand all partitions over, then detach.
 
-        Raises what ended the worker, if it was not this call. A worker that has not started yet
-        will end at once: `run` may be a task that is new. In a handler or callback this only
-        begins the stop, which has to wait for them.
+        Remaining partitions are cut off after `drain_timeout`, or at once if this call is
+        cancelled. If the worker had already failed, its error is raised. A worker that has not
+        started yet will stop as soon as it starts. In the task of a handler or callback, this only
+        initiates the stop and returns, because the handover waits for that task.
         """
         self._stopping.set()
         running = self._running
@@ -258,7 +258,9 @@ class Worker:
         try:
             await asyncio.wait({running}, timeout=self._drain_timeout)
             if not running.done():
-                logger.warning("not everything was handed over within %.3g s", self._drain_timeout)
+                logger.warning(
+                    "not all partitions were handed over within %.3g s", self._drain_timeout
+                )
         finally:
             cut_off(running)
         await asyncio.wait({running})
@@ -293,11 +295,11 @@ class Worker:
             try:
                 await self._stay_attached()
             finally:
-                if ownership.partition_tasks:  # they wind up with what they have opened
+                if ownership.partition_tasks:  # they need their contexts until they finish
                     await ownership.wait_released(limits.CLOSE_MS_MAX / 1000)
 
     async def _stay_attached(self) -> None:
-        """Attach, again and again, until stopped or refused for good."""
+        """Attach and reattach until the worker is stopped or permanently refused."""
         sidecar = Sidecar(self.address)
         backoff = transport.Backoff()
         self._watch.start()
@@ -352,22 +354,22 @@ class Worker:
         await self.run()
 
     def _signalled(self) -> None:
-        """Begin to stop; the second time, at once."""
+        """Start a graceful stop; on a second signal, cut off all partitions at once."""
         if self._stopping.is_set() and self._running is not None:
             cut_off(self._running)
         self._stopping.set()
 
 
 def checked_credits(given: object) -> int:
-    """Refuse a number that cannot even be told to the sidecar."""
+    """Return the credits as an int; raise ValueError if they do not fit into a `Hello`."""
     number = whole(given, "number of credits")
     if number > limits.CREDITS_MAX:
         raise ValueError(f"a worker can have at most 65,536 credits, not {number}")
     return number
 
 
-def check_place() -> None:
-    """Raise RuntimeError where `run_forever` cannot work, and say what does."""
+def check_can_run_forever() -> None:
+    """Raise RuntimeError, naming the alternative, if `run_forever` cannot work in this thread."""
     if running_loop() is not None:  # as in every cell of a notebook
         raise RuntimeError(
             "an event loop runs here already: use `await worker.run()`, or `async with worker:`"
@@ -375,12 +377,12 @@ def check_place() -> None:
     check_threads()
     if threading.current_thread() is not threading.main_thread():
         raise RuntimeError(
-            "only the main thread is told of signals: use `asyncio.run(worker.run())` in others"
+            "only the main thread receives signals: use `asyncio.run(worker.run())` in others"
         )
 
 
 def check_threads() -> None:
-    """Raise RuntimeError where plain handlers would get no threads."""
+    """Raise RuntimeError if gevent has patched the threads that plain handlers need."""
     if threads_are_greenlets():
         raise RuntimeError(
             "gevent has replaced the threads that handlers need: run the worker in a process of "
@@ -389,9 +391,10 @@ def check_threads() -> None:
 
 
 def cut_off(running: asyncio.Task[None]) -> None:
-    """Cancel it once: cancelled again while it cancels its handlers, it would leave them running.
+    """Cancel the worker's task, unless it is already being cancelled.
 
-    Both `run` and whoever calls `stop` beside it come here, at about the same time.
+    `run` and a concurrent `stop` both call this. A second cancellation would interrupt the task
+    while it cancels its handlers, and leave them running.
     """
     if not running.cancelling():
         running.cancel()

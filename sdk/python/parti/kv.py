@@ -1,4 +1,4 @@
-"""The words of the key-value store: what `client.kv` takes and gives.
+"""The argument and result types of `client.kv`.
 
 from parti import kv
 

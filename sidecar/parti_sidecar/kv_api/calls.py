@@ -1,7 +1,7 @@
-"""Requests to the key-value store that one caller awaits: of unary RPCs and of HTTP.
+"""Single requests to the key-value store, as unary RPCs and HTTP handlers await them.
 
-Every request has an outcome by its deadline: the member sees to that. What the store refuses is
-raised as a PartiError; a compare that failed is an answer, not an error.
+The member guarantees every request an outcome by its deadline. A refusal raises PartiError; a
+failed comparison is a normal answer.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Write(msgspec.Struct, frozen=True):
 
 
 class Once(msgspec.Struct, frozen=True):
-    """What makes a write count once; without a session it may count at most once per attempt."""
+    """A write's deduplication key. Without a session, each attempt may be applied separately."""
 
     session: SessionId = NO_SESSION
     seq: int = 0
@@ -52,17 +52,19 @@ class Written(NamedTuple):
 
 
 class KvCalls:
-    """The store as the adapters of one sidecar call it."""
+    """Async access to the store for one sidecar's gRPC and HTTP handlers."""
 
     def __init__(self, host: StoreHost) -> None:
         self._host = host
 
     def store(self) -> KvStore:
-        """The store as it is known here now. Raises PartiError before there is a member."""
+        """Return the local, possibly stale store. Raise PartiError before the member exists."""
         return self._member().store
 
     async def read(self, timeout_ms: int, *, stale: bool = False) -> KvStore:
-        """The store in a state that holds all that was acknowledged before this call."""
+        """Return the store once it has all writes acknowledged before this call, or at once if
+        stale.
+        """
         member = self._member()
         if stale:
             member.kv.stats.succeed(Kind.STALE_READ, 1)
@@ -72,7 +74,7 @@ class KvCalls:
         return member.store
 
     async def write(self, write: Write, timeout_ms: int, once: Once | None = None) -> Written:
-        """Do one write."""
+        """Apply one write and return its answer."""
         once = once or Once()
         batch = Writes(
             ops=(write.op,),
@@ -105,7 +107,7 @@ class KvCalls:
         _only_answer(answers)
 
     async def keep_alive(self, sessions: tuple[SessionId, ...]) -> tuple[bool, ...]:
-        """Keep client sessions alive; says which of them live on."""
+        """Renew client sessions; return for each whether it is still alive."""
         now_ms = self._host.now_ms()
         alive = await self._ask(lambda kv, tag: kv.keep_alive(tag, sessions, now_ms))
         assert isinstance(alive, tuple), alive
@@ -122,7 +124,7 @@ class KvCalls:
         try:
             return await outcome
         finally:
-            del outcome  # its error holds this frame: the cycle would keep the request in memory
+            del outcome  # its exception references this frame, and the cycle would keep the request
 
     def _member(self) -> StoreMember:
         member = self._host.member
@@ -132,22 +134,22 @@ class KvCalls:
 
 
 def malformed(error: MalformedKvError) -> Failure:
-    """A request that makes no sense, or asks for too much."""
+    """Return the failure for a malformed or oversized request."""
     large = isinstance(error, TooLargeError)
     reason = Reason.PAYLOAD_TOO_LARGE if large else Reason.INVALID_ARGUMENT
     return Failure(reason, Executed.NO, str(error))
 
 
 def checked_key(key: bytes) -> bytes:
-    """The key, if one can be so long."""
+    """Return the key; raise PartiError if it is empty or too long."""
     if not 0 < len(key) <= KEY_BYTES_MAX:
         reason = Reason.PAYLOAD_TOO_LARGE if key else Reason.INVALID_ARGUMENT
-        refuse(reason, f"a key of {len(key)} bytes, it may have 1 to {KEY_BYTES_MAX}")
+        refuse(reason, f"a key must have 1 to {KEY_BYTES_MAX} bytes, not {len(key)}")
     return key
 
 
 def refusal_of(status: Status) -> Failure:
-    """What a refused write is told."""
+    """Return the failure that corresponds to a refusal status."""
     reason, text = REFUSALS[status]
     return Failure(reason, Executed.NO, text)
 

@@ -1,4 +1,4 @@
-"""Translates between the messages of `parti.v1.KV` and the words of the store."""
+"""Converts between the protobuf messages of `parti.v1.KV` and the store's types."""
 
 from __future__ import annotations
 
@@ -42,12 +42,12 @@ _TARGETS = {"value": Target.VALUE, "revision": Target.REVISION, "created": Targe
 
 
 def once_of(message: kv_pb2.KvOnce) -> Once:
-    """Read what makes a write count once."""
+    """Decode a write's deduplication key."""
     return Once(SessionId(message.session), message.seq, message.acknowledged_below)
 
 
 def txn_of(request: kv_pb2.KvTxnRequest) -> Txn:
-    """Read a transaction. Raises MalformedKvError."""
+    """Decode a transaction. Raises MalformedKvError."""
     return Txn(
         tuple(map(_compare, request.compare)),
         tuple(map(_action, request.then)),
@@ -62,7 +62,7 @@ def _compare(message: kv_pb2.KvCompare) -> Compare:
     try:
         relation = Relation(message.relation)
     except ValueError as error:
-        raise MalformedKvError(f"{message.relation} is no relation") from error
+        raise MalformedKvError(f"invalid relation {message.relation}") from error
     target = _TARGETS[operand]
     if target is Target.VALUE:
         return Compare(message.key, target, relation, value=message.value)
@@ -77,11 +77,11 @@ def _action(message: kv_pb2.KvAction) -> Action:
         return Action(TxnOp.PUT, message.put.key, message.put.value)
     if kind == "delete":
         return Action(TxnOp.DELETE, message.delete)
-    raise MalformedKvError("an action that does nothing")
+    raise MalformedKvError("an action without a get, put or delete")
 
 
 def writes_of(frame: kv_pb2.KvFrame) -> Writes:
-    """Read the writes of a stream's frame. Raises MalformedFrameError, MalformedKvError."""
+    """Decode the writes of a stream's frame. Raises MalformedFrameError, MalformedKvError."""
     count = len(frame.seq)
     values = _full(frame.value, count, b"", "value")
     writes = Writes(
@@ -108,7 +108,7 @@ def _serialized_txn(data: bytes) -> Txn:
 
 
 def _full(values: Sequence[T], count: int, default: T, name: str) -> list[T]:
-    """One value per item; the default for all when the array is empty."""
+    """Return `count` values from a frame's array, or `count` defaults if the array is empty."""
     if not values:
         return [default] * count
     if len(values) != count:
@@ -120,7 +120,7 @@ def _full(values: Sequence[T], count: int, default: T, name: str) -> list[T]:
 
 
 def get_reply(record: Record | None, store_revision: int) -> kv_pb2.KvGetReply:
-    """Write what a key holds."""
+    """Encode the reply to a read of one key."""
     if record is None:
         return kv_pb2.KvGetReply(store_revision=store_revision)
     return kv_pb2.KvGetReply(
@@ -133,7 +133,7 @@ def get_reply(record: Record | None, store_revision: int) -> kv_pb2.KvGetReply:
 
 
 def item(each: KeyRecord, *, keys_only: bool) -> kv_pb2.KvItem:
-    """Write one key of a range."""
+    """Encode one key of a range."""
     return kv_pb2.KvItem(
         key=each.key,
         value=b"" if keys_only else each.record.value,
@@ -143,7 +143,7 @@ def item(each: KeyRecord, *, keys_only: bool) -> kv_pb2.KvItem:
 
 
 def txn_reply(result: bytes | TxnResult, revision: int) -> kv_pb2.KvTxnReply:
-    """Write a transaction's result."""
+    """Encode a transaction's result."""
     read = read_txn_result(result)
     return kv_pb2.KvTxnReply(
         succeeded=read.succeeded, actions=map(_action_reply, read.actions), revision=revision
@@ -155,7 +155,7 @@ def _action_reply(action: ActionResult) -> kv_pb2.KvActionReply:
 
 
 def watch_reply(changes: Iterable[Change], reached: int) -> kv_pb2.KvWatchReply:
-    """Write changes."""
+    """Encode a watch's changes and the revision that it has reached."""
     return kv_pb2.KvWatchReply(
         changes=[
             kv_pb2.KvChange(
@@ -171,7 +171,7 @@ def watch_reply(changes: Iterable[Change], reached: int) -> kv_pb2.KvWatchReply:
 
 
 def lock_state(view: LockView) -> kv_pb2.KvLockState:
-    """Write who holds a lock."""
+    """Encode a lock's holder and number of waiters."""
     return kv_pb2.KvLockState(
         session=view.session, token=view.token, value=view.value, waiting=view.waiting
     )
@@ -180,7 +180,9 @@ def lock_state(view: LockView) -> kv_pb2.KvLockState:
 def write_answers(
     session: int, seqs: Sequence[int], answers: Answers
 ) -> Iterator[kv_pb2.KvAnswers]:
-    """Write the answers to a frame's writes; what transactions have read may need several."""
+    """Encode the answers to a frame's writes, in several frames if transaction results are
+    large.
+    """
     begin = size_bytes = 0
     results: dict[int, bytes] = {}
     for position, result in answers.results.items():
@@ -207,7 +209,7 @@ def _write_answers(
 
 
 def read_answers(ids: Sequence[int], records: Iterable[Record | None]) -> kv_pb2.KvAnswers:
-    """Write the answers to reads: to the first of them, as many as fit into one frame."""
+    """Encode the answers to as many of the first reads as fit into one frame."""
     found = [record or _ABSENT for record in records]
     values = [record.value for record in found]
     if sum(map(len, values)) > ANSWERED_BYTES_MAX:
@@ -224,6 +226,6 @@ def read_answers(ids: Sequence[int], records: Iterable[Record | None]) -> kv_pb2
 def refusal(
     failure: Failure, *, session: int = 0, seqs: Sequence[int] = (), read_ids: Sequence[int] = ()
 ) -> Iterator[kv_pb2.KvAnswers]:
-    """Write that a frame's writes or reads have failed."""
+    """Encode the failure of a frame's writes or reads."""
     refused = kv_pb2.KvRefusal(seq=seqs, read_id=read_ids, detail=detail_of(failure))
     yield kv_pb2.KvAnswers(session=session, refused=[refused])

@@ -40,9 +40,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 WATCHERS_MAX = 256  # watches and waits for locks
-WATCH_CHANGES_MAX = 1_024  # looked at for one reply
-WATCH_PROGRESS_S = 10.0  # so often a watcher hears how far it has come
-# Of replies that clients have not read. gRPC keeps three copies of each.
+WATCH_CHANGES_MAX = 1_024  # history entries scanned for one reply
+WATCH_PROGRESS_S = 10.0  # interval of progress reports to a watch without changes
+# Budgets for replies that clients have not read yet. gRPC keeps three copies of each.
 UNREAD_READS_BYTES_MAX = 8 << 20
 UNREAD_WATCHES_BYTES_MAX = 16 << 20
 
@@ -52,7 +52,7 @@ Context: TypeAlias = grpc.aio.ServicerContext
 
 
 class KvService:
-    """See the module's docstring."""
+    """The gRPC handlers for reads, writes, sessions, watches and locks."""
 
     def __init__(
         self, host: StoreHost, meter: RpcMeter, history_id: Callable[[], str] = str
@@ -73,7 +73,7 @@ class KvService:
         await wire.run(self.open_stream(wire))
 
     def open_stream(self, wire: Wire) -> KvStream:
-        """Begin a client's stream, whatever carries it."""
+        """Return the handler of a client's stream, on gRPC or a plain socket."""
         member = self._host.member
         if member is None:
             raise PartiError(NOT_READY)
@@ -86,25 +86,25 @@ class KvService:
         key = checked_key(request.key)
         store = await self._calls.read(_timeout_ms(context), stale=request.stale)
 
-        def look() -> tuple[Record | None, int]:
+        def read_reply() -> tuple[Record | None, int]:
             record = store.get(key)
             return record, len(record.value) if record else 0
 
-        return get_reply(await self._reads.for_reply(context, look), store.revision)
+        return get_reply(await self._reads.for_reply(context, read_reply), store.revision)
 
     async def range(self, request: kv_pb2.KvRangeRequest, context: Context) -> kv_pb2.KvRangeReply:
         """Read a page of keys."""
         store = await self._calls.read(_timeout_ms(context), stale=request.stale)
         after = request.after if request.HasField("after") else None
 
-        def look() -> tuple[Page, int]:
+        def read_reply() -> tuple[Page, int]:
             page = store.page(request.prefix, after, request.limit or (1 << 31))
             size_bytes = sum(len(each.key) for each in page.items)
             if not request.keys_only:
                 size_bytes += sum(len(each.record.value) for each in page.items)
             return page, size_bytes
 
-        page = await self._reads.for_reply(context, look)
+        page = await self._reads.for_reply(context, read_reply)
         items = (item(each, keys_only=request.keys_only) for each in page.items)
         return kv_pb2.KvRangeReply(items=items, more=page.more, store_revision=store.revision)
 
@@ -126,12 +126,12 @@ class KvService:
     async def compare_and_set(
         self, request: kv_pb2.KvCompareAndSetRequest, context: Context
     ) -> kv_pb2.KvWriteReply:
-        """Set a key that is at a given revision."""
+        """Set a key only if it is at the expected revision."""
         write = Write(Op.PUT, request.key, request.value, request.expect)
         return _write_reply(await self._write(write, request.once, context))
 
     async def txn(self, request: kv_pb2.KvTxnRequest, context: Context) -> kv_pb2.KvTxnReply:
-        """Compare, then do one thing or the other."""
+        """Run a transaction: evaluate its comparisons, then apply one of its two branches."""
         try:
             txn = txn_of(request)
         except MalformedKvError as error:
@@ -175,7 +175,7 @@ class KvService:
     # --- watches ---------------------------------------------------------------------------------
 
     async def watch(self, request: kv_pb2.KvWatchRequest, context: Context) -> None:
-        """Send changes for as long as the watcher stays."""
+        """Stream the changes under a prefix until the client disconnects."""
         store, reached = await self._watch_start(request)
         with self._watching(self._host.store_watchers.watch) as changed:
             now_s = asyncio.get_running_loop().time
@@ -227,7 +227,7 @@ class KvService:
     # --- locks -----------------------------------------------------------------------------------
 
     async def lock(self, request: kv_pb2.KvLockRequest, context: Context) -> kv_pb2.KvLockReply:
-        """Take a lock; wait for it within the call's deadline."""
+        """Acquire a lock, waiting for it until the call's deadline."""
         expect = IF_FREE if request.only_if_free else ANY_REVISION
         write = Write(Op.ACQUIRE, request.name, request.value, expect)
         written = await self._write(write, request.once, context)
@@ -235,12 +235,12 @@ class KvService:
         held = written.status is Status.OK
         if written.status is Status.WAITING:
             timeout_ms = _timeout_ms(context) or TIMEOUT_MS
-            if len(self._watchers) < WATCHERS_MAX:  # or it waits in the queue, and may ask again
+            if len(self._watchers) < WATCHERS_MAX:  # otherwise it stays queued and can ask again
                 held = await _within(self._until_held(request.name, session), timeout_ms / 1000)
         return kv_pb2.KvLockReply(held=held, token=written.revision)
 
     async def _until_held(self, name: bytes, session: SessionId) -> None:
-        """Wait until the session holds the lock. Raises PartiError if it has no place any more."""
+        """Wait until the session holds the lock. Raise PartiError if it has left the queue."""
         store = self._calls.store()
         watch = self._host.store_watchers.watch_lock
         with self._watching(lambda wake: watch(name, wake)) as changed:
@@ -254,28 +254,28 @@ class KvService:
     async def unlock(
         self, request: kv_pb2.KvUnlockRequest, context: Context
     ) -> kv_pb2.KvUnlockReply:
-        """Give a lock back, or the place in its queue."""
+        """Release a lock, or leave its queue."""
         written = await self._write(Write(Op.RELEASE, request.name), request.once, context)
         return kv_pb2.KvUnlockReply(released=written.status is Status.OK)
 
     async def watch_lock(self, request: kv_pb2.KvWatchLockRequest, context: Context) -> None:
-        """Send who holds a lock, for as long as the watcher stays."""
+        """Stream a lock's state, now and after each change, until the client disconnects."""
         name = checked_key(request.name)
         store = await self._calls.read(TIMEOUT_MS)
         watch = self._host.store_watchers.watch_lock
-        told: LockView | None = None
+        reported: LockView | None = None
 
-        def look() -> tuple[LockView, int]:
+        def read_reply() -> tuple[LockView, int]:
             view = store.lock(name)
             return view, len(view.value)
 
         with self._watching(lambda wake: watch(name, wake)) as changed:
             while True:
                 changed.clear()
-                if store.lock(name) != told:
-                    view, share = await self._watches.when_it_fits(context, look)
+                if store.lock(name) != reported:
+                    view, share = await self._watches.when_it_fits(context, read_reply)
                     await self._watches.write(context, lock_state(view), share)
-                    told = view
+                    reported = view
                 else:
                     await changed.wait()
 
@@ -283,9 +283,9 @@ class KvService:
     def _watching(
         self, watch: Callable[[Callable[[], None]], Callable[[], None]]
     ) -> Iterator[asyncio.Event]:
-        """An event that is set by changes; the number of those who wait is bounded."""
+        """Register a watcher and yield an event that changes set. Refuse above `WATCHERS_MAX`."""
         if len(self._watchers) >= WATCHERS_MAX:
-            text = f"{WATCHERS_MAX} watchers of the store, no more are taken"
+            text = f"the store already has {WATCHERS_MAX} watchers, which is the limit"
             refuse(Reason.OVERLOADED, text)
         changed = asyncio.Event()
         stop = watch(changed.set)
@@ -300,7 +300,7 @@ class KvService:
 def _changes_after(
     store: KvStore, revision: Revision, prefix: bytes
 ) -> tuple[tuple[list[Change], Revision], int]:
-    """The next changes with the revision that they reach, and their size."""
+    """Return the next changes with the revision that they reach, and their size in bytes."""
     try:
         changes, reached = store.history.after(revision, prefix, WATCH_CHANGES_MAX)
     except HistoryCompactedError as error:
@@ -321,7 +321,7 @@ def _timeout_ms(context: Context) -> int:
 
 
 async def _within(work: Awaitable[object], timeout_s: float) -> bool:
-    """Whether it ended in time."""
+    """Await the work; return False if it timed out."""
     try:
         async with asyncio.timeout(timeout_s):
             await work

@@ -1,10 +1,9 @@
-"""`KV.Stream`: batches of reads and writes of one client.
+"""`KV.Stream`: batches of reads and writes from one client.
 
-A frame's writes are one command of the log, and its reads share one read round with all others of
-the turn. Answers that are ready at the same time share a frame, and large ones are divided: each
-frame is made when it is taken, and only then the store is read. A client that sends faster than it
-is answered, or than it takes the answers, is not read any further: that is all the flow control
-there is.
+A frame's writes become one log command, and its reads share one read round with all other reads of
+the loop iteration. Answers that are ready together share a frame, and large ones are split. A frame
+is built, and the store read, only when the transport takes it. The only flow control is that the
+stream stops reading from a client that has too many open requests or unread answers.
 """
 
 from __future__ import annotations
@@ -26,9 +25,9 @@ from parti_sidecar.kv_api.calls import checked_key, malformed
 from parti_sidecar.kv_api.messages import read_answers, refusal, write_answers, writes_of
 from parti_sidecar.rpc.meter import RpcMeter
 
-REQUESTS_OPEN_MAX = 256  # frames of one stream that are not answered
-ANSWERS_WAITING_MAX = 32  # to writes of one frame each; one may hold a batch that is replaced
-READS_MAX = 4_096  # told to the client: unanswered reads of one stream
+REQUESTS_OPEN_MAX = 256  # unanswered frames per stream
+ANSWERS_WAITING_MAX = 32  # write frames with unsent answers; each may keep replaced values alive
+READS_MAX = 4_096  # unanswered reads per stream; reported to the client
 
 
 class KvStream:
@@ -44,20 +43,20 @@ class KvStream:
         welcome = kv_pb2.KvWelcome(
             protocol_version=PROTOCOL_VERSION, window=DEDUP_WINDOW, reads_max=READS_MAX
         )
-        # Of the writes of one frame each, in parts that are made when they are taken.
+        # One iterator per write frame, which builds its answer frames on demand.
         self._answers = deque([iter([kv_pb2.KvAnswers(welcome=welcome)])])
-        self._read_ids: list[int] = []  # of reads that may be done
+        self._read_ids: list[int] = []  # reads that may now be served from the store
         self._read_keys: list[bytes] = []
-        self._open = 0  # requests under way
+        self._open = 0  # requests in progress
         self._half_closed = False
         self._closed = False
 
     def received(self, frame: kv_pb2.KvFrame) -> None:
-        """Begin what a frame asks for."""
+        """Start the reads and writes of a frame."""
         self._meter.frame_in(KV_STREAM, len(frame.seq) + len(frame.read_id))
         if len(frame.read_id) != len(frame.read_key) or len(frame.read_id) > READS_MAX:
             text = f"{len(frame.read_key)} keys for {len(frame.read_id)} reads"
-            raise MalformedFrameError(text)  # before its writes begin
+            raise MalformedFrameError(text)  # before any of its writes start
         now_ms = self._host.now_ms()
         if frame.seq or frame.acknowledged_below:
             self._begin_writes(frame, now_ms)
@@ -68,12 +67,12 @@ class KvStream:
             self._wire.hold()
 
     def half_closed(self) -> None:
-        """Answer what was asked, then end."""
+        """End the stream once all open requests are answered."""
         self._half_closed = True
         self._end_when_answered()
 
     def close(self) -> None:
-        """What is still under way has its effect, and nobody is told."""
+        """Discard all answers. Requests in progress still take effect."""
         self._closed = True
         self._answers.clear()
         self._read_ids.clear()
@@ -105,13 +104,13 @@ class KvStream:
             self._open += 1
 
     def answer(self, parts: Iterator[kv_pb2.KvAnswers]) -> None:
-        """A request is answered."""
+        """Queue the answer frames of a finished request."""
         self._open -= 1
         self._add(parts)
         self._end_when_answered()
 
     def answer_reads(self, ids: Sequence[int], keys: Sequence[bytes]) -> None:
-        """The store may be read."""
+        """Queue reads whose read round has completed."""
         self._open -= 1
         self._add_reads(ids, keys)
         self._end_when_answered()
@@ -128,7 +127,7 @@ class KvStream:
             self._wire.wake()
 
     def take(self) -> kv_pb2.KvAnswers | None:
-        """Give the welcome, then answers: to the writes of one frame, and to reads of any."""
+        """Return the next frame: the welcome, then answers to one frame's writes and any reads."""
         frame = self._next_part()
         if self._read_ids:
             reads = self._read()
@@ -170,7 +169,7 @@ class KvStream:
 
 
 class _Writes(Caller):
-    """The writes of one frame wait for their answers."""
+    """Receives the outcome of one frame's writes and passes it to the stream."""
 
     def __init__(self, stream: KvStream, session: int, seqs: list[int]) -> None:
         self._stream = stream
@@ -186,7 +185,7 @@ class _Writes(Caller):
 
 
 class _Reads(Caller):
-    """The reads of one frame wait until the store may be read."""
+    """Notifies the stream when one frame's reads may be served, or have failed."""
 
     def __init__(self, stream: KvStream, ids: list[int], keys: list[bytes]) -> None:
         self._stream = stream

@@ -51,7 +51,7 @@ async def test_compare_and_set(client: parti.Client) -> None:
 async def test_a_revision_that_cannot_be_fails_nobody_else(
     client: parti.Client, expect: int
 ) -> None:
-    with pytest.raises(parti.NotExecuted, match="no revision"):
+    with pytest.raises(parti.NotExecuted, match="invalid revision"):
         await client.kv.cas("k", "v", expect=expect)
     assert await client.kv.put("k", "v") == 1
 
@@ -75,7 +75,7 @@ async def test_transactions(client: parti.Client) -> None:
 def test_a_compare_names_one_thing() -> None:
     with pytest.raises(ValueError, match="exactly one"):
         kv.Compare("a").message()
-    with pytest.raises(ValueError, match="no relation"):
+    with pytest.raises(ValueError, match="invalid relation"):
         kv.Compare("a", "=", revision=1).message()
 
 

@@ -298,10 +298,10 @@ async def test_at_rest_the_last_answers_are_acknowledged_once(pending: Pending) 
     offer(pending)
     frame(pending)
     pending.answer(ok(0), 0.0)
-    writes.come_to_rest()
+    writes.acknowledge_if_idle()
     at_rest = frame(pending)
     assert (at_rest.session, at_rest.acknowledged_below, len(at_rest.seq)) == (7, 1, 0)
-    writes.come_to_rest()
+    writes.acknowledge_if_idle()
     assert pending.take_frame(0.0) is None
 
 

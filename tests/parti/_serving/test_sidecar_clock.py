@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from parti import Client, Worker
-from parti._serving.sidecar_clock import LOOKS, SidecarClock
+from parti._serving.sidecar_clock import SAMPLES, SidecarClock
 from parti.testing import FakeSidecar, _fake
 from tests.parti.stories import echo
 
@@ -23,7 +23,7 @@ def test_a_lease_is_never_over_later_than_the_sidecar_says(
 ) -> None:
     clock, now_ms = SidecarClock(), 10 * HOUR_MS  # of the sidecar
     clock.welcomed(now_ms, now_ms + WAY_MS + ahead_ms, 0.010)
-    for _ in range(2 * LOOKS):
+    for _ in range(2 * SAMPLES):
         now_ms += 400
         ends_ms = clock.here(now_ms + 2_000, now_ms, now_ms + WAY_MS + ahead_ms) - ahead_ms
         assert now_ms + 2_000 - 15 <= ends_ms <= now_ms + 2_000 + WAY_MS

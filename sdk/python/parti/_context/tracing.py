@@ -1,7 +1,7 @@
-"""Traces go along with messages: from the sender's current span to the handler, and on from there.
+"""Trace propagation from the sender's current span to the handler and to the handler's messages.
 
 parti does not depend on OpenTelemetry and uses it only if the application has imported it. Without
-it a handler's own messages carry the trace headers of the message that it handles.
+it, messages sent by a handler carry the trace headers of the message being handled.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ _module: Final = functools.cache(importlib.import_module)
 
 
 def with_trace(headers: bytes, bytes_max: int) -> bytes:
-    """Add as much of the current trace to serialized headers as they have room for.
+    """Add the current trace to serialized headers, as far as `bytes_max` allows.
 
-    Headers that the sender gave win: they stand last, and of two equal names the last counts.
+    The sender's own headers take precedence: they come last, and protobuf keeps the last duplicate.
     """
     if sys.modules.get(_API) is not None:
         parts = _of_current_span()
@@ -58,7 +58,7 @@ def with_trace(headers: bytes, bytes_max: int) -> bytes:
 
 
 def join_trace(headers: Mapping[str, str]) -> None:
-    """Make a message's trace the current one, in context variables that end with its handler."""
+    """Make a message's trace current. Call it in the context that the handler will run in."""
     if sys.modules.get(_API) is None:
         _HANDLED.set(headers)
         return

@@ -1,4 +1,4 @@
-"""`@worker.each(name)`: the companion that runs the items of one set in all owned partitions."""
+"""`@worker.each(name)`: the partition task that runs the items of one set in owned partitions."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ logger = logging.getLogger("parti.items")
 
 
 def register(ownership: Ownership, set_name: str, function: ItemFunction) -> None:
-    """Give a worker that has not started the function for a set."""
+    """Register the function for a set of items with a worker that has not started yet."""
     check_function(function, "function for items")
     if not is_async(function):
         raise TypeError("the function for items must be `async def`: a thread cannot be cancelled")
@@ -43,7 +43,7 @@ def register(ownership: Ownership, set_name: str, function: ItemFunction) -> Non
 class Each:
     """The `PartitionTask` of one set. All partitions share its names, reads and lease timer."""
 
-    _kv: Kv  # from `opened` on
+    _kv: Kv  # set by `opened`
 
     def __init__(self, job: Job) -> None:
         self.job = job
@@ -56,7 +56,7 @@ class Each:
 
     @contextlib.asynccontextmanager
     async def opened(self, client: Client) -> AsyncIterator[None]:
-        """List the names first: until the worker attaches, its items go on running elsewhere."""
+        """Load the set's names before the worker attaches; its items run elsewhere until then."""
         self._kv = client.kv
         self._spawn(self._names.follow(self._kv))
         try:
@@ -87,7 +87,7 @@ class Each:
         self._spawn(self._guard_lease(runners))
 
     async def _guard_lease(self, runners: Runners) -> None:
-        """Cancel all items when the lease ends: a frozen sidecar cannot say so."""
+        """Cancel all items when the lease expires, because a frozen sidecar cannot report that."""
         while True:
             if runners.lease_until_ms <= boottime_ms():
                 await asyncio.sleep(limits.ITEM_LEASE_READ_MS / 1000)
@@ -101,10 +101,10 @@ class Each:
 
     def _changed(self, place: Place, name: bytes) -> None:
         if (share := self._shares.get(place)) is not None:
-            share.look_at(name)
+            share.recheck(name)
 
     async def _read(self, names: Sequence[bytes]) -> list[Entry | None]:
-        """Read until it succeeds. Few read at once, which also paces the starts."""
+        """Read items, retrying until it succeeds. The limit on concurrent reads paces starts."""
         backoff = transport.Backoff()
         async with self._reading:
             while True:

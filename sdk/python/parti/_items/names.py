@@ -1,7 +1,7 @@
-"""The names of a set as a worker knows them: listed once, then followed with one watch.
+"""A worker's copy of the names in an item set: listed once, then updated by one watch.
 
-A worker keeps all names, so a partition that arrives needs no search. They are only hints of where
-to look: whether an item exists is read from the store before it starts.
+A worker keeps all names, so a newly assigned partition needs no scan. The names are only hints:
+each item is read from the store before it starts.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from parti._transport import calls as transport
 
 logger = logging.getLogger("parti.items")
 
-# A number of partitions, and one of them. During a split a worker has partitions of two numbers.
+# (partition count, partition). During a split a worker holds partitions of two counts.
 Place = tuple[int, int]
 
 
 class Names:
-    """Calls `changed` with the place and the name of each item that may have changed."""
+    """Tracks a set's names and calls `changed(place, name)` for each that may have changed."""
 
     def __init__(self, prefix: bytes, changed: Callable[[Place, bytes], None]) -> None:
         self.listed = asyncio.Event()
@@ -35,7 +35,7 @@ class Names:
         self._by_count: dict[int, defaultdict[int, set[bytes]]] = {}
 
     def at(self, place: Place, in_use: Collection[Place]) -> set[bytes]:
-        """Return the names of a place; from now on its changes are told."""
+        """Return the names in a place, and report later changes for its partition count."""
         count, partition = place
         if count not in self._by_count:
             for unused in self._by_count.keys() - {used for used, _ in in_use}:
@@ -46,7 +46,7 @@ class Names:
         return set(self._by_count[count].get(partition, ()))
 
     async def follow(self, kv: Kv) -> None:
-        """Run until cancelled. Where changes were missed, the set is listed again."""
+        """Keep the names current until cancelled; list the set again after missed changes."""
         backoff = transport.Backoff()
         while True:
             try:
@@ -62,7 +62,7 @@ class Names:
             await asyncio.sleep(backoff.next_s())
 
     async def _list(self, kv: Kv) -> int:
-        """Return the revision of the oldest page: a watch from there mends all of them."""
+        """List all names; return the oldest page's revision, from which a watch misses nothing."""
         missing = set(self._all)
         revisions: list[int] = []
         after, more = None, True

@@ -1,4 +1,4 @@
-"""The coroutine of one item: called again when it fails, never resumed without the lease."""
+"""Runs one item's coroutine: restarts it after a failure and never resumes it without a lease."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ logger = logging.getLogger("parti.items")
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """An item at its owner. `epoch` is its fencing token: it rises from owner to owner."""
+    """An item as its function receives it. `epoch` is the fencing token; it rises with each
+    owner.
+    """
 
     name: str
     partition: int = 0
@@ -39,7 +41,7 @@ class Job:
         self._log_after_ms = 0
 
     def failed(self, item: Item, error: BaseException) -> None:
-        """Count it; log it, but not every time."""
+        """Count an item's failure and log it, rate-limited."""
         self._counts.item_failures += 1
         if (now_ms := boottime_ms()) >= self._log_after_ms:
             self._log_after_ms = now_ms + limits.FAILURE_LOG_EVERY_MS
@@ -48,7 +50,7 @@ class Job:
 
 
 class Run:
-    """One version of one item under one epoch."""
+    """The task that runs one version of one item under one epoch."""
 
     __slots__ = ("_again", "_item", "_job", "_may_run", "_pause_ms", "task", "version")
 
@@ -63,7 +65,7 @@ class Run:
 
     @property
     def stopped(self) -> bool:
-        """Whether it was told to end, as opposed to having returned by itself."""
+        """Whether `stop` cancelled the task, as opposed to the task finishing by itself."""
         return self._again is not None
 
     @property
@@ -72,18 +74,21 @@ class Run:
         return self.task.cancelled() and not self.stopped
 
     def restart(self) -> None:
-        """Go on in a new task: the old one could not tell its cancellation from the loop's end."""
+        """Restart in a new task after the application cancelled the old one.
+
+        The old task cannot catch that cancellation, because a loop shutdown looks the same to it.
+        """
         self._job.failed(self._item, RuntimeError("the application has cancelled the item's task"))
         self.task = asyncio.create_task(self._run(pause=True), name=self.task.get_name())
 
     def stop(self) -> None:
-        """Cancel it once, so that it can clean up."""
+        """Cancel the task. It has `ITEM_END_MS` to clean up before it is cancelled again."""
         if not self.stopped and not self.task.done():
             self._cancel()
             self.task.add_done_callback(self._ended)
 
     def _cancel(self) -> None:
-        if self.stopped:  # libraries swallow cancellations, and the partition waits
+        if self.stopped:  # a library swallowed the cancellation, and the handover is waiting
             logger.warning("%s has not ended and is cancelled again", self.task.get_name())
         self.task.cancel()
         self._again = self.task.get_loop().call_later(limits.ITEM_END_MS / 1000, self._cancel)
@@ -107,7 +112,7 @@ class Run:
         await asyncio.sleep(pause_ms * random.uniform(0.5, 1.0) / 1000)  # noqa: S311 - jitter
 
     async def _call(self) -> bool:
-        """Call the application; tell whether it returned."""
+        """Call the item's function; return False if it raised."""
         began_ms = boottime_ms()
         try:
             await self._job.function(self._item)
@@ -121,7 +126,9 @@ class Run:
         return True
 
     async def _hold(self) -> None:
-        """Stop, unless the loop was only busy and a new lease waits to be read."""
+        """Wait briefly for a renewed lease that may be unread, and stop the item if none
+        arrives.
+        """
         await asyncio.sleep(limits.ITEM_LEASE_READ_MS / 1000)
         if not self._may_run():
             self.stop()
@@ -129,7 +136,10 @@ class Run:
 
     @types.coroutine
     def _while_leased(self, work: Coroutine[Any, Any, None]) -> Generator[Any, Any, None]:
-        """Ask before each step: after a freeze the item's timers are due before the lease's."""
+        """Drive `work`, checking the lease before each step.
+
+        After a freeze, the item's own timers fire before the timer that watches the lease.
+        """
         resume: Callable[[Any], Any] = work.send
         value: Any = None
         while True:
@@ -144,5 +154,5 @@ class Run:
                 return
             try:
                 resume, value = work.send, (yield waits_for)
-            except BaseException as error:  # noqa: BLE001 - it is the work's to see
+            except BaseException as error:  # noqa: BLE001  # forwarded to the coroutine
                 resume, value = work.throw, error

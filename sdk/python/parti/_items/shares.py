@@ -1,9 +1,9 @@
-"""The items of one set in one owned partition: what runs is made what the store says.
+"""Reconciles the running items of one set in one owned partition with the store.
 
 Invariants:
     - An item starts only after a linearizable read under this epoch has found it.
-    - It starts only when its former coroutine has ended.
-    - `serve` ends only when all coroutines have.
+    - An item starts only after its previous coroutine has finished.
+    - `serve` returns only after all coroutines have finished.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ Read = Callable[[Sequence[bytes]], Awaitable[list[Entry | None]]]
 
 
 class Share:
-    """See the module's docstring."""
+    """Starts and stops the items of one set in one partition as the store changes."""
 
     def __init__(self, job: Job, owned: OwnedPartition, names: set[bytes]) -> None:
         self._job = job
@@ -31,18 +31,18 @@ class Share:
         self._wake = asyncio.Event()
         self._runs: dict[bytes, Run] = {}
 
-    def look_at(self, name: bytes) -> None:
-        """Have an item read again."""
+    def recheck(self, name: bytes) -> None:
+        """Schedule an item to be read from the store again."""
         self._unsure.add(name)
         self._wake.set()
 
     def stop_all(self) -> None:
-        """Cancel what runs; it starts again when this epoch has a lease."""
+        """Cancel all running items; they restart once this epoch has a lease again."""
         for run in self._runs.values():
             run.stop()
 
     async def serve(self, read: Read) -> None:
-        """Run until cancelled."""
+        """Read changed items and start or stop them until cancelled; then stop them all."""
         try:
             while True:
                 while self._unsure:
@@ -63,7 +63,7 @@ class Share:
         if entry is not None:
             spec = read_item(name, entry.value)
             item = Item(spec.name, self._tenure.partition, self._tenure.epoch, spec.data)
-            version = entry.created, repr(spec.data)  # a new weight is no reason to start again
+            version = entry.created, repr(spec.data)  # a weight change does not restart the item
         if (run := self._runs.get(name)) is not None:
             if run.version == version:
                 if run.interrupted:
@@ -79,8 +79,8 @@ class Share:
             run.task.add_done_callback(functools.partial(self._ended, name, run))
 
     def _ended(self, name: bytes, run: Run, task: asyncio.Task[None]) -> None:
-        """One that returned by itself stays listed, so that it is not started again."""
+        """Recheck a cancelled item. One that returned stays in `_runs`, so it does not restart."""
         if (run.stopped or task.cancelled()) and self._runs.get(name) is run and run.task is task:
             if run.stopped:
                 del self._runs[name]
-            self.look_at(name)
+            self.recheck(name)

@@ -1,4 +1,4 @@
-"""`client.kv`: the replicated key-value store as applications call it."""
+"""`client.kv`: the asyncio API of the replicated key-value store."""
 
 from __future__ import annotations
 
@@ -60,15 +60,15 @@ _COMPARE_FAILED = int(kv_pb2.KV_STATUS_COMPARE_FAILED)
 
 
 class Kv:
-    """The store that all members of the cluster share. Get it as `client.kv`.
+    """The key-value store that all members of the cluster share. Get it as `client.kv`.
 
-    Reads are linearizable: they see whatever was acknowledged, anywhere, before they began
-    (`stale=True` reads what this sidecar knows, at once). Writes belong to a session that this
-    client opens with its first one: a write is sent again until it is answered, across new leaders
-    and restarts of the sidecar, and counts once. Only when its time is over without an answer, or
-    its session expired in between, is it an `UnknownOutcome`.
+    Reads are linearizable: they see every write acknowledged at any member before they began
+    (`stale=True` returns this sidecar's copy without waiting). Writes belong to a session that the
+    client opens with its first write. A write is retried until it is answered, across leader
+    changes and sidecar restarts, and is applied once. It raises `UnknownOutcome` only if it times
+    out or its session expires before the answer.
 
-    Keys have 1 to 1024 bytes, values up to 1 MiB; text is taken as UTF-8.
+    Keys have 1 to 1024 bytes, values up to 1 MiB; text is encoded as UTF-8.
     """
 
     def __init__(self, sidecar: Sidecar) -> None:
@@ -76,7 +76,7 @@ class Kv:
         self._link: KvLink | None = None
         self._closed = False
         self._writes = Writes()
-        self._old: list[Writes] = []  # of sessions that are over, with writes under way
+        self._old: list[Writes] = []  # of expired sessions that still have writes in flight
         self._session: Session | None = None
         self._keeper: asyncio.Task[None] | None = None
         self.watch_starts = WatchStarts()
@@ -115,7 +115,10 @@ class Kv:
         stale: bool = False,
         timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
     ) -> Page:
-        """Read keys below a prefix, in order, behind `after`; as many as fit, or `limit`."""
+        """Return up to `limit` keys under a prefix, in order, starting after the key `after`.
+
+        With `limit=0`, return as many as fit into one reply.
+        """
         request = kv_pb2.KvRangeRequest(
             prefix=_cut(prefix, "prefix"),
             after=None if after is None else _cut(after, "after"),
@@ -136,7 +139,7 @@ class Kv:
         stale: bool = False,
         timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - of each page
     ) -> AsyncGenerator[Item, None]:
-        """Yield all keys below a prefix, in order. Each page is read at its own moment."""
+        """Yield all keys under a prefix, in order. Pages are read separately, not as a snapshot."""
         after: bytes | None = None
         while True:
             page = await self.page(
@@ -193,7 +196,7 @@ class Kv:
         *,
         timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
     ) -> int:
-        """Set a key; gives the revision that this made."""
+        """Set a key and return the revision of this change."""
         _, revision, _ = await self._write(
             _PUT, checked_key(key), checked_value(value), NO_CONDITION, timeout
         )
@@ -205,7 +208,7 @@ class Kv:
         *,
         timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
     ) -> bool:
-        """Delete a key; whether it was there."""
+        """Delete a key and return whether it existed."""
         status, _, _ = await self._write(_DELETE, checked_key(key), b"", NO_CONDITION, timeout)
         return status == _OK
 
@@ -217,10 +220,10 @@ class Kv:
         expect: int,
         timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
     ) -> CasResult:
-        """Set a key (`None`: delete it) only if it is at revision `expect`; 0: if it is absent."""
+        """Set a key (or delete it, for None) only if it is at revision `expect` (0: absent)."""
         expect = whole(expect, "expected revision")
         if not 0 <= expect < NO_CONDITION:
-            raise NotExecuted(f"{expect} is no revision", Reason.INVALID_ARGUMENT)
+            raise NotExecuted(f"invalid revision {expect}", Reason.INVALID_ARGUMENT)
         op, data = (_DELETE, b"") if value is None else (_PUT, checked_value(value))
         status, revision, _ = await self._write(op, checked_key(key), data, expect, timeout)
         return CasResult(status != _COMPARE_FAILED, revision)
@@ -233,7 +236,7 @@ class Kv:
         *,
         timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - goes with the request
     ) -> TxnResult:
-        """If all compares hold, do `then`, else `otherwise`: as one change, seen as a whole."""
+        """Atomically run `then` if all comparisons hold, and `otherwise` if not."""
         request = kv_pb2.KvTxnRequest(
             compare=[each.message() for each in listed(compare, Compare, "kv.Compare")],
             then=[each.message() for each in listed(then, ACTIONS, ACTIONS_NAMED)],
@@ -259,12 +262,12 @@ class Kv:
 
     @property
     def channel(self) -> Any:
-        """For a call that is made now."""
+        """The gRPC channel. Do not keep it; this raises once the client is closed."""
         return self._sidecar.channel
 
     def open_link(self) -> KvLink:
-        """The stream, opened with the first operation."""
-        if self._closed:  # whoever has kept this object may still ask
+        """Return the stream to the store, opening it on first use."""
+        if self._closed:  # the application may still hold this object
             raise NotExecuted("the client is closed", Reason.DRAINING)
         if self._link is None:
             check_loop(self._sidecar.loop)
@@ -279,7 +282,7 @@ class Kv:
         reply: type[Any],
         timeout_s: float | timedelta,
     ) -> Any:
-        """Make a unary call that only reads; tries again until the time is over."""
+        """Make a read-only unary call, retrying transient failures until the timeout."""
         deadline = asyncio.get_running_loop().time() + seconds(timeout_s)
         backoff = transport.Backoff()
         while True:
@@ -295,12 +298,12 @@ class Kv:
             await asyncio.sleep(pause_s)
 
     async def close(self) -> None:
-        """End the stream and the session."""
+        """Close the stream and the session."""
         self._closed = True
         keeper, self._keeper = self._keeper, None
         session, self._session = self._session, None
         link, self._link = self._link, None
-        async with contextlib.AsyncExitStack() as closing:  # all of it, also if it is cancelled
+        async with contextlib.AsyncExitStack() as closing:  # closes every part, even if cancelled
             closing.push_async_callback(self.watch_starts.close)
             if session is not None:
                 closing.push_async_callback(session.close)
@@ -311,11 +314,11 @@ class Kv:
                 await asyncio.wait({keeper})
 
     async def _keep_session(self) -> None:
-        """Hold a session for the writes, and another one when it is over."""
+        """Keep a session open for the writes, and open a new one when it expires."""
         link = self.open_link()
         while self._writes.queued or self._old:
             try:
-                # As long as any write may wait: each of them ends at its own deadline.
+                # Use the longest timeout of any write; each write fails at its own deadline.
                 timeout_s = limits.TIMEOUT_MS_MAX / 1000
                 session = await open_session(
                     self.channel, limits.KV_SESSION_TTL_MS, timeout_s, asyncio.Event()
@@ -327,12 +330,12 @@ class Kv:
             self._session = session
             self._writes.session = session.id
             link.wake()
-            await self._until_over(session, link)
+            await self._until_session_ends(session, link)
             await session.stop()
-            self._begin_anew(link)
+            self._leave_session(link)
         self._keeper = None
 
-    async def _until_over(self, session: Session, link: KvLink) -> None:
+    async def _until_session_ends(self, session: Session, link: KvLink) -> None:
         while not (session.lost.is_set() or self._writes.over):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(limits.KV_REST_MS / 1000):
@@ -340,11 +343,11 @@ class Kv:
             for old in self._old:
                 self._writes.queued.extend(old.leave())
             self._old = [old for old in self._old if old.sent]
-            self._writes.come_to_rest()
+            self._writes.acknowledge_if_idle()
             link.wake()
 
-    def _begin_anew(self, link: KvLink) -> None:
-        """Go on without a session; what is still under way in the old one stays there."""
+    def _leave_session(self, link: KvLink) -> None:
+        """Move unsent writes to a new group without a session; sent ones stay with the old one."""
         old = self._writes
         old.left = True
         self._writes = Writes()
@@ -355,18 +358,18 @@ class Kv:
 
 
 def _cut(bound: object, what: str) -> bytes:
-    """Return as much of a prefix or a position as selects keys; all of it may fit no request."""
+    """Truncate a prefix or cursor to one byte above the key limit, so that it fits a request."""
     return as_bytes(bound, what)[: limits.KEY_BYTES_MAX + 1]
 
 
 def checked_txn(request: kv_pb2.KvTxnRequest) -> bytes:
-    """Serialize a transaction within the limits: over them its whole frame would be refused."""
+    """Serialize a transaction and check its limits, or the sidecar would refuse its whole frame."""
     if len(request.compare) > limits.KV_COMPARES_MAX:
         text = f"{len(request.compare)} compares, the limit is {limits.KV_COMPARES_MAX}"
         raise NotExecuted(text, Reason.INVALID_ARGUMENT)
     actions = max(len(request.then), len(request.otherwise))
     if actions > limits.KV_ACTIONS_MAX:
-        text = f"{actions} actions of a branch, the limit is {limits.KV_ACTIONS_MAX}"
+        text = f"{actions} actions in one branch, the limit is {limits.KV_ACTIONS_MAX}"
         raise NotExecuted(text, Reason.INVALID_ARGUMENT)
     data = request.SerializeToString()
     if len(data) > limits.KV_TXN_BYTES_MAX:

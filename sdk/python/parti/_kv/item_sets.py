@@ -17,8 +17,8 @@ from parti_common.formats.items import ItemSpec
 class ItemSet:
     """A set of named items. Get it as `client.items("tenants")`.
 
-    A change returns when the cluster has stored it; the item's owner acts on it a moment later.
-    Items that a PartiCluster declares cannot be changed here: `NotExecuted` with CONFLICT.
+    A change returns once the cluster has stored it; the item's owner acts on it shortly after.
+    Changing an item that a PartiCluster declares raises `NotExecuted` with reason CONFLICT.
     """
 
     def __init__(self, kv: Kv, name: str, timeout: float | timedelta) -> None:
@@ -28,17 +28,17 @@ class ItemSet:
         self._timeout = timeout
 
     async def add(self, name: str, *, weight: int = 1, data: Any = None) -> bool:
-        """Add an item, or replace its weight and data; tell whether it is new."""
+        """Add an item, or replace its weight and data; return whether it is new."""
         return await self.add_many([ItemSpec(name, weight, data)]) == 1
 
     async def add_many(self, added: Iterable[str | ItemSpec]) -> int:
         """Add names or `ItemSpec`s; return how many are new.
 
-        All are checked first, then written in batches. An error speaks of the batch that failed,
-        and its note tells how many were stored before. The same call again is safe.
+        All items are validated first, then written in batches. An error describes the batch that
+        failed, and its note gives the number of items stored before. Repeating the call is safe.
         """
         if isinstance(added, Mapping):
-            raise TypeError("a list of names or ItemSpecs is wanted, not a mapping")
+            raise TypeError("expected a list of names or ItemSpecs, not a mapping")
         puts = {}
         for one in listed(added, (str, ItemSpec), "names or ItemSpecs"):
             name, weight, data = ItemSpec(one) if isinstance(one, str) else one
@@ -47,23 +47,25 @@ class ItemSet:
         return len(puts) - await self._write(puts)
 
     async def remove(self, name: str) -> bool:
-        """Remove an item; tell whether it was there."""
+        """Remove an item; return whether it existed."""
         key = self._key(name)
         return await self._write({key: Delete(key)}) == 1
 
     async def remove_many(self, names: Iterable[str]) -> int:
-        """Remove items, in batches like `add_many`; return how many were there."""
+        """Remove items, in batches like `add_many`; return how many existed."""
         keys = map(self._key, listed(names, str, "names"))
         return await self._write({key: Delete(key) for key in keys})
 
     async def get(self, name: str) -> ItemSpec | None:
-        """Read an item; None if there is none of this name."""
+        """Return an item, or None if it does not exist."""
         key = self._key(name)
         entry = await self._kv.get(key, timeout=self._timeout)
         return None if entry is None else self._read(key, entry.value)
 
     async def list(self) -> list[ItemSpec]:
-        """Read all items in the order of their names. Each thousand is read at its own moment."""
+        """Return all items, sorted by name. Pages of 1,000 are read separately, not as a
+        snapshot.
+        """
         stored = self._kv.range(self._prefix, timeout=self._timeout)
         return [self._read(key, entry.value) async for key, entry in stored]
 
@@ -74,7 +76,7 @@ class ItemSet:
         return items.read_item(key.removeprefix(self._prefix), value)
 
     async def _write(self, by_key: Mapping[bytes, Put | Delete]) -> int:
-        """Return how many of the keys were there before."""
+        """Apply the puts and deletes in batches; return how many of the keys existed before."""
         if declared := await self._declared(by_key):
             raise NotExecuted(items.declared_text(min(declared)), Reason.CONFLICT)
         actions = tuple(by_key.values())

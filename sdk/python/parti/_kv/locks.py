@@ -1,9 +1,9 @@
 """Locks and elections: one holder at a time, each with a fencing token.
 
-A lock belongs to a session of its own. It is lost when that could not be kept alive, which this
-side counts earlier than the cluster does: whoever checks `lost` stops in time, as long as the
-process is not frozen. For that case there is the token: it rises from holder to holder, so that
-whatever is protected can refuse a former one.
+Each lock has its own session and is lost when that session cannot be renewed. The client's deadline
+is earlier than the cluster's, so a holder that checks `lost` stops in time unless its process is
+frozen. The token covers that case: it rises with each holder, so the protected resource can reject
+a former one.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ ONE_TRY_S = 1.0  # even a free lock takes two commits
 
 
 class LockLost(PartiError):  # noqa: N818 - the name states the fact callers branch on
-    """The lock is not held any more, or this cannot be proven."""
+    """The lock is no longer held, or the client cannot confirm that it is."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"the lock {name!r} is lost", Reason.SESSION_OVER)
@@ -69,7 +69,7 @@ class Lock:
         self._ttl_ms = round(ttl_ms)
         self._writes: Writes | None = None
         self._session: Session | None = None
-        self._taking: asyncio.Task[bool] | None = None  # until `acquire` has its outcome
+        self._taking: asyncio.Task[bool] | None = None  # set while `acquire` is in progress
         self._token = 0
         self.lost = asyncio.Event()
         self._cancel_on_loss = bool(cancel_on_loss)
@@ -110,7 +110,7 @@ class Lock:
 
     @property
     def held(self) -> bool:
-        """Whether it is held for certain, at this moment."""
+        """Whether the lock is certainly held at this moment."""
         session = self._session
         return self._token > 0 and session is not None and session.is_live
 
@@ -129,14 +129,14 @@ class Lock:
         self,
         *,
         wait: bool = True,
-        timeout: float | timedelta | None = None,  # noqa: ASYNC109 - a plain bound
+        timeout: float | timedelta | None = None,  # noqa: ASYNC109  # bounds the wait
     ) -> bool:
-        """Take the lock; whether it is held then. A `release` meanwhile ends the waiting.
+        """Acquire the lock and return whether it is held. A concurrent `release` ends the wait.
 
         Args:
-            wait: line up behind whoever holds it.
-            timeout: seconds to wait at most; None waits as long as it takes. 0 asks once
-                whether the lock is free, and waits up to a second for the answer.
+            wait: whether to queue behind the current holder.
+            timeout: the longest wait in seconds; None waits indefinitely. With 0, try once and
+                wait up to a second for the answer.
         """
         timeout_s = seconds_or_none(timeout)
         if timeout_s == 0:
@@ -151,7 +151,7 @@ class Lock:
             await asyncio.wait({taking}, timeout=timeout_s)
             held = taking.done() and not taking.cancelled() and taking.result() and self.held
         finally:
-            if self._taking is taking:  # else somebody has released it, and may take it again
+            if self._taking is taking:  # otherwise `release` ran, and a new `acquire` may have
                 if held:
                     self._taking = None
                 else:
@@ -159,7 +159,7 @@ class Lock:
         return held
 
     async def release(self) -> None:
-        """Give the lock back, or the place in its queue; once it is lost there is nothing to do."""
+        """Release the lock, or leave its queue. It is safe to call this after the lock was lost."""
         self._report_if_lost()
         taking, self._taking = self._taking, None
         session, self._session = self._session, None
@@ -216,7 +216,7 @@ class Lock:
         return self.held
 
     async def _until_first(self, session: Session) -> None:
-        """Wait until the session holds the lock; raises when it is over before."""
+        """Wait until the session holds the lock; raise `NotExecuted` if it expires first."""
         states = watch_lock(self._kv, self._key)
         watching = asyncio.ensure_future(_until_holder(states, session.id))
         losing = asyncio.ensure_future(session.lost.wait())
@@ -234,10 +234,10 @@ class Lock:
 
 
 class Election(Lock):
-    """A lock whose holder leads and says who it is. `async with client.elect("main", "pod-1")`."""
+    """A lock whose holder is the leader and publishes a value: `client.elect("main", "pod-1")`."""
 
     async def leader(self) -> LockState:
-        """Who leads now; token 0: nobody."""
+        """Return the current leader's state; its token is 0 if there is no leader."""
         states = watch_lock(self._kv, self._key)
         try:
             return await anext(states)
@@ -245,12 +245,12 @@ class Election(Lock):
             await states.aclose()
 
     def observe(self) -> AsyncGenerator[LockState, None]:
-        """Yield who leads, and every change of that."""
+        """Yield the current leader's state, and again whenever it changes."""
         return watch_lock(self._kv, self._key)
 
 
 async def watch_lock(kv: Kv, name: bytes) -> AsyncGenerator[LockState, None]:
-    """Yield who holds a lock: now, and after every change; goes on after a lost connection."""
+    """Yield a lock's state now and after each change, reconnecting when necessary."""
     backoff = transport.Backoff()
     request = kv_pb2.KvWatchLockRequest(name=name)
     while True:

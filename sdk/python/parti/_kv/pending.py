@@ -1,12 +1,12 @@
-"""Every read and write of the store between its call and its outcome.
+"""Tracks every read and write of the store from its call to its outcome.
 
-Without loop or clock: the link that owns it passes the time (seconds of one monotonic clock).
+This module uses no event loop or clock: the owning link passes the time in monotonic seconds.
 
 Invariants:
-    - A write belongs to a session and has a number in it from when it is first sent; sent again,
-      it keeps it, and so counts once. It is sent again until it is answered or its time is over.
-    - `acknowledged_below` never passes a write that may still be sent again.
-    - A refusal says "not executed" only for a write that was sent once.
+    - A write gets a sequence number in its session when it is first sent. It keeps that number
+      when resent, so it is applied once. It is resent until it is answered or times out.
+    - `acknowledged_below` never passes a write that may still be resent.
+    - A refusal is reported as "not executed" only for a write that was sent once.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ Answer = tuple[int, int, bytes]
 
 
 class Write:
-    """One write on its way."""
+    """A write that has no outcome yet."""
 
     __slots__ = ("attempts", "deadline", "expect", "future", "key", "op", "seq", "value")
 
@@ -66,7 +66,7 @@ class Write:
 
 
 class Read:
-    """One linearizable read on its way."""
+    """A linearizable read that has no outcome yet."""
 
     __slots__ = ("deadline", "future", "key")
 
@@ -77,35 +77,35 @@ class Read:
 
 
 class Writes:
-    """The writes of one session, `session` being its id once it is open."""
+    """The pending writes of one session. `session` is its id, or 0 until it is open."""
 
     def __init__(self) -> None:
         self.session = 0
-        self.over = False  # the session: the store has said so
-        self.left = False  # nobody adds a write any more
+        self.over = False  # the store has reported that the session is over
+        self.left = False  # no more writes will be added
         self.queued: deque[Write] = deque()
-        self.sent: dict[int, Write] = {}  # by seq, rising
-        self.must_acknowledge = False  # the sidecar waits for it, and no write will carry it
-        self._told = 0
+        self.sent: dict[int, Write] = {}  # by sequence number, ascending
+        self.must_acknowledge = False  # send an acknowledgement even without a write to carry it
+        self._acknowledged = 0
         self._next_seq = 0
-        self._refused: list[Write] = []  # by a session that is over
+        self._refused: list[Write] = []  # refused because the session is over
 
     @property
     def acknowledged_below(self) -> int:
-        """All writes with smaller numbers are answered or given up."""
+        """The lowest sequence number that is neither answered nor abandoned."""
         for seq in self.sent:
             return seq
         return self._next_seq
 
     def acknowledge(self) -> int:
-        """What to tell as acknowledged now."""
+        """Return the acknowledgement for the next frame and record it as sent."""
         self.must_acknowledge = False
-        self._told = self.acknowledged_below
-        return self._told
+        self._acknowledged = self.acknowledged_below
+        return self._acknowledged
 
-    def come_to_rest(self) -> None:
-        """Nothing was asked for a while: let the store forget the last answers."""
-        if not self.queued and self._told < self.acknowledged_below:
+    def acknowledge_if_idle(self) -> None:
+        """If idle, schedule an acknowledgement so that the store can drop its cached answers."""
+        if not self.queued and self._acknowledged < self.acknowledged_below:
             self.must_acknowledge = True
 
     def take(self, now: float, window: int) -> list[Write]:
@@ -132,15 +132,15 @@ class Writes:
         return taken
 
     def requeue(self, writes: Iterable[Write]) -> None:
-        """Send these again, before all others and in their order."""
+        """Put writes back at the front of the queue, in sequence order."""
         self.queued.extendleft(sorted(writes, key=lambda write: -write.seq))
 
     def unsettled(self) -> list[Write]:
-        """All that have no outcome yet; those to be sent again may stand in it twice."""
+        """Return all writes without an outcome; one that awaits resending may appear twice."""
         return [*self.sent.values(), *self.queued, *self._refused]
 
     def expire(self, now: float) -> None:
-        """Give up what is too late."""
+        """Drop the writes that have timed out or were cancelled."""
         for write in self.unsettled():
             if write.deadline <= now or write.future.done():
                 self.give_up(write)
@@ -148,18 +148,18 @@ class Writes:
         self._refused = [write for write in self._refused if not write.future.done()]
 
     def give_up(self, write: Write) -> None:
-        """The write's time is over, or nobody waits for it."""
+        """Drop a timed-out or cancelled write; fail it with `UnknownOutcome` if it was sent."""
         self.sent.pop(write.seq, None)
         if write.future.done():
             return
-        text = "no answer within the time given"
+        text = "no answer within the timeout"
         if write.attempts:
             write.future.set_exception(UnknownOutcome(text, Reason.DEADLINE_EXCEEDED))
         else:
             write.future.set_exception(NotExecuted(text, Reason.DEADLINE_EXCEEDED))
 
     def fail(self, write: Write, error: PartiError) -> None:
-        """Settle with an error; "not executed" counts only for a first attempt."""
+        """Fail a write, with `UnknownOutcome` if an earlier attempt may have been applied."""
         self.sent.pop(write.seq, None)
         if write.future.done():
             return
@@ -169,14 +169,15 @@ class Writes:
         write.future.set_exception(error)
 
     def session_over(self, write: Write) -> None:
-        """A write was refused because the session is over: it may go into another one.
+        """Handle a write that was refused because its session is over.
 
-        Only if it was sent once: of several attempts an earlier one may have been in time. Those
-        that are still under way get answers of their own. A lock stays with its session.
+        A write that was sent once moves to the next session. One that was sent several times fails,
+        because an earlier attempt may have been applied. A lock request fails too, because the lock
+        belongs to this session. Other writes in flight get their own answers.
         """
         self.over = True
         if write.attempts > 1 or write.op == kv_pb2.KV_OP_ACQUIRE:
-            text = "the session of this client is over"
+            text = "this client's session has expired"
             self.fail(write, NotExecuted(text, Reason.SESSION_OVER))
         else:
             del self.sent[write.seq]
@@ -184,7 +185,7 @@ class Writes:
             self._refused.append(write)
 
     def leave(self) -> list[Write]:
-        """Take out what was certainly not done, for another session."""
+        """Remove and return the writes that were certainly not applied, for another session."""
         rest = [*self._refused, *(write for write in self.queued if write.seq < 0)]
         self.queued = deque(write for write in self.queued if write.seq >= 0)
         self._refused.clear()
@@ -192,7 +193,7 @@ class Writes:
 
 
 class Pending:
-    """All that one client waits for."""
+    """All pending reads and writes of one client."""
 
     def __init__(self) -> None:
         self.all_writes: list[Writes] = []
@@ -201,12 +202,12 @@ class Pending:
         self.reads: deque[Read] = deque()
         self.reads_sent: dict[int, Read] = {}
         self.paused_until = 0.0
-        self._refusals = 0  # in a row
+        self._refusals = 0  # consecutive refusals, for the backoff
         self._next_read = 0
-        self._turn = 0
+        self._round_robin = 0
 
     def take_frame(self, now: float) -> kv_pb2.KvFrame | None:
-        """What goes out next: reads, and the writes of one session; None for nothing now."""
+        """Return the next frame, with reads and one session's writes; None if nothing is ready."""
         if now < self.paused_until:
             return None
         frame: kv_pb2.KvFrame | None = None
@@ -226,8 +227,8 @@ class Pending:
     def _next_writes(self, now: float) -> tuple[Writes, list[Write]] | None:
         count = len(self.all_writes)
         for _ in range(count):
-            self._turn = (self._turn + 1) % count
-            each = self.all_writes[self._turn]
+            self._round_robin = (self._round_robin + 1) % count
+            each = self.all_writes[self._round_robin]
             if not each.session:
                 continue
             taken = each.take(now, self.window)
@@ -250,7 +251,7 @@ class Pending:
         return taken
 
     def answer(self, frame: kv_pb2.KvAnswers, now: float) -> None:
-        """Settle what the frame answers."""
+        """Resolve the reads and writes that the frame answers."""
         if frame.seq:
             self._answer_writes(frame, now)
         if frame.read_id:
@@ -302,7 +303,7 @@ class Pending:
         else:
             reason = _REASONS.get(status, Reason.STORE_FULL)
             name = kv_pb2.KvStatus.Name(status).removeprefix("KV_STATUS_")
-            text = f"the store refuses: {name.lower().replace('_', ' ')}"
+            text = f"the store refused the write: {name.lower().replace('_', ' ')}"
             owner.fail(write, NotExecuted(text, reason))
 
     def _refused(self, session: int, refused: kv_pb2.KvRefusal, now: float) -> None:
@@ -326,7 +327,7 @@ class Pending:
             self._pause(now)
 
     def stream_lost(self) -> None:
-        """What was sent and not answered is sent again on the next stream."""
+        """Queue all unanswered reads and writes again, for the next stream."""
         for each in self.all_writes:
             waiting = set(each.queued)
             each.requeue(write for write in each.sent.values() if write not in waiting)
@@ -334,7 +335,7 @@ class Pending:
         self.reads_sent.clear()
 
     def expire(self, now: float) -> None:
-        """Give up what is too late."""
+        """Drop the reads and writes that have timed out or were cancelled."""
         for each in self.all_writes:
             each.expire(now)
         self.all_writes = [each for each in self.all_writes if not each.left or each.unsettled()]
@@ -349,7 +350,7 @@ class Pending:
             self.reads = deque(rest)
 
     def refuse_all(self, error: PartiError) -> None:
-        """The client is closed or broken."""
+        """Fail all pending reads and writes, because the client is closed or broken."""
         for each in self.all_writes:
             for write in [*each.sent.values(), *each.queued]:
                 if write.attempts and not write.future.done():
@@ -379,7 +380,7 @@ def _is_late(read: Read, now: float) -> bool:
 
 def _give_up_read(read: Read) -> None:
     if not read.future.done():
-        text = "no answer within the time given"
+        text = "no answer within the timeout"
         read.future.set_exception(NotExecuted(text, Reason.DEADLINE_EXCEEDED))
 
 
@@ -402,6 +403,6 @@ def _write_frame(owner: Writes, taken: list[Write], now: float) -> kv_pb2.KvFram
 
 
 def _timeout_ms(items: Iterable[Write | Read], now: float) -> int:
-    """How long the sidecar may try: as long as anybody in the frame waits."""
+    """Return a frame's timeout: the time until the latest deadline of its operations."""
     longest_s = max(item.deadline for item in items) - now
     return max(1, int(min(longest_s * 1000, limits.TIMEOUT_MS_MAX)))

@@ -1,8 +1,7 @@
-"""Client sessions of the store: opened when they are needed, kept alive, given up when over.
+"""Client sessions of the store: opened on demand and renewed until closed or expired.
 
-A session is counted as lost on this side's own clock: a keep-alive that was answered carries it to
-the moment it was *sent* plus the TTL, less what clocks may differ. The cluster ends it later than
-that, never earlier.
+The client decides expiry by its own clock. An answered keep-alive extends the session to the time
+it was *sent* plus the TTL, minus the allowed clock drift. The cluster always expires it later.
 """
 
 from __future__ import annotations
@@ -41,11 +40,11 @@ class Session:
 
     @property
     def is_live(self) -> bool:
-        """Whether it counts as open now; a loop that was blocked may not have set `lost` yet."""
+        """Whether the session is valid now; also correct if a blocked loop has not set `lost`."""
         return not self.lost.is_set() and boottime_ms() < self.until_ms
 
     async def close(self) -> None:
-        """End it; without an answer it expires by itself."""
+        """Close the session. If the store does not answer, the session expires by its TTL."""
         await self.stop()
         request = kv_pb2.KvCloseSessionRequest(session=self.id)
         try:
@@ -57,10 +56,10 @@ class Session:
                 CALL_TIMEOUT_S,
             )
         except (grpc.aio.AioRpcError, NotExecuted):
-            return  # it is over already, or will be
+            return  # the session has expired, or will
 
     async def stop(self) -> None:
-        """Keep it alive no longer; it is not lost by this."""
+        """Stop renewing the session, without setting `lost`."""
         self._stopping = True
         self._task.cancel()
         await asyncio.wait({self._task})
@@ -74,12 +73,12 @@ class Session:
                 self.lost.set()
 
     async def _keep(self) -> None:
-        """Return when it is over, or must be counted as over."""
+        """Renew the session periodically; return once it has expired or its deadline has passed."""
         pause_ms = self.ttl_ms // limits.KV_KEEP_ALIVES_PER_TTL
         while (rest_ms := self.until_ms - boottime_ms()) > 0:
             await asyncio.sleep(min(pause_ms, rest_ms) / 1000)
             sent_ms = boottime_ms()
-            alive = await self._ask((self.until_ms - sent_ms) / 1000)
+            alive = await self._renew((self.until_ms - sent_ms) / 1000)
             if alive is None:
                 pause_ms = limits.KV_KEEP_AGAIN_MS
             elif alive:
@@ -88,8 +87,8 @@ class Session:
             else:
                 return
 
-    async def _ask(self, rest_s: float) -> bool | None:
-        """Whether it lives; None if nobody could tell."""
+    async def _renew(self, rest_s: float) -> bool | None:
+        """Send a keep-alive; return whether the session is alive, or None without an answer."""
         if rest_s <= 0:
             return None
         request = kv_pb2.KvKeepAliveRequest(session=[self.id])
@@ -106,16 +105,16 @@ class Session:
 
 
 async def open_session(channel: Any, ttl_ms: int, timeout_s: float, lost: asyncio.Event) -> Session:
-    """Open a session; tries again until the time is over. `lost` is set when it is lost."""
+    """Open a session, retrying until the timeout. `lost` is set when the session is lost."""
     if not limits.KV_SESSION_TTL_MS_MIN <= ttl_ms <= limits.KV_SESSION_TTL_MS_MAX:
-        text = f"a TTL of {ttl_ms} ms: it may be 1 s to 1 h"
+        text = f"the ttl must be 1 s to 1 h, not {ttl_ms} ms"
         raise NotExecuted(text, Reason.INVALID_ARGUMENT)
     loop = asyncio.get_running_loop()
     deadline = loop.time() + timeout_s
     backoff = transport.Backoff()
     while True:
-        # Another session each time: one that an unanswered attempt has opened is older than this
-        # side would count. Nobody keeps it alive.
+        # Use a new nonce for each attempt. A session opened by an unanswered attempt is older than
+        # this client would assume, so it is left to expire.
         request = kv_pb2.KvOpenSessionRequest(nonce=secrets.randbits(64), ttl_ms=ttl_ms)
         sent_ms = boottime_ms()
         rest_s = max(0.001, deadline - loop.time())
@@ -133,7 +132,7 @@ async def open_session(channel: Any, ttl_ms: int, timeout_s: float, lost: asynci
             pause_s = backoff.next_s()
             if transport.lasting(failure) or loop.time() + pause_s >= deadline:
                 raise NotExecuted(
-                    f"no session of the store could be opened: {failure.message}", failure.reason
+                    f"cannot open a session in the store: {failure.message}", failure.reason
                 ) from None
             await asyncio.sleep(pause_s)
 

@@ -1,7 +1,7 @@
-"""The stream of a client to the key-value store: operations go out as frames, answers come back.
+"""A client's stream to the key-value store, which carries batches of operations and answers.
 
-What calls come together in one turn of the loop share a frame. What was not answered when a stream
-breaks is sent again on the next.
+Calls made in the same loop iteration share a frame. Operations that are unanswered when a stream
+breaks are resent on the next one.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ class KvLink(StreamKeeper):
     def __init__(self, sidecar: Sidecar) -> None:
         super().__init__(sidecar)
         self.pending = Pending()
-        self._resume: asyncio.TimerHandle | None = None  # after a pause that the store asked for
+        self._resume: asyncio.TimerHandle | None = None  # ends the backoff after a refusal
         self._sweep = self.loop.create_task(as_coroutine(self._expire), name="parti-kv-sweep")
 
     def check_open(self, queue: Sized) -> None:
-        """Raise if asking is pointless, or too much waits in the queue already."""
+        """Raise if the link is unusable or the queue is full."""
         self.check_usable()
         if len(queue) >= limits.UNSETTLED_ITEMS_MAX:
             text = f"this client already waits for {limits.UNSETTLED_ITEMS_MAX} operations"
@@ -42,7 +42,7 @@ class KvLink(StreamKeeper):
     def offer(
         self, writes: Writes, op: int, key: bytes, value: bytes, expect: int, timeout_s: float
     ) -> asyncio.Future[Answer]:
-        """Take a write of a session over; gives its answer."""
+        """Queue a write of a session and return the future of its answer."""
         self.check_open(writes.queued)
         loop = self.loop
         future: asyncio.Future[Answer] = loop.create_future()
@@ -51,14 +51,14 @@ class KvLink(StreamKeeper):
         return future
 
     async def close(self) -> None:
-        """End the stream; what has no outcome yet gets one now."""
+        """Close the stream and fail all pending operations."""
         self._sweep.cancel()
         await super().close()
         await asyncio.wait({self._sweep})
         if self._resume is not None:
             self._resume.cancel()
 
-    # -- of the stream
+    # -- stream callbacks
 
     def welcomed(self, greeting: bytes) -> None:
         frame = decoded(kv_pb2.KvAnswers, greeting)
@@ -83,13 +83,13 @@ class KvLink(StreamKeeper):
         self.pending.answer(decoded(kv_pb2.KvAnswers, body), self.loop.time())
         self.wake()
 
-    def lost(self, error: PartiError) -> None:  # noqa: ARG002 - the next stream may be better
+    def lost(self, error: PartiError) -> None:  # noqa: ARG002  # all is resent anyway
         self.pending.stream_lost()
 
     def refuse(self, error: PartiError) -> None:
         self.pending.refuse_all(error)
 
-    # -- inside
+    # -- internals
 
     def _pause_over(self) -> None:
         self._resume = None

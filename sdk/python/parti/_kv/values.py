@@ -1,4 +1,4 @@
-"""What the key-value store takes and gives."""
+"""The argument and result types of the key-value store."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _RELATIONS: Final = {
 
 
 class Entry(NamedTuple):
-    """What a key holds: its value, the revision of its last change, and since when it exists."""
+    """A key's value, the revision of its last change, and the revision that created it."""
 
     value: bytes
     revision: int
@@ -25,24 +25,24 @@ class Entry(NamedTuple):
 
 
 class Item(NamedTuple):
-    """A key of a range and what it holds."""
+    """A key and its entry, as returned by a range read."""
 
     key: bytes
     entry: Entry
 
 
 class Page(NamedTuple):
-    """Keys in order; `more` says that the range goes on behind the last one."""
+    """One page of a range read, in key order. `more` is true if further keys follow."""
 
     items: tuple[Item, ...]
     more: bool
-    revision: int  # of the store as it was read
+    revision: int  # the store's revision when the page was read
 
 
 class CasResult(NamedTuple):
-    """Whether the compare held. The revision is the new one, or the key's present one (0: absent).
+    """The result of a compare-and-set; truthy if `ok`.
 
-    True and false like `ok`.
+    `revision` is the new revision on success, and otherwise the key's current one (0 if absent).
     """
 
     ok: bool
@@ -61,7 +61,7 @@ class Change(NamedTuple):
 
 
 class LockState(NamedTuple):
-    """Who holds a lock: the token and value of the holder (0 and empty: nobody), how many wait."""
+    """A lock's holder (token, value and session; 0 and empty if free) and its number of waiters."""
 
     token: int
     value: bytes
@@ -71,9 +71,9 @@ class LockState(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Compare:
-    """A condition of a transaction: exactly one of `value`, `revision` and `created`.
+    """A condition of a transaction. Set exactly one of `value`, `revision` and `created`.
 
-    A key that is absent has revision 0 and no value: of its value only `!=` holds.
+    An absent key has revision 0, and only `!=` holds for its value.
     """
 
     key: bytes | str
@@ -83,11 +83,11 @@ class Compare:
     created: int | None = None
 
     def message(self) -> kv_pb2.KvCompare:
-        """The condition in the protocol's words."""
+        """Validate the condition and convert it to protobuf."""
         if sum(each is not None for each in (self.value, self.revision, self.created)) != 1:
             raise ValueError("compare exactly one of value, revision and created")
         if self.relation not in tuple(_RELATIONS):
-            raise ValueError(f"{self.relation!r} is no relation: use one of {' '.join(_RELATIONS)}")
+            raise ValueError(f"invalid relation {self.relation!r}: use {' '.join(_RELATIONS)}")
         return kv_pb2.KvCompare(
             key=checked_key(self.key),
             relation=_RELATIONS[self.relation],
@@ -104,7 +104,7 @@ class Get:
     key: bytes | str
 
     def message(self) -> kv_pb2.KvAction:
-        """The action in the protocol's words."""
+        """Validate the action and convert it to protobuf."""
         return kv_pb2.KvAction(get=checked_key(self.key))
 
 
@@ -116,7 +116,7 @@ class Put:
     value: bytes | str
 
     def message(self) -> kv_pb2.KvAction:
-        """The action in the protocol's words."""
+        """Validate the action and convert it to protobuf."""
         pair = kv_pb2.KvPair(key=checked_key(self.key), value=checked_value(self.value))
         return kv_pb2.KvAction(put=pair)
 
@@ -128,7 +128,7 @@ class Delete:
     key: bytes | str
 
     def message(self) -> kv_pb2.KvAction:
-        """The action in the protocol's words."""
+        """Validate the action and convert it to protobuf."""
         return kv_pb2.KvAction(delete=checked_key(self.key))
 
 
@@ -138,7 +138,7 @@ ACTIONS_NAMED: Final = "kv.Get, kv.Put or kv.Delete"
 
 
 class ActionResult(NamedTuple):
-    """Whether the key was there; for a Get also what it held."""
+    """The result of one action: whether the key existed and, for a Get, its value and revision."""
 
     found: bool
     value: bytes
@@ -146,9 +146,9 @@ class ActionResult(NamedTuple):
 
 
 class TxnResult(NamedTuple):
-    """Which branch ran, what its actions gave, and the revision it made.
+    """The result of a transaction: which branch ran, its actions' results, and the revision.
 
-    True and false like `succeeded`.
+    It is truthy if `succeeded`.
     """
 
     succeeded: bool
@@ -160,23 +160,23 @@ class TxnResult(NamedTuple):
 
 
 def txn_result(reply: kv_pb2.KvTxnReply) -> TxnResult:
-    """Make the public value of a transaction's reply."""
+    """Convert a protobuf reply to a `TxnResult`."""
     actions = tuple(ActionResult(each.found, each.value, each.revision) for each in reply.actions)
     return TxnResult(reply.succeeded, actions, reply.revision)
 
 
 def lock_state(state: kv_pb2.KvLockState) -> LockState:
-    """Make the public value of a lock's state."""
+    """Convert a protobuf lock state to a `LockState`."""
     return LockState(state.token, state.value, state.waiting, state.session)
 
 
 def item_of(item: kv_pb2.KvItem) -> Item:
-    """Make the public value of one key of a range."""
+    """Convert a protobuf range item to an `Item`."""
     return Item(item.key, Entry(item.value, item.revision, item.created))
 
 
 def changes_of(reply: kv_pb2.KvWatchReply) -> list[Change]:
-    """Make the public values of changes."""
+    """Convert the changes of a protobuf watch reply to `Change` values."""
     return [
         Change(each.key, None if each.deleted else each.value, each.revision)
         for each in reply.changes

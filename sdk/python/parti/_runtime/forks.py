@@ -1,7 +1,7 @@
-"""Forked processes: gRPC works there only if none of its channels was open in the parent.
+"""Fork safety: gRPC works in a child process only if the parent had no open channel.
 
-A channel made in a process that inherited an open one would crash it, or wait for threads that
-stayed behind. So this is noticed at the fork, and opening a client there is refused in words.
+Otherwise a new channel in the child crashes, or waits for threads that exist only in the parent.
+Fork hooks detect this case, and opening a client in such a child raises RuntimeError.
 """
 
 from __future__ import annotations
@@ -14,25 +14,25 @@ from typing import Any, Final
 from weakref import WeakSet
 
 FORKED: Final = (
-    "a client does not survive a fork: open clients in the new process and not before it is made, "
-    "close them before, or start processes by `spawn`"
+    "a client does not survive a fork: open clients in the new process only, "
+    "close them before the fork, or start processes with `spawn`"
 )
-_ENDS_WITHIN_S: Final = 1.0  # gRPC's own threads, after the last channel
+_ENDS_WITHIN_S: Final = 1.0  # longest wait for gRPC's threads to exit after the last channel
 
 _open: WeakSet[Any] = WeakSet()
-_alive: WeakSet[Any] = WeakSet()  # the closed ones too, as long as anything holds them
+_alive: WeakSet[Any] = WeakSet()  # includes closed channels that are still referenced
 _state = {"used": False, "inherited": False}
 
 
 def opened(channel: Any) -> None:
-    """A channel was opened in this process."""
+    """Record that a channel was opened in this process."""
     _open.add(channel)
     _alive.add(channel)
     _state["used"] = True
 
 
 def closed(channel: Any) -> None:
-    """It was closed."""
+    """Record that a channel was closed."""
     _open.discard(channel)
 
 
@@ -43,10 +43,10 @@ def check_process() -> None:
 
 
 def _before() -> None:
-    """Let what was closed be gone, so that the new process can begin anew."""
+    """Before a fork, free closed channels and let gRPC shut down, so that the child can use it."""
     if not _state["used"] or _open:
         return
-    gc.collect()  # calls and their errors hold each other, and the channel
+    gc.collect()  # calls and their errors form cycles that reference the channel
     if not _alive:
         _wait_for_threads()
         _state["used"] = False
@@ -57,19 +57,19 @@ def _in_child() -> None:
 
 
 def _wait_for_threads() -> None:
-    """GRPC ends its threads in the background."""
+    """Delay the fork until gRPC's background threads have exited, for at most a second."""
     deadline = time.monotonic() + _ENDS_WITHIN_S
     while _grpc_runs() and time.monotonic() < deadline:
         time.sleep(0.005)
 
 
 def _grpc_runs() -> bool:
-    """Whether its timer thread is there; elsewhere than on Linux nobody can tell."""
+    """Return whether a gRPC thread is running; always False without Linux's /proc."""
     for name in Path("/proc/self/task").glob("*/comm"):
         try:
             if name.read_text().startswith("grpc_"):
                 return True
-        except OSError:  # it has just ended
+        except OSError:  # the thread has just exited
             continue
     return False
 

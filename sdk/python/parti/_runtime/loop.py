@@ -1,4 +1,4 @@
-"""The event loop of programs that leave it to the SDK: uvloop where installed, it is quicker."""
+"""Event loop helpers. Loops that the SDK creates use uvloop if it is installed, for speed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
-    """Return what makes the best loop there is."""
+    """Return uvloop's loop factory if it is installed, and asyncio's otherwise."""
     try:
         import uvloop  # noqa: PLC0415 - optional: the client installs without it
     except ImportError:
@@ -20,13 +20,13 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
 
 
 def run_with_best_loop(main: Coroutine[Any, Any, T]) -> T:
-    """Run a program, like `asyncio.run`."""
+    """Like `asyncio.run`, but with uvloop if it is installed."""
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         return runner.run(main)
 
 
 async def as_coroutine(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
-    """Wrap compiled code for a task: tools that list tasks expect Python's own coroutines."""
+    """Wrap a compiled coroutine in a native one, which tools that list tasks expect."""
     return await work()
 
 
@@ -39,7 +39,7 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
 
 
 def check_loop(own: asyncio.AbstractEventLoop) -> None:
-    """Refuse a call from another loop before it has an effect: its answer could not come back."""
+    """Raise RuntimeError unless `own` is the running loop; a reply could not reach another loop."""
     if asyncio.get_running_loop() is not own:
         raise RuntimeError(
             "this client was opened in another event loop: open a Client in each loop, "

@@ -1,7 +1,7 @@
-"""The signals that stop a worker, kept apart from those of the processes that it forks.
+"""Handles the signals that stop a worker, and keeps forked children from triggering the handlers.
 
-A forked process inherits the loop's handlers and the socket by which they wake it. `terminate()` of
-`multiprocessing` would stop the worker through that socket, and leave the child running.
+A forked child inherits the loop's signal handlers and its wake-up socket. Without the fork hooks,
+`multiprocessing`'s `terminate()` would stop the worker through that socket, not the child.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _forking = threading.local()
 
 
 def on_stop_signals(stop: Callable[[], None]) -> None:
-    """Have the running loop call this, for as long as it lives."""
+    """Call `stop` in the running loop on SIGTERM and SIGINT."""
     loop = asyncio.get_running_loop()
     if not hasattr(os, "register_at_fork"):  # Windows: no forks, and no `add_signal_handler`
         for number in STOPPING:
@@ -29,24 +29,26 @@ def on_stop_signals(stop: Callable[[], None]) -> None:
     for number in STOPPING:
         loop.add_signal_handler(number, stop)
     if not _installed:
-        os.register_at_fork(before=_hold, after_in_parent=_let_in, after_in_child=_in_child)
+        os.register_at_fork(
+            before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_in_child
+        )
     _installed[:] = [signal.getsignal(signal.SIGTERM)]
 
 
-def _hold() -> None:
-    """A child may get a signal before it has run its first line."""
+def _block_signals() -> None:
+    """Block the signals during a fork, because a child can get one before its hook has run."""
     _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOPPING)
 
 
-def _let_in() -> None:
+def _unblock_signals() -> None:
     signal.pthread_sigmask(signal.SIG_SETMASK, _forking.mask)
 
 
 def _in_child() -> None:
-    """Ctrl-C reaches the whole group and stays without effect here: handlers are to finish."""
+    """Restore the default SIGTERM in the child. Ctrl-C stays ignored, so that handlers finish."""
     try:
         if signal.getsignal(signal.SIGTERM) in _installed:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
     finally:
-        _let_in()
+        _unblock_signals()

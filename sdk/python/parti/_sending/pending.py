@@ -1,13 +1,13 @@
-"""Every message between `send` and its outcome: queued, sent, or waiting to be sent again.
+"""Tracks every message from `send` to its outcome: queued, sent, or waiting for a retry.
 
-Without loop or clock: the link that owns it passes the time (seconds of one monotonic clock).
+This module uses no event loop or clock: the owning link passes the time in monotonic seconds.
 
 Invariants:
     - An item is settled exactly once, and counted in `items_count` and `bytes_count` until then.
-    - An item whose id is in `sent` occupies one of the sidecar's slots, also after its caller
-      has given up: the slot is free when the sidecar answers or the stream is gone.
-    - Sent again is only what certainly did not run, or what its sender declared idempotent.
-      Once an attempt may have run, a later refusal cannot say "not executed" any more.
+    - An item in `sent` occupies one of the sidecar's slots until the sidecar answers or the
+      stream ends, even if its caller has stopped waiting.
+    - A message is retried only if it certainly did not run or is idempotent. Once an attempt may
+      have run, a later refusal is reported as an unknown outcome.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ BY_KEY: Final = 0xFFFFFFFF
 NEVER: Final = float("inf")
 ITEM_OVERHEAD_BYTES: Final = 24  # ids, timeout and tags of one item in a frame
 GRACE_S: Final = limits.ANSWER_GRACE_MS / 1000
-_NEW_TUPLE: Final[Any] = tuple.__new__  # skips the constructor of a NamedTuple, which is Python
+_NEW_TUPLE: Final[Any] = tuple.__new__  # bypasses the slow constructor of a NamedTuple
 
 
 class MessageLimits(NamedTuple):
-    """How large the parts of a message may be."""
+    """The maximum sizes of a message's payload, key and headers."""
 
     payload_bytes_max: int = limits.GRPC_MESSAGE_BYTES_MAX // 2
     key_bytes_max: int = limits.KEY_BYTES_MAX
@@ -46,7 +46,7 @@ class MessageLimits(NamedTuple):
 
     @classmethod
     def of(cls, welcome: app_pb2.Welcome) -> MessageLimits:
-        """Those of a sidecar; one that does not say the last two has those of today."""
+        """Return a sidecar's limits, with defaults for those that an older one does not report."""
         return cls(
             welcome.payload_bytes_max,
             welcome.key_bytes_max or limits.KEY_BYTES_MAX,
@@ -55,7 +55,7 @@ class MessageLimits(NamedTuple):
 
 
 class Batch(Protocol):
-    """Takes the outcomes of one `send_many`."""
+    """Receives the outcomes of one `send_many`."""
 
     abandoned: bool
 
@@ -63,7 +63,7 @@ class Batch(Protocol):
 
 
 class Item:
-    """One message on its way. Exactly one of `future` and `batch` waits for it."""
+    """A message that has no outcome yet. Either `future` or `batch` receives the outcome."""
 
     __slots__ = (
         "attempts",
@@ -112,14 +112,14 @@ class Item:
         self.last_refusal: PartiError | None = None
 
     def abandoned(self) -> bool:
-        """Tell whether the caller has stopped waiting (its task was cancelled)."""
+        """Return whether the caller has stopped waiting (its task was cancelled)."""
         if self.future is not None:
             return self.future.done()
         assert self.batch is not None
         return self.batch.abandoned
 
     def deliver(self, outcome: Reply | PartiError) -> None:
-        """Hand the outcome to whoever waits for it."""
+        """Pass the outcome to the future or the batch."""
         if self.future is None:
             assert self.batch is not None
             self.batch.settle(self.index, outcome)
@@ -132,7 +132,7 @@ class Item:
 
 
 class Pending:
-    """The messages of one client."""
+    """The pending messages of one client."""
 
     def __init__(self, *, retry: bool) -> None:
         self._retry = retry
@@ -140,14 +140,14 @@ class Pending:
         self.queued: deque[Item] = deque()
         self.sent: dict[int, Item] = {}
         self.waiting: set[Item] = set()  # refused, to be sent again after a pause
-        self.limits = MessageLimits()  # until a sidecar says them
+        self.limits = MessageLimits()  # defaults until the sidecar reports its limits
         self.items_count = 0
         self.bytes_count = 0
         self.overloads_count = 0
         self.retries_count = 0
 
     def has_room(self, item: Item, *, share: float = 1.0) -> bool:
-        """Whether a message fits into this share of what the client may hold."""
+        """Return whether a message fits within this share of the client's limits."""
         return (
             self.items_count < limits.UNSETTLED_ITEMS_MAX * share
             and self.bytes_count + item.size_bytes <= limits.UNSETTLED_BYTES_MAX * share
@@ -168,11 +168,12 @@ class Pending:
         self.queued.append(item)
 
     def take_frame(self, now: float, in_flight_max: int) -> app_pb2.SendFrame | None:
-        """Move what fits into one frame from queued to sent; None when nothing can go."""
+        """Move queued messages to `sent` and return their frame; None if none can be sent."""
         queued, sent = self.queued, self.sent
         if not queued:
             return None
-        # Half of all at most: so two frames are on the way, and two processes work at a time.
+        # Take at most half, so that two frames are in flight and client and sidecar work in
+        # parallel.
         half = max(limits.FRAME_ITEMS_SPLIT, self.items_count // 2)
         room = min(limits.FRAME_ITEMS_MAX, half, in_flight_max - len(sent))
         taken: list[Item] = []
@@ -187,7 +188,7 @@ class Pending:
             if item.deadline <= now:
                 self._settle_expired(item)
                 continue
-            if len(item.payload) > self.limits.payload_bytes_max:  # queued before it was known
+            if len(item.payload) > self.limits.payload_bytes_max:  # queued before the welcome
                 self.settle_error(item, payload_too_large(len(item.payload), self))
                 continue
             item.id = self._next_id
@@ -199,7 +200,7 @@ class Pending:
         return build_frame(taken, now) if taken else None
 
     def answer(self, frame: app_pb2.ResultFrame, now: float) -> list[tuple[Item, float]]:
-        """Settle what the frame answers; return what is to be sent again, with its pause."""
+        """Settle the answered messages; return those to retry, each with its pause in seconds."""
         ids = frame.id[:]
         count = len(ids)
         epochs = frame.epoch[:] or [0] * count
@@ -225,16 +226,16 @@ class Pending:
         return again
 
     def requeue(self, item: Item) -> None:
-        """Queue a refused message again, its pause being over."""
+        """Queue a refused message again after its pause."""
         self.waiting.discard(item)
         if not item.done:
             self.queued.append(item)
 
     def stream_lost(self, error: PartiError) -> None:
-        """Settle what was sent; what may be sent again goes first on the next stream.
+        """Settle the messages in flight, or queue them first for the next stream if that is safe.
 
-        It may have run, unless the sidecar has ended the stream with DRAINING: then it has
-        answered everything it executed.
+        They may have run, unless the sidecar ended the stream with DRAINING: in that case it has
+        answered everything that it executed.
         """
         lost = list(self.sent.values())
         self.sent.clear()
@@ -255,7 +256,7 @@ class Pending:
         self.queued.extendleft(reversed(again))
 
     def refuse_unsent(self, error: PartiError) -> None:
-        """Settle everything that is not on a stream: it cannot be sent."""
+        """Fail all messages that are queued or waiting for a retry with `NotExecuted`."""
         for item in [*self.queued, *self.waiting]:
             if not item.done:
                 self.settle_error(item, NotExecuted(error.message, error.reason))
@@ -263,7 +264,7 @@ class Pending:
         self.waiting.clear()
 
     def expire(self, now: float) -> float:
-        """Settle what is due; return the next moment something may be (infinite: nothing)."""
+        """Fail timed-out messages; return the next deadline, or infinity if there is none."""
         self.queued = deque(item for item in self.queued if not self._over(item, now))
         self.waiting = {item for item in self.waiting if not self._over(item, now)}
         for item in self.sent.values():
@@ -273,7 +274,7 @@ class Pending:
         return min(min(live, default=NEVER), self._next_unsent((self.queued, self.waiting)))
 
     def settle_error(self, item: Item, error: PartiError) -> None:
-        """Settle with an error, made honest about earlier attempts."""
+        """Fail the message, with `UnknownOutcome` if an earlier attempt may have run."""
         if item.maybe_ran and error.executed is Executed.NO:
             text = f"an earlier attempt may have run; the last was refused: {error.message}"
             error = UnknownOutcome(text, error.reason)
@@ -285,7 +286,9 @@ class Pending:
         return min((item.deadline for group in groups for item in group), default=NEVER)
 
     def _over(self, item: Item, now: float) -> bool:
-        """Tell whether an item needs no more care, settling it if its time is up."""
+        """Return whether an item is finished, settling it first if it was cancelled or timed
+        out.
+        """
         if item.done:
             return True
         if item.abandoned():
@@ -305,7 +308,7 @@ class Pending:
         self.settle_error(item, NotExecuted(text, reason))
 
     def _pause_before_retry(self, item: Item, error: PartiError, now: float) -> float | None:
-        """Return the pause before another attempt in seconds; None when there is none."""
+        """Schedule a retry and return its pause in seconds; None if there will be no retry."""
         if error.executed is Executed.UNKNOWN:
             item.maybe_ran = True
             safe = item.idempotent and error.reason in LOST_ON_THE_WAY
@@ -336,13 +339,15 @@ LOST_ON_THE_WAY: Final = frozenset(
 
 
 def payload_too_large(size_bytes: int, pending: Pending) -> NotExecuted:
-    """Say that a payload is over the sidecar's limit."""
+    """Return the error for a payload above the sidecar's limit."""
     text = f"the payload has {size_bytes} bytes, the limit is {pending.limits.payload_bytes_max}"
     return NotExecuted(text, Reason.PAYLOAD_TOO_LARGE)
 
 
 def build_frame(items: list[Item], now: float) -> app_pb2.SendFrame:
-    """Write items, none of them due, as parallel arrays; one of defaults only stays empty."""
+    """Encode unexpired items as a frame of parallel arrays; an array of only defaults stays
+    empty.
+    """
     frame = app_pb2.SendFrame()
     frame.id.extend([item.id for item in items])
     frame.partition.extend([item.partition for item in items])

@@ -1,6 +1,6 @@
-"""The one stream of a client: what waits goes out as frames, results come back.
+"""A client's message stream, which carries batches of messages and their results.
 
-All `send`s of one turn of the loop share a frame; nothing lingers. One timer serves the deadlines
+All sends of one loop iteration share a frame, with no further delay. One timer serves the deadlines
 of all messages.
 """
 
@@ -45,9 +45,10 @@ class Link(StreamKeeper):
     def __init__(self, sidecar: Sidecar, *, retry: bool) -> None:
         super().__init__(sidecar)
         self.pending = Pending(retry=retry)
-        self.welcome: app_pb2.Welcome | None = None  # of the open stream
+        self.welcome: app_pb2.Welcome | None = None  # from the open stream
         self.connects_count = 0
-        self._draining = False  # the open stream takes nothing more; the next one does
+        # the open stream accepts no more messages; they wait for the next one
+        self._draining = False
         self._changed = asyncio.Event()  # welcome or refusal changed
         self._sweep_at = NEVER
         self._sweep_timer: asyncio.TimerHandle | None = None
@@ -61,7 +62,9 @@ class Link(StreamKeeper):
         timeout: object,
         idempotent: object,
     ) -> asyncio.Future[Reply]:
-        """Do the work of `Client.send`. Wheels compile this class, but no public one."""
+        """Implement `Client.send`. It is here because wheels compile this class, unlike
+        `Client`.
+        """
         deadline = self.loop.time() + send_timeout(timeout)
         item = self.make_item(key, partition, payload, headers, idempotent, deadline)
         future: asyncio.Future[Reply] = self.loop.create_future()
@@ -78,7 +81,7 @@ class Link(StreamKeeper):
         idempotent: object,
         deadline: float,
     ) -> Item:
-        """Check what the application gave. Nobody waits for the item yet."""
+        """Validate the application's arguments and return an item that has no future yet."""
         self.check_caller()
         payload_max, key_max, headers_max = self.pending.limits
         return Item(
@@ -92,7 +95,7 @@ class Link(StreamKeeper):
         )
 
     def offer(self, item: Item) -> None:
-        """Take a message over; its outcome reaches the item."""
+        """Queue a message for sending; its outcome is delivered through the item."""
         if self.refusal is not None:
             self.check_usable()
         self.pending.offer(item)
@@ -116,12 +119,12 @@ class Link(StreamKeeper):
         return self.welcome
 
     async def close(self) -> None:
-        """End the stream; what has no outcome yet gets one now."""
+        """Close the stream and fail all pending messages."""
         await super().close()
         if self._sweep_timer is not None:
             self._sweep_timer.cancel()
 
-    # -- of the stream
+    # -- stream callbacks
 
     def welcomed(self, greeting: bytes) -> None:
         frame = decoded(app_pb2.ResultFrame, greeting)
@@ -162,7 +165,7 @@ class Link(StreamKeeper):
         self.pending.refuse_unsent(error)
         self._changed.set()
 
-    # -- inside
+    # -- internals
 
     def _requeue(self, item: Item) -> None:
         self.pending.requeue(item)

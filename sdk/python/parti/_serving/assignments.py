@@ -6,7 +6,7 @@
 Invariants:
     - An epoch starts only when every earlier epoch of its partition has been released here, also
       those of an attachment that broke, and those of its ancestors from before their split.
-    - `Released` leaves only when no handler or companion of the epoch runs or will run.
+    - `Released` leaves only when no handler or partition task of the epoch runs or will run.
     - `on_revoked` is called exactly once for every `on_assigned` that returned, and only then.
     - When `on_assigned` raises, the epoch is released without starting, logged and counted;
       where the partition goes next is the cluster's decision.
@@ -36,12 +36,12 @@ from parti_proto import app_pb2
 
 logger = logging.getLogger("parti.worker")
 
-# Given a message and the number of partitions: why it must not run here, if it must not.
+# Takes a message and the partition count; returns the reason to refuse the message, or None.
 KeyCheck = Callable[[Message, int], NotExecuted | None]
 
 
 class Ownership:
-    """What outlives an attachment: callbacks, and epochs that are not released yet."""
+    """The worker's state that outlives an attachment: callbacks, and epochs not yet released."""
 
     def __init__(
         self, *, on_assigned: AsyncOnAssigned | None, on_revoked: AsyncCallback | None
@@ -50,15 +50,15 @@ class Ownership:
         self.on_revoked = on_revoked
         self.partition_tasks: list[PartitionTask] = []
         self.check_key: KeyCheck | None = None
-        self.unreleased: dict[int, Assignment] = {}  # the newest of each partition
+        self.unreleased: dict[int, Assignment] = {}  # the newest epoch of each partition
         self.tasks: set[asyncio.Task[None]] = set()
         self.callbacks = asyncio.Semaphore(limits.CALLBACKS_MAX)
         self.counts = WorkerCounts()
-        self.cluster_id = ""  # both as the sidecar said them last
+        self.cluster_id = ""  # this and the partition count, as last reported by the sidecar
         self.partition_count = 0
 
     def predecessor_of(self, lineage: Lineage) -> Assignment | None:
-        """Return the newest unreleased epoch that held these keys; it waits for the older ones."""
+        """Return the newest unreleased epoch that held these keys; it awaits any older ones."""
         found = self.unreleased.get(lineage.partition)
         for ancestor in lineage.ancestors:
             if found is not None:
@@ -69,16 +69,18 @@ class Ownership:
         return found
 
     async def wait_released(self, timeout_s: float) -> None:
-        """Wait for what still winds up; cancel what does not end in time."""
+        """Wait for the tasks of ending epochs, and cancel those that exceed the timeout."""
         if self.tasks:
             await asyncio.wait(self.tasks, timeout=timeout_s)
         for task in self.tasks:
-            logger.error("a callback or handler does not end: its partition was cut off")
+            logger.error(
+                "cancelling a callback or handler that still runs after its partition ended"
+            )
             task.cancel()
 
 
 class Assignments:
-    """The partitions of one attachment."""
+    """Applies the sidecar's assignments, revocations and deliveries during one attachment."""
 
     def __init__(
         self,
@@ -100,7 +102,7 @@ class Assignments:
         self._delivered_count = 0
 
     def assign(self, order: app_pb2.Assign) -> None:
-        """Take a partition over, once its former epoch is released."""
+        """Start an epoch of a partition, once its previous epoch is released."""
         partition, epoch = order.partition, order.epoch
         if self.closing:
             self._outbox.release(partition, epoch)
@@ -111,7 +113,7 @@ class Assignments:
         current = self.by_partition.get(partition)
         if current is not None and current.epoch >= epoch:
             raise UnknownOutcome("an epoch was assigned twice", Reason.MALFORMED_FRAME)
-        if current is not None:  # granted anew without a Revoke: the old epoch is over
+        if current is not None:  # reassigned without a Revoke: the old epoch is over
             self._end(current, cut=True)
         assignment = Assignment(lineage, epoch, self._outbox)
         assignment.predecessor = predecessor
@@ -123,24 +125,24 @@ class Assignments:
             assignment.starting = self._spawn(self._start(assignment))
 
     def revoke(self, partition: int, epoch: int) -> None:
-        """Finish what runs, then let go."""
+        """Let the epoch's running handlers finish, then release it."""
         assignment = self._find(partition, epoch)
         if assignment is not None:
             self._end(assignment, cut=False)
 
     def cancel(self, partition: int, epoch: int) -> None:
-        """Stop what runs: the epoch was cut off."""
+        """Cancel the epoch's running handlers, then release it."""
         assignment = self._find(partition, epoch)
         if assignment is not None:
             self._end(assignment, cut=True)
 
     def cut_all(self) -> None:
-        """Stop everything: the attachment is gone."""
+        """Cut off all epochs, because the attachment has ended."""
         for assignment in list(self.by_partition.values()):
             self._end(assignment, cut=True)
 
     def close(self) -> None:
-        """Take nothing more; the sidecar revokes what is still assigned."""
+        """Refuse new assignments; the sidecar revokes the existing ones."""
         self.closing = True
 
     def deliver(self, frame: app_pb2.Deliver) -> None:
@@ -195,7 +197,7 @@ class Assignments:
         self._runners.wake()
 
     def _waits_for(self, message: Message) -> bool:
-        """Whether it would run behind a handler that awaits its reply."""
+        """Return whether the message would queue behind a handler that awaits its reply."""
         if self._free:
             return False
         key = message.key if self._by_key else None
@@ -241,7 +243,7 @@ class Assignments:
             )
 
     def _end(self, assignment: Assignment, *, cut: bool) -> None:
-        """Stop accepting and, if cut, running; release when nothing runs any more."""
+        """End an epoch, cancelling its handlers if `cut`; release it once nothing runs."""
         was_ending = assignment.ending
         if cut and not assignment.cut:
             assignment.enter(State.CUT_OFF)
@@ -257,7 +259,7 @@ class Assignments:
         assignment.end.begin()
         self._runners.end_pauses(assignment)
         self._runners.ending.add((assignment.partition, assignment.epoch))
-        self._runners.look_again()
+        self._runners.recheck_unleased()
         for task in assignment.partition_tasks:
             task.cancel()
         quiet = assignment.open_count == 0 and assignment.starting is None
@@ -298,7 +300,7 @@ class Assignments:
         name: str,
         *more: Lineage,
     ) -> bool:
-        """Call the application; tell whether it returned."""
+        """Run `on_assigned` or `on_revoked`; return False if it raised."""
         if callback is None:
             return True
         try:
@@ -308,7 +310,7 @@ class Assignments:
         except (Exception, asyncio.CancelledError) as error:
             task = asyncio.current_task()
             if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
-                raise  # it is ours, not the callback's own doing
+                raise  # the worker cancelled it; this is not the callback's failure
             self._ownership.counts.callback_failures += 1
             if not assignment.assigned:
                 assignment.error = text_of(error)
@@ -330,7 +332,7 @@ class Assignments:
 
 
 def parse_headers(frame: app_pb2.Deliver) -> dict[int, dict[str, str] | None]:
-    """Return the headers of a frame by position, None for those that cannot be read."""
+    """Return a frame's headers by message position; None for headers that cannot be decoded."""
     if len(frame.headers_at) != len(frame.headers):
         raise UnknownOutcome("headers of different length", Reason.MALFORMED_FRAME)
     return {
@@ -340,7 +342,7 @@ def parse_headers(frame: app_pb2.Deliver) -> dict[int, dict[str, str] | None]:
 
 
 def _read_headers(data: bytes) -> dict[str, str] | None:
-    """Read what the sender wrote: no sidecar on the way has looked at it."""
+    """Decode headers, or return None if they are malformed: sidecars relay them unchecked."""
     try:
         return dict(app_pb2.Headers.FromString(data).values)
     except DecodeError:

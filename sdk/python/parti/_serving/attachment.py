@@ -30,7 +30,7 @@ from parti_proto import app_pb2, errors_pb2, stream_pb2
 
 
 class Attachment:
-    """Connects one stream with the assignments it brings. When it ends, all of them are cut."""
+    """Connects one worker stream to its assignments, and cuts them all off when the stream ends."""
 
     def __init__(
         self,
@@ -50,12 +50,12 @@ class Attachment:
         self._hello = hello
         self._on_welcome: Callable[[], None] = lambda: None
         self._stream: FrameStream | None = None
-        self._done = False  # this side says nothing more
+        self._done = False  # the worker has sent DONE
         self._late: asyncio.TimerHandle | None = None
         self._clock = SidecarClock()
 
     async def serve(self, sidecar: Sidecar, on_welcome: Callable[[], None]) -> None:
-        """Serve until everything was handed over; raises when the stream ends before that."""
+        """Serve until all partitions are handed over; raise if the stream ends earlier."""
         self._on_welcome = on_welcome
         first = app_pb2.WorkerFrame(hello=self._hello).SerializeToString()
         kind = stream_pb2.APP_STREAM_KIND_WORKER
@@ -75,12 +75,12 @@ class Attachment:
             self._conclude(task)
 
     def close(self) -> None:
-        """Ask the sidecar to take everything back; `serve` returns when it has."""
+        """Ask the sidecar to revoke all partitions; `serve` returns once they are released."""
         if self.welcomed and not self.assignments.closing:
             self.outbox.close()
             self.assignments.close()
 
-    # -- of the stream
+    # -- stream callbacks
 
     def opened(self, stream: FrameStream, greeting: bytes) -> None:
         frame = decoded(app_pb2.SidecarFrame, greeting)
@@ -120,7 +120,7 @@ class Attachment:
         if self._late is not None:
             self._late.cancel()
 
-    # -- inside
+    # -- internals
 
     def _wake(self) -> None:
         if self._stream is not None:
@@ -137,13 +137,13 @@ class Attachment:
         return self.assignments.closing and not self.assignments.by_partition
 
     def _handle(self, frame: app_pb2.SidecarFrame) -> None:
-        """Take the parts of a frame in the order of their fields."""
+        """Process the parts of a frame in field order, as the protocol requires."""
         assignments = self.assignments
         if frame.HasField("lease"):
             lease = frame.lease
             until_ms, written_ms = lease.until_boottime_ms, lease.written_boottime_ms
             self.runners.prolong(self._clock.here(until_ms, written_ms, boottime_ms()))
-        for assign in frame.assign[:]:  # a loop over the array itself ends by an exception
+        for assign in frame.assign[:]:  # iterating over a copy is faster
             assignments.assign(assign)
         if frame.HasField("deliver"):
             assignments.deliver(frame.deliver)
@@ -152,15 +152,15 @@ class Attachment:
         for revoke in frame.revoke[:]:
             assignments.revoke(revoke.partition, revoke.epoch)
         if frame.closed and not assignments.closing:
-            raise let_go(frame)
+            raise closed_error(frame)
 
 
-def let_go(frame: app_pb2.SidecarFrame) -> NotExecuted:
-    """Say why the sidecar ends the attachment; older ones did so for one reason only."""
+def closed_error(frame: app_pb2.SidecarFrame) -> NotExecuted:
+    """Return the error for an attachment that the sidecar closed; no reason means replaced."""
     if frame.closed_reason in {errors_pb2.REASON_OK, errors_pb2.REASON_CONFLICT}:
         text = "another worker has attached to this sidecar, which serves one: run one beside each"
         return WorkerReplaced(f"{text} ({frame.closed})")
     error = error_from_detail(
         errors_pb2.ErrorDetail(reason=frame.closed_reason, message=frame.closed)
     )
-    return NotExecuted(f"the sidecar lets this worker go: {frame.closed}", error.reason)
+    return NotExecuted(f"the sidecar detached this worker: {frame.closed}", error.reason)

@@ -1,4 +1,4 @@
-"""The application's functions, made uniform: async ones as they are, plain ones in a thread."""
+"""Adapts handlers and callbacks to one async interface; plain functions run in a thread."""
 
 from __future__ import annotations
 
@@ -26,35 +26,35 @@ T = TypeVar("T")
 
 
 def is_async(function: Callable[..., object]) -> bool:
-    """Tell whether calling it gives something to await."""
-    call = getattr(function, "__call__", None)  # noqa: B004 - of an object with async __call__
+    """Return whether the function, or the object's `__call__`, is `async def`."""
+    call = getattr(function, "__call__", None)  # noqa: B004  # not a test for callability
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(call)
 
 
 class GiveBack(Exception):  # noqa: N818 - a request, not a failure
-    """Raised by a handler to say: this message has not begun and has had no effect.
+    """Raised by a handler to return a message that it has not started and that had no effect.
 
-    The message keeps its place in the order. If its partition is ending, it runs at the next
-    owner; otherwise the handler gets it again in `after` seconds. If that is past its deadline,
-    the sender gets `NotExecuted` with the text `why`.
+    The message keeps its place in the order. If its partition is ending, it runs at the next owner;
+    otherwise the handler gets it again after `after` seconds. If that is past its deadline, the
+    sender gets `NotExecuted` with the text `why`.
     """
 
     def __init__(self, why: str = "", *, after: float | timedelta = 0.05) -> None:
         super().__init__(why)
-        self.after = max(0.001, seconds(after, "pause"))  # never a loop without a pause
+        self.after = max(0.001, seconds(after, "pause"))  # a minimum prevents a busy loop
 
 
 class NotStartedError(Exception):
-    """When there was a thread for the message, it could not start any more, or not now."""
+    """The message was not started: its lease, epoch or deadline ended while it was waiting."""
 
 
 def async_handler(
     handler: Handler, threads: Executor, may_start: Callable[[Message], bool]
 ) -> AsyncHandler:
-    """Return a handler to await.
+    """Return the handler as an async function.
 
-    One that is a plain function may have to wait for a thread. `may_start` is asked again in it,
-    and what may not start raises NotStartedError.
+    A plain function may have to wait for a thread, so `may_start` is checked again in that thread.
+    If it returns False, the call raises NotStartedError.
     """
     if is_async(handler):
         return cast("AsyncHandler", handler)
@@ -75,9 +75,9 @@ def async_handler(
 def in_context(
     context: contextvars.Context, work: Coroutine[Any, Any, T]
 ) -> Generator[Any, Any, T]:
-    """Await the work with context variables of its own: what it sets is gone with it.
+    """Await a coroutine inside `context`, so that its context variables do not leak.
 
-    A task has this, too, but costs ten times as much.
+    A task would do the same at ten times the cost.
     """
     resume: Callable[[Any], Any] = work.send
     value = None
@@ -88,12 +88,12 @@ def in_context(
             return cast("T", end.value)
         try:
             resume, value = work.send, (yield waits_for)
-        except BaseException as error:  # noqa: BLE001 - also a cancellation is the work's to see
+        except BaseException as error:  # noqa: BLE001  # forwarded, also a cancellation
             resume, value = work.throw, error
 
 
 def payload_of(result: object) -> bytes:
-    """Return the reply that a handler's result stands for."""
+    """Convert a handler's result to the reply's bytes."""
     if result is None:
         return b""
     payload = result.encode() if isinstance(result, str) else result
@@ -106,7 +106,7 @@ def payload_of(result: object) -> bytes:
 
 
 def async_callback(callback: Callback | None, threads: Executor) -> AsyncCallback | None:
-    """Return a callback to await."""
+    """Return the callback as an async function; a plain one runs in a thread."""
     if callback is None or is_async(callback):
         return cast("AsyncCallback | None", callback)
     plain = cast("Callable[[int, int], None]", callback)
@@ -119,17 +119,17 @@ def async_callback(callback: Callback | None, threads: Executor) -> AsyncCallbac
 
 
 async def run_in_thread(threads: Executor, function: Callable[[], T], *, cancellable: bool) -> T:
-    """Run a plain function, and the coroutine that it gives if it only wraps an async one."""
+    """Run a plain function in a thread; if it returns a coroutine, await that too."""
     result = await _in_thread(threads, function, cancellable=cancellable)
     return cast("T", await result) if inspect.iscoroutine(result) else result
 
 
 async def _in_thread(threads: Executor, function: Callable[[], T], *, cancellable: bool) -> T:
-    """Run a function in a thread; a cancelled caller still waits until it has ended.
+    """Run a function in a thread. If cancelled, still wait for a function that has started.
 
-    A thread cannot be stopped, and a partition is only released when nothing of it runs.
-    Unless it is `cancellable`, its outcome counts all the same, once it has begun: what a
-    callback took has to be given back.
+    A thread cannot be stopped, and a partition is released only when none of its work runs. Unless
+    `cancellable`, the function's result then overrides the cancellation, so that an `on_assigned`
+    that completed gets its `on_revoked`.
     """
     job = threads.submit(contextvars.copy_context().run, _call, function, current_chain())
     running = asyncio.wrap_future(job)
@@ -148,7 +148,7 @@ async def _in_thread(threads: Executor, function: Callable[[], T], *, cancellabl
 
 
 def _call(function: Callable[[], T], chain: str) -> T:
-    """Call a plain function; a future takes no StopIteration, so it fails as in a coroutine."""
+    """Call a plain function with its call chain; convert StopIteration, which futures reject."""
     caller = ThreadCaller(chain)
     CALLER.set(caller.chain)
     try:

@@ -1,17 +1,17 @@
-"""Lanes and the runners that serve them: how messages become calls of the handler.
+"""The runner tasks that take messages from lanes and call the handler.
 
-A lane is a queue whose messages run one after the other: of a partition, of a key, or of a
-single message, by the worker's concurrency. A runner is a task that takes ready lanes and awaits
-the handler directly, message by message. Before it begins a lane it makes sure that another
-runner is woken for the remaining ones. So handlers that do not suspend are all served by one
-task within one turn of the loop, and one that does suspends nobody but its own lane.
+A lane is a queue whose messages run one at a time. Depending on the worker's concurrency, it serves
+a partition, a key or a single message. A runner takes ready lanes and awaits the handler directly,
+message by message. Before it starts a lane, it wakes another runner for the remaining ones. So one
+task serves all handlers that never suspend in one loop iteration, and a handler that suspends
+blocks only its own lane.
 
-There are never more busy runners than messages the worker granted credits for, and records
-that feeds have offered. Those have negative ids, and their outcome goes to the feed.
+The number of busy runners is bounded by the worker's credits plus the records that feeds have
+offered. Such records have negative ids, and their outcome goes to the feed.
 
-While the lease is over nothing starts: lanes wait, without a runner, for the next lease or for the
-end of their epoch. Refusing what was delivered would break the order of messages, because what
-comes behind may be on its way already, with a new lease.
+Nothing starts while the lease is expired: lanes wait, without a runner, for the next lease or the
+end of their epoch. Refusing their messages would break the order, because later messages may
+already be in flight with a new lease.
 """
 
 from __future__ import annotations
@@ -46,46 +46,47 @@ logger = logging.getLogger("parti.worker")
 
 RUNNERS_IDLE_MAX: Final = 64
 
-# Hears of an offered message and what its handler raised. NotStartedError: its epoch ended first.
+# Receives an offered message and its handler's error; NotStartedError if the epoch ended first.
 OnOutcome = Callable[[Any, BaseException | None], None]
 
 
 class Crash:
-    """The first bug that ended a task of the attachment; it ends the worker."""
+    """Records the first unexpected exception of an attachment's tasks, which stops the worker."""
 
     def __init__(self) -> None:
         self._error: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     @property
     def awaited(self) -> bool:
-        """Whether the attachment goes on; a loop that ends cancels `wait` with all other tasks."""
+        """Whether the attachment is still running; False after a crash or a loop shutdown."""
         return not self._error.done()
 
     def watch(self, task: asyncio.Task[None]) -> None:
-        """Look at a task that has ended."""
+        """Record the exception of a finished task, if it raised one."""
         error = None if task.cancelled() else task.exception()
         if error is not None and not self._error.done():
             self._error.set_exception(error)
 
     async def wait(self) -> None:
-        """Raise the bug, when there is one."""
+        """Wait until a watched task fails, and raise its exception."""
         await self._error
 
 
 class Runners:
-    """The tasks that run lanes of one attachment, as many as handlers are suspended."""
+    """The tasks that run one attachment's lanes; there is one for each suspended handler."""
 
     def __init__(self, handler: Handler, threads: Executor, counts: WorkerCounts) -> None:
         self._lease_until_ms = 0  # fails closed: nothing starts before a lease has come
-        self.prolonged = asyncio.Event()  # wakes those who wait, with every lease
+        self.prolonged = asyncio.Event()  # pulsed on every lease renewal
         self.crash = Crash()
-        self.payload_bytes_max = limits.GRPC_MESSAGE_BYTES_MAX // 2  # until a sidecar says it
-        self.ending: set[tuple[int, int]] = set()  # partitions and epochs: nothing more starts
+        self.payload_bytes_max = limits.GRPC_MESSAGE_BYTES_MAX // 2  # until the welcome
+        # (partition, epoch) pairs that start nothing more
+        self.ending: set[tuple[int, int]] = set()
         self._handler = async_handler(handler, threads, self._may_start)
         self.offer_ids = itertools.count(-1, -1)
         self.offered: dict[int, OnOutcome] = {}  # by the id of the message
         self.callers = Callers()
-        self._context = copy_context()  # every message begins with these variables
+        self._context = copy_context()  # each message runs in a copy
         self._context.run(CALLER.set, self.callers.chain)
         self._counts = counts
         self._loop = asyncio.get_running_loop()
@@ -94,9 +95,9 @@ class Runners:
         self._paused: dict[Lane, asyncio.TimerHandle] = {}  # scheduled, after a GiveBack
         self._idle: list[asyncio.Future[None]] = []
         self._tasks: set[asyncio.Task[None]] = set()
-        self._waking = False  # a runner is about to look at the ready lanes
+        self._waking = False  # a runner is about to check the ready lanes
         self._log_after_ms = 0
-        self._slice_until_ms = 0  # of the running turn of the loop; 0: it has just begun
+        self._slice_until_ms = 0  # end of the current time slice; 0 if none has started
         self._closed = False
 
     @property
@@ -104,12 +105,12 @@ class Runners:
         return self._lease_until_ms
 
     def schedule(self, lane: Lane) -> None:
-        """Put a lane with messages in line; call `wake` afterwards."""
+        """Mark a lane with messages as ready; call `wake` afterwards."""
         lane.scheduled = True
         self._ready.append(lane)
 
     def wake(self) -> None:
-        """Make sure that a runner looks at the ready lanes."""
+        """Wake an idle runner, or start a new one, if any lane is ready."""
         if self._waking or not self._ready:
             return
         self._waking = True
@@ -123,33 +124,33 @@ class Runners:
         task.add_done_callback(self._ended)
 
     def prolong(self, lease_until_ms: int) -> None:
-        """Take over a new lease, whether or not it is over already."""
+        """Store a new lease deadline, even a past one, and wake everything that waits for it."""
         self._lease_until_ms = lease_until_ms
         self.prolonged.set()
         self.prolonged.clear()
-        self.look_again()
+        self.recheck_unleased()
 
-    def look_again(self) -> None:
-        """Let the lanes that wait for a lease see what has changed."""
+    def recheck_unleased(self) -> None:
+        """Make the lanes that wait for a lease ready, so that they check lease and epoch again."""
         self._ready.extend(self._unleased)
         self._unleased.clear()
         self.wake()
 
     def end_pauses(self, assignment: Assignment) -> None:
-        """Let what was given back go on to the next owner now."""
+        """Resume the epoch's lanes that a `GiveBack` paused, so that their messages move on now."""
         for lane in assignment.lanes.values():
             if lane in self._paused:
                 self._resume(lane)
 
     def close(self) -> None:
-        """End the runners that are idle; the others end with their cancelled lanes."""
+        """Cancel the idle runners; the others exit when their cancelled lanes are empty."""
         self._closed = True
         for idle in self._idle:
             idle.cancel()
         self._idle.clear()
 
     async def _run(self) -> None:
-        runner = asyncio.current_task()  # a slow question, so it is asked once
+        runner = asyncio.current_task()  # slow, so called once
         assert runner is not None
         running = self.callers.running
         while True:
@@ -169,7 +170,7 @@ class Runners:
             await idle
 
     async def _run_lane(self, lane: Lane) -> None:  # noqa: C901, PLR0912 - calls cost every message
-        """Run the messages of a lane until there are none, or no lease."""
+        """Run a lane's messages until it is empty or the lease expires."""
         queue, assignment = lane.queue, lane.assignment
         handler, runner = self._handler, lane.runner
         assert runner is not None
@@ -181,7 +182,7 @@ class Runners:
                 lane.runner = None
                 self._unleased.append(lane)
                 return
-            if runner.cancelling():  # before Python 3.13 a handler's failed TaskGroup leaves this
+            if runner.cancelling():  # before Python 3.13, left over by a handler's failed TaskGroup
                 forget_cancellation(lane)
             message = queue.popleft()
             if self.offered and message.id < 0:
@@ -212,7 +213,7 @@ class Runners:
             assignment.open_count -= 1
             if assignment.state is not SERVING:
                 assignment.check_idle()
-        _leave(lane)
+        _remove_lane(lane)
 
     async def _run_offered(self, lane: Lane, message: Message) -> None:
         assignment = lane.assignment
@@ -247,7 +248,7 @@ class Runners:
         assignment.check_idle()
 
     def _pause(self, lane: Lane, message: Message, request: GiveBack) -> bool:
-        """Keep a message that was given back first in its lane; False: it was refused instead."""
+        """Requeue a returned message at the front and pause its lane; False if it was refused."""
         self._counts.given_back += 1
         assignment = lane.assignment
         if assignment.ending or request.after >= message.remaining:
@@ -265,16 +266,16 @@ class Runners:
         self.wake()
 
     def _may_start(self, message: Message) -> bool:
-        """Whether its partition is ours and somebody waits for its reply; asked in any thread."""
+        """Return whether the message's epoch, lease and deadline are all valid. Thread-safe."""
         if (message.partition, message.epoch) in self.ending:
             return False
         now_ms = boottime_ms()
         return now_ms < self._lease_until_ms and not 0 < message.deadline_ms <= now_ms
 
     async def _begin_slice(self, lane: Lane) -> int:
-        """Between two slices of one turn let results, leases and other lanes through.
+        """Start a time slice, yielding to the loop first if the previous one is used up.
 
-        Returns the time after that: the lease may have lapsed meanwhile.
+        Return the current time, because the lease may have expired meanwhile.
         """
         try:
             if self._slice_until_ms:
@@ -288,22 +289,22 @@ class Runners:
         return now_ms
 
     def _refuse(self, assignment: Assignment, message: Message) -> None:
-        """Answer a message that may not start any more."""
-        reason, text = Reason.DEADLINE_EXCEEDED, "its time was over before it could start"
-        if assignment.ending:  # it runs at the next owner: a move waits only for what runs
+        """Refuse a message whose deadline has passed or whose epoch is ending."""
+        reason, text = Reason.DEADLINE_EXCEEDED, "its deadline passed before it could start"
+        if assignment.ending:  # the next owner runs it; a move awaits only running handlers
             reason, text = Reason.STALE_EPOCH, "its epoch ended before it could start"
         assignment.outbox.fail(message.id, reason, Executed.NO, text)
         assignment.open_count -= 1
         assignment.check_idle()
 
     def _failed(self, assignment: Assignment, message: Message, error: BaseException) -> None:
-        """Answer with what the handler raised."""
+        """Answer a message with its handler's exception."""
         self._count_failure(message, error)
         text = text_of(error)
         assignment.outbox.fail(message.id, Reason.HANDLER_FAILED, Executed.YES, text)
 
     def _count_failure(self, message: Message, error: BaseException) -> None:
-        """Log it too, but not every time."""
+        """Count a handler's failure and log it, rate-limited."""
         self._counts.handler_failures += 1
         now_ms = time.monotonic_ns() // 1_000_000
         if now_ms >= self._log_after_ms:
@@ -316,7 +317,11 @@ class Runners:
             )
 
     def _interrupted(self, lane: Lane, message: Message, error: asyncio.CancelledError) -> None:
-        """Tell our cancellation of a cut epoch from the loop's end and the handler's own doing."""
+        """Handle a CancelledError from a handler, according to its cause.
+
+        A loop shutdown is re-raised. A cut-off epoch gives an unknown outcome. Any other
+        cancellation counts as a failure of the handler.
+        """
         assignment, cancelled = lane.assignment, _is_cancelled(lane, error)
         if cancelled and not assignment.cut and not self.crash.awaited:
             raise error
@@ -328,17 +333,17 @@ class Runners:
             self._failed(assignment, message, error)
 
     def _finish(self, assignment: Assignment, message: Message, result: object) -> None:
-        """Answer with what the handler returned."""
+        """Answer a message with its handler's result, or fail it if the result is invalid."""
         if type(result) is bytes and len(result) <= self.payload_bytes_max:
             assignment.outbox.succeed(message.id, result)
             return
         try:
             payload = payload_of(result)
-        except (TypeError, UnicodeEncodeError) as error:  # half a character, as JSON may hold
+        except (TypeError, UnicodeEncodeError) as error:  # a lone surrogate, which JSON allows
             self._failed(assignment, message, error)
             return
         if len(payload) > self.payload_bytes_max:
-            text = f"a reply of {len(payload)} bytes, the limit is {self.payload_bytes_max}"
+            text = f"the reply has {len(payload)} bytes, the limit is {self.payload_bytes_max}"
             self._failed(assignment, message, ValueError(text))
         else:
             assignment.outbox.succeed(message.id, payload)
@@ -350,10 +355,10 @@ class Runners:
 
 
 def text_of(error: BaseException) -> str:
-    """Return what an error of the application says, in characters that can be sent."""
+    """Return an exception's type and message as text that UTF-8 can encode."""
     try:
         text = f"{type(error).__name__}: {error}"
-    except Exception:  # noqa: BLE001 - its own text is the application's code, too
+    except Exception:  # noqa: BLE001  # its `__str__` is application code
         text = type(error).__name__
     return text.encode(errors="backslashreplace").decode()
 
@@ -363,8 +368,8 @@ def _is_cancelled(lane: Lane, error: BaseException) -> bool:
     return isinstance(error, asyncio.CancelledError) and lane.runner.cancelling() > 0
 
 
-def _leave(lane: Lane) -> None:
-    """A lane without messages is forgotten."""
+def _remove_lane(lane: Lane) -> None:
+    """Remove an empty lane from its assignment and free its runner."""
     if lane.assignment.cut:
         forget_cancellation(lane)
     lane.runner = None

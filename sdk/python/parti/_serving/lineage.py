@@ -1,4 +1,4 @@
-"""Which keys a partition holds and who held them before: what a worker needs after a split."""
+"""A partition's keys and their previous partitions, which a worker needs after a split."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from parti_proto import app_pb2
 
 
 class Ancestor(NamedTuple):
-    """A partition that held this one's keys, as one of `partitions`, under epochs below `epoch`.
+    """A partition that held this partition's keys before a split, under epochs below `epoch`.
 
-    Raise its fence to at least `epoch`, never to your own epoch: it still serves other keys.
+    `partitions` is the partition count at that time. Raise the ancestor's fence to at least
+    `epoch`, never to your own epoch: the ancestor still serves other keys.
     """
 
     partition: int
@@ -27,10 +28,10 @@ class Ancestor(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Lineage:
-    """The keys of one epoch of a partition, and where they come from.
+    """The keys of one epoch of a partition, and their history across splits.
 
-    `counts` are the numbers of partitions that these keys have been spread over, oldest first.
-    `ancestors` are the other partitions that held them, the parent first.
+    `counts` are the cluster's partition counts so far, oldest first. `ancestors` are the other
+    partitions that held these keys, the parent first.
     """
 
     partition: int
@@ -39,11 +40,11 @@ class Lineage:
 
     @property
     def partitions(self) -> int:
-        """A key belongs here if its hash modulo this number is `partition`."""
+        """The modulus: a key belongs here if its hash modulo this number equals `partition`."""
         return self.counts[-1]
 
     def owns(self, key: bytes | str) -> bool:
-        """Tell whether messages of this key come to this partition."""
+        """Return whether the key belongs to this partition."""
         return partition_of(key, self.partitions) == self.partition
 
 
@@ -52,14 +53,14 @@ AsyncOnAssigned = Callable[[int, int, Lineage], Awaitable[None]]
 
 
 def lineage_of(assign: app_pb2.Assign, welcomed_partitions: int) -> Lineage:
-    """Read an assignment. A sidecar of 0.1, which never splits, names the count in its welcome."""
+    """Return an assignment's lineage. A 0.1 sidecar reports the count only in its welcome."""
     counts = (*assign.former_partitions, assign.partitions or welcomed_partitions)
     ancestors = (Ancestor(one.partition, one.epoch, one.partitions) for one in assign.ancestors)
     return Lineage(assign.partition, counts, tuple(ancestors))
 
 
 def takes_lineage(callback: Callable[..., object]) -> bool:
-    """Go by the name: a third parameter may be a default of the application's own."""
+    """Return whether a parameter is named `lineage`; any other third one is the application's."""
     try:
         return "lineage" in inspect.signature(callback).parameters
     except (TypeError, ValueError):  # some built-in callables have no signature
@@ -69,7 +70,7 @@ def takes_lineage(callback: Callable[..., object]) -> bool:
 def async_on_assigned(
     callback: Callback | LineageCallback | None, threads: Executor
 ) -> AsyncOnAssigned | None:
-    """Return a callback to await, which passes the lineage on if the application asks for it."""
+    """Return `on_assigned` as an async function that passes `lineage` only if it is accepted."""
     if callback is None:
         return None
     given: Callable[..., Any] = callback

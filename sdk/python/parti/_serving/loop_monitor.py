@@ -1,10 +1,9 @@
-"""Says when the event loop of a worker stands still, for how long and, where it can, in what.
+"""Logs when a worker's event loop is blocked, for how long and, if possible, in which call.
 
-A call that blocks in an async handler keeps everything waiting, also the answers to the sidecar,
-which gives up a worker that is silent for too long. The loop notes twice within the limit that it
-runs. A thread looks at that; if the note is old it logs the stack of the loop's thread. Where that
-thread could not run either (the process was paused, or a call kept all threads), the loop says
-afterwards how long it was.
+A blocking call in an async handler also delays the answers to the sidecar, which drops a worker
+that is silent for too long. The loop records a heartbeat twice per limit. A monitor thread logs the
+loop's stack when the heartbeat is late. The loop itself logs the duration afterwards, which also
+covers cases in which the monitor could not run (a paused process, or a call that held the GIL).
 """
 
 from __future__ import annotations
@@ -23,29 +22,29 @@ from parti._limits import WAIT_MS_MAX
 
 logger = logging.getLogger("parti.worker")
 
-FRAMES_SHOWN: Final = 8  # the innermost of a stack
-FRESH_S: Final = 5.0  # a standstill explains what happens within this time after it
+FRAMES_SHOWN: Final = 8  # innermost frames of a logged stack
+FRESH_S: Final = 5.0  # a stall is mentioned in a disconnect within this time after it
 
 
 class LoopWatch:
-    """Watches the running loop from `start` to `stop`; without a limit it does nothing."""
+    """Monitors the running loop from `start` to `stop`; does nothing if the limit is None."""
 
     def __init__(self, limit_s: float | None) -> None:
         if limit_s is not None and limit_s <= 0:
             raise ValueError("blocked_after must be above 0 s, or None for never")
         self._limit_s = limit_s
         self._every_s = min(limit_s or 0.0, WAIT_MS_MAX / 1000) / 2
-        self._noted_at = 0.0
-        self._last_s = 0.0  # how long the last standstill was, and when it ended
+        self._heartbeat_at = 0.0
+        self._last_s = 0.0  # the duration of the last stall, and below its end
         self._last_at = -FRESH_S
         self._timer: asyncio.TimerHandle | None = None
         self._over = threading.Event()
 
     def start(self) -> None:
-        """Begin; call it in the loop."""
+        """Start the heartbeat and the monitor thread; call this in the loop."""
         if self._limit_s is not None:
-            self._noted_at = time.monotonic()
-            self._note()
+            self._heartbeat_at = time.monotonic()
+            self._heartbeat()
             watch = threading.Thread(
                 target=self._watch, args=(threading.get_ident(),), name="parti-loop-watch"
             )
@@ -53,46 +52,50 @@ class LoopWatch:
             watch.start()
 
     def stop(self) -> None:
-        """End."""
+        """Stop the heartbeat and the monitor thread."""
         self._over.set()
         if self._timer is not None:
             self._timer.cancel()
 
     def explain(self) -> str:
-        """What to add to the news that the sidecar is gone; empty if the loop ran all the time."""
-        self._look_back()
+        """Return a suffix for the disconnect warning if the loop stalled recently, or ""."""
+        self._record_stall()
         if time.monotonic() - self._last_at > FRESH_S:
             return ""
         return f"; before, the event loop was blocked for {self._last_s:.1f} s and answered nothing"
 
     # -- in the loop
 
-    def _note(self) -> None:
-        self._look_back()
-        self._timer = asyncio.get_running_loop().call_later(self._every_s, self._note)
+    def _heartbeat(self) -> None:
+        self._record_stall()
+        self._timer = asyncio.get_running_loop().call_later(self._every_s, self._heartbeat)
 
-    def _look_back(self) -> None:
+    def _record_stall(self) -> None:
         if self._limit_s is None:
             return
         now = time.monotonic()
-        stood_s = now - self._noted_at - self._every_s
-        self._noted_at = now
-        if stood_s >= self._limit_s:
-            self._last_s, self._last_at = stood_s, now
-            logger.warning("the event loop was blocked for %.1f s", stood_s)
+        stalled_s = now - self._heartbeat_at - self._every_s
+        self._heartbeat_at = now
+        if stalled_s >= self._limit_s:
+            self._last_s, self._last_at = stalled_s, now
+            logger.warning("the event loop was blocked for %.1f s", stalled_s)
 
-    # -- in a thread of its own
+    # -- in the monitor thread
 
     def _watch(self, loop_thread: int) -> None:
         assert self._limit_s is not None
-        told_of = 0.0
-        looked_at = time.monotonic()
+        reported_heartbeat = 0.0
+        checked_at = time.monotonic()
         while not self._over.wait(self._every_s):
-            now, noted_at = time.monotonic(), self._noted_at
-            ran = now - looked_at < self._limit_s  # else this thread stood still as well
-            looked_at = now
-            if ran and now - noted_at >= self._limit_s + self._every_s and noted_at != told_of:
-                told_of = noted_at
+            now, heartbeat_at = time.monotonic(), self._heartbeat_at
+            ran = now - checked_at < self._limit_s  # otherwise this thread was stalled too
+            checked_at = now
+            if (
+                ran
+                and now - heartbeat_at >= self._limit_s + self._every_s
+                and heartbeat_at != reported_heartbeat
+            ):
+                reported_heartbeat = heartbeat_at
                 logger.warning("the event loop is blocked, in\n%s", stack_of(loop_thread))
 
 

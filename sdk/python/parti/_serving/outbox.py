@@ -1,7 +1,7 @@
-"""What a worker has to say to its sidecar, gathered until the stream takes it.
+"""Buffers a worker's results and state changes until its stream takes them.
 
-Everything that was ready in one turn of the loop goes out as one frame. Results of an epoch
-always leave before its `Released`.
+Everything that became ready in one loop iteration is sent as one frame. An epoch's results are
+always sent before its `Released`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class Outbox:
         self._payloads: list[bytes] = []
         self._errors: list[errors_pb2.ItemError] = []
         self._size_bytes = 0
-        self._full: deque[app_pb2.WorkerFrame] = deque()  # they take no more results
+        self._full: deque[app_pb2.WorkerFrame] = deque()  # sealed frames, oldest first
         self._started: list[app_pb2.Started] = []
         self._released: list[app_pb2.Released] = []
         self._closing = False
@@ -55,23 +55,23 @@ class Outbox:
         self.succeed(message_id, b"")
 
     def start(self, partition: int, epoch: int) -> None:
-        """Say that messages of this epoch may be delivered."""
+        """Queue `Started`, which lets the sidecar deliver messages of this epoch."""
         self._started.append(app_pb2.Started(partition=partition, epoch=epoch))
         self._wake()
 
     def release(self, partition: int, epoch: int, error: str = "") -> None:
-        """Say that nothing of this epoch runs or will run here; `error`: why it was not taken."""
+        """Queue `Released` for a finished epoch; `error` is why `on_assigned` failed, if it did."""
         text = error[: limits.ERROR_TEXT_CHARS_MAX]
         self._released.append(app_pb2.Released(partition=partition, epoch=epoch, error=text))
         self._wake()
 
     def close(self) -> None:
-        """Ask the sidecar to take everything back."""
+        """Queue the request that the sidecar revoke all partitions."""
         self._closing = True
         self._wake()
 
     def take(self) -> app_pb2.WorkerFrame | None:
-        """Return the next frame, or None when there is nothing to say."""
+        """Return the next frame, or None if there is nothing to send."""
         if self._ids:
             self._seal()
         if not (self._full or self._started or self._released or self._closing):

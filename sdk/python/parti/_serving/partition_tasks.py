@@ -1,6 +1,6 @@
-"""Companions: what runs beside the messages of a partition for as long as it is owned here.
+"""Partition tasks: background work, such as feeds and items, that runs in each owned partition.
 
-on_assigned -> `run_in` begins -> Revoke: it is cancelled -> it ends -> on_revoked -> Released
+on_assigned -> `run_in` starts -> Revoke cancels it -> it returns -> on_revoked -> Released
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from parti._serving.owned_partition import OwnedPartition
 
 
 class PartitionTask(Protocol):
-    """A part of the worker that has work of its own in each owned partition."""
+    """A component of the worker that runs one task in each owned partition."""
 
     def opened(self, client: Client) -> contextlib.AbstractAsyncContextManager[None]:
-        """Entered before the worker attaches, left after its last partition is released.
+        """Return a context that spans from before the worker attaches until its last release.
 
-        `stop` cancels the entering; what it raises ends the worker.
+        `Worker.stop` cancels the entry. An exception from it stops the worker.
         """
         ...
 
     async def run_in(self, owned: OwnedPartition) -> None:
-        """Run in a task of its own, which is cancelled once: when the epoch begins to end.
+        """Do the work of one partition. The task is cancelled once, when the epoch starts to end.
 
-        What it raises ends the worker.
+        An exception from it stops the worker.
         """
         ...
 
@@ -36,7 +36,7 @@ class PartitionTask(Protocol):
 async def opened(
     partition_tasks: Sequence[PartitionTask], address: str, stopping: asyncio.Event
 ) -> AsyncIterator[None]:
-    """Open them all around one client, or as many as there was time for until `stopping`."""
+    """Enter the contexts of all partition tasks with one client; stop entering on `stopping`."""
     async with contextlib.AsyncExitStack() as stack:
         if partition_tasks:
             client = await stack.enter_async_context(Client(address))

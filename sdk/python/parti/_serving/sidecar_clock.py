@@ -1,10 +1,10 @@
-"""The clock of the sidecar, by this process's own.
+"""Converts lease deadlines from the sidecar's clock to this process's clock.
 
-Leases end at moments of the sidecar's CLOCK_BOOTTIME. On one machine that is everybody's clock. A
-virtual machine or a time namespace has its own: then what a lease says is converted. Each lease
-says when it was written, and cannot have come before: that bounds the difference from one side, and
-the least of the last few counts. Until there are enough, the other bound does: the welcome cannot
-have been written before it was asked for. It only ends a lease early.
+Leases end at times of the sidecar's CLOCK_BOOTTIME, which all processes of a machine share. A
+virtual machine or a time namespace has its own, so the offset is estimated. Each lease carries the
+time at which it was written and cannot arrive earlier. That gives an upper bound, and the smallest
+of the recent samples is used. Until there are enough samples, the lower bound from the welcome is
+used, which can only end a lease early: the welcome was written after it was requested.
 """
 
 from __future__ import annotations
@@ -14,22 +14,24 @@ from collections import deque
 from math import ceil
 from typing import Final
 
-LOOKS: Final = 16  # leases come several times a second
+SAMPLES: Final = 16  # leases come several times a second
 
 logger = logging.getLogger("parti.worker")
 
 
 class SidecarClock:
-    """Converts moments of the sidecar's clock into those of this process."""
+    """Converts times of the sidecar's clock to times of this process's clock."""
 
     def __init__(self) -> None:
-        self._ahead_least_ms = 0  # of this clock before the sidecar's
-        self._ahead_most_ms: deque[int] = deque(maxlen=LOOKS)
+        self._ahead_least_ms = 0  # lower bound of this clock minus the sidecar's
+        self._ahead_most_ms: deque[int] = deque(maxlen=SAMPLES)
         self._is_ours = True
 
     def welcomed(self, theirs_ms: int, now_ms: int, took_s: float) -> None:
-        """Compare the clocks. The welcome was written at `theirs_ms` (0: an old sidecar, which does
-        not say so), and has come `took_s` after it was asked for.
+        """Estimate the offset from the welcome, and warn if the clocks differ.
+
+        The welcome was written at `theirs_ms` (0 from an older sidecar) and arrived `took_s` after
+        it was requested.
         """
         if not theirs_ms:
             return
@@ -45,10 +47,10 @@ class SidecarClock:
             )
 
     def here(self, until_ms: int, theirs_ms: int, now_ms: int) -> int:
-        """When a lease ends here that was written at `theirs_ms`."""
+        """Return the local deadline of a lease that the sidecar wrote at `theirs_ms`."""
         if self._is_ours or not theirs_ms:
             return until_ms
         self._ahead_most_ms.append(now_ms - theirs_ms)
-        if len(self._ahead_most_ms) < LOOKS:
+        if len(self._ahead_most_ms) < SAMPLES:
             return until_ms + self._ahead_least_ms
         return until_ms + min(self._ahead_most_ms)

@@ -1,6 +1,6 @@
-"""The client for programs without asyncio: the same calls, blocking.
+"""The blocking client, for programs without asyncio.
 
-One background thread runs the loop and the real client; callers from any threads share it.
+One background thread runs an event loop and a `Client`, which all calling threads share.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ from parti._values import Location, Outgoing, Reply, TableChange
 
 
 class SyncClient:
-    """`with SyncClient() as client: client.send(key="user-42", payload=b"hello")`.
+    """A blocking `Client`: `with SyncClient() as client: client.send(key="user-42")`.
 
-    Safe to use from several threads, also where gevent made greenlets of them, and in notebooks.
-    In a process that was forked while it was open neither it nor a new one works: open clients
-    there. See `Client` for the meaning of everything, and docs/sdk.md for programs around it.
+    It is safe to use from several threads or gevent greenlets, and in notebooks. A process that is
+    forked while a client is open can neither use it nor open another, so open clients after the
+    fork. `Client` documents each method, and docs/sdk.md the supported servers.
     """
 
     def __init__(self, address: str | None = None, *, retry: bool = True) -> None:
-        """Prepare a client; arguments as of `Client`."""
+        """Create a client with the arguments of `Client`; `with` opens it."""
         self._client = Client(address, retry=retry)
         self._loop: LoopThread | None = None
 
     @property
     def address(self) -> str:
-        """Of the sidecar."""
+        """The sidecar's address."""
         return self._client.address
 
     def __enter__(self) -> Self:
@@ -62,7 +62,7 @@ class SyncClient:
         self.close()
 
     def close(self) -> None:
-        """Close the connection and end the thread; whoever still waits gets an error."""
+        """Close the connection and stop the thread; calls that are still waiting raise."""
         loop, self._loop = self._loop, None
         if loop is None or not loop.is_here:
             return
@@ -71,13 +71,13 @@ class SyncClient:
             loop.call(self._client.close())
             loop.stop()
 
-        if loop.is_caller:  # the garbage collector runs the destructor of its owner in any thread
+        if loop.is_caller:  # called from a destructor, which can run in the loop's thread
             start_thread(end, "parti-client-close")
         else:
             end()
 
     def ready(self, timeout: float | timedelta = 30.0) -> None:
-        """Wait until the sidecar takes messages."""
+        """Wait until the sidecar accepts messages."""
         self._running().call(self._client.ready(timeout))
 
     def send(
@@ -106,7 +106,7 @@ class SyncClient:
         self, messages: Iterable[Outgoing], *, timeout: float | timedelta = 30.0
     ) -> list[Reply | PartiError]:
         """Send many messages and return their outcomes in the same order."""
-        loop, given = self._running(), list(each_of(messages))  # a generator runs in this thread
+        loop, given = self._running(), list(each_of(messages))  # run generators here
         return loop.call(self._client.send_many(given, timeout=timeout))
 
     def locate(
@@ -116,7 +116,7 @@ class SyncClient:
         partition: int | None = None,
         timeout: float | timedelta = 5.0,
     ) -> Location:
-        """Say where a key or partition lives now."""
+        """Return the current owner of a key or partition."""
         return self._running().call(
             self._client.locate(key=key, partition=partition, timeout=timeout)
         )
@@ -142,21 +142,21 @@ class SyncClient:
         call_id: str | None = None,
         timeout: float | timedelta = 30.0,
     ) -> Any:
-        """Stand for an entity whose methods block; type checkers do not see them."""
-        from parti.entities._model.proxy import Proxy  # noqa: PLC0415 - only for their users
+        """Return a proxy for an entity, with blocking methods. The proxy is untyped."""
+        from parti.entities._model.proxy import Proxy  # noqa: PLC0415  # loaded on first use
 
         return Proxy(self._client.send, kind, key, call_id, timeout, self._running().call)
 
     def lock(
         self, name: bytes | str, *, value: bytes | str = b"", ttl: float | timedelta | None = None
     ) -> SyncLock:
-        """Make a named lock of the whole cluster: `with client.lock("reports") as lock`."""
+        """Return a cluster-wide lock: `with client.lock("reports") as lock`."""
         return SyncLock(self._running(), Lock(self._store(), name, value=value, ttl=ttl))
 
     def elect(
         self, name: bytes | str, value: bytes | str = b"", *, ttl: float | timedelta | None = None
     ) -> SyncElection:
-        """Stand for an election: `with client.elect("main", "pod-1") as leading`."""
+        """Return a leader election: `with client.elect("main", "pod-1") as leading`."""
         return SyncElection(self._running(), Election(self._store(), name, value=value, ttl=ttl))
 
     def _running(self) -> LoopThread:
@@ -166,6 +166,6 @@ class SyncClient:
 
     def _store(self) -> Kv:
         async def find() -> Kv:
-            return self._client.kv  # it belongs to the loop
+            return self._client.kv  # must be created in the loop
 
         return self._running().call(find())

@@ -1,4 +1,4 @@
-"""The event loop of a thread that the SDK runs in the background of a blocking program."""
+"""Creates the event loop for the blocking client's background thread."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ T = TypeVar("T")
 
 
 def new_loop() -> asyncio.AbstractEventLoop:
-    """Make a loop that any thread can run, whatever gevent has replaced."""
+    """Return a new loop that works in a native thread, with or without gevent."""
     factory = loop_factory()
-    if factory is not asyncio.new_event_loop:  # uvloop has threads and sockets of its own
+    if factory is not asyncio.new_event_loop:  # uvloop is unaffected by gevent
         return factory()
     if gevent_is_active():
         from parti._runtime.gevent_support import NativeEventLoop  # noqa: PLC0415 - needs gevent
@@ -28,7 +28,9 @@ def new_loop() -> asyncio.AbstractEventLoop:
 
 
 class _Lookups(ThreadPoolExecutor):
-    """Where asyncio resolves names. Pools end with the main thread, while clients go on."""
+    """The executor for name lookups. It runs them inline once the main thread's exit shut it
+    down.
+    """
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         try:

@@ -1,4 +1,4 @@
-"""A set of items for programs without asyncio: the same calls, blocking."""
+"""The blocking version of `ItemSet`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class SyncItemSet:
-    """Get it as `client.items("tenants")`. See `ItemSet` for the meaning of everything."""
+    """A blocking `ItemSet`, which documents the methods. Get it as `client.items("tenants")`."""
 
     def __init__(self, loop: LoopThread, items: ItemSet) -> None:
         self.name = items.name
@@ -21,7 +21,7 @@ class SyncItemSet:
         self._items = items
 
     def add(self, name: str, *, weight: int = 1, data: Any = None) -> bool:
-        """Add an item, or replace its weight and data; tell whether it is new."""
+        """Add an item, or replace its weight and data; return whether it is new."""
         return self._loop.call(self._items.add(name, weight=weight, data=data))
 
     def add_many(self, added: Iterable[str | ItemSpec]) -> int:
@@ -29,23 +29,23 @@ class SyncItemSet:
         return self._loop.call(self._items.add_many(_read_here(added)))
 
     def remove(self, name: str) -> bool:
-        """Remove an item; tell whether it was there."""
+        """Remove an item; return whether it existed."""
         return self._loop.call(self._items.remove(name))
 
     def remove_many(self, names: Iterable[str]) -> int:
-        """Remove items; return how many were there."""
+        """Remove items; return how many existed."""
         return self._loop.call(self._items.remove_many(_read_here(names)))
 
     def get(self, name: str) -> ItemSpec | None:
-        """Read an item; None if there is none of this name."""
+        """Return an item, or None if it does not exist."""
         return self._loop.call(self._items.get(name))
 
     def list(self) -> list[ItemSpec]:
-        """Read all items in the order of their names."""
+        """Return all items, sorted by name."""
         return self._loop.call(self._items.list())
 
 
 def _read_here(values: Iterable[T]) -> Iterable[T]:
-    """A generator or a query belongs to the caller's thread; `ItemSet` refuses what is no list."""
+    """Consume an iterable in the caller's thread; pass other values on for `ItemSet` to check."""
     readable = not isinstance(values, str | tuple | Mapping) and isinstance(values, Iterable)
     return list(values) if readable else values

@@ -1,7 +1,4 @@
-"""The key-value store, locks and elections for programs without asyncio: the same calls, blocking.
-
-Safe to use from several threads. See `Kv`, `Lock` and `Election` for the meaning of everything.
-"""
+"""Blocking, thread-safe versions of `Kv`, `Lock` and `Election`, which document the details."""
 
 from __future__ import annotations
 
@@ -52,7 +49,7 @@ class SyncKv:
         stale: bool = False,
         timeout: float | timedelta = TIMEOUT_S,
     ) -> Page:
-        """Read keys below a prefix, in order, behind `after`; as many as fit, or `limit`."""
+        """Return up to `limit` keys under a prefix, in order, starting after the key `after`."""
         work = self._kv.page(
             prefix, after=after, limit=limit, keys_only=keys_only, stale=stale, timeout=timeout
         )
@@ -66,15 +63,16 @@ class SyncKv:
         stale: bool = False,
         timeout: float | timedelta = TIMEOUT_S,
     ) -> Iterator[Item]:
-        """Yield all keys below a prefix, in order. Each page is read at its own moment."""
+        """Yield all keys under a prefix, in order. Pages are read separately, not as a snapshot."""
         return self._loop.iterate(
             self._kv.range(prefix, keys_only=keys_only, stale=stale, timeout=timeout)
         )
 
     def watch(self, prefix: bytes | str = b"", *, after: int | None = None) -> Iterator[Change]:
-        """Yield every change below a prefix after a revision (default: from now on), in order.
+        """Yield every change under a prefix after a revision, in order.
 
-        Waits for the next change as long as it takes; closing the client ends that.
+        Without `after`, the call returns once the watch has started. It waits indefinitely for that
+        and for each change; closing the client interrupts the wait.
         """
 
         async def start() -> AsyncGenerator[Change, None]:
@@ -88,11 +86,11 @@ class SyncKv:
     def put(
         self, key: bytes | str, value: bytes | str, *, timeout: float | timedelta = TIMEOUT_S
     ) -> int:
-        """Set a key; gives the revision that this made."""
+        """Set a key and return the revision of this change."""
         return self._loop.call(self._kv.put(key, value, timeout=timeout))
 
     def delete(self, key: bytes | str, *, timeout: float | timedelta = TIMEOUT_S) -> bool:
-        """Delete a key; whether it was there."""
+        """Delete a key and return whether it existed."""
         return self._loop.call(self._kv.delete(key, timeout=timeout))
 
     def cas(
@@ -103,7 +101,7 @@ class SyncKv:
         expect: int,
         timeout: float | timedelta = TIMEOUT_S,
     ) -> CasResult:
-        """Set a key (`None`: delete it) only if it is at revision `expect`; 0: if it is absent."""
+        """Set a key (or delete it, for None) only if it is at revision `expect` (0: absent)."""
         return self._loop.call(self._kv.cas(key, value, expect=expect, timeout=timeout))
 
     def txn(
@@ -114,7 +112,7 @@ class SyncKv:
         *,
         timeout: float | timedelta = TIMEOUT_S,
     ) -> TxnResult:
-        """If all compares hold, do `then`, else `otherwise`: as one change, seen as a whole."""
+        """Atomically run `then` if all comparisons hold, and `otherwise` if not."""
         return self._loop.call(self._kv.txn(compare, then, otherwise, timeout=timeout))
 
 
@@ -126,7 +124,7 @@ class SyncLock:
         self._lock = lock
 
     def __enter__(self) -> Self:
-        """Wait until the lock is held; raises as that of `Lock`."""
+        """Wait until the lock is held; raises the same errors as entering a `Lock`."""
         if not self.acquire():
             raise LockLost(self.name)
         return self
@@ -141,12 +139,12 @@ class SyncLock:
 
     @property
     def name(self) -> str:
-        """What is locked."""
+        """The lock's name."""
         return self._lock.name
 
     @property
     def held(self) -> bool:
-        """Whether it is held for certain, at this moment."""
+        """Whether the lock is certainly held at this moment."""
         return self._lock.held
 
     @property
@@ -159,31 +157,31 @@ class SyncLock:
         self._lock.check()
 
     def acquire(self, *, wait: bool = True, timeout: float | timedelta | None = None) -> bool:
-        """Take the lock, within `timeout` seconds if given; whether it is held then."""
+        """Acquire the lock, within `timeout` seconds if given; return whether it is held."""
         return self._loop.call(self._lock.acquire(wait=wait, timeout=timeout))
 
     def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
-        """Wait until the lock is lost, or for `timeout` seconds; whether it is lost."""
+        """Wait until the lock is lost or `timeout` seconds pass; return whether it is lost."""
         return self._loop.call(_within(self._lock.lost, seconds_or_none(timeout)))
 
     def release(self) -> None:
-        """Give the lock back, or the place in its queue; once it is lost there is nothing to do."""
+        """Release the lock, or leave its queue. It is safe to call this after the lock was lost."""
         self._loop.call(self._lock.release())
 
 
 class SyncElection(SyncLock):
-    """A lock whose holder leads and says who it is. `with client.elect("main", "pod-1")`."""
+    """A lock whose holder is the leader and publishes a value: `client.elect("main", "pod-1")`."""
 
     def __init__(self, loop: LoopThread, election: Election) -> None:
         super().__init__(loop, election)
         self._election = election
 
     def leader(self) -> LockState:
-        """Who leads now; token 0: nobody."""
+        """Return the current leader's state; its token is 0 if there is no leader."""
         return self._loop.call(self._election.leader())
 
     def observe(self) -> Iterator[LockState]:
-        """Yield who leads, and every change of that; closing the client ends the waiting."""
+        """Yield the current leader's state and each change; closing the client interrupts it."""
         return self._loop.iterate(self._election.observe())
 
 

@@ -1,4 +1,4 @@
-"""A loop in a background thread, for callers that block: one call, or one step of a stream."""
+"""An event loop in a background thread, on which blocking callers run coroutines and generators."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from parti._sync.event_loop import new_loop
 
 T = TypeVar("T")
 
-STOP_S = 5.0  # what other threads still wait for has so long to end
+STOP_S = 5.0  # time for cancelled calls to finish when the loop stops
 
 
 class Job(Generic[T]):
-    """One coroutine in the loop of another thread, and the caller who waits for it."""
+    """A coroutine that runs in another thread's loop while its caller blocks."""
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T], chain: str = ""
@@ -33,11 +33,11 @@ class Job(Generic[T]):
         loop.call_soon_threadsafe(self._begin, chain)
 
     def wait(self) -> T:
-        """Give what comes of it. Left early, by the handler of a signal say, it is cancelled."""
+        """Return the result. If the wait is interrupted, as by a signal, cancel the coroutine."""
         try:
             self._done.wait()
         except BaseException:
-            with contextlib.suppress(RuntimeError):  # the loop is closed: all has ended
+            with contextlib.suppress(RuntimeError):  # the loop is already closed
                 self._loop.call_soon_threadsafe(self._cancel)
             raise
         assert self._task is not None
@@ -54,36 +54,35 @@ class Job(Generic[T]):
 
     def _ended(self, task: asyncio.Task[T]) -> None:
         if not task.cancelled():
-            task.exception()  # seen: nobody may wait for it any more
+            task.exception()  # mark it as retrieved: the caller may have left
         self._done.set()
 
 
 class LoopThread:
-    """Runs coroutines for any threads, until `stop`: whoever still waits then is told so."""
+    """Runs coroutines for any thread until `stop`, which makes waiting callers raise."""
 
     def __init__(self) -> None:
         self._loop = new_loop()
         self._stopped = False
-        # Nothing is begun behind what `stop` ends. The garbage collector may enter again.
+        # Keeps a call from starting after `stop`. Reentrant, because a destructor may call in.
         self._entering = threading.RLock()
-        # It does not keep the process: a script that forgets to close can still end.
+        # A daemon thread, so that a script that forgets to close the client can still exit.
         self._thread = start_thread(self._run, "parti-client")
 
     @property
     def is_here(self) -> bool:
-        """Whether the thread runs; where this process was forked from it does, but not here.
-
-        Nor does it once the interpreter ends.
+        """Whether the thread runs in this process: False after a fork or at interpreter
+        shutdown.
         """
         return self._thread.is_alive() and not sys.is_finalizing()
 
     @property
     def is_caller(self) -> bool:
-        """Whether this is its own thread, as it can be in a destructor or a handler of logs."""
+        """Whether the caller runs in the loop's thread, as a destructor or log handler can."""
         return running_loop() is self._loop
 
     def call(self, work: Coroutine[Any, Any, T]) -> T:
-        """Run it there and wait for what comes of it. RuntimeError: stopped, or not here."""
+        """Run a coroutine in the loop and return its result; RuntimeError if the loop is gone."""
         if not (self.is_here or self._stopped):
             work.close()
             raise RuntimeError("the interpreter is ending" if sys.is_finalizing() else FORKED)
@@ -99,12 +98,12 @@ class LoopThread:
         try:
             return job.wait()
         except asyncio.CancelledError:
-            raise RuntimeError("the client was closed meanwhile") from None
+            raise RuntimeError("the client was closed during the call") from None
 
     def iterate(self, stream: AsyncGenerator[T, None]) -> Iterator[T]:
-        """Yield what the stream yields; ending the iteration ends the stream.
+        """Iterate over an async generator from blocking code, and close it when iteration ends.
 
-        The garbage collector may end it in any thread, also in that of the loop.
+        The garbage collector may end the iteration in any thread, including the loop's.
         """
         try:
             while True:
@@ -112,14 +111,14 @@ class LoopThread:
         except StopAsyncIteration:
             return
         finally:
-            if self.is_caller:  # its thread cannot wait for itself
+            if self.is_caller:  # the loop's thread cannot block on itself
                 asyncio.run_coroutine_threadsafe(_close(stream), self._loop)
             else:
-                with contextlib.suppress(RuntimeError):  # stopped: the stream has ended with it
+                with contextlib.suppress(RuntimeError):  # stopping the loop closed it
                     self.call(_close(stream))
 
     def stop(self) -> None:
-        """End the thread."""
+        """Cancel all waiting calls, stop the loop and join the thread."""
         with self._entering:
             self._stopped = True
             ending = Job(self._loop, _cancel_others())
@@ -128,7 +127,7 @@ class LoopThread:
         self._thread.join()
 
     def _run(self) -> None:
-        """Run the loop and close it, all here: where it is stopped another loop may be running."""
+        """Run the loop and close it in this thread; the caller of `stop` may have its own loop."""
         try:
             self._loop.run_forever()
             self._loop.run_until_complete(self._loop.shutdown_asyncgens())
@@ -145,7 +144,7 @@ async def _close(stream: AsyncGenerator[Any, None]) -> None:
 
 
 async def _cancel_others() -> None:
-    """End what other threads still wait for."""
+    """Cancel all other tasks of the loop and wait up to `STOP_S` for them."""
     others = asyncio.all_tasks() - {asyncio.current_task()}
     for task in others:
         task.cancel()

@@ -1,4 +1,4 @@
-"""Everything of gRPC that the SDK uses: channels, methods, statuses, pauses between attempts."""
+"""The SDK's use of gRPC: channels, calls, and the conversion of statuses to errors."""
 
 from __future__ import annotations
 
@@ -49,9 +49,9 @@ CHANNEL_OPTIONS: Final[tuple[tuple[str, int], ...]] = (
 
 
 def resolve_address(address: str | None) -> str:
-    """Return the sidecar's address: the given one, PARTI_ADDRESS, or the default port.
+    """Return the sidecar's address: the argument, PARTI_ADDRESS, or the default.
 
-    Raises ValueError, which says what is wrong with it and, of the variable, where it stands.
+    Raises ValueError for an invalid address, naming the variable if that is the source.
     """
     if address is not None and not isinstance(address, str):
         kind = type(address).__name__
@@ -78,7 +78,7 @@ def open_channel(address: str) -> Any:
 
 
 async def close_channel(channel: Any) -> None:
-    """Close a channel, and end what is under way there."""
+    """Close a channel, which cancels its calls in progress."""
     await channel.close()
     _forks.closed(channel)
 
@@ -93,8 +93,8 @@ def stream_address_call(channel: Any, timeout: float) -> Any:
 
 
 @contextlib.contextmanager
-def told_of_closing() -> Iterator[None]:
-    """Closing the client ends a call with `NotExecuted`; gRPC says that the caller is cancelled."""
+def raising_if_closed() -> Iterator[None]:
+    """Raise `NotExecuted` for a call on a closed channel, which gRPC reports as a cancellation."""
     closed = NotExecuted("the client is closed", Reason.DRAINING)
     try:
         yield
@@ -113,7 +113,7 @@ async def call(
     """Call a unary method."""
     if timeout_s is not None:
         timeout_s = min(timeout_s, limits.WAIT_MS_MAX / 1000)
-    with told_of_closing():
+    with raising_if_closed():
         return await channel.unary_unary(
             f"/parti.v1.{method}",
             request_serializer=type(request).SerializeToString,
@@ -122,10 +122,10 @@ async def call(
 
 
 class Watch:
-    """A call of a method that goes on answering."""
+    """A server-streaming call."""
 
     def __init__(self, channel: Any, method: str, request: Message, reply: type[Message]) -> None:
-        with told_of_closing():
+        with raising_if_closed():
             self._call = channel.unary_stream(
                 f"/parti.v1.{method}",
                 request_serializer=type(request).SerializeToString,
@@ -133,17 +133,17 @@ class Watch:
             )(request)
 
     async def read(self) -> Any:
-        """Wait for the next answer; `grpc.aio.EOF` behind the last."""
-        with told_of_closing():
+        """Return the next reply, or `grpc.aio.EOF` after the last."""
+        with raising_if_closed():
             return await self._call.read()
 
     def cancel(self) -> None:
-        """End it."""
+        """Cancel the call."""
         self._call.cancel()
 
 
 def error_from_status(error: Any) -> PartiError:
-    """Make a PartiError of an AioRpcError: of its ErrorDetail, else of its code."""
+    """Convert an AioRpcError to a PartiError, from its ErrorDetail or else its status code."""
     detail = error_detail(error.trailing_metadata())
     if detail is not None:
         return error_from_detail(detail)
@@ -156,7 +156,7 @@ def error_from_status(error: Any) -> PartiError:
 
 
 def hello(name: str, message_credits: int, partition_credits: int) -> app_pb2.Hello:
-    """Make the first words of a worker."""
+    """Return the `Hello` that opens a worker's stream."""
     return app_pb2.Hello(
         protocol_version=limits.PROTOCOL_VERSION,
         name=name,
@@ -176,6 +176,6 @@ def check_welcome(welcome: app_pb2.Welcome) -> None:
 
 
 def lasting(error: PartiError) -> bool:
-    """Tell whether trying again cannot help: the sidecar refuses us for what we are."""
+    """Return whether the error is a permanent refusal, which a retry cannot fix."""
     passing = error.reason.passing or error.reason is Reason.DEADLINE_EXCEEDED
     return error.executed is Executed.NO and not passing

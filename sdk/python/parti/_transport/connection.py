@@ -1,8 +1,7 @@
-"""The sidecar as the SDK reaches it: a gRPC channel for calls, sockets for streams.
+"""The connection to the sidecar: a gRPC channel for calls, and plain sockets for streams.
 
-Streams carry the frames of the gRPC streams of the same name; a plain socket that is read and
-written in the callbacks of the event loop does it for a fraction of the time. Where it is dialled
-is asked before every attempt, because a sidecar that was restarted listens somewhere else.
+The sockets carry the same frames as the gRPC streams of the same name, at a fraction of the cost.
+The stream address is requested before every attempt, because a restarted sidecar has a new port.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ Decoded = TypeVar("Decoded", bound=Message)
 
 
 def detail_of(error: Exception) -> errors_pb2.ErrorDetail:
-    """Tell the sidecar why a stream ends; the words of a bug stay inside."""
+    """Return the error detail that ends a stream, hiding the text of unexpected exceptions."""
     if not isinstance(error, PartiError):
         error = UnknownOutcome("internal error of the application", Reason.INTERNAL)
     return errors_pb2.ErrorDetail(
@@ -43,7 +42,7 @@ SIDE = Side(detail_of, error_from_detail, answer_ms=limits.PING_ANSWER_MS)
 
 
 class Sidecar:
-    """One sidecar. Make it inside the running loop it belongs to."""
+    """The connection to one sidecar. Create it inside the loop that will use it."""
 
     def __init__(self, address: str) -> None:
         self.address = address
@@ -51,27 +50,27 @@ class Sidecar:
         self._channel: Any = transport.open_channel(address)
 
     def __reduce__(self) -> NoReturn:
-        """Process pools pickle what they are given; their error would name a part of the loop."""
+        """Refuse pickling with a clear error; the default one would name a part of the loop."""
         raise TypeError("an open client cannot be pickled: pass its address and open one there")
 
     @property
     def channel(self) -> Any:
-        """For a call that is made now."""
+        """The gRPC channel. Raises if the client is closed or belongs to another loop."""
         if self._channel is None:
             raise NotExecuted("the client is closed", Reason.DRAINING)
         check_loop(self.loop)
         return self._channel
 
     async def close(self) -> None:
-        """Close the channel; its streams are closed by those who run them."""
-        channel, self._channel = self._channel, None  # held by a lock, it would forbid forks
+        """Close the channel. Streams are closed by the tasks that run them."""
+        channel, self._channel = self._channel, None  # a reference would block forks
         if channel is not None:
             await transport.close_channel(channel)
 
     async def run_stream(
         self, owner: StreamOwner, kind: stream_pb2.AppStreamKind, first: bytes = b""
     ) -> None:
-        """Open a stream and serve it to its end; raises why it ended."""
+        """Open a stream and run it until it ends; raise the error that ended it."""
         hello = stream_pb2.AppStreamHello(kind=kind, first=first).SerializeToString()
         stream = DialledStream(owner, SIDE, hello=hello, bytes_max=limits.GRPC_MESSAGE_BYTES_MAX)
         await stream.run(self._dial, handshake_ms=limits.CONNECT_MS_MAX)
@@ -92,9 +91,9 @@ class Sidecar:
 
 
 def decoded(message: type[Decoded], data: bytes) -> Decoded:
-    """Read what the sidecar sent."""
+    """Decode a frame from the sidecar; raise `UnknownOutcome` if it is malformed."""
     try:
         return message.FromString(data)
     except DecodeError:
-        text = "the sidecar sent bytes that are no message of this stream"
+        text = "the sidecar sent a frame that cannot be decoded"
         raise UnknownOutcome(text, Reason.MALFORMED_FRAME) from None

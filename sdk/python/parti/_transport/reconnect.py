@@ -1,7 +1,7 @@
-"""Keeps one stream to the sidecar open: serves it, and after its end another one, until closed.
+"""Keeps a stream to the sidecar open, reconnecting with jittered backoff until it is closed.
 
-After a failure it pauses, longer each time and by a random share. While the sidecar refuses this
-client for what it is, whatever wants to use the stream is refused at once, and it goes on trying.
+While the sidecar refuses this client permanently (for its protocol version, for example), new
+operations fail at once, and reconnection attempts continue.
 """
 
 from __future__ import annotations
@@ -21,69 +21,72 @@ from parti_proto import stream_pb2
 
 
 class StreamKeeper(ABC):
-    """Kinds say what runs on the stream."""
+    """The reconnect loop of a stream. Subclasses define the frames that it carries."""
 
     kind: ClassVar[stream_pb2.AppStreamKind]
     logger: ClassVar[logging.Logger]
 
     def __init__(self, sidecar: Sidecar) -> None:
         self.loop = asyncio.get_running_loop()
-        self.stream: FrameStream | None = None  # accepted, and not over
-        self.refusal: PartiError | None = None  # why using the stream is pointless now
+        self.stream: FrameStream | None = None  # set while a stream is established
+        self.refusal: PartiError | None = None  # set while new operations must fail at once
         self._thread_id = get_ident()
         self._sidecar = sidecar
         self._backoff = Backoff()
         self._task = self.loop.create_task(as_coroutine(self._run), name="parti-stream")
         self._task.add_done_callback(self._ended)
 
-    # -- what a kind says
+    # -- implemented by subclasses
 
     @abstractmethod
     def welcomed(self, greeting: bytes) -> None:
-        """Read the sidecar's first words; may raise why it cannot be spoken with."""
+        """Process the sidecar's first frame; raise if the sidecar is incompatible."""
 
     @abstractmethod
     def received(self, body: bytes) -> None:
-        """Take a frame."""
+        """Process a frame from the sidecar."""
 
     @abstractmethod
     def take(self) -> bytes | None:
-        """Give the next frame; None for nothing now."""
+        """Return the next frame to send, or None."""
 
     @abstractmethod
     def lost(self, error: PartiError) -> None:
-        """A stream has ended, or none could be opened: what was sent has no answer."""
+        """Handle unanswered operations after a stream ended or could not be opened."""
 
     @abstractmethod
     def refuse(self, error: PartiError) -> None:
-        """Nothing can be sent: what waits has this outcome."""
+        """Fail the waiting operations with this error, because nothing can be sent."""
 
-    # -- for a kind
+    # -- called by subclasses
 
     def wake(self) -> None:
-        """There is something to send; what else comes up in this turn of the loop goes along."""
+        """Schedule a write, which also carries anything else queued in this loop iteration."""
         if self.stream is not None:
             self.stream.wake_soon()
 
     def check_caller(self) -> None:
-        """Raise in another loop. Asking for the running one is a system call in Python 3.11."""
+        """Raise if called from another loop.
+
+        The thread is compared first, because `get_running_loop` is a system call in Python 3.11.
+        """
         if get_ident() != self._thread_id or not self.loop.is_running():
             check_loop(self.loop)
-            self._thread_id = get_ident()  # a loop may go on in another thread
+            self._thread_id = get_ident()  # a loop can move to another thread
 
     def check_usable(self) -> None:
-        """Raise if using the stream is pointless."""
+        """Raise if called from another loop, or if the client is closed or permanently refused."""
         self.check_caller()
         if self.refusal is not None:
             raise NotExecuted(self.refusal.message, self.refusal.reason)
 
     async def close(self) -> None:
-        """End the stream; what has no outcome yet gets one now."""
+        """Close the stream and fail all pending operations."""
         self._refuse_closed()
         self._task.cancel()
         await asyncio.wait({self._task})
 
-    # -- what the stream tells
+    # -- stream callbacks
 
     def opened(self, stream: FrameStream, greeting: bytes) -> None:
         self.refusal = None
@@ -95,7 +98,7 @@ class StreamKeeper(ABC):
     def closed(self) -> None:
         self.stream = None
 
-    # -- inside
+    # -- internals
 
     async def _run(self) -> None:
         while True:
@@ -121,9 +124,9 @@ class StreamKeeper(ABC):
         self._refuse(NotExecuted("the client is closed", Reason.DRAINING))
 
     def _ended(self, task: asyncio.Task[None]) -> None:
-        """Fail whatever waits, also if the stream died of a bug: nobody may wait for ever."""
+        """Fail all pending operations when the reconnect task ends, so that none waits forever."""
         if task.cancelled():
-            self._refuse_closed()  # what came back from the stream, also if `close` was cancelled
+            self._refuse_closed()  # covers requeued operations, even if `close` was cancelled
             return
         error = task.exception()
         self.logger.critical("the stream to the sidecar died of a bug", exc_info=error)

@@ -1,9 +1,8 @@
-"""A sidecar in this process, for the unit tests of applications.
+"""An in-process sidecar for the unit tests of applications.
 
-It speaks the real protocol over a real loopback port, but is a cluster of one member without
-Raft, leases of its own or other peers: it owns every partition and does what the test says.
-Its key-value store (`store`) is a real one that nobody shares.
-Keys map to partitions as in a real cluster.
+It speaks the real protocol on a loopback port, but is a one-member cluster without Raft or peers.
+It owns every partition, and the test controls moves, leases and failures. Its key-value store
+(`store`) is the real implementation. Keys map to partitions as in a real cluster.
 """
 
 from __future__ import annotations
@@ -38,8 +37,8 @@ LEASE_FOR_EVER_MS: Final = TIMEOUT_MS_MAX * 24
 class FakeSidecar:
     """A controllable sidecar: `async with FakeSidecar() as sidecar: Client(sidecar.address)`.
 
-    Everything waits for what it causes: when `move` returns, the worker has released the
-    partition and taken it again under a new epoch.
+    Each async control method waits for its effect: when `move` returns, the worker has released
+    the partition and started it again under a new epoch.
     """
 
     def __init__(
@@ -55,12 +54,12 @@ class FakeSidecar:
         """Prepare a cluster of one member.
 
         Args:
-            partitions: how many there are.
-            in_flight_max: unanswered messages taken from one client.
+            partitions: the number of partitions.
+            in_flight_max: the limit of unanswered messages per client.
             payload_bytes_max: larger payloads are refused.
-            protocol_version: spoken to clients and workers.
-            store_bytes_max: how much the key-value store may hold.
-            cluster_id: told to clients and workers.
+            protocol_version: reported to clients and workers.
+            store_bytes_max: the capacity of the key-value store.
+            cluster_id: reported to clients and workers.
         """
         self.partitions = bounded(partitions, "number of partitions", 1, PARTITIONS_MAX)
         self.received_count = 0
@@ -92,7 +91,7 @@ class FakeSidecar:
 
     @property
     def address(self) -> str:
-        """Where clients and workers connect to."""
+        """The address for clients and workers."""
         return f"127.0.0.1:{self._server.port}"
 
     async def __aenter__(self) -> Self:
@@ -115,14 +114,14 @@ class FakeSidecar:
     # --- what tests control ---
 
     async def stop(self) -> None:
-        """Go away without a word, as a crashed sidecar."""
+        """Drop all connections and stop listening, like a crashed sidecar."""
         self.drop_clients()
         self.drop_worker()
         await self._server.stop()
         self._parked.clear()
 
     async def start(self) -> None:
-        """Come back at the same address after `stop`."""
+        """Listen again at the same address after `stop`."""
         await self._server.start()
 
     def drop_clients(self) -> None:
@@ -144,7 +143,9 @@ class FakeSidecar:
         retry_after_ms: int = 0,
     ) -> None:
         """Answer the next `times` messages with this error instead of delivering them."""
-        detail = error_detail(Reason(reason), executed, "the test said so", retry_after_ms)
+        detail = error_detail(
+            Reason(reason), executed, "refused by FakeSidecar.refuse", retry_after_ms
+        )
         self._refusals.extend([detail] * whole(times, "number of times"))
 
     def hold(self) -> None:
@@ -152,16 +153,16 @@ class FakeSidecar:
         self._held = True
 
     def resume(self) -> None:
-        """Deliver again, what was parked first."""
+        """Undo `hold` and deliver the parked messages first."""
         self._held = False
         for partition in list(self._parked):
             self._unpark(partition)
 
     def set_lease(self, remaining_ms: int) -> None:
-        """Tell the worker how long it may start messages; negative: the lease is over."""
+        """Send the worker a lease that ends in `remaining_ms`; a negative one has expired."""
         self._lease_until_ms = boottime_ms() + whole(remaining_ms, "number of milliseconds")
         if self._worker is not None:
-            self._worker.say(app_pb2.SidecarFrame(lease=self._lease()))
+            self._worker.send(app_pb2.SidecarFrame(lease=self._lease()))
 
     async def revoke(self, partition: int, timeout: float = 10.0) -> None:  # noqa: ASYNC109
         """Take a partition from the worker, gracefully; its messages are parked."""
@@ -175,7 +176,7 @@ class FakeSidecar:
         worker.revoking.add(partition)
         epoch = worker.held[partition]
         revoke = app_pb2.Revoke(partition=partition, epoch=epoch, within_ms=within_ms)
-        worker.say(app_pb2.SidecarFrame(revoke=[revoke]))
+        worker.send(app_pb2.SidecarFrame(revoke=[revoke]))
         await self.wait_until(lambda: worker.held.get(partition) != epoch, timeout)
 
     async def assign(self, partition: int, timeout: float = 10.0) -> int:  # noqa: ASYNC109
@@ -197,8 +198,10 @@ class FakeSidecar:
         return await self.assign(partition, timeout)
 
     async def split(self, partitions: int, *, only: Iterable[int] | None = None) -> None:
-        """Multiply the partitions to this number. `only` these parents are divided, if given;
-        the same call again goes on. A revoked parent is divided when it is assigned.
+        """Split the cluster into this number of partitions.
+
+        If `only` is given, just these parents are divided, and calling again continues the split.
+        A revoked parent is divided when it is assigned.
         """
         if whole(partitions, "number of partitions") != self.partitions:
             problem = split_problem(self.partitions, partitions)
@@ -214,7 +217,7 @@ class FakeSidecar:
             await self.wait_started()
 
     def cut_off(self, partition: int) -> None:
-        """Cancel a partition at the worker: what runs becomes unknown."""
+        """Cancel a partition at the worker; its running messages get `UnknownOutcome`."""
         self._check(partition)
         worker = self._worker
         assert worker is not None, "no worker is attached"
@@ -227,7 +230,7 @@ class FakeSidecar:
                 worker.answered(message_id)
                 self._fail(message, Reason.OWNER_LOST, Executed.UNKNOWN, "cut off")
         cancel = app_pb2.Cancel(partition=partition, epoch=epoch)
-        worker.say(app_pb2.SidecarFrame(cancel=[cancel]))
+        worker.send(app_pb2.SidecarFrame(cancel=[cancel]))
 
     async def wait_started(self, timeout: float = 10.0) -> None:  # noqa: ASYNC109
         """Wait until the worker serves every partition that was not revoked."""
@@ -240,7 +243,7 @@ class FakeSidecar:
                 self._changed.clear()
                 await self._changed.wait()
 
-    # --- what tests look at ---
+    # --- what tests inspect ---
 
     def epoch_of(self, partition: int) -> int:
         """Return the newest epoch of a partition."""
@@ -267,7 +270,7 @@ class FakeSidecar:
     # --- what the service calls ---
 
     def client_joined(self, wire: Wire) -> ClientStream:
-        """Begin the stream of a client."""
+        """Create and register the stream of a new client."""
         client = ClientStream(self, wire, self._welcome)
         self._clients.add(client)
         self._changed.set()
@@ -321,9 +324,9 @@ class FakeSidecar:
             self._parked[partition].append(message)
 
     def worker_joined(self, hello: app_pb2.Hello, wire: Wire) -> WorkerStream:
-        """Give a new worker every partition; a former one is let go."""
+        """Assign every partition to a new worker, detaching the previous one."""
         if self._worker is not None:
-            self._worker.say(
+            self._worker.send(
                 app_pb2.SidecarFrame(
                     closed=f"replaced by {hello.name}", closed_reason=errors_pb2.REASON_CONFLICT
                 )
@@ -331,12 +334,12 @@ class FakeSidecar:
             self.worker_left(self._worker)
         worker = self._worker = WorkerStream(self, wire, hello)
         self._welcome.boottime_ms = boottime_ms()
-        worker.say(app_pb2.SidecarFrame(welcome=self._welcome, lease=self._lease()))
+        worker.send(app_pb2.SidecarFrame(welcome=self._welcome, lease=self._lease()))
         self._assign(worker, [one for one in range(self.partitions) if one not in self._free])
         return worker
 
     def worker_left(self, worker: WorkerStream) -> None:
-        """Make unknown what the worker has not answered."""
+        """Detach a worker and fail its unanswered messages with an unknown outcome."""
         worker.end()
         if self._worker is worker:
             self._worker = None
@@ -345,11 +348,11 @@ class FakeSidecar:
         for message_id in list(worker.outstanding):
             message = worker.answered(message_id)
             assert message is not None
-            self._fail(message, Reason.WORKER_LOST, Executed.UNKNOWN, "the worker went away")
+            self._fail(message, Reason.WORKER_LOST, Executed.UNKNOWN, "the worker disconnected")
         self._changed.set()
 
     def worker_said(self, worker: WorkerStream, frame: app_pb2.WorkerFrame) -> None:
-        """Take the parts of a worker's frame in the order of their fields."""
+        """Process the parts of a worker's frame in field order."""
         for started in frame.started:
             if worker.held.get(started.partition) == started.epoch:
                 worker.started[started.partition] = started.epoch
@@ -382,7 +385,7 @@ class FakeSidecar:
             await self._changed.wait()
         return self.table_index
 
-    # --- inside ---
+    # --- internals ---
 
     def _lease(self) -> app_pb2.Lease:
         until_ms, now_ms = self._lease_until_ms, boottime_ms()
@@ -402,7 +405,7 @@ class FakeSidecar:
         assigns = [app_pb2.Assign(partition=one, epoch=self._epochs[one]) for one in partitions]
         for assign in assigns:
             add_lineage(assign, self.splits)
-        worker.say(app_pb2.SidecarFrame(assign=assigns))
+        worker.send(app_pb2.SidecarFrame(assign=assigns))
         self._changed.set()
 
     def _divide(self, parent: PartitionId) -> list[PartitionId]:
@@ -422,7 +425,7 @@ class FakeSidecar:
         held = worker.held.items()
         revokes = [app_pb2.Revoke(partition=one, epoch=epoch) for one, epoch in held]
         worker.revoking.update(worker.held)
-        worker.say(app_pb2.SidecarFrame(revoke=revokes))
+        worker.send(app_pb2.SidecarFrame(revoke=revokes))
 
     def _take_results(self, worker: WorkerStream, results: app_pb2.Results) -> None:
         errors = {error.position: error.detail for error in results.errors}
@@ -480,7 +483,7 @@ class FakeSidecar:
             self.store.sweep()
 
     def _sweep(self, now: float) -> None:
-        """Answer what is over its deadline."""
+        """Fail the messages whose deadline has passed."""
         reason = Reason.DEADLINE_EXCEEDED
         for parked in self._parked.values():
             for message in [one for one in parked if one.deadline <= now]:

@@ -1,4 +1,4 @@
-"""Calling a handler as the worker would, without any of the rest."""
+"""Calls a handler as a worker would, without a worker or a sidecar."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ async def run_handler(
     partition: int = 0,
     epoch: int = 1,
     headers: Mapping[str, str] | None = None,
-    timeout: float | timedelta | None = None,  # noqa: ASYNC109 - told to the handler, not waited for
+    timeout: float | timedelta | None = None,  # noqa: ASYNC109 - only sets the deadline
 ) -> bytes:
     """Call a handler with one message and return its reply as the sender would get it.
 
     As in a worker, plain functions run in a thread.
     """
     check_function(handler, "handler")
-    header_bytes(headers or {})  # what cannot be sent is refused here as well
+    header_bytes(headers or {})  # reject headers that a client would reject
     timeout_s = math.inf if timeout is None else seconds(timeout)
     message = Message(
         partition=partition,

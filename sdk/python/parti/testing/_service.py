@@ -1,4 +1,4 @@
-"""The API of the fake sidecar: the sidecar's own sockets of streams, and calls by gRPC."""
+"""The fake sidecar's servers: gRPC for calls, and the real socket listener for streams."""
 
 from __future__ import annotations
 
@@ -42,29 +42,29 @@ class Backend(Protocol):
 
 
 class Clients:
-    """Begins the streams of clients."""
+    """Accepts the streams of clients."""
 
     def __init__(self, fake: Backend) -> None:
         self._fake = fake
 
     def open_stream(self, wire: Wire) -> ClientStream:
-        """Begin one."""
+        """Return the handler of a new stream."""
         return self._fake.client_joined(wire)
 
 
 class Workers:
-    """Begins the streams of workers."""
+    """Accepts the streams of workers."""
 
     def __init__(self, fake: Backend) -> None:
         self._fake = fake
 
     def open_stream(self, first: app_pb2.WorkerFrame, wire: Wire) -> WorkerStream:
-        """Begin one."""
+        """Return the handler of a new stream."""
         return self._fake.worker_joined(checked_hello(first), wire)
 
 
 class Server:
-    """Serves `Router`, `KV` and all streams on loopback ports, also again after `stop`."""
+    """Serves `Router`, `KV` and all streams on loopback ports; can restart after `stop`."""
 
     def __init__(self, fake: Backend) -> None:
         self.port = 0
@@ -172,7 +172,7 @@ class Server:
 
 
 async def abort(context: Any, reason: errors_pb2.Reason) -> None:
-    """End a call with a reason; it was not executed."""
+    """Abort a call as not executed, with the given reason."""
     await abort_with(context, errors_pb2.ErrorDetail(reason=reason, not_executed=True))
 
 

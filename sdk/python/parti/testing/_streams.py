@@ -1,4 +1,4 @@
-"""The two kinds of streams of the fake sidecar: what is to be written, gathered into frames."""
+"""The fake sidecar's client and worker streams, which batch their output into frames."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Frame = TypeVar("Frame")
 
 
 class Sink(Protocol):
-    """Where the outcome of a message goes: a client's stream, or one unary call."""
+    """The receiver of a message's outcome: a client's stream, or one unary call."""
 
     def settle(
         self, message_id: int, epoch: int, payload: bytes, detail: errors_pb2.ErrorDetail | None
@@ -34,7 +34,7 @@ class Routed:
     headers: bytes
     deadline: float  # of the loop's clock
     epoch: int = 0  # 0: not delivered
-    seq: int = 0  # its place in the order
+    seq: int = 0  # arrival order
 
     def fail(self, detail: errors_pb2.ErrorDetail) -> None:
         """Answer with an error."""
@@ -44,7 +44,7 @@ class Routed:
 def error_detail(
     reason: Reason, executed: Executed = Executed.NO, text: str = "", retry_after_ms: int = 0
 ) -> errors_pb2.ErrorDetail:
-    """Make the detail of a refusal."""
+    """Return the `ErrorDetail` of a refusal."""
     return errors_pb2.ErrorDetail(
         reason=errors_pb2.Reason.Name(reason),
         executed=errors_pb2.Executed.Name(executed),
@@ -64,25 +64,25 @@ class FrameRouter(Protocol):
 
 
 class Stream(ABC, Generic[Frame]):
-    """Frames for one peer, whatever carries them (an `AppStream` of the sidecar)."""
+    """The outgoing frames for one peer, on any transport (an `AppStream` of the sidecar)."""
 
     def __init__(self, wire: Wire) -> None:
         self._wire = wire
 
     @abstractmethod
     def take(self) -> Frame | None:
-        """Return what has gathered, as one frame."""
+        """Return the buffered output as one frame, or None."""
 
     def touch(self) -> None:
-        """Say that there is something to write."""
+        """Notify the transport that there is output to write."""
         self._wire.wake()
 
     def end(self) -> None:
-        """End the stream once what has gathered is written."""
+        """End the stream once the buffered output is written."""
         self._wire.finish()
 
     def half_closed(self) -> None:
-        """The peer sends nothing more."""
+        """End the stream, because the peer has finished sending."""
         self.end()
 
 
@@ -105,7 +105,7 @@ class ClientStream(Stream[app_pb2.ResultFrame]):
         self._fake.take(self, frame)
 
     def close(self) -> None:
-        """The stream is over."""
+        """Unregister the stream after it has ended."""
         self._fake.client_left(self)
 
     def settle(
@@ -161,7 +161,7 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         self._fake = fake
         self.hello = hello
         self.held: dict[int, int] = {}  # partition to epoch: assigned, and not released
-        self.started: dict[int, int] = {}  # those of them that take messages
+        self.started: dict[int, int] = {}  # the held partitions that accept messages
         self.revoking: set[int] = set()
         self.outstanding: dict[int, Routed] = {}
         self.outstanding_of: dict[int, int] = {}
@@ -171,20 +171,20 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         self._deliver: list[tuple[int, Routed]] = []
 
     def received(self, frame: app_pb2.WorkerFrame) -> None:
-        """Take what the worker says."""
+        """Process a frame from the worker."""
         self._fake.worker_said(self, frame)
 
     def close(self) -> None:
-        """The stream is over."""
+        """Unregister the stream after it has ended."""
         self._fake.worker_left(self)
 
-    def say(self, frame: app_pb2.SidecarFrame) -> None:
-        """Add to the next frame. Its parts count in the order of their fields."""
+    def send(self, frame: app_pb2.SidecarFrame) -> None:
+        """Merge into the next frame, whose parts the worker processes in field order."""
         self._frame.MergeFrom(frame)
         self.touch()
 
     def has_credit(self, partition: int) -> bool:
-        """Tell whether the worker takes another message of a partition."""
+        """Return whether the worker has credit for another message of a partition."""
         return (
             len(self.outstanding) < self.hello.credits
             and self.outstanding_of.get(partition, 0) < self.hello.partition_credits
@@ -201,7 +201,7 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         self.touch()
 
     def answered(self, message_id: int) -> Routed | None:
-        """Take a message back with its credit; None if it was settled before."""
+        """Remove and return an outstanding message, freeing its credit; None if unknown."""
         message = self.outstanding.pop(message_id, None)
         if message is not None:
             self.outstanding_of[message.partition] -= 1
