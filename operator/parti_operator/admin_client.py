@@ -42,14 +42,14 @@ from parti_operator.observed import (
     Role,
     SidecarSeen,
     SidecarState,
+    SidecarTls,
     TlsMode,
-    TlsSaid,
 )
 from parti_operator.pki.identities import Identity
 from parti_operator.spec.values import Policy
 from parti_proto import admin_pb2
 
-LOOK_TIMEOUT_MS = 2_000
+OBSERVE_TIMEOUT_MS = 2_000
 ACTION_TIMEOUT_MS = 10_000
 CALLS_MAX = 64
 
@@ -98,7 +98,7 @@ class SidecarsSeen:
 class Sidecars(Protocol):
     """The two things the operator does with sidecars."""
 
-    async def look(self, addresses: Mapping[str, str]) -> SidecarsSeen:
+    async def observe(self, addresses: Mapping[str, str]) -> SidecarsSeen:
         """Ask all of these, by pod; who does not answer in time is missing."""
         ...
 
@@ -120,7 +120,7 @@ class GrpcSidecars:
         self._identify = identify
         self._room = asyncio.Semaphore(CALLS_MAX)
 
-    async def look(self, addresses: Mapping[str, str]) -> SidecarsSeen:
+    async def observe(self, addresses: Mapping[str, str]) -> SidecarsSeen:
         statuses = await asyncio.gather(*(self._status(each) for each in addresses.values()))
         known = {
             pod: status
@@ -143,7 +143,7 @@ class GrpcSidecars:
         request = admin_pb2.GetStatusRequest()
         try:
             return await self._call(
-                address, "GetStatus", request, admin_pb2.Status, LOOK_TIMEOUT_MS, like=like
+                address, "GetStatus", request, admin_pb2.Status, OBSERVE_TIMEOUT_MS, like=like
             )
         except SidecarError:
             return None  # counted; a look goes on without it
@@ -152,7 +152,7 @@ class GrpcSidecars:
         request = admin_pb2.ListMembersRequest()
         try:
             members = await self._call(
-                address, "ListMembers", request, admin_pb2.ListMembersReply, LOOK_TIMEOUT_MS
+                address, "ListMembers", request, admin_pb2.ListMembersReply, OBSERVE_TIMEOUT_MS
             )
         except SidecarError:
             return None
@@ -166,7 +166,7 @@ class GrpcSidecars:
 
     async def _senders_tls(
         self, leader: str, members: admin_pb2.ListMembersReply
-    ) -> dict[str, TlsSaid | None]:
+    ) -> dict[str, SidecarTls | None]:
         senders = [row for row in members.members if row.sender and row.session]
         addresses = (f"{row.address.rpartition(':')[0]}:{ADMIN_PORT}" for row in senders)
         statuses = await asyncio.gather(*(self._status(each, like=leader) for each in addresses))
@@ -180,7 +180,9 @@ class GrpcSidecars:
         """What the leader would move if it were not for a person to say so."""
         request = admin_pb2.PlanRequest()
         try:
-            reply = await self._call(address, "Plan", request, admin_pb2.PlanReply, LOOK_TIMEOUT_MS)
+            reply = await self._call(
+                address, "Plan", request, admin_pb2.PlanReply, OBSERVE_TIMEOUT_MS
+            )
         except SidecarError:
             return ()
         names = reply.member_names
@@ -236,12 +238,12 @@ def sidecar_seen(status: admin_pb2.Status) -> SidecarSeen:
         apply_lag=status.apply_lag,
         partitions_owned=status.partitions_owned,
         version=status.version,
-        tls=_tls_said(status.tls) if status.HasField("tls") else None,
+        tls=_sidecar_tls(status.tls) if status.HasField("tls") else None,
     )
 
 
-def _tls_said(state: admin_pb2.TlsState) -> TlsSaid:
-    return TlsSaid(
+def _sidecar_tls(state: admin_pb2.TlsState) -> SidecarTls:
+    return SidecarTls(
         mode=state.mode,
         certificate=state.certificate_sha256,
         trusted=state.trusted_sha256,

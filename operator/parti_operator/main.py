@@ -38,12 +38,12 @@ def main() -> None:
 def start(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     """Run the operator with these arguments and variables; gives the exit code."""
     if not __debug__:
-        return _complain("Python's -O removes checks that the operator relies on; run without")
+        return _fail("Python's -O removes checks that the operator relies on; run without")
     try:
         config = load_config(argv, environ)
         failpoints = Failpoints(environ.get(VARIABLE, ""))
     except (ConfigError, FailpointError) as error:
-        return _complain(str(error))
+        return _fail(str(error))
     set_up_logs(config.log_format, config.log_level, context={"pod": config.pod_name})
     logging.getLogger("kopf").setLevel(logging.WARNING)
     # An error for every request that it repeats, of every watch: `resync` tells it once.
@@ -52,9 +52,9 @@ def start(argv: Sequence[str], environ: Mapping[str, str]) -> int:
         os.environ.setdefault(name, value)
     _ensure_home()
     try:
-        return asyncio.run(_live(config, failpoints, environ))
+        return asyncio.run(_run(config, failpoints, environ))
     except ImportError as error:
-        return _complain(why_not_imported("operator", error))
+        return _fail(why_not_imported("operator", error))
 
 
 def _ensure_home() -> None:
@@ -65,7 +65,7 @@ def _ensure_home() -> None:
         os.environ["HOME"] = "/"  # as container runtimes do
 
 
-async def _live(config: OperatorConfig, failpoints: Failpoints, environ: Mapping[str, str]) -> int:
+async def _run(config: OperatorConfig, failpoints: Failpoints, environ: Mapping[str, str]) -> int:
     # Imported when the settings are known to be good: help and complaints come at once.
     from parti_operator.admin_client import GrpcSidecars  # noqa: PLC0415
     from parti_operator.kube.client import connect  # noqa: PLC0415
@@ -73,27 +73,27 @@ async def _live(config: OperatorConfig, failpoints: Failpoints, environ: Mapping
     from parti_operator.metrics import Metrics  # noqa: PLC0415
     from parti_operator.pki.identities import Identities  # noqa: PLC0415
     from parti_operator.plan import plan, refuse  # noqa: PLC0415
-    from parti_operator.process.lifecycle import AddressTakenError, Operator, Outside  # noqa: PLC0415
+    from parti_operator.process.lifecycle import AddressTakenError, Dependencies, Operator  # noqa: PLC0415
 
     metrics = Metrics()
     try:
         kube = await connect(metrics.count_request, environ)
     except KubeConfigError as error:
-        return _complain(str(error))
+        return _fail(str(error))
     identities = Identities()
     sidecars = GrpcSidecars(
         lambda method, status: metrics.sidecar_calls_failed.labels(method, status).inc(),
         identities.of,
     )
-    outside = Outside(kube, sidecars, metrics, failpoints, plan, refuse, identities)
+    dependencies = Dependencies(kube, sidecars, metrics, failpoints, plan, refuse, identities)
     try:
-        await Operator(config, outside).run()
+        await Operator(config, dependencies).run()
     except AddressTakenError as error:
-        return _complain(str(error))
+        return _fail(str(error))
     except Exception as error:  # noqa: BLE001 - the end of the process, whatever it is
         reason = _innermost(error)
         event(_log, "operator failed", level=logging.ERROR, error=reason)
-        return _complain(f"{type(reason).__name__}: {reason}", EXIT_FAILED)
+        return _fail(f"{type(reason).__name__}: {reason}", EXIT_FAILED)
     finally:
         await kube.close()
     return 0
@@ -106,7 +106,7 @@ def _innermost(error: BaseException) -> BaseException:
     return error
 
 
-def _complain(problem: str, code: int = EXIT_CANNOT_START) -> int:
+def _fail(problem: str, code: int = EXIT_CANNOT_START) -> int:
     sys.stderr.write(f"parti-operator: {' '.join(problem.split())}\n")
     return code
 

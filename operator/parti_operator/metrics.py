@@ -58,7 +58,7 @@ _REQUESTS = {
     "evict": (api.POD,),
 }
 # HTTP statuses are an open set. These mean trouble; 404 and 409 are part of ordinary work.
-_TROUBLES = ("0", "401", "403", "422", "429", "500", "503")
+_FAILURE_STATUSES = ("0", "401", "403", "422", "429", "500", "503")
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +116,7 @@ class Metrics:
         """A request to the Kubernetes API has ended."""
         self.requests.labels(verb, plural, str(status)).inc()
 
-    def heard(self, plural: str) -> None:
+    def on_event(self, plural: str) -> None:
         """A watch has told something."""
         self.last_event.labels(plural).set_to_current_time()
 
@@ -189,7 +189,7 @@ class Metrics:
 
     def _count_calls_from_zero(self) -> None:
         for verb, kinds in _REQUESTS.items():
-            for kind, status in product(kinds, _TROUBLES):
+            for kind, status in product(kinds, _FAILURE_STATUSES):
                 self.requests.labels(verb, kind.plural, status)
         for method, status in product(METHODS, FAILURES):
             self.sidecar_calls_failed.labels(method, status)

@@ -77,7 +77,7 @@ class StatefulSetSeen:
 
 
 @dataclass(frozen=True, slots=True)
-class Trouble:
+class PodProblem:
     """Why a pod does not run and will not by itself in a moment, in Kubernetes' words."""
 
     reason: str  # one word: Unschedulable, ImagePullBackOff, CrashLoopBackOff, ...
@@ -102,7 +102,7 @@ class PodSeen:
     ready: bool = False
     deleting: bool = False
     labels: Mapping[str, str] = field(default_factory=dict)
-    trouble: Trouble | None = None
+    problem: PodProblem | None = None
     creating_since: str = ""  # its containers are being created; "" when they are not
     unready_since: str = ""  # all of them have started, and the pod is not ready all the same
     sidecar_exit_code: int | None = None  # None while it runs
@@ -179,7 +179,7 @@ class TlsSeen:
 
 
 @dataclass(frozen=True, slots=True)
-class TlsSaid:
+class SidecarTls:
     """What a sidecar says of the files that it serves with."""
 
     mode: str
@@ -203,7 +203,7 @@ class SidecarSeen:
     apply_lag: int
     partitions_owned: int
     version: str
-    tls: TlsSaid | None = None  # it has no certificate
+    tls: SidecarTls | None = None  # it has no certificate
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,11 +265,11 @@ class ClusterView:
     level: int = 1  # what the members write, and so which versions can run
     # By name, of senders that answered while the cluster is on its way to encryption or back.
     # Senders are not among the members: the operator neither makes nor removes them.
-    senders_tls: Mapping[str, TlsSaid | None] = field(default_factory=dict)
+    senders_tls: Mapping[str, SidecarTls | None] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
-class Turn:
+class RolloutSlot:
     """Whether the operator's release may change the pods of a cluster now."""
 
     granted: bool
@@ -296,9 +296,9 @@ class Observed:
     sidecars: Mapping[str, SidecarSeen]  # by pod name
     view: ClusterView | None
     # Pods that the StatefulSet's controller may not make, by name.
-    refused_pods: Mapping[str, Trouble] = field(default_factory=dict)
+    refused_pods: Mapping[str, PodProblem] = field(default_factory=dict)
     labels: Mapping[str, str] = field(default_factory=dict)  # of the PartiCluster
-    turn: Turn = Turn(granted=True)
+    slot: RolloutSlot = RolloutSlot(granted=True)
     tls: TlsSeen | None = None  # None: this operator encrypts nothing
 
     def node_is_gone(self, node: str) -> bool:

@@ -27,7 +27,7 @@ from tests.charts import crd
 from tests.charts.rights import Right, operator_rights
 from tests.parti_operator.memory_kube import Call
 from tests.parti_operator.rig import Rig
-from tests.parti_operator.tls_world import TlsRig
+from tests.parti_operator.tls_harness import TlsRig
 
 _VERBS = {"merge": "patch", "replace": "update"}
 _WATCHED = {"get", "list", "watch"}  # the verbs that a cached watch needs

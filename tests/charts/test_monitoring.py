@@ -17,7 +17,7 @@ from parti_operator.plan import plan
 from parti_shard.errors import Reason
 from parti_sidecar.metrics.catalog import CATALOG
 from tests.charts import chart, crd
-from tests.parti_operator.plan.looks import NOW_MS, observed
+from tests.parti_operator.plan.observations import NOW_MS, observed
 from tests.repo.tidy_rules import anchors
 from tools import dashboards
 from tools.render_manifests import Object

@@ -295,7 +295,7 @@ class _Watching:
             self.cache,
             kinds=(SERVICE, CONFIG_MAP),
             namespaces=(namespace.namespace,),
-            heard=self.heard.append,
+            on_event=self.heard.append,
             environ={"KUBECONFIG": str(cluster.kubeconfig)},
         )
 

@@ -32,7 +32,7 @@ from parti_operator.kube.api import (
 )
 from parti_operator.kube.cache import Cache
 
-Place = tuple[str, str, str]  # plural, namespace, name
+RolloutState = tuple[str, str, str]  # plural, namespace, name
 Label = tuple[str, str, str]  # plural, key, value
 # What the API server sets, whoever writes.
 _SYSTEM = ("uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp")
@@ -57,8 +57,8 @@ class MemoryKube:
     """The API server."""
 
     def __init__(self, latency_ms: int = 0) -> None:
-        self._objects: dict[str, dict[Place, Object]] = defaultdict(dict)  # by plural
-        self._labelled: dict[Label, set[Place]] = defaultdict(set)
+        self._objects: dict[str, dict[RolloutState, Object]] = defaultdict(dict)  # by plural
+        self._labelled: dict[Label, set[RolloutState]] = defaultdict(set)
         self.calls: Counter[tuple[str, str]] = Counter()  # verb, plural
         self.rules: list[Rule] = []
         self.unknown_kinds: set[str] = {"podmonitors"}
@@ -70,7 +70,7 @@ class MemoryKube:
         self._latency_ms = latency_ms
         self._version = itertools.count(1)
         self._uid = itertools.count(1)
-        self._applied: dict[Place, Object] = {}
+        self._applied: dict[RolloutState, Object] = {}
         self._caches: list[Cache] = []
         self._held: list[Callable[[], None]] | None = None
 
@@ -317,7 +317,7 @@ class MemoryKube:
         self._tell(kind, object_, event)
         return object_
 
-    def _unlabel(self, kind: Kind, place: Place, object_: Object) -> None:
+    def _unlabel(self, kind: Kind, place: RolloutState, object_: Object) -> None:
         for key, value in _labels(object_).items():
             self._labelled[kind.plural, key, value].discard(place)
 
@@ -325,7 +325,7 @@ class MemoryKube:
         """By name; `labels` is nothing, a key, or a key and its value."""
         key, equals, value = labels.partition("=")
         objects = self._objects[kind.plural]
-        places: Iterable[Place] = objects
+        places: Iterable[RolloutState] = objects
         if equals:  # hundreds of clusters ask for their own few objects
             places = self._labelled[kind.plural, key, value]
         elif key:

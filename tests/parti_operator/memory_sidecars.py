@@ -35,7 +35,7 @@ from parti_operator.observed import (
     Role,
     SidecarSeen,
     SidecarState,
-    TlsSaid,
+    SidecarTls,
 )
 from parti_operator.spec.values import Policy
 
@@ -65,7 +65,7 @@ class Process:
     has_worker: bool = True
     draining: bool = False
     frozen: bool = False
-    tls: TlsSaid | None = None
+    tls: SidecarTls | None = None
 
 
 @dataclass(slots=True)
@@ -113,14 +113,14 @@ class MemorySidecars:
         self.bootstraps: list[str] = []  # groups
         self.told: list[SidecarAction] = []
         self.fail: Callable[[str, str], None] = lambda _method, _moment: None
-        self.looks = 0
+        self.observations = 0
         self._ids = itertools.count(101)
 
     # --- the admin API
 
-    async def look(self, addresses: Mapping[str, str]) -> SidecarsSeen:
+    async def observe(self, addresses: Mapping[str, str]) -> SidecarsSeen:
         await asyncio.sleep(0)
-        self.looks += 1
+        self.observations += 1
         running = {pod: self._running(address) for pod, address in addresses.items()}
         up = {pod: process for pod, process in running.items() if process is not None}
         seen = {pod: self._status(process) for pod, process in up.items()}

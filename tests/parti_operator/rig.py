@@ -29,7 +29,7 @@ from parti_operator.kube.resync import Resync
 from parti_operator.metrics import Metrics
 from parti_operator.plan import plan, refuse
 from parti_operator.reconcile.act import Actor
-from parti_operator.reconcile.cluster_ownership import Rivals
+from parti_operator.reconcile.cluster_ownership import ClusterOwnership
 from parti_operator.reconcile.events import Recorder
 from parti_operator.reconcile.failpoints import Failpoints
 from parti_operator.reconcile.fleet import Fleet
@@ -38,9 +38,9 @@ from parti_operator.reconcile.queue import QueueLimits, WorkQueue
 from parti_operator.reconcile.reconciler import Reconciler
 from parti_operator.reconcile.statuses import Statuses
 from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster, with_defaults
+from tests.parti_operator.memory_harness import MemoryHarness
 from tests.parti_operator.memory_kube import MemoryKube
 from tests.parti_operator.memory_sidecars import Cluster, MemorySidecars
-from tests.parti_operator.memory_world import MemoryWorld
 from tests.parti_operator.virtual_time import now_ms, run_virtual
 
 STEP_S = 0.2
@@ -79,7 +79,7 @@ class OperatorRun:
         self, rig: Rig, failpoint: str = "", *, name: str = "parti/operator", image: str = ""
     ) -> None:
         self.crashed = asyncio.Event()
-        self.rivals = Rivals(name)
+        self.ownership = ClusterOwnership(name)
         self.metrics = Metrics()
         self._rig = rig
         kube = rig.kube
@@ -122,7 +122,7 @@ class OperatorRun:
             kube, instance="op", clock_ms=now_ms, wall_ms=wall_ms, dropped=lambda _why: None
         )
         self.reconciler = Reconciler(
-            Statuses(kube, observer, self.rivals),
+            Statuses(kube, observer, self.ownership),
             observer,
             actor,
             recorder,
@@ -170,17 +170,19 @@ class OperatorRun:
 class Rig:
     """The world, the API and whatever operators run."""
 
-    new_world = MemoryWorld
+    new_world = MemoryHarness
 
-    def __init__(self, seed: int = 1, latency_ms: int = 1, outside: Sidecars | None = None) -> None:
+    def __init__(
+        self, seed: int = 1, latency_ms: int = 1, dependencies: Sidecars | None = None
+    ) -> None:
         """With sidecars from `outside`, the world stands still but for what they do."""
         self.chance = random.Random(seed)
         self.kube = MemoryKube(latency_ms)
         self.sidecars = MemorySidecars()
-        self.asked: Sidecars = outside or self.sidecars
-        self.world = self.new_world(self.kube, self.sidecars)
+        self.asked: Sidecars = dependencies or self.sidecars
+        self.harness = self.new_world(self.kube, self.sidecars)
         self.rolls_max = 1  # of operators that are started from now on
-        self._stands_still = outside is not None
+        self._stands_still = dependencies is not None
 
     def encryption(self) -> tuple[Encryption | None, Sidecars]:
         """What a new operator has to encrypt clusters with, and how it reaches sidecars."""
@@ -190,12 +192,12 @@ class Rig:
         """Run the script on virtual time, with the world going on around it."""
 
         async def main() -> None:
-            world = asyncio.create_task(self._turn())
+            harness = asyncio.create_task(self._turn())
             try:
                 await script()
             finally:
-                world.cancel()
-                await asyncio.gather(world, return_exceptions=True)
+                harness.cancel()
+                await asyncio.gather(harness, return_exceptions=True)
 
         run_virtual(main())
 
@@ -259,5 +261,5 @@ class Rig:
 
     async def _turn(self) -> None:
         while not self._stands_still:
-            self.world.step()
+            self.harness.step()
             await asyncio.sleep(STEP_S)

@@ -147,7 +147,7 @@ async def test_a_look_gives_everybodys_own_word_and_the_leaders() -> None:
     leader.members = _members()
     joining = _Admin(admin_pb2.Status(state="joining"))
     async with _serving(leader, joining) as addresses:
-        seen = await _Desk().sidecars.look(addresses)
+        seen = await _Desk().sidecars.observe(addresses)
     assert seen.sidecars["orders-0"].state is SidecarState.READY
     assert seen.sidecars["orders-0"].incarnation == 2
     assert seen.sidecars["orders-1"].state is SidecarState.JOINING
@@ -174,14 +174,14 @@ async def test_moves_that_wait_for_a_person_are_asked_for(*, rebalance: bool) ->
     names = {7: "orders-0", 8: "orders-1"}
     leader.plan = admin_pb2.PlanReply(waiting=[move], member_names=names)
     async with _serving(leader) as addresses:
-        seen = await _Desk().sidecars.look(addresses)
+        seen = await _Desk().sidecars.observe(addresses)
     assert seen.view is not None
     assert seen.view.waiting == (() if rebalance else (MoveSeen(3, "orders-0", "orders-1"),))
 
 
 async def test_without_a_leader_there_is_no_view() -> None:
     async with _serving(_Admin(_status(8)), _Admin(_status(9))) as addresses:
-        seen = await _Desk().sidecars.look(addresses)
+        seen = await _Desk().sidecars.observe(addresses)
     assert len(seen.sidecars) == 2
     assert seen.view is None
 
@@ -189,7 +189,7 @@ async def test_without_a_leader_there_is_no_view() -> None:
 async def test_of_two_leaders_the_newer_one_is_believed() -> None:
     old, new = _Admin(_status(7, "leader", 4)), _Admin(_status(8, "leader", 5))
     async with _serving(old, new) as addresses:
-        seen = await _Desk().sidecars.look(addresses)
+        seen = await _Desk().sidecars.observe(addresses)
     assert seen.view is not None
     assert (seen.view.leader, seen.view.term) == (8, 5)
     assert len(old.asked) == 1  # for its own state only
@@ -199,7 +199,7 @@ async def test_a_forced_quorum_is_newer_than_all_terms_before_it() -> None:
     """The former majority was only cut off, and had elections of its own meanwhile."""
     former, forced = _Admin(_status(7, "leader", 9)), _Admin(_status(8, "leader", 5, incarnation=1))
     async with _serving(former, forced) as addresses:
-        seen = await _Desk().sidecars.look(addresses)
+        seen = await _Desk().sidecars.observe(addresses)
     assert seen.view is not None
     assert (seen.view.leader, seen.view.incarnation) == (8, 1)
 
@@ -211,7 +211,7 @@ async def test_who_does_not_answer_is_missing_and_delays_nobody() -> None:
     async with _serving(_Admin(_status(7)), silent) as addresses:
         addresses["orders-2"] = "127.0.0.1:1"  # nobody listens there
         async with asyncio.timeout(5):
-            seen = await desk.sidecars.look(addresses)
+            seen = await desk.sidecars.observe(addresses)
     assert set(seen.sidecars) == {"orders-0"}
     assert sorted(desk.failures) == [
         ("GetStatus", "DEADLINE_EXCEEDED"),
@@ -223,14 +223,14 @@ async def test_a_leader_that_stops_answering_gives_no_view() -> None:
     leader = _Admin(_status(7, "leader"))
     leader.lost = Failure(Reason.NO_LEADER, message="not any more")
     async with _serving(leader) as addresses:
-        seen = await _Desk().sidecars.look(addresses)
+        seen = await _Desk().sidecars.observe(addresses)
     assert "orders-0" in seen.sidecars
     assert seen.view is None
 
 
 async def test_a_word_that_is_not_known_is_taken_as_such() -> None:
     async with _serving(_Admin(admin_pb2.Status(state="dreaming"))) as addresses:
-        seen = await _Desk().sidecars.look(addresses)
+        seen = await _Desk().sidecars.observe(addresses)
     assert seen.sidecars["orders-0"].state is SidecarState.OTHER
 
 
@@ -308,6 +308,6 @@ async def test_senders_are_no_members_and_are_asked_only_on_the_way_to_tls(
         monkeypatch.setattr("parti_operator.admin_client.ADMIN_PORT", port)
         for mode, known in (("require", {}), ("accept", {"web": None})):
             leader.status.tls.mode = mode
-            view = (await _Desk().sidecars.look(addresses)).view
+            view = (await _Desk().sidecars.observe(addresses)).view
             assert view is not None
             assert (view.members, view.senders_tls) == ((), known)

@@ -34,7 +34,7 @@ from parti_operator.pki.certificates import (
 from tests.parti_operator.defaults import SIDECAR_IMAGE
 from tests.parti_operator.memory_kube import Call
 from tests.parti_operator.rig import OperatorRun, wall_ms
-from tests.parti_operator.tls_world import CA, RELEASED_IMAGE, TlsRig, sources_of
+from tests.parti_operator.tls_harness import CA, RELEASED_IMAGE, TlsRig, sources_of
 
 ENCRYPTED = ("True", "Encrypted")
 
@@ -59,8 +59,8 @@ def test_a_new_cluster_is_encrypted_from_the_start() -> None:
 
     async def script() -> None:
         await begun(rig)
-        assert rig.world.modes == ["require"]
-        assert rig.world.apart == []
+        assert rig.harness.modes == ["require"]
+        assert rig.harness.apart == []
         member, admin = rig.secret("orders-tls"), rig.secret("orders-admin")
         assert member["metadata"]["ownerReferences"][0]["name"] == "orders"
         assert file_of(member, "ca.crt") == file_of(rig.secret(CA, "parti"), "tls.crt")
@@ -104,24 +104,24 @@ def test_a_running_cluster_goes_over_and_back_with_the_operator_killed_in_each_s
         run = await rig.operator()
         await rig.until(lambda: rig.condition()[1] == "WaitsForLevel", "ready for it")
         await asyncio.sleep(200)
-        assert rig.world.modes == ["", "accept"]  # released sidecars may come back
+        assert rig.harness.modes == ["", "accept"]  # released sidecars may come back
         await run.end()
         rig.raft().level = 2
         for times in (1, 1):
             await until_killed(times, "ApplyChild")
         run = await rig.operator()
         await settled(rig)
-        assert rig.world.modes == ["", "accept", "prefer", "require"]
+        assert rig.harness.modes == ["", "accept", "prefer", "require"]
         await run.end()
         rig.change(tls={"enabled": False})
         for times in (1, 1, 1, 2):
             await until_killed(times, "ApplyChild")
         await rig.operator()
-        await rig.until(lambda: rig.world.modes[-1] == "" and rig.is_settled(3), "back", 600)
-        assert rig.world.modes == ["", "accept", "prefer", "require", "prefer", "accept", ""]
+        await rig.until(lambda: rig.harness.modes[-1] == "" and rig.is_settled(3), "back", 600)
+        assert rig.harness.modes == ["", "accept", "prefer", "require", "prefer", "accept", ""]
         assert rig.condition() == ("False", "Disabled")
-        assert rig.world.apart == []
-        assert rig.world.partitions_lost == 0
+        assert rig.harness.apart == []
+        assert rig.harness.partitions_lost == 0
 
     rig.play(script)
 
@@ -141,7 +141,7 @@ def test_certificates_are_renewed_with_no_pod_replaced() -> None:
             later = ends(file_of(rig.secret(name), "tls.crt")) - ends(file_of(before, "tls.crt"))
             assert later.days == 61
         await settled(rig)
-        assert (uids(rig), rig.world.apart) == (pods, [])
+        assert (uids(rig), rig.harness.apart) == (pods, [])
 
     rig.play(script)
 
@@ -212,7 +212,7 @@ def test_another_ca_takes_three_steps_with_the_operator_killed_in_each(moment: s
         await rig.until(lambda: steps[-1:] == [(1, "second")], "over", 600)
         await settled(rig)
         assert steps == [(2, "first"), (2, "second"), (1, "second")]
-        assert (uids(rig), rig.world.apart) == (pods, [])
+        assert (uids(rig), rig.harness.apart) == (pods, [])
         newest = file_of(rig.secret(CA, "parti"), "tls.crt")
         assert newest != first
         admin = lambda: file_of(rig.secret("orders-admin"), "tls.crt")  # noqa: E731
@@ -233,7 +233,7 @@ def test_a_ca_that_was_lost_with_its_key_is_followed_by_another() -> None:
         trusted = lambda: authorities_of(file_of(rig.secret("orders-tls"), "ca.crt"))  # noqa: E731
         await rig.until(lambda: first not in trusted(), "over", 600)
         await settled(rig)
-        assert (uids(rig), rig.world.apart) == (pods, [])
+        assert (uids(rig), rig.harness.apart) == (pods, [])
 
     rig.play(script)
 
@@ -243,8 +243,8 @@ def test_replicas_that_start_together_make_one_ca() -> None:
 
     async def script() -> None:
         authorities = [rig.encryption()[0] for _ in range(3)]
-        looks = (each.secrets.authority.look() for each in authorities if each is not None)
-        found = await asyncio.gather(*looks)
+        observations = (each.secrets.authority.load() for each in authorities if each is not None)
+        found = await asyncio.gather(*observations)
         assert len({pairs[0].certificate for pairs in found}) == 1
         assert rig.kube.calls["create", "secrets"] == 3
 
@@ -273,7 +273,7 @@ def test_a_secret_that_cannot_serve_is_made_anew(harm: str) -> None:
         assert fits(
             KeyPair(*(file_of(rig.secret("orders-tls"), f"tls.{e}") for e in ("crt", "key")))
         )
-        assert rig.world.apart == []
+        assert rig.harness.apart == []
 
     rig.play(script)
 
@@ -296,7 +296,7 @@ def test_the_mode_is_put_back_as_it_was(harm: str) -> None:
 
         await rig.until(lambda: told() == "require", "put back", 5)
         await asyncio.sleep(100)
-        assert (rig.world.modes, rig.world.apart) == (["require"], [])
+        assert (rig.harness.modes, rig.harness.apart) == (["require"], [])
 
     rig.play(script)
 
@@ -324,12 +324,12 @@ def test_what_members_were_told_before_they_had_certificates_does_not_count() ->
         rig.create()
         await rig.until(lambda: rig.kube.find(STATEFUL_SET, "shop", "orders") is not None, "begun")
         rig.change(tls={"enabled": False})  # before there is a cluster
-        await rig.until(lambda: rig.is_settled(3) and rig.world.modes[-1:] == [""], "plain")
-        rig.world.apart.clear()  # of pods that were not members yet
+        await rig.until(lambda: rig.is_settled(3) and rig.harness.modes[-1:] == [""], "plain")
+        rig.harness.apart.clear()  # of pods that were not members yet
         rig.change(tls={"enabled": True})
         await settled(rig)
-        assert rig.world.modes[-4:] == ["", "accept", "prefer", "require"]
-        assert rig.world.apart == []
+        assert rig.harness.modes[-4:] == ["", "accept", "prefer", "require"]
+        assert rig.harness.apart == []
 
     rig.play(script)
 
@@ -368,12 +368,12 @@ def test_a_running_cluster_goes_over_to_a_persons_secret() -> None:
         await begun(rig)
         rig.change(tls={"secretName": "mine"})
         await asyncio.sleep(100)
-        assert rig.world.modes == ["require"]  # it is not there
+        assert rig.harness.modes == ["require"]  # it is not there
         rig.kube.put(of_a_person())
-        await rig.until(lambda: rig.world.modes[1:] == TO_OTHERS, "over", 1_500)
+        await rig.until(lambda: rig.harness.modes[1:] == TO_OTHERS, "over", 1_500)
         await settled(rig)
         assert mounted(rig) == {"mine"}
-        assert rig.world.apart == []
+        assert rig.harness.apart == []
 
     rig.play(script)
 
@@ -403,7 +403,7 @@ def test_without_rights_on_secrets_members_encrypt_by_a_persons_secret() -> None
         rig.kube.put(of_a_person())
         rig.create(tls={"secretName": "mine"})
         await rig.until(lambda: rig.is_settled(3), "made")
-        assert rig.world.modes == ["prefer"]
+        assert rig.harness.modes == ["prefer"]
         assert rig.condition() == ("False", "OperatorWithoutCertificate")
 
     rig.play(script)
@@ -417,7 +417,7 @@ def test_without_rights_on_secrets_a_cluster_is_made_as_ever() -> None:
         await rig.operator()
         rig.create()
         await rig.until(lambda: rig.is_settled(3), "made")
-        assert rig.world.modes == [""]
+        assert rig.harness.modes == [""]
         assert rig.condition() == ("False", "NoRights")
 
     rig.play(script)
@@ -433,10 +433,10 @@ def test_who_names_an_image_asks_for_encryption() -> None:
         assert rig.condition() == ("False", "ImageNamed")
         rig.change(tls={"enabled": True})
         await settled(rig, 1_000)
-        assert rig.world.modes == ["", "accept", "prefer", "require"]
-        assert rig.world.apart == []
+        assert rig.harness.modes == ["", "accept", "prefer", "require"]
+        assert rig.harness.apart == []
         rig.change(sidecar={"image": RELEASED_IMAGE}, tls=None)
-        await rig.until(lambda: rig.world.modes[-1] == "" and rig.is_settled(3), "back", 1_000)
-        assert rig.world.apart == []
+        await rig.until(lambda: rig.harness.modes[-1] == "" and rig.is_settled(3), "back", 1_000)
+        assert rig.harness.apart == []
 
     rig.play(script)

@@ -21,7 +21,7 @@ from tests.parti_operator.test_encryption import (
     settled,
 )
 from tests.parti_operator.test_encryption_under_harm import delete, modes_written
-from tests.parti_operator.tls_world import CA, TlsRig
+from tests.parti_operator.tls_harness import CA, TlsRig
 
 
 async def begun_with_a_persons_secret(rig: TlsRig) -> None:
@@ -60,8 +60,8 @@ def test_a_running_cluster_leaves_a_persons_secret(tls: Any, modes: list[str]) -
         rig.raft().level = 2
         rig.kube.put({**of_a_person(), "metadata": {"name": "other", "namespace": "shop"}})
         rig.change(tls=tls)
-        await rig.until(lambda: rig.world.modes[1:] == modes and rig.is_settled(3), "over", 900)
-        assert rig.world.apart == []
+        await rig.until(lambda: rig.harness.modes[1:] == modes and rig.is_settled(3), "over", 900)
+        assert rig.harness.apart == []
 
     rig.play(script)
 
@@ -77,7 +77,7 @@ def test_a_secret_that_was_deleted_too_early_is_asked_for() -> None:
         rig.change(tls={"secretName": None, "enabled": False})
         await rig.until(lambda: rig.condition() == ("False", "SecretMissing"), "said")
         rig.kube.put({**of_a_person(), "data": data})
-        await rig.until(lambda: rig.world.modes[-1] == "prefer", "on its way")
+        await rig.until(lambda: rig.harness.modes[-1] == "prefer", "on its way")
 
     rig.play(script)
 
@@ -137,9 +137,9 @@ def test_rights_that_arrive_late_are_noticed_soon() -> None:
     async def script() -> None:
         authority = rig.encryption()[0].secrets.authority
         refuse_once(rig, CA)
-        assert not await authority.look()
+        assert not await authority.load()
         await asyncio.sleep(11)
-        assert await authority.look()
+        assert await authority.load()
 
     rig.play(script)
 
@@ -168,6 +168,6 @@ def test_pods_that_are_made_anew_while_the_named_secret_is_missing_are_not_plain
         await asyncio.sleep(60)
         rig.kube.put(of_a_person())
         await settled(rig)
-        assert rig.world.modes == ["require"]
+        assert rig.harness.modes == ["require"]
 
     rig.play(script)

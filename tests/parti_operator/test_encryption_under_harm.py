@@ -13,7 +13,7 @@ from parti_operator.kube.api import CONFIG_MAP, POD, STATEFUL_SET, Kind, Object
 from parti_operator.pki.authority import file_of
 from parti_operator.pki.certificates import authorities_of
 from tests.parti_operator.test_encryption import ask_for_another_ca, begun, settled, uids
-from tests.parti_operator.tls_world import TlsRig
+from tests.parti_operator.tls_harness import TlsRig
 
 MODE = names.tls_mode("orders")
 
@@ -43,8 +43,8 @@ def unmount(rig: TlsRig) -> None:
 
 def fail_readiness(rig: TlsRig) -> None:
     """Of all pods for five seconds, as when the application's database is away."""
-    rig.world._serves = lambda _process: False
-    asyncio.get_running_loop().call_later(5, delattr, rig.world, "_serves")
+    rig.harness._serves = lambda _process: False
+    asyncio.get_running_loop().call_later(5, delattr, rig.harness, "_serves")
 
 
 def modes_written(rig: TlsRig) -> list[str]:
@@ -70,7 +70,7 @@ def test_members_keep_requiring_tls(harm: Callable[[TlsRig], None]) -> None:
         await asyncio.sleep(100)
         await settled(rig)
         assert set(written) <= {"require"}
-        assert (rig.world.modes, rig.world.apart) == (["require"], [])
+        assert (rig.harness.modes, rig.harness.apart) == (["require"], [])
 
     rig.play(script)
 
@@ -85,8 +85,8 @@ def test_the_way_back_to_plain_leaves_no_step_out(harm: Callable[[TlsRig], None]
         rig.change(tls={"enabled": False})
         await rig.until(lambda: written == ["prefer"], "the first step")
         harm(rig)
-        await rig.until(lambda: rig.world.modes[-1] == "" and rig.is_settled(3), "plain", 600)
-        assert (rig.world.modes, rig.world.apart) == (["require", "prefer", "accept", ""], [])
+        await rig.until(lambda: rig.harness.modes[-1] == "" and rig.is_settled(3), "plain", 600)
+        assert (rig.harness.modes, rig.harness.apart) == (["require", "prefer", "accept", ""], [])
 
     rig.play(script)
 
@@ -105,7 +105,7 @@ def test_another_ca_waits_for_orphaned_pods() -> None:
         orphan(rig)
         await rig.until(lambda: trusted() == 1, "over", 600)
         await asyncio.sleep(100)
-        assert rig.world.apart == []
+        assert rig.harness.apart == []
 
     rig.play(script)
 

@@ -77,7 +77,7 @@ def test_scaling_up_and_down_drains_and_loses_nothing() -> None:
         await rig.until(lambda: rig.is_settled(2), "scaled down")
         await asyncio.sleep(5)
         assert rig.pods() == ["orders-0", "orders-1"]
-        assert rig.world.partitions_lost == 0
+        assert rig.harness.partitions_lost == 0
         assert [claim["metadata"]["name"] for claim in rig.kube.all(CLAIM)] == [
             "parti-data-orders-0",
             "parti-data-orders-1",
@@ -95,7 +95,7 @@ def test_a_new_template_rolls_every_pod_and_loses_nothing() -> None:
         before = {pod["metadata"]["uid"] for pod in rig.kube.all(POD)}
         rig.change(template={"spec": {"containers": [{"name": "app", "image": "app:2"}]}})
         await rig.until(lambda: _is_new(rig, before) and rig.is_settled(3), "rolled")
-        assert rig.world.partitions_lost == 0
+        assert rig.harness.partitions_lost == 0
         assert all(m.intent == "none" for m in rig.raft().members.values())
 
     _play(rig, script)
@@ -112,7 +112,7 @@ def test_a_lost_disk_comes_back_as_a_new_member() -> None:
         rig.create()
         await rig.until(lambda: rig.is_settled(3), "ready")
         members = set(rig.raft().members)
-        rig.world.lose_disk("shop", "orders-2", "parti-data-orders-2")
+        rig.harness.lose_disk("shop", "orders-2", "parti-data-orders-2")
 
         def healed() -> bool:
             return set(rig.raft().members) != members and rig.is_settled(3)
@@ -363,7 +363,7 @@ def test_errors_of_the_api_are_overcome(status: int, moment: str) -> None:
         rig.change(replicas=2)
         await rig.until(lambda: rig.is_settled(2), "scaled", within_s=600)
         assert rig.sidecars.bootstraps == ["shop/orders"]
-        assert rig.world.partitions_lost == 0
+        assert rig.harness.partitions_lost == 0
 
     _play(rig, script)
 
@@ -404,7 +404,7 @@ def test_an_old_cache_never_leads_to_a_wrong_deed() -> None:
             await asyncio.sleep(30)
             assert len(rig.pods()) == 5  # the cache never said that fewer are wanted
         await rig.until(lambda: rig.is_settled(5), "settled")
-        assert rig.world.partitions_lost == 0
+        assert rig.harness.partitions_lost == 0
 
     _play(rig, script)
 
@@ -473,7 +473,7 @@ def test_a_crash_anywhere_changes_nothing_of_the_end(
         await rig.until(lambda: _is_at_the_end(rig, scenario, replicas, before), "at the end")
         await second.end()
         assert rig.sidecars.bootstraps == ["shop/orders"]
-        assert rig.world.partitions_lost == 0
+        assert rig.harness.partitions_lost == 0
 
     rig.play(main)
 

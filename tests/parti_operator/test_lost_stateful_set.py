@@ -12,8 +12,8 @@ from parti_operator.children import sidecar_image
 from parti_operator.kube.api import POD
 from tests.parti_operator.test_encryption import begun, uids
 from tests.parti_operator.test_encryption_under_harm import delete, orphan
-from tests.parti_operator.test_release_turns import NEW_IMAGE, PINNED_IMAGE
-from tests.parti_operator.tls_world import RELEASED_IMAGE, TlsRig
+from tests.parti_operator.test_rollout_slots import NEW_IMAGE, PINNED_IMAGE
+from tests.parti_operator.tls_harness import RELEASED_IMAGE, TlsRig
 
 
 def images(rig: TlsRig) -> set[str]:
@@ -49,7 +49,7 @@ def test_the_sidecar_stays_until_its_turn(
         await rig.until(lambda: images(rig) == {NEW_IMAGE} and rig.is_settled(3), "upgraded")
         harm(rig)
         await asyncio.sleep(5)
-        assert (images(rig), rig.world.apart) == ({NEW_IMAGE}, [])
+        assert (images(rig), rig.harness.apart) == ({NEW_IMAGE}, [])
 
     rig.play(script)
 

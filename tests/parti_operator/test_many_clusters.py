@@ -12,7 +12,7 @@ import time
 from collections import Counter
 
 from parti_operator.kube.api import PARTI_CLUSTER, POD
-from tests.parti_operator.instant_world import InstantSidecars, run_pods
+from tests.parti_operator.instant_harness import InstantSidecars, run_pods
 from tests.parti_operator.rig import OperatorRun, Rig
 
 CLUSTERS = 500
@@ -39,7 +39,7 @@ async def _idle(rig: Rig, run: OperatorRun, seconds: int) -> tuple[int, int]:
 
 
 def test_one_idle_cluster_costs_few_requests() -> None:
-    rig = Rig(outside=InstantSidecars())
+    rig = Rig(dependencies=InstantSidecars())
     run_pods(rig.kube)
 
     async def main() -> None:
@@ -57,7 +57,7 @@ def test_one_idle_cluster_costs_few_requests() -> None:
 
 
 def test_five_hundred_clusters() -> None:
-    rig = Rig(outside=InstantSidecars())
+    rig = Rig(dependencies=InstantSidecars())
     run_pods(rig.kube)
     for number in range(CLUSTERS):
         rig.create(name=f"c{number}", uid=f"uid-{number}")

@@ -9,13 +9,13 @@ import pytest
 from parti_operator.kube.api import SECRET
 from parti_operator.names import ConditionType
 from parti_operator.plan import plan
-from parti_operator.plan.conditions import message_of
-from parti_operator.plan.release import holds
-from tests.parti_operator.plan.looks import NOW_MS, member
+from parti_operator.plan.rollout.release import holds
+from parti_operator.plan.status.conditions import message_of
+from tests.parti_operator.plan.observations import NOW_MS, member
 from tests.parti_operator.plan.test_splitting import wanting
 from tests.parti_operator.rig import Rig
 from tests.parti_operator.test_encryption import begun
-from tests.parti_operator.tls_world import TlsRig
+from tests.parti_operator.tls_harness import TlsRig
 
 
 def test_a_pause_names_a_split_that_also_waits_for_a_worker() -> None:
@@ -75,7 +75,7 @@ def test_progress_ends_when_encryption_is_as_asked(mode: str, *, enabled: bool) 
         await rig.until(rests, "made")
         rig.change(tls={"enabled": enabled})
         await rig.until(rests, "changed", 1_000)
-        assert rig.world.modes[-1] == mode
+        assert rig.harness.modes[-1] == mode
         assert holds(rig.status(), ConditionType.ENCRYPTED) == enabled
 
     rig.play(script)

@@ -46,4 +46,4 @@ def test_no_partition_is_lost_when_the_operator_is_killed_among_them(moment: str
 
     rig.play(main)
     assert together > 1
-    assert rig.world.partitions_lost == 0
+    assert rig.harness.partitions_lost == 0

@@ -11,10 +11,10 @@ from parti_operator.kube.api import SECRET, STATEFUL_SET, KubeError
 from parti_operator.names import ConditionType
 from parti_operator.observed import Intent
 from parti_operator.pki.authority import file_of
-from parti_operator.plan.conditions import message_of
+from parti_operator.plan.status.conditions import message_of
 from tests.parti_operator.memory_kube import Call
 from tests.parti_operator.test_encryption import ask_for_another_ca, begun, settled, uids
-from tests.parti_operator.tls_world import CA, TlsRig
+from tests.parti_operator.tls_harness import CA, TlsRig
 
 
 def application(image: str, **pod: Any) -> dict[str, Any]:
@@ -103,7 +103,7 @@ def test_certificates_are_renewed_while_another_ca_waits(spec: dict[str, Any]) -
         await asyncio.sleep(150)
         assert certificates.isdisjoint(files(rig, "tls.crt"))
         assert (uids(rig), files(rig, "ca.crt")) == (pods, trusted)
-        assert (rig.world.modes, rig.world.apart) == (["require"], [])
+        assert (rig.harness.modes, rig.harness.apart) == (["require"], [])
 
     rig.play(script)
 

@@ -14,7 +14,7 @@ from parti_operator.children.ownership import entries_of_others, repaired
 from parti_operator.children.pod_monitor import POD_MONITOR_KIND, pod_monitor
 from parti_operator.children.pod_template import pod_template
 from parti_operator.children.release_marks import (
-    asked_hash,
+    pod_spec_hash,
     sidecar_image,
     template_hash,
     with_pods,
@@ -23,14 +23,13 @@ from parti_operator.children.services import client_service, headless_service
 from parti_operator.children.stateful_set import stateful_set
 from parti_operator.children.tls_files import (
     mode_config_map,
-    mode_told,
     tls_secret_of,
     tls_secret_of_pod,
+    written_mode,
 )
 from parti_operator.spec import ClusterSpec
 
 __all__ = [
-    "asked_hash",
     "children",
     "client_service",
     "config_hash",
@@ -41,10 +40,10 @@ __all__ = [
     "entries_of_others",
     "grace_period_s",
     "headless_service",
-    "mode_told",
     "must_be_written",
     "network_policy",
     "pod_monitor",
+    "pod_spec_hash",
     "pod_template",
     "repaired",
     "sidecar_image",
@@ -54,6 +53,7 @@ __all__ = [
     "tls_secret_of",
     "tls_secret_of_pod",
     "with_pods",
+    "written_mode",
 ]
 
 

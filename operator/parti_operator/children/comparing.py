@@ -98,7 +98,7 @@ def _is_within(
 
 def _field_matches(key: str, wanted: object, found: object, *, is_quantity: bool) -> bool:
     if found is None:
-        return _says_nothing(key, wanted)
+        return _is_dropped(key, wanted)
     if key in _NEVER_ZERO and wanted == 0:
         return True
     return _matches(key, wanted, found, is_quantity=is_quantity)
@@ -125,7 +125,7 @@ def _lists_match(key: str, wanted: Sequence[object], found: Sequence[object]) ->
     )
 
 
-def _says_nothing(key: str, wanted: object) -> bool:
+def _is_dropped(key: str, wanted: object) -> bool:
     """Whether the API server drops the field if it has this value."""
     if wanted is None:
         return True

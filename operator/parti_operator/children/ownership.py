@@ -49,7 +49,7 @@ def additions(wanted: Mapping[str, Any], live: Mapping[str, Any]) -> dict[str, A
     """A merge patch that takes away what others have added; empty if they have not."""
     patch: dict[str, Any] = {}
     for entry in entries_of_others(live.get("metadata") or {}):
-        _merge(patch, _strays(entry[_FIELDS], wanted, ()))
+        _merge(patch, _removal_patch(entry[_FIELDS], wanted, ()))
     return patch
 
 
@@ -69,22 +69,24 @@ def _stays(entry: Mapping[str, Any]) -> bool:
     return is_ours or bool(entry.get("subresource"))
 
 
-def _strays(fields: Mapping[str, Any], wanted: Mapping[str, Any], at: Path) -> dict[str, Any]:
+def _removal_patch(
+    fields: Mapping[str, Any], wanted: Mapping[str, Any], at: Path
+) -> dict[str, Any]:
     """The patch for fields of others below a place."""
     patch: dict[str, Any] = {}
     for key, inner in fields.items():
         name = key.removeprefix(_FIELD)
-        place = (*at, name)
-        if not key.startswith(_FIELD) or place in _FREE:
+        path = (*at, name)
+        if not key.startswith(_FIELD) or path in _FREE:
             continue
         known = wanted.get(name)
         if known is None:
             patch[name] = None
         elif isinstance(known, Mapping):
-            below = _strays(inner, known, place)
+            below = _removal_patch(inner, known, path)
             if below:
                 patch[name] = below
-        elif isinstance(known, list) and _is_touched(inner, known, place):
+        elif isinstance(known, list) and _is_touched(inner, known, path):
             patch[name] = known
     return patch
 
@@ -106,7 +108,7 @@ def _is_stray_item(
     """A key that is not written out has its default, which is the one that is asked for."""
     for item in wanted:
         if all(item.get(key, value) == value for key, value in keys.items()):
-            return bool(_strays(fields, item, at))
+            return bool(_removal_patch(fields, item, at))
     return True
 
 

@@ -16,7 +16,7 @@ from parti_operator.children.common import digest
 from parti_operator.spec import ClusterSpec
 
 
-def asked_hash(cluster: ClusterSpec) -> str:
+def pod_spec_hash(cluster: ClusterSpec) -> str:
     """Changes when people ask for other pods. It must be the same in every later release, or the
     pods of all clusters are replaced at once: fields may only be added here if absent ones leave
     the hash as it is.
@@ -59,7 +59,7 @@ def with_pods(
     cluster: ClusterSpec,
     template: Mapping[str, Any],
     *,
-    turn: str = "",
+    slot: str = "",
     marks: Mapping[str, str] | None = None,
 ) -> dict[str, Any]:
     """The StatefulSet with this pod template and its marks; `turn`: how the release came to it;
@@ -67,10 +67,10 @@ def with_pods(
     """
     metadata = stateful_set["metadata"]
     annotations = {
-        names.ASKED_HASH_ANNOTATION: asked_hash(cluster),
+        names.ASKED_HASH_ANNOTATION: pod_spec_hash(cluster),
         names.TEMPLATE_HASH_ANNOTATION: template_hash(template),
         names.SIDECAR_IMAGE_ANNOTATION: sidecar_image(template),
-        **({names.TURN_ANNOTATION: turn} if turn else {}),
+        **({names.TURN_ANNOTATION: slot} if slot else {}),
         **(marks or {}),
     }
     made: dict[str, Any] = {

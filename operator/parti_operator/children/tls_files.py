@@ -30,7 +30,7 @@ def mode_config_map(cluster: ClusterSpec, mode: str) -> dict[str, Any]:
     )
 
 
-def mode_told(config_map: Mapping[str, Any]) -> str:
+def written_mode(config_map: Mapping[str, Any]) -> str:
     """What the operator has written there, whatever others have made of it."""
     annotations = config_map["metadata"].get("annotations") or {}
     return str(annotations.get(names.TLS_MODE_ANNOTATION, ""))

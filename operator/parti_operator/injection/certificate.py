@@ -33,16 +33,16 @@ class WebhookCertificate:
 
     async def refresh(self) -> None:
         """Bring both up to date. Raises KubeError, OSError."""
-        authorities = await self._authority.look()
+        authorities = await self._authority.load()
         if not authorities:
             raise KubeError(403, "Forbidden", "the operator may not keep the Secret of its CA")
-        hosts = await self._be_trusted(authorities)
+        hosts = await self._publish_ca(authorities)
         now, signer = now_utc(self._wall_ms() / 1000), authorities[0]
         serves = self.shown and is_signed_by(self.shown, signer.certificate)
         if not serves or is_due(self.shown, now):
-            self._show(issue(signer, now, dns=hosts))
+            self._serve(issue(signer, now, dns=hosts))
 
-    async def _be_trusted(self, authorities: tuple[KeyPair, ...]) -> list[str]:
+    async def _publish_ca(self, authorities: tuple[KeyPair, ...]) -> list[str]:
         """Gives the names by which the API server calls."""
         found = await self._kube.get(WEBHOOKS, "", self._name)
         clients = [webhook["clientConfig"] for webhook in found.get("webhooks") or ()]
@@ -59,7 +59,7 @@ class WebhookCertificate:
             await self._kube.merge(WEBHOOKS, "", self._name, patch)
         return [f"{service['name']}.{service['namespace']}.svc" for service in services]
 
-    def _show(self, pair: KeyPair) -> None:
+    def _serve(self, pair: KeyPair) -> None:
         with tempfile.TemporaryDirectory() as folder:  # `ssl` reads keys from files only
             file = Path(folder) / "tls.pem"
             file.write_bytes(pair.certificate + pair.key)

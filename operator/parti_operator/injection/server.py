@@ -33,7 +33,7 @@ class Webhook:
         self._failure = ""
 
     @property
-    def obstacle(self) -> str:
+    def failure(self) -> str:
         """Why it cannot answer; empty if it can."""
         if self._certificate.shown:
             return ""

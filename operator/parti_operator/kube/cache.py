@@ -49,7 +49,7 @@ class ClusterKey(NamedTuple):
     name: str
 
 
-class _Place(NamedTuple):
+class _Ref(NamedTuple):
     namespace: str
     name: str
 
@@ -65,26 +65,26 @@ class Cache:
     """Belongs to one running loop; nothing here waits."""
 
     def __init__(self, changed: Callable[[ClusterKey], None]) -> None:
-        self.told: Counter[str] = Counter()  # changes that watches told, by plural
+        self.watch_events: Counter[str] = Counter()  # changes that watches told, by plural
         self._changed = changed
-        self._objects: dict[Kind, dict[_Place, Object]] = {}
-        self._children: dict[ClusterKey, dict[Kind, set[_Place]]] = {}
-        self._touched: dict[Kind, dict[_Place, int]] = {}  # by watches, while listings are made
+        self._objects: dict[Kind, dict[_Ref, Object]] = {}
+        self._children: dict[ClusterKey, dict[Kind, set[_Ref]]] = {}
+        self._touched: dict[Kind, dict[_Ref, int]] = {}  # by watches, while listings are made
         self._listings: set[Listing] = set()
         self._changes = 0
 
     def cluster(self, key: ClusterKey) -> Object | None:
         """The PartiCluster itself."""
-        return self._objects.get(PARTI_CLUSTER, {}).get(_Place(*key))
+        return self._objects.get(PARTI_CLUSTER, {}).get(_Ref(*key))
 
     def clusters(self) -> Iterator[ClusterKey]:
-        for place in self._objects.get(PARTI_CLUSTER, {}):
-            yield ClusterKey(*place)
+        for ref in self._objects.get(PARTI_CLUSTER, {}):
+            yield ClusterKey(*ref)
 
     def of_cluster(self, key: ClusterKey, kind: Kind) -> list[Object]:
         """Objects of a kind that carry the cluster's label, by name."""
-        places = self._children.get(key, {}).get(kind, ())
-        return [self._objects[kind][place] for place in sorted(places)]
+        refs = self._children.get(key, {}).get(kind, ())
+        return [self._objects[kind][ref] for ref in sorted(refs)]
 
     def nodes(self) -> Iterable[Object]:
         return self._objects.get(NODE, {}).values()
@@ -95,7 +95,7 @@ class Cache:
     def put(self, kind: Kind, object_: Object) -> None:
         """A watch tells of an object."""
         if self._put(kind, object_):
-            self.told[kind.plural] += 1
+            self.watch_events[kind.plural] += 1
 
     def learn(self, kind: Kind, object_: Object) -> None:
         """Somebody here has just written the object."""
@@ -103,14 +103,14 @@ class Cache:
 
     def remove(self, kind: Kind, object_: Object) -> None:
         """A watch tells that an object is gone; a namesake that came later stays."""
-        place = _place_of(object_)
-        known = self._objects.get(kind, {}).get(place)
+        ref = _ref_of(object_)
+        known = self._objects.get(kind, {}).get(ref)
         if known is not None and _uid(known) != _uid(object_):
             return
-        self._touch(kind, place)
+        self._touch(kind, ref)
         if known is not None:
-            self.told[kind.plural] += 1
-            self._drop(kind, place)
+            self.watch_events[kind.plural] += 1
+            self._drop(kind, ref)
 
     def begin_listing(self, kind: Kind) -> Listing:
         """Call before the request is sent; every one begun must be ended."""
@@ -121,66 +121,66 @@ class Cache:
     def end_listing(self, listing: Listing, objects: Iterable[Object] | None) -> int:
         """Take over what was listed (None: it failed); gives how much no watch had told."""
         self._listings.discard(listing)
-        missed = 0 if objects is None else self._take_over(listing, objects)
+        missed = 0 if objects is None else self._merge_listing(listing, objects)
         if not self._listings:
             self._touched.clear()
         return missed
 
-    def _take_over(self, listing: Listing, objects: Iterable[Object]) -> int:
+    def _merge_listing(self, listing: Listing, objects: Iterable[Object]) -> int:
         kind = listing.kind
         touched = self._touched.get(kind, {})
-        since = {place for place, change in touched.items() if change > listing.began}
-        listed = {_place_of(object_): object_ for object_ in objects}
+        since = {ref for ref, change in touched.items() if change > listing.began}
+        listed = {_ref_of(object_): object_ for object_ in objects}
         missed = 0
-        for place, object_ in listed.items():
-            if place not in since and self._put(kind, object_):
+        for ref, object_ in listed.items():
+            if ref not in since and self._put(kind, object_):
                 missed += 1
-        for place in list(self._objects.get(kind, {})):
-            if place not in listed and place not in since:
-                self._drop(kind, place)
+        for ref in list(self._objects.get(kind, {})):
+            if ref not in listed and ref not in since:
+                self._drop(kind, ref)
                 missed += 1
         return missed
 
     def _put(self, kind: Kind, object_: Object) -> bool:
         """Whether it is news."""
-        place = _place_of(object_)
-        known = self._objects.get(kind, {}).get(place)
+        ref = _ref_of(object_)
+        known = self._objects.get(kind, {}).get(ref)
         if known is not None and not _is_newer(object_, known):
             return False
-        self._touch(kind, place)
+        self._touch(kind, ref)
         if known is not None:
-            self._unlink(kind, place, known)
+            self._unlink(kind, ref, known)
         kept = _trimmed(kind, object_)
-        self._objects.setdefault(kind, {})[place] = kept
+        self._objects.setdefault(kind, {})[ref] = kept
         key = _cluster_of(kind, object_)
         if key is not None and kind != PARTI_CLUSTER:
-            self._children.setdefault(key, {}).setdefault(kind, set()).add(place)
-        if known is None or not _says_the_same(known, kept):
-            self._tell(kind, place.name, key)
+            self._children.setdefault(key, {}).setdefault(kind, set()).add(ref)
+        if known is None or not _has_same_content(known, kept):
+            self._notify(kind, ref.name, key)
         return True
 
-    def _drop(self, kind: Kind, place: _Place) -> None:
-        known = self._objects[kind].pop(place)
-        self._unlink(kind, place, known)
-        self._tell(kind, place.name, _cluster_of(kind, known))
+    def _drop(self, kind: Kind, ref: _Ref) -> None:
+        known = self._objects[kind].pop(ref)
+        self._unlink(kind, ref, known)
+        self._notify(kind, ref.name, _cluster_of(kind, known))
 
-    def _unlink(self, kind: Kind, place: _Place, known: Object) -> None:
+    def _unlink(self, kind: Kind, ref: _Ref, known: Object) -> None:
         key = _cluster_of(kind, known)
         if key is None or kind == PARTI_CLUSTER:
             return
         kinds = self._children[key]
-        kinds[kind].discard(place)
+        kinds[kind].discard(ref)
         if not kinds[kind]:
             del kinds[kind]
         if not kinds:
             del self._children[key]
 
-    def _touch(self, kind: Kind, place: _Place) -> None:
+    def _touch(self, kind: Kind, ref: _Ref) -> None:
         self._changes += 1
         if self._listings:
-            self._touched.setdefault(kind, {})[place] = self._changes
+            self._touched.setdefault(kind, {})[ref] = self._changes
 
-    def _tell(self, kind: Kind, name: str, key: ClusterKey | None) -> None:
+    def _notify(self, kind: Kind, name: str, key: ClusterKey | None) -> None:
         if key is not None:
             self._changed(key)
         if kind == NODE:
@@ -193,9 +193,9 @@ class Cache:
         return {key for pod in on_node if (key := _cluster_of(POD, pod)) is not None}
 
 
-def _place_of(object_: Object) -> _Place:
+def _ref_of(object_: Object) -> _Ref:
     metadata = object_["metadata"]
-    return _Place(metadata.get("namespace", ""), metadata["name"])
+    return _Ref(metadata.get("namespace", ""), metadata["name"])
 
 
 def _uid(object_: Object) -> str:
@@ -219,7 +219,7 @@ def _created(object_: Object) -> str:
     return str(object_["metadata"].get("creationTimestamp") or "")
 
 
-def _says_the_same(known: Object, kept: Object) -> bool:
+def _has_same_content(known: Object, kept: Object) -> bool:
     """Whether nothing but the version differs: a node's heartbeat, a write without effect."""
     metadata = {**kept["metadata"], "resourceVersion": known["metadata"]["resourceVersion"]}
     return known == {**kept, "metadata": metadata}
@@ -230,13 +230,13 @@ def _version(object_: Object) -> int:
 
 
 def _cluster_of(kind: Kind, object_: Object) -> ClusterKey | None:
-    place = _place_of(object_)
+    ref = _ref_of(object_)
     if kind == PARTI_CLUSTER:
-        return ClusterKey(*place)
+        return ClusterKey(*ref)
     if kind == NODE:
         return None
     name = (object_["metadata"].get("labels") or {}).get(CLUSTER_LABEL)
-    return None if name is None else ClusterKey(place.namespace, name)
+    return None if name is None else ClusterKey(ref.namespace, name)
 
 
 def _trimmed(kind: Kind, object_: Object) -> Object:

@@ -32,7 +32,7 @@ _CONFLICT: Final = 409
 _INVALID: Final = 422
 _ANOTHER_UID: Final = "metadata.uid: Invalid value"
 # Refused for good, and answered with 500 all the same.
-_NEVER: Final = (
+_PERMANENT_500S: Final = (
     # A misspelt field, or a key twice in a list: see kubernetes/kubernetes#122480.
     "failed to create typed patch object",
     # Somebody has made another one for the pods of a cluster, which nobody can evict then.
@@ -223,15 +223,15 @@ def _delete_options(uid: str) -> Object:
 def _refusal(error: ApiException) -> KubeError:
     reason, message = str(error.reason or ""), str(error.body or "")
     try:
-        told = json.loads(message)
-        reason = told.get("reason") or reason
-        message = told.get("message") or message
+        body = json.loads(message)
+        reason = body.get("reason") or reason
+        message = body.get("message") or message
     except (ValueError, AttributeError):
         message = message[:200]  # not the API server's words: a proxy in between
     status = int(error.status or 0)
     if status == _INVALID and _ANOTHER_UID in message:
         status, reason = _CONFLICT, "Conflict"  # as it is answered for a uid that is gone
-    elif message.startswith(_NEVER):
+    elif message.startswith(_PERMANENT_500S):
         status, reason = _INVALID, "Invalid"
     wait_s = str((error.headers or {}).get("Retry-After", ""))
     return KubeError(status, reason, message, int(wait_s) * 1000 if wait_s.isdigit() else 0)

@@ -126,7 +126,7 @@ def proxy_for(url: str, environ: Mapping[str, str]) -> str | None:
     if host == "localhost" or _is_loopback(host):
         return None
     excepted = _variable("NO_PROXY", environ).split(",")
-    if any(_excepts(entry.strip().lower(), host, port) for entry in excepted):
+    if any(_matches_no_proxy(entry.strip().lower(), host, port) for entry in excepted):
         return None
     proxy = _variable(f"{parts.scheme.upper()}_PROXY", environ)
     if not proxy:
@@ -150,7 +150,7 @@ def _address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
         return None
 
 
-def _excepts(entry: str, host: str, port: int) -> bool:
+def _matches_no_proxy(entry: str, host: str, port: int) -> bool:
     """Whether an entry of NO_PROXY is about this host: `*`, a network, an address or a domain."""
     if not entry:
         return False

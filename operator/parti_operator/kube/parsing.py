@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from parti_operator import names
-from parti_operator.children import mode_told, tls_secret_of, tls_secret_of_pod
+from parti_operator.children import tls_secret_of, tls_secret_of_pod, written_mode
 from parti_operator.kube.api import (
     CONFIG_MAP,
     DISRUPTION_BUDGET,
@@ -28,10 +28,10 @@ from parti_operator.observed import (
     ClaimSeen,
     NodeSeen,
     NodeState,
+    PodProblem,
     PodSeen,
     StatefulSetSeen,
     TlsMode,
-    Trouble,
 )
 from parti_operator.spec import ChildNames
 
@@ -49,7 +49,7 @@ _CRASHING: Final = "CrashLoopBackOff"
 _ALIASES: Final = {"ErrImagePull": "ImagePullBackOff"}
 
 
-def child_places(cluster: str, chosen: ChildNames) -> tuple[tuple[Kind, str], ...]:
+def possible_children(cluster: str, chosen: ChildNames) -> tuple[tuple[Kind, str], ...]:
     """Kind and name of everything that may be a child, ConfigMaps of later settings aside."""
     return (
         (CONFIG_MAP, names.config_map(cluster)),
@@ -63,17 +63,17 @@ def child_places(cluster: str, chosen: ChildNames) -> tuple[tuple[Kind, str], ..
     )
 
 
-def speaks_tls(cluster: str, found: Iterable[tuple[Kind, Object]]) -> bool:
+def accepts_tls(cluster: str, found: Iterable[tuple[Kind, Object]]) -> bool:
     """Whether all members take TLS for certain; as long as they may not, all of them take plain.
     Who has taken the ConfigMap away has not changed what they do.
     """
     name = names.tls_mode(cluster)
-    told = (
-        mode_told(object_)
+    modes = (
+        written_mode(object_)
         for kind, object_ in found
         if kind == CONFIG_MAP and object_["metadata"]["name"] == name
     )
-    return next(told, "") != TlsMode.ACCEPT
+    return next(modes, "") != TlsMode.ACCEPT
 
 
 def mounted_secret(
@@ -143,7 +143,7 @@ def pod_seen(object_: Mapping[str, Any]) -> PodSeen:
         ready=_condition(status, "Ready").get("status") == "True",
         deleting="deletionTimestamp" in metadata,
         labels=labels,
-        trouble=_trouble(status),
+        problem=_pod_problem(status),
         creating_since=_creating_since(status) if _is_creating(status) else "",
         unready_since=_unready_since(status),
         sidecar_exit_code=_sidecar_exit_code(status),
@@ -194,7 +194,7 @@ def claim_seen(
     )
 
 
-def lies_on(volume: Mapping[str, Any], node: str) -> bool:
+def is_local_to(volume: Mapping[str, Any], node: str) -> bool:
     """Whether a PersistentVolume can be used on no other node, by its affinity."""
     required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
     terms: list[Mapping[str, Any]] = required.get("nodeSelectorTerms") or []
@@ -250,17 +250,17 @@ def _condition(status: Mapping[str, Any], kind: str) -> Mapping[str, Any]:
     return next((row for row in conditions if row["type"] == kind), {})
 
 
-def _trouble(status: Mapping[str, Any]) -> Trouble | None:
+def _pod_problem(status: Mapping[str, Any]) -> PodProblem | None:
     """Why the pod does not run; None if it does or is about to."""
     scheduled = _condition(status, "PodScheduled")
     if scheduled.get("status") == "False":
         since = str(scheduled.get("lastTransitionTime") or "")
-        return replace(_told(scheduled), since=since)
+        return replace(_problem_of(scheduled), since=since)
     for container in _containers(status):
         waiting = (container.get("state") or {}).get("waiting") or {}
         if waiting and waiting.get("reason") not in _STARTING:
-            return _waiting(container, waiting)
-    return _told(status) if status.get("phase") == "Failed" else None
+            return _waiting_problem(container, waiting)
+    return _problem_of(status) if status.get("phase") == "Failed" else None
 
 
 def _is_creating(status: Mapping[str, Any]) -> bool:
@@ -291,18 +291,18 @@ def _unready_since(status: Mapping[str, Any]) -> str:
     return max(str(moment or "") for moment in moments)
 
 
-def _waiting(container: Mapping[str, Any], waiting: Mapping[str, Any]) -> Trouble:
+def _waiting_problem(container: Mapping[str, Any], waiting: Mapping[str, Any]) -> PodProblem:
     """How it ended says more than how long the kubelet waits, and does not change all the time."""
-    told = _told(waiting)
+    found = _problem_of(waiting)
     ended = (container.get("lastState") or {}).get("terminated") or {}
-    message = told.message
-    if told.reason == _CRASHING and ended:
+    message = found.message
+    if found.reason == _CRASHING and ended:
         message = f"it ended with exit code {ended['exitCode']} ({ended.get('reason') or 'Error'})"
-    return Trouble(_ALIASES.get(told.reason, told.reason), message, str(container["name"]))
+    return PodProblem(_ALIASES.get(found.reason, found.reason), message, str(container["name"]))
 
 
-def _told(row: Mapping[str, Any]) -> Trouble:
-    return Trouble(row.get("reason") or "Unknown", row.get("message") or "")
+def _problem_of(row: Mapping[str, Any]) -> PodProblem:
+    return PodProblem(row.get("reason") or "Unknown", row.get("message") or "")
 
 
 def _application_runs(status: Mapping[str, Any]) -> bool:

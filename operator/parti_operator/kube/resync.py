@@ -65,14 +65,14 @@ class Resync:
         self._optional = tuple(optional)
         self._left_out: tuple[str, ...] = ()
         self._missed = missed
-        self._told: dict[Kind, int] = {}
+        self._watch_events: dict[Kind, int] = {}
         self._silent: dict[Kind, int] = {}
         self._returned = asyncio.Event()
-        self._close_until_s = 0.0  # of the loop's clock
+        self._recovering_until_s = 0.0  # of the loop's clock
 
     def api_returned(self) -> None:
         """The API server answers again after it did not: distrust the watches for a while."""
-        self._close_until_s = self._now_s() + RETURN_MS / 1000
+        self._recovering_until_s = self._now_s() + RETURN_MS / 1000
         self._returned.set()
 
     async def first(self) -> None:
@@ -127,15 +127,15 @@ class Resync:
         return None
 
     async def _pause(self, every_ms: int) -> None:
-        if self._is_close:
+        if self._is_recovering:
             every_ms = min(every_ms, RETURN_EVERY_MS)
         self._returned.clear()
         with suppress(TimeoutError):
             await asyncio.wait_for(self._returned.wait(), every_ms / 1000)
 
     @property
-    def _is_close(self) -> bool:
-        return self._now_s() < self._close_until_s
+    def _is_recovering(self) -> bool:
+        return self._now_s() < self._recovering_until_s
 
     @staticmethod
     def _now_s() -> float:
@@ -161,9 +161,11 @@ class Resync:
                 raise
         finally:
             missed = self._cache.end_listing(listing, objects)
-        if missed and kind in self._told:  # the first listing tells what no watch could have
+        if (
+            missed and kind in self._watch_events
+        ):  # the first listing tells what no watch could have
             self._missed(kind.plural, missed)
-        self._judge(kind, missed)
+        self._check_watch(kind, missed)
         return objects is not None
 
     async def _list(self, kind: Kind) -> list[Object]:
@@ -173,11 +175,11 @@ class Resync:
         lists = [await self._kube.list(kind, name, labels) for name in self.namespaces]
         return [object_ for objects in lists for object_ in objects]
 
-    def _judge(self, kind: Kind, missed: int) -> None:
-        told = self._cache.told[kind.plural]
-        was_silent = kind in self._told and told == self._told[kind]
-        self._told[kind] = told
-        suspect = missed and was_silent and not self._is_close
+    def _check_watch(self, kind: Kind, missed: int) -> None:
+        watch_events = self._cache.watch_events[kind.plural]
+        was_silent = kind in self._watch_events and watch_events == self._watch_events[kind]
+        self._watch_events[kind] = watch_events
+        suspect = missed and was_silent and not self._is_recovering
         self._silent[kind] = self._silent.get(kind, 0) + 1 if suspect else 0
         if self._silent[kind] >= SILENT_MAX:
             raise SilentWatchError(f"the watch of {kind.plural} tells nothing")

@@ -82,13 +82,13 @@ class Watches:
         *,
         kinds: Iterable[Kind],
         namespaces: tuple[str, ...],  # none: all
-        heard: Callable[[str], None],
+        on_event: Callable[[str], None],
         environ: Mapping[str, str] = os.environ,
     ) -> None:
         self._cache = cache
         self._kinds = tuple(kinds)
         self._namespaces = namespaces
-        self._heard = heard
+        self._on_event = on_event
         self._environ = environ
         self._stop = asyncio.Event()
         self._run: asyncio.Task[None] | None = None
@@ -148,7 +148,7 @@ class Watches:
 
     def _handler(self, kind: Kind) -> Callable[..., Coroutine[Any, Any, None]]:
         async def see(event: kopf.RawEvent, **_: object) -> None:
-            self._heard(kind.plural)
+            self._on_event(kind.plural)
             object_: dict[str, Any] = dict(event["object"])
             if event["type"] == _DELETED:
                 self._cache.remove(kind, object_)

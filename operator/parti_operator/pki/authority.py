@@ -46,7 +46,7 @@ class Authority:
         self._complained = False
         self._reading = asyncio.Lock()
 
-    async def look(self) -> tuple[KeyPair, ...]:
+    async def load(self) -> tuple[KeyPair, ...]:
         """The CAs, the newest first; none if this operator may not keep Secrets. Raises KubeError
         if nothing is known and the API server does not answer.
         """
@@ -130,7 +130,7 @@ class Authority:
         return self.pairs
 
 
-def sum_of(content: bytes) -> str:
+def digest_of(content: bytes) -> str:
     """Name a file, or a CA, by its content."""
     return hashlib.sha256(content).hexdigest()
 

@@ -19,7 +19,7 @@ from parti_operator.kube import parsing as facts
 from parti_operator.kube.api import SECRET, KubeApi, KubeError, Object
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.observed import CertificateRole, SecretSeen, TlsSeen
-from parti_operator.pki.authority import Authority, as_data, file_of, sum_of
+from parti_operator.pki.authority import Authority, as_data, digest_of, file_of
 from parti_operator.pki.certificates import (
     KeyPair,
     authorities_of,
@@ -37,7 +37,7 @@ READ_AGAIN_MS: Final = 3_600_000  # they are renewed weeks ahead
 
 
 @dataclass(slots=True)
-class _Held:
+class _CachedSecrets:
     """What was read for one cluster."""
 
     at_ms: int
@@ -54,14 +54,14 @@ class CertificateSecrets:
         self._kube = kube
         self.authority = authority
         self._wall_ms = wall_ms
-        self._held: dict[ClusterKey, _Held] = {}
+        self._held: dict[ClusterKey, _CachedSecrets] = {}
         self._own: dict[str, KeyPair] = {}  # the operator's certificate, by the CA that signed
 
-    async def look(self, resource: Object, mounted: str, *, live: bool) -> TlsSeen:
+    async def observe(self, resource: Object, mounted: str, *, live: bool) -> TlsSeen:
         """What the cluster's Secrets hold. Raises KubeError."""
         ref, given = read_ref(resource), read_tls(resource).secret
         key = ClusterKey(ref.namespace, ref.name)
-        authorities = tuple(sum_of(pair.certificate) for pair in await self.authority.look())
+        authorities = tuple(digest_of(pair.certificate) for pair in await self.authority.load())
         held = self._held.get(key)
         if not live and held is not None and held.seen is not None:
             given_serves = held.seen.given is None or not held.seen.given.problem
@@ -85,7 +85,7 @@ class CertificateSecrets:
         seen = held.seen
         secret = held.objects.get(mounted)
         if mounted != seen.member.name or mounted == _name(seen.given):
-            return _as_person(secret) if secret is not None and seen.mounted_serves else None
+            return _user_identity(secret) if secret is not None and seen.mounted_serves else None
         if secret is None or seen.member.problem or not seen.authorities:
             return None
         signs = seen.member.issuer if seen.member.issuer in seen.authorities else ""
@@ -111,8 +111,8 @@ class CertificateSecrets:
         """There is no such PartiCluster any more."""
         self._held.pop(key, None)
 
-    async def _read(self, ref: ClusterRef, given: str, mounted: str) -> _Held:
-        held = _Held(self._wall_ms(), mounted)
+    async def _read(self, ref: ClusterRef, given: str, mounted: str) -> _CachedSecrets:
+        held = _CachedSecrets(self._wall_ms(), mounted)
         own = [names.tls_secret(ref.name), names.admin_secret(ref.name)]
         wanted = dict.fromkeys([*own, given, mounted])
         await asyncio.gather(*(self._get(ref, name, held) for name in wanted if name))
@@ -120,7 +120,7 @@ class CertificateSecrets:
             await self._get(ref, names.other_tls_secret(ref.name), held)
         return held
 
-    async def _get(self, ref: ClusterRef, name: str, held: _Held) -> None:
+    async def _get(self, ref: ClusterRef, name: str, held: _CachedSecrets) -> None:
         held.objects[name] = None
         try:
             held.objects[name] = await self._kube.get(SECRET, ref.namespace, name)
@@ -131,7 +131,7 @@ class CertificateSecrets:
                 raise
 
     def _seen(
-        self, ref: ClusterRef, held: _Held, given: str, authorities: tuple[str, ...]
+        self, ref: ClusterRef, held: _CachedSecrets, given: str, authorities: tuple[str, ...]
     ) -> TlsSeen:
         usual, admin = names.tls_secret(ref.name), names.admin_secret(ref.name)
         other = names.other_tls_secret(ref.name)
@@ -150,7 +150,7 @@ class CertificateSecrets:
         )
 
     def _secret_seen(
-        self, ref: ClusterRef, held: _Held, name: str, *, ours: bool = True
+        self, ref: ClusterRef, held: _CachedSecrets, name: str, *, ours: bool = True
     ) -> SecretSeen:
         secret = held.objects[name]
         if secret is None:
@@ -167,10 +167,10 @@ class CertificateSecrets:
             version=secret["metadata"]["resourceVersion"],
             problem=problem,
             taken=ours and _is_taken(ref, secret),
-            certificate=sum_of(pair.certificate),
-            trusted=sum_of(trusted),
-            authorities=tuple(map(sum_of, known)),
-            issuer=sum_of(signed[0]) if signed else "",
+            certificate=digest_of(pair.certificate),
+            trusted=digest_of(trusted),
+            authorities=tuple(map(digest_of, known)),
+            issuer=digest_of(signed[0]) if signed else "",
             due=not problem and is_due(pair.certificate, now),
         )
 
@@ -178,9 +178,9 @@ class CertificateSecrets:
         self, ref: ClusterRef, action: WriteCertificate, before: Object | None
     ) -> dict[str, bytes]:
         """What is to be written; the certificate only if one is signed."""
-        pairs = {sum_of(pair.certificate): pair for pair in self.authority.pairs}
+        pairs = {digest_of(pair.certificate): pair for pair in self.authority.pairs}
         present = authorities_of(file_of(before, "ca.crt")) if before is not None else []
-        known = {**{sum_of(ca): ca for ca in present}, **_certificates(pairs.items())}
+        known = {**{digest_of(ca): ca for ca in present}, **_certificates(pairs.items())}
         files = {"ca.crt": b"".join(known[each] for each in action.trusted)}
         if not action.signs:
             return files
@@ -198,7 +198,7 @@ class CertificateSecrets:
         now = now_utc(self._wall_ms() / 1000)
         held = self._own.get(signs)
         if held is None or is_due(held.certificate, now):
-            [ca] = [p for p in self.authority.pairs if sum_of(p.certificate) == signs]
+            [ca] = [p for p in self.authority.pairs if digest_of(p.certificate) == signs]
             held = self._own[signs] = issue(ca, now, uris=["parti:///operator"])
         return held
 
@@ -207,7 +207,7 @@ def _certificates(pairs: Iterable[tuple[str, KeyPair]]) -> dict[str, bytes]:
     return {name: pair.certificate for name, pair in pairs}
 
 
-def _as_person(secret: Object) -> Identity:
+def _user_identity(secret: Object) -> Identity:
     """A person's Secret has one certificate for all."""
     certificate = file_of(secret, "tls.crt")
     key, trusted = file_of(secret, "tls.key"), file_of(secret, "ca.crt")

@@ -30,19 +30,19 @@ class Identities:
     """By the addresses of admin APIs. What nobody has told is dialled without TLS."""
 
     def __init__(self) -> None:
-        self._told: dict[str, tuple[ClusterKey, Identity]] = {}
+        self._by_address: dict[str, tuple[ClusterKey, Identity]] = {}
         self._addresses: dict[ClusterKey, tuple[str, ...]] = {}
 
     def of(self, address: str) -> Identity | None:
         """What to show there."""
-        told = self._told.get(address)
-        return told[1] if told is not None else None
+        entry = self._by_address.get(address)
+        return entry[1] if entry is not None else None
 
-    def tell(self, key: ClusterKey, addresses: Iterable[str], identity: Identity | None) -> None:
+    def update(self, key: ClusterKey, addresses: Iterable[str], identity: Identity | None) -> None:
         """All pods of a cluster are dialled alike. An address may have been another cluster's."""
         for address in self._addresses.pop(key, ()):
-            if address in self._told and self._told[address][0] == key:
-                del self._told[address]
+            if address in self._by_address and self._by_address[address][0] == key:
+                del self._by_address[address]
         if identity is not None:
             self._addresses[key] = tuple(addresses)
-            self._told.update(dict.fromkeys(self._addresses[key], (key, identity)))
+            self._by_address.update(dict.fromkeys(self._addresses[key], (key, identity)))

@@ -4,7 +4,7 @@
 """
 
 from parti_operator.plan.invalid_spec import refuse
+from parti_operator.plan.model.values import Event, Plan
 from parti_operator.plan.planner import plan
-from parti_operator.plan.values import Occurrence, Plan
 
-__all__ = ["Occurrence", "Plan", "plan", "refuse"]
+__all__ = ["Event", "Plan", "plan", "refuse"]

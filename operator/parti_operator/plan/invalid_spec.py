@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator.names import ConditionType, EventReason
-from parti_operator.plan.conditions import Judgement, as_conditions
+from parti_operator.plan.model.values import Event, Plan
 from parti_operator.plan.planner import IDLE_MS
-from parti_operator.plan.values import Occurrence, Plan
+from parti_operator.plan.status.conditions import Condition, as_conditions
 from parti_operator.spec import InvalidSpecError
 
 
@@ -24,25 +24,25 @@ def refuse(resource: Mapping[str, Any], error: InvalidSpecError, now_ms: int) ->
         **before,
         "observedGeneration": generation,
         "phase": "Degraded",
-        "conditions": as_conditions(_judgements(before, str(error)), before, generation, now_ms),
+        "conditions": as_conditions(_conditions(before, str(error)), before, generation, now_ms),
     }
-    event = Occurrence(EventReason.INVALID_SPEC, str(error), warning=True)
+    event = Event(EventReason.INVALID_SPEC, str(error), warning=True)
     return Plan((), status, (event,), IDLE_MS)
 
 
-def _judgements(before: Mapping[str, Any], message: str) -> list[Judgement]:
+def _conditions(before: Mapping[str, Any], message: str) -> list[Condition]:
     """All conditions as they were, but for the two that this is about."""
     known = {row.get("type"): row for row in before.get("conditions", ())}
     now = {
-        ConditionType.PROGRESSING: Judgement(
+        ConditionType.PROGRESSING: Condition(
             ConditionType.PROGRESSING, "False", "Held", "nothing is changed"
         ),
-        ConditionType.DEGRADED: Judgement(ConditionType.DEGRADED, "True", "InvalidSpec", message),
+        ConditionType.DEGRADED: Condition(ConditionType.DEGRADED, "True", "InvalidSpec", message),
     }
     return [now.get(kind) or _as_it_was(kind, known.get(kind)) for kind in ConditionType]
 
 
-def _as_it_was(kind: ConditionType, row: Mapping[str, Any] | None) -> Judgement:
+def _as_it_was(kind: ConditionType, row: Mapping[str, Any] | None) -> Condition:
     if row is None:
-        return Judgement(kind, "Unknown", "InvalidSpec", "never looked at")
-    return Judgement(kind, str(row["status"]), str(row["reason"]), str(row.get("message", "")))
+        return Condition(kind, "Unknown", "InvalidSpec", "never looked at")
+    return Condition(kind, str(row["status"]), str(row["reason"]), str(row.get("message", "")))

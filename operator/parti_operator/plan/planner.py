@@ -19,34 +19,40 @@ from parti_operator import names
 from parti_operator.actions import Action, ClearAnnotation
 from parti_operator.names import ConditionType, EventReason
 from parti_operator.observed import ChildKey, Intent, Observed
-from parti_operator.plan.bootstrap import plan_bootstrap
-from parti_operator.plan.cluster_state import Look, is_set
-from parti_operator.plan.conditions import is_silence_short, pause_text, was_paused
-from parti_operator.plan.config_maps import plan_unread
-from parti_operator.plan.encryption import plan_encryption, plan_renewals
-from parti_operator.plan.event_texts import events_of, lasting_of
-from parti_operator.plan.findings import Findings
-from parti_operator.plan.intents import IntentPlan, plan_intents
-from parti_operator.plan.items import Declaring, plan_items
-from parti_operator.plan.member_facts import plan_descriptions, plan_policy
-from parti_operator.plan.objects import (
+from parti_operator.plan.membership.bootstrap import plan_bootstrap
+from parti_operator.plan.membership.intents import IntentPlan, plan_intents
+from parti_operator.plan.membership.quorum import plan_quorum
+from parti_operator.plan.membership.replacing import plan_replacing
+from parti_operator.plan.membership.scaling import plan_scaling
+from parti_operator.plan.model.cluster_state import ClusterState, is_set
+from parti_operator.plan.model.progress import STALL_MS_MIN, hold
+from parti_operator.plan.model.records import read_records
+from parti_operator.plan.model.rollout_order import RolloutState
+from parti_operator.plan.model.values import Event, Plan
+from parti_operator.plan.rollout.config_maps import plan_unread
+from parti_operator.plan.rollout.encryption import plan_encryption, plan_renewals
+from parti_operator.plan.rollout.objects import (
     needed_children,
     plan_children,
     plan_claims,
     plan_unused_claims,
 )
-from parti_operator.plan.paused import held_back
-from parti_operator.plan.progress import STALL_MS_MIN, hold
-from parti_operator.plan.quorum import plan_quorum
-from parti_operator.plan.records import read_records
-from parti_operator.plan.release import BEGUN, BEGUN_ILL, holds, plan_release, turn_begun
-from parti_operator.plan.replacing import plan_replacing
-from parti_operator.plan.rolling import plan_rolling
-from parti_operator.plan.rollout_order import Place
-from parti_operator.plan.scaling import plan_scaling
-from parti_operator.plan.splitting import plan_splitting
-from parti_operator.plan.status import status_of
-from parti_operator.plan.values import Occurrence, Plan
+from parti_operator.plan.rollout.release import (
+    BEGUN,
+    BEGUN_UNREADY,
+    holds,
+    plan_release,
+    slot_marker,
+)
+from parti_operator.plan.rollout.rolling import plan_rolling
+from parti_operator.plan.settings.items import Declaring, plan_items
+from parti_operator.plan.settings.member_facts import plan_descriptions, plan_policy
+from parti_operator.plan.settings.splitting import plan_splitting
+from parti_operator.plan.status.conditions import is_silence_short, pause_text, was_paused
+from parti_operator.plan.status.event_texts import events_of, warning_events
+from parti_operator.plan.status.fields import status_of
+from parti_operator.plan.status.findings import Findings
+from parti_operator.plan.status.paused import held_back
 
 AGAIN_MS = 100  # a record was written, the action it is for comes next
 STEP_MS = 1_000  # something goes on that the next step waits for
@@ -64,48 +70,48 @@ _RECORDS = ("clusterID", "bootstrap", "intents", "forcedQuorum", "items")
 
 def plan(observed: Observed, now_ms: int) -> Plan:
     """What to do, what to say, and when to look again."""
-    look = Look(observed, now_ms)
-    found = _find(look)
-    if observed.deleting or look.spec.paused or found.refused is not None:
-        return _hands_off(look, found)
-    return _act(look, found)
+    state = ClusterState(observed, now_ms)
+    found = _find(state)
+    if observed.deleting or state.spec.paused or found.refused is not None:
+        return _plan_without_changes(state, found)
+    return _act(state, found)
 
 
-def _find(look: Look) -> Findings:
-    scaling, encryption = plan_scaling(look), plan_encryption(look)
-    going_down = bool(look.leaving) or look.have > look.want
+def _find(state: ClusterState) -> Findings:
+    scaling, encryption = plan_scaling(state), plan_encryption(state)
+    going_down = bool(state.leaving) or state.have > state.want
     return Findings(
-        conflicts=_conflicts(look, encryption.mode),
-        bootstrapping=plan_bootstrap(look),
-        quorum=plan_quorum(look),
+        conflicts=_conflicts(state, encryption.mode),
+        bootstrapping=plan_bootstrap(state),
+        quorum=plan_quorum(state),
         scaling=scaling,
-        rolling=plan_rolling(look, scaling_down=look.exists and going_down),
-        replacing=plan_replacing(look),
-        release=plan_release(look, encryption),
-        splitting=plan_splitting(look),
-        declaring=plan_items(look),
-        asked=tuple(read_records(look.status).values()),
+        rolling=plan_rolling(state, scaling_down=state.exists and going_down),
+        replacing=plan_replacing(state),
+        release=plan_release(state, encryption),
+        splitting=plan_splitting(state),
+        declaring=plan_items(state),
+        asked=tuple(read_records(state.status).values()),
         encryption=encryption,
     )
 
 
-def _conflicts(look: Look, tls_mode: str) -> str:
+def _conflicts(state: ClusterState, tls_mode: str) -> str:
     """Names that no child of this spec needs are free: people write NetworkPolicies themselves."""
-    if not look.observed.foreign:
+    if not state.observed.foreign:
         return ""
-    needed = needed_children(look, tls_mode)
-    taken = [key for key in look.observed.foreign if key in needed]
+    needed = needed_children(state, tls_mode)
+    taken = [key for key in state.observed.foreign if key in needed]
     if not taken:
         return ""
     found = ", ".join(f"{key.kind} {key.name}" for key in taken)
-    fields = [field for key in taken if (field := _naming_field(look, key))]
+    fields = [field for key in taken if (field := _naming_field(state, key))]
     advice = f"; choose another name by {', '.join(fields)}" if fields else ""
     return f"belongs to somebody else and is not taken over: {found}{advice}"
 
 
-def _naming_field(look: Look, key: ChildKey) -> str:
+def _naming_field(state: ClusterState, key: ChildKey) -> str:
     """By which field of the spec the child can be called otherwise."""
-    if key.kind == "Service" and key.name != look.spec.child_names.service:
+    if key.kind == "Service" and key.name != state.spec.child_names.service:
         return ""
     return _NAMING_FIELDS.get(key.kind, "")
 
@@ -113,93 +119,93 @@ def _naming_field(look: Look, key: ChildKey) -> str:
 # --- plans without actions
 
 
-def _hands_off(look: Look, found: Findings) -> Plan:
+def _plan_without_changes(state: ClusterState, found: Findings) -> Plan:
     """The status goes on being told, and nobody stays drained for a change that does not go on."""
-    intents = _given_back(look, found)
+    intents = _withdrawn_intents(state, found)
     held = replace(
         found,
-        scaling=replace(found.scaling, status=hold(look.status.get("scaling")), stalled=""),
-        rolling=replace(found.rolling, status=hold(look.status.get("roll")), stalled=""),
-        quorum=replace(found.quorum, record=look.status.get("forcedQuorum")),
-        bootstrapping=replace(found.bootstrapping, record=look.status.get("bootstrap")),
-        declaring=Declaring(look.status.get("items")),
+        scaling=replace(found.scaling, status=hold(state.status.get("scaling")), stalled=""),
+        rolling=replace(found.rolling, status=hold(state.status.get("roll")), stalled=""),
+        quorum=replace(found.quorum, record=state.status.get("forcedQuorum")),
+        bootstrapping=replace(found.bootstrapping, record=state.status.get("bootstrap")),
+        declaring=Declaring(state.status.get("items")),
         asked=intents.records,
-        held=held_back(look, found) if look.spec.paused and found.refused is None else "",
+        held=held_back(state, found) if state.spec.paused and found.refused is None else "",
     )
-    events = list(lasting_of(look))
+    events = list(warning_events(state))
     if found.bootstrapping.refused:
         events.extend(found.bootstrapping.events)
     if found.conflicts:
-        events.append(Occurrence(EventReason.NAME_CONFLICT, found.conflicts, warning=True))
-    if look.spec.paused and not was_paused(look.status):
-        events.append(Occurrence(EventReason.PAUSED, pause_text(held)))
+        events.append(Event(EventReason.NAME_CONFLICT, found.conflicts, warning=True))
+    if state.spec.paused and not was_paused(state.status):
+        events.append(Event(EventReason.PAUSED, pause_text(held)))
     # A pause or a conflict of names may last longer than a certificate lives.
-    needed = plan_renewals(look) if look.spec.paused else found.encryption.certificates
-    certificates = () if look.observed.deleting else needed
-    settled = IDLE_MS if look.view is not None else UNSETTLED_MS
+    needed = plan_renewals(state) if state.spec.paused else found.encryption.certificates
+    certificates = () if state.observed.deleting else needed
+    settled = IDLE_MS if state.view is not None else UNSETTLED_MS
     return Plan(
         (*certificates, *intents.actions),
-        status_of(look, held),
+        status_of(state, held),
         tuple(events),
         STEP_MS if intents.actions else settled,
-        place=_place_held(look),
+        rollout=_held_rollout_state(state),
     )
 
 
-def _given_back(look: Look, found: Findings) -> IntentPlan:
+def _withdrawn_intents(state: ClusterState, found: Findings) -> IntentPlan:
     """Members serve again as people want them to; of a cluster that ends nobody asks anything."""
-    if look.observed.deleting:
+    if state.observed.deleting:
         return IntentPlan(found.asked, ())
-    return plan_intents(look, {}, may_remove=False)
+    return plan_intents(state, {}, may_remove=False)
 
 
 # --- plans with actions
 
 
-def _act(look: Look, found: Findings) -> Plan:
+def _act(state: ClusterState, found: Findings) -> Plan:
     tls_mode = found.encryption.mode
-    children, said = plan_children(look, found.scaling.replicas, found.release, tls_mode)
-    policy = plan_policy(look)
-    told = (*((policy,) if policy is not None else ()), *plan_descriptions(look))
+    children, child_events = plan_children(state, found.scaling.replicas, found.release, tls_mode)
+    policy = plan_policy(state)
+    updates = (*((policy,) if policy is not None else ()), *plan_descriptions(state))
     shrinking = any(action.destructive for action in children)
-    taking = () if shrinking else _taking(found)
-    quiet = not (shrinking or taking or told)
-    intents = plan_intents(look, _wanted(found), may_remove=quiet)
+    disruptions = () if shrinking else _disruptions(found)
+    quiet = not (shrinking or disruptions or updates)
+    intents = plan_intents(state, _wanted(found), may_remove=quiet)
     transfer = (found.scaling.transfer or found.rolling.transfer) if quiet else None
-    clearing = _clear_override(look, found)
+    clearing = _clear_override(state, found)
     actions: tuple[Action, ...] = (
         *found.quorum.actions,
         *found.encryption.certificates,
         *children,
         *found.bootstrapping.actions,
-        *told,
+        *updates,
         *intents.actions,
         *((transfer,) if transfer is not None else ()),
-        *taking,
-        *plan_claims(look),
-        *plan_unused_claims(look),
+        *disruptions,
+        *plan_claims(state),
+        *plan_unused_claims(state),
         *clearing,
-        *plan_unread(look),
+        *plan_unread(state),
         *found.declaring.actions,
     )
     if not actions and found.progressing is None and not found.encryption.pods_stay:
         actions = found.splitting.actions
     found = replace(found, asked=intents.records, writing=bool(children))
     if clearing:
-        found = _not_over_yet(look, found)
-    allowed = _until_live_is_needed(look, actions)
-    status = status_of(look, found)
+        found = _keep_in_progress(state, found)
+    allowed = _until_live_is_needed(state, actions)
+    status = status_of(state, found)
     return Plan(
         actions=allowed,
         status=status,
-        events=(*said, *events_of(look, found, actions)),
-        requeue_after_ms=_requeue_after_ms(look, found, status, acting=bool(actions)),
-        look_closer=len(allowed) < len(actions),
-        place=_place(look, found, status),
+        events=(*child_events, *events_of(state, found, actions)),
+        requeue_after_ms=_requeue_after_ms(state, found, status, acting=bool(actions)),
+        needs_live_read=len(allowed) < len(actions),
+        rollout=_rollout_state(state, found, status),
     )
 
 
-def _taking(found: Findings) -> tuple[Action, ...]:
+def _disruptions(found: Findings) -> tuple[Action, ...]:
     """The one thing that takes a pod or a disk away now."""
     if found.quorum.actions or found.bootstrapping.actions:
         return ()
@@ -213,25 +219,25 @@ def _wanted(found: Findings) -> Mapping[int, Intent]:
     return {**found.rolling.wanted, **found.scaling.wanted, **found.replacing.wanted}
 
 
-def _clear_override(look: Look, found: Findings) -> tuple[ClearAnnotation, ...]:
+def _clear_override(state: ClusterState, found: Findings) -> tuple[ClearAnnotation, ...]:
     """An override holds for the change it was given for, not for the next one."""
     key = names.SKIP_DRAIN_CHECK_ANNOTATION
     over = found.scaling.finished or found.rolling.finished
-    if key not in look.observed.annotations or not over or found.progressing is not None:
+    if key not in state.observed.annotations or not over or found.progressing is not None:
         return ()
-    return (ClearAnnotation(key, look.observed.annotations[key]),)
+    return (ClearAnnotation(key, state.observed.annotations[key]),)
 
 
-def _not_over_yet(look: Look, found: Findings) -> Findings:
+def _keep_in_progress(state: ClusterState, found: Findings) -> Findings:
     """The change ends when its override is gone, too: taking that away may have to be repeated."""
-    scaling = replace(found.scaling, status=look.status.get("scaling"), events=())
-    rolling = replace(found.rolling, status=look.status.get("roll"), events=())
+    scaling = replace(found.scaling, status=state.status.get("scaling"), events=())
+    rolling = replace(found.rolling, status=state.status.get("roll"), events=())
     return replace(found, scaling=scaling, rolling=rolling)
 
 
-def _until_live_is_needed(look: Look, actions: tuple[Action, ...]) -> tuple[Action, ...]:
+def _until_live_is_needed(state: ClusterState, actions: tuple[Action, ...]) -> tuple[Action, ...]:
     """Nothing is destroyed on the word of a cache."""
-    if look.observed.live:
+    if state.observed.live:
         return actions
     first = next((i for i, action in enumerate(actions) if action.destructive), len(actions))
     return actions[:first]
@@ -240,54 +246,54 @@ def _until_live_is_needed(look: Look, actions: tuple[Action, ...]) -> tuple[Acti
 # --- turns
 
 
-def _place(look: Look, found: Findings, status: Mapping[str, Any]) -> Place:
+def _rollout_state(state: ClusterState, found: Findings, status: Mapping[str, Any]) -> RolloutState:
     """Others wait for this cluster as long as its turn goes on; for one that was ill before, only
     while its roll does.
     """
     release = found.release
-    begun = release.begun and not (release.turn == BEGUN_ILL and _stands_still(look, found))
+    begun = release.begun and not (release.slot == BEGUN_UNREADY and _is_stalled(state, found))
     # What the API server refuses is known only from the status that was written after it.
-    degraded = any(holds(each, ConditionType.DEGRADED) for each in (look.status, status))
-    return Place(
+    degraded = any(holds(each, ConditionType.DEGRADED) for each in (state.status, status))
+    return RolloutState(
         waits=release.waits,
         begun=begun,
-        canary=is_set(look.observed.labels, names.CANARY_LABEL),
+        canary=is_set(state.observed.labels, names.CANARY_LABEL),
         ready=holds(status, ConditionType.READY),
-        stalled=begun and (degraded or _is_ill_for_long(look, status)),
+        stalled=begun and (degraded or _is_unready_for_long(state, status)),
     )
 
 
-def _place_held(look: Look) -> Place:
+def _held_rollout_state(state: ClusterState) -> RolloutState:
     """Nothing is changed, so its turn does not end by itself: those who wait are told for whom."""
-    begun = turn_begun(look) == BEGUN and not look.observed.deleting
-    return Place(begun=begun, stalled=begun)
+    begun = slot_marker(state) == BEGUN and not state.observed.deleting
+    return RolloutState(begun=begun, stalled=begun)
 
 
-def _is_ill_for_long(look: Look, status: Mapping[str, Any]) -> bool:
+def _is_unready_for_long(state: ClusterState, status: Mapping[str, Any]) -> bool:
     """Also without a degradation: no worker attaches to the new sidecars, say."""
     [row] = (row for row in status["conditions"] if row["type"] == ConditionType.READY)
-    return row["status"] != "True" and look.since_ms(row["lastTransitionTime"]) >= STALL_MS_MIN
+    return row["status"] != "True" and state.since_ms(row["lastTransitionTime"]) >= STALL_MS_MIN
 
 
-def _stands_still(look: Look, found: Findings) -> bool:
+def _is_stalled(state: ClusterState, found: Findings) -> bool:
     """Or nobody leads who could go on."""
-    return bool(found.rolling.stalled) or (look.view is None and not is_silence_short(look))
+    return bool(found.rolling.stalled) or (state.view is None and not is_silence_short(state))
 
 
 # --- time
 
 
 def _requeue_after_ms(
-    look: Look, found: Findings, status: Mapping[str, Any], *, acting: bool
+    state: ClusterState, found: Findings, status: Mapping[str, Any], *, acting: bool
 ) -> int:
-    if any(status.get(record) != look.status.get(record) for record in _RECORDS):
+    if any(status.get(record) != state.status.get(record) for record in _RECORDS):
         return AGAIN_MS
     if acting or found.progressing is not None or found.quorum.record is not None:
         return STEP_MS
-    if not look.exists or look.view is None or look.view.partitions.unsplit:
+    if not state.exists or state.view is None or state.view.partitions.unsplit:
         return STEP_MS
-    joined = all(map(look.has_joined, range(look.want)))
+    joined = all(map(state.has_joined, range(state.want)))
     # The sidecars tell nobody when partitions begin to move: what has changed may go on changing.
-    rests = not (look.view.partitions.moving or found.encryption.waits or found.splitting.status)
-    settled = joined and rests and status == look.status
+    rests = not (state.view.partitions.moving or found.encryption.waits or found.splitting.status)
+    settled = joined and rests and status == state.status
     return IDLE_MS if settled else UNSETTLED_MS

@@ -10,30 +10,30 @@ from dataclasses import replace
 
 from parti_operator.actions import Action, ApplyChild, SetIntent, WriteCertificate
 from parti_operator.observed import Observed
-from parti_operator.plan.cluster_state import Look
-from parti_operator.plan.encryption import plan_renewals
-from parti_operator.plan.intents import plan_intents
+from parti_operator.plan.membership.intents import plan_intents
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.progress import hold
+from parti_operator.plan.model.values import Plan
 from parti_operator.plan.planner import STEP_MS, UNSETTLED_MS
-from parti_operator.plan.progress import hold
-from parti_operator.plan.values import Plan
+from parti_operator.plan.rollout.encryption import plan_renewals
 
 
 def with_upkeep(refusal: Plan, observed: Observed, now_ms: int) -> Plan:
     """Adds it to the plan that refuses an invalid spec."""
     if observed.deleting:
         return refusal
-    look = Look(observed, now_ms)
-    intents = plan_intents(look, {}, may_remove=False)
+    state = ClusterState(observed, now_ms)
+    intents = plan_intents(state, {}, may_remove=False)
     status = {
         **refusal.status,
         "intents": [record.as_status() for record in intents.records] or None,
-        "roll": hold(look.status.get("roll")),
-        "scaling": hold(look.status.get("scaling")),
+        "roll": hold(state.status.get("roll")),
+        "scaling": hold(state.status.get("scaling")),
     }
     rest_ms = UNSETTLED_MS if intents.records else refusal.requeue_after_ms
     return replace(
         refusal,
-        actions=(*plan_renewals(look), *intents.actions),
+        actions=(*plan_renewals(state), *intents.actions),
         status={name: value for name, value in status.items() if value is not None},
         requeue_after_ms=STEP_MS if intents.actions else rest_ms,
     )
@@ -46,4 +46,4 @@ def after_refusal(action: Action, observed: Observed, now_ms: int) -> tuple[SetI
     """
     if action.destructive or not isinstance(action, ApplyChild | WriteCertificate):
         return ()
-    return plan_intents(Look(observed, now_ms), {}, may_remove=False).actions
+    return plan_intents(ClusterState(observed, now_ms), {}, may_remove=False).actions

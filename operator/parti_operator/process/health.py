@@ -32,15 +32,15 @@ class Vitals:
     dead_watches: int
     cache_filled: bool
     left_to_others: tuple[str, ...] = ()  # clusters that another operator works on
-    webhook_obstacle: str = ""
+    webhook_failure: str = ""
 
 
-def obstacles(vitals: Vitals) -> list[str]:
+def readiness_failures(vitals: Vitals) -> list[str]:
     """Why the process does not do all that it is there for."""
     if not vitals.cache_filled:
         return ["the cache is not filled yet"]
-    if vitals.webhook_obstacle:
-        return [vitals.webhook_obstacle]
+    if vitals.webhook_failure:
+        return [vitals.webhook_failure]
     left = vitals.left_to_others
     if not left:
         return []
@@ -48,7 +48,7 @@ def obstacles(vitals: Vitals) -> list[str]:
     return [f"another operator works on {len(left)} clusters: {listed}"]
 
 
-def illnesses(vitals: Vitals) -> list[str]:
+def liveness_failures(vitals: Vitals) -> list[str]:
     """Why the process should be started anew; none if it is well."""
     found = []
     if vitals.longest_pass_ms > PASS_MS_MAX:
@@ -85,10 +85,10 @@ class HealthServer:
             await self._runner.cleanup()
 
     async def _healthz(self, _: web.Request) -> web.Response:
-        return _page(illnesses(self._vitals()))
+        return _page(liveness_failures(self._vitals()))
 
     async def _readyz(self, _: web.Request) -> web.Response:
-        return _page(obstacles(self._vitals()))
+        return _page(readiness_failures(self._vitals()))
 
     async def _serve_metrics(self, _: web.Request) -> web.Response:
         return web.Response(body=self._metrics(), headers={"Content-Type": _METRICS_TYPE})

@@ -46,7 +46,7 @@ from parti_operator.pki.identities import Identities
 from parti_operator.process.config import OperatorConfig
 from parti_operator.process.health import HealthServer, Vitals
 from parti_operator.reconcile.act import Actor
-from parti_operator.reconcile.cluster_ownership import Rivals
+from parti_operator.reconcile.cluster_ownership import ClusterOwnership
 from parti_operator.reconcile.events import Recorder
 from parti_operator.reconcile.failpoints import Failpoints
 from parti_operator.reconcile.fleet import Fleet
@@ -76,7 +76,7 @@ class AddressTakenError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Outside:
+class Dependencies:
     """Everything the process talks to, and the plan it follows."""
 
     kube: KubeApi
@@ -91,16 +91,16 @@ class Outside:
 class Operator:
     """One process; belongs to one running loop."""
 
-    def __init__(self, config: OperatorConfig, outside: Outside) -> None:
+    def __init__(self, config: OperatorConfig, dependencies: Dependencies) -> None:
         self._config = config
-        self._metrics = outside.metrics
+        self._metrics = dependencies.metrics
         self._started_s = asyncio.get_running_loop().time()
         self._stop = asyncio.Event()
         self._leads = False
         self._kinds = (*_CLUSTER_KINDS, *(() if config.namespaces else (NODE,)))
         self._cache = Cache(self._changed)
         self._resync = Resync(
-            outside.kube,
+            dependencies.kube,
             self._cache,
             kinds=self._kinds,
             optional=(POD_MONITOR,),
@@ -108,7 +108,7 @@ class Operator:
             missed=lambda plural, number: self._metrics.missed.labels(plural).inc(number),
         )
         self._election = Election(
-            outside.kube,
+            dependencies.kube,
             namespace=config.namespace,
             name=config.lease_name,
             identity=f"{config.pod_name}_{secrets.token_hex(4)}",
@@ -116,16 +116,16 @@ class Operator:
             wall_ms=wall_clock_unix_ms,
             api_returned=self._resync.api_returned,
         )
-        self._rivals = Rivals(f"{config.namespace}/{config.lease_name}")
+        self._ownership = ClusterOwnership(f"{config.namespace}/{config.lease_name}")
         self._authority = Authority(
-            outside.kube,
+            dependencies.kube,
             namespace=config.namespace,
             name=f"{config.lease_name}-ca",
             wall_ms=wall_clock_unix_ms,
         )
-        self._webhook = self._new_webhook(outside.kube)
+        self._webhook = self._new_webhook(dependencies.kube)
         self._queue: WorkQueue[ClusterKey] = WorkQueue(
-            self._reconciler(outside).reconcile,
+            self._reconciler(dependencies).reconcile,
             limits=QueueLimits(concurrency=config.concurrency),
             jitter=random.random,
         )
@@ -178,7 +178,7 @@ class Operator:
             self._cache,
             kinds=watched,
             namespaces=self._resync.namespaces,
-            heard=self._metrics.heard,
+            on_event=self._metrics.on_event,
         )
         watching = await self._watches.start(self._take_signals)
         async with asyncio.TaskGroup() as group:
@@ -201,7 +201,7 @@ class Operator:
             group.create_task(self._election.keep(), name="election")
             group.create_task(self._queue.run(), name="queue")
 
-    def _reconciler(self, outside: Outside) -> Reconciler:
+    def _reconciler(self, dependencies: Dependencies) -> Reconciler:
         metrics = self._metrics
         fleet = Fleet(
             rolls_max=self._config.rolls_max,
@@ -209,47 +209,47 @@ class Operator:
             wake=self._changed,
         )
         observer = Observer(
-            outside.kube,
+            dependencies.kube,
             self._cache,
-            outside.sidecars,
+            dependencies.sidecars,
             fleet,
             sidecar_image=self._config.sidecar_image,
             pod_monitor_labels=self._config.pod_monitor_labels,
             reads_nodes=NODE in self._kinds,
             optional_kinds=lambda: self._resync.known_optional,
         )
-        observer.encryption = self._encryption(outside)
+        observer.encryption = self._encryption(dependencies)
         actor = Actor(
-            outside.kube,
-            outside.sidecars,
+            dependencies.kube,
+            dependencies.sidecars,
             self._election,
-            failpoints=outside.failpoints,
+            failpoints=dependencies.failpoints,
             count=lambda action, outcome: metrics.actions.labels(action, outcome).inc(),
             certificates=observer.encryption.secrets if observer.encryption is not None else None,
         )
         recorder = Recorder(
-            outside.kube,
+            dependencies.kube,
             instance=self._config.pod_name,
             clock_ms=lease_clock_ms,
             wall_ms=wall_clock_unix_ms,
             dropped=lambda why: metrics.events_dropped.labels(why).inc(),
         )
         return Reconciler(
-            Statuses(outside.kube, observer, self._rivals),
+            Statuses(dependencies.kube, observer, self._ownership),
             observer,
             actor,
             recorder,
             metrics,
-            make_plan=outside.make_plan,
-            refuse=outside.refuse,
+            make_plan=dependencies.make_plan,
+            refuse=dependencies.refuse,
             wall_ms=wall_clock_unix_ms,
         )
 
-    def _encryption(self, outside: Outside) -> Encryption | None:
-        if outside.identities is None:
+    def _encryption(self, dependencies: Dependencies) -> Encryption | None:
+        if dependencies.identities is None:
             return None
-        secrets = CertificateSecrets(outside.kube, self._authority, wall_clock_unix_ms)
-        return Encryption(secrets, outside.identities)
+        secrets = CertificateSecrets(dependencies.kube, self._authority, wall_clock_unix_ms)
+        return Encryption(secrets, dependencies.identities)
 
     def _new_webhook(self, kube: KubeApi) -> Webhook | None:
         name = self._config.webhook_name
@@ -271,8 +271,8 @@ class Operator:
             resync_ms=self._config.resync_ms,
             dead_watches=watches.dead_watches() if watches is not None else 0,
             cache_filled=self._resync.last_s is not None,
-            left_to_others=tuple("/".join(key) for key in self._rivals.known),
-            webhook_obstacle=self._webhook.obstacle if self._webhook is not None else "",
+            left_to_others=tuple("/".join(key) for key in self._ownership.known),
+            webhook_failure=self._webhook.failure if self._webhook is not None else "",
         )
 
     def _since_resync_s(self) -> float:

@@ -38,7 +38,7 @@ from parti_operator.kube.leader_election import LeaseLostError
 from parti_operator.observed import ChildKey
 from parti_operator.pki.cluster_secrets import CertificateSecrets
 from parti_operator.reconcile.failpoints import Failpoints
-from parti_operator.reconcile.observe import Look
+from parti_operator.reconcile.observe import Observation
 
 ACTION_TIMEOUT_MS = 15_000
 EVICTION_AGAIN_MS = 5_000
@@ -57,7 +57,7 @@ class ActionFailedError(Exception):
         self._cause = cause
 
     @property
-    def needs_people(self) -> bool:
+    def is_permanent(self) -> bool:
         """It will be refused again: rights, quotas, invalid fields, workers that cannot split."""
         error = self._cause
         if not isinstance(error, KubeError):
@@ -91,7 +91,7 @@ class Actor:
         self._failpoints = failpoints
         self._certificates = certificates
         self._count = count
-        self._ways: dict[type[Any], Callable[[Look, Any], Awaitable[None]]] = {
+        self._handlers: dict[type[Any], Callable[[Observation, Any], Awaitable[None]]] = {
             ApplyChild: self._apply_child,
             WriteCertificate: self._write_certificate,
             DeleteChild: self._delete_child,
@@ -100,38 +100,38 @@ class Actor:
             DeleteClaim: self._delete_claim,
             GrowClaim: self._grow_claim,
             ClearAnnotation: self._clear_annotation,
-            Bootstrap: self._tell_pod,
-            ForceNewQuorum: self._tell_pod,
-            SetIntent: self._tell_leader,
-            DescribeMember: self._tell_leader,
-            SetPolicy: self._tell_leader,
-            TransferLeader: self._tell_leader,
-            DeclareItems: self._tell_leader,
-            RaiseLevel: self._tell_leader,
-            Split: self._tell_leader,
+            Bootstrap: self._send_to_pod,
+            ForceNewQuorum: self._send_to_pod,
+            SetIntent: self._send_to_leader,
+            DescribeMember: self._send_to_leader,
+            SetPolicy: self._send_to_leader,
+            TransferLeader: self._send_to_leader,
+            DeclareItems: self._send_to_leader,
+            RaiseLevel: self._send_to_leader,
+            Split: self._send_to_leader,
         }
 
-    async def carry_out(self, look: Look, actions: tuple[Action, ...]) -> None:
+    async def carry_out(self, observation: Observation, actions: tuple[Action, ...]) -> None:
         """All of them. Raises ActionFailedError at the first that fails, LeaseLostError."""
         for action in actions:
-            assert look.observed.live, f"{action.name} rests on a look that may be old"
+            assert observation.observed.live, f"{action.name} rests on a look that may be old"
             self._failpoints.before(action.name)
-            await self._carry_out(look, action)
+            await self._carry_out(observation, action)
             self._failpoints.after(action.name)
 
-    async def _carry_out(self, look: Look, action: Action) -> None:
+    async def _carry_out(self, observation: Observation, action: Action) -> None:
         allowed_ms = min(self._permission.remaining_ms, ACTION_TIMEOUT_MS)
         if allowed_ms <= 0:
             raise LeaseLostError("the lease is not certain any more")
         try:
             async with asyncio.timeout(allowed_ms / 1000):
-                await self._ways[type(action)](look, action)
-        except (KubeError, SidecarError, TimeoutError, _ImpossibleError) as error:
+                await self._handlers[type(action)](observation, action)
+        except (KubeError, SidecarError, TimeoutError, _TargetGoneError) as error:
             self._count(action.name, "failed")
             raise ActionFailedError(action, error, _retry_after_ms(action, error)) from error
         self._count(action.name, "done")
 
-    async def _apply_child(self, look: Look, action: ApplyChild) -> None:
+    async def _apply_child(self, observation: Observation, action: ApplyChild) -> None:
         """What exists is ours, see `look`: fields that others set are taken back. What does not
         exist is made without force: it fails if somebody else was faster.
 
@@ -139,43 +139,47 @@ class Actor:
         """
         child = dict(action.child)
         key = ChildKey(child["kind"], child["metadata"]["name"])
-        live = await self._kube.apply(child, force=key in look.observed.children)
+        live = await self._kube.apply(child, force=key in observation.observed.children)
         version = {"resourceVersion": live["metadata"]["resourceVersion"]}
         whole = {**child, "metadata": {**child["metadata"], **version}}
         if must_be_written(whole, live):
-            namespace = look.observed.cluster.ref.namespace
+            namespace = observation.observed.cluster.ref.namespace
             await self._kube.merge(KINDS[key.kind], namespace, key.name, repaired(whole, live))
 
-    async def _write_certificate(self, look: Look, action: WriteCertificate) -> None:
+    async def _write_certificate(self, observation: Observation, action: WriteCertificate) -> None:
         assert self._certificates is not None, "only who looks at Secrets plans to write them"
-        await self._certificates.write(look.observed.cluster.ref, action)
+        await self._certificates.write(observation.observed.cluster.ref, action)
 
-    async def _delete_child(self, look: Look, action: DeleteChild) -> None:
-        namespace = look.observed.cluster.ref.namespace
+    async def _delete_child(self, observation: Observation, action: DeleteChild) -> None:
+        namespace = observation.observed.cluster.ref.namespace
         await self._kube.delete(KINDS[action.kind], namespace, action.object_name, uid=action.uid)
 
-    async def _evict_pod(self, look: Look, action: EvictPod) -> None:
-        await self._kube.evict(look.observed.cluster.ref.namespace, action.pod, uid=action.uid)
+    async def _evict_pod(self, observation: Observation, action: EvictPod) -> None:
+        await self._kube.evict(
+            observation.observed.cluster.ref.namespace, action.pod, uid=action.uid
+        )
 
-    async def _delete_pod(self, look: Look, action: DeletePod) -> None:
-        namespace = look.observed.cluster.ref.namespace
+    async def _delete_pod(self, observation: Observation, action: DeletePod) -> None:
+        namespace = observation.observed.cluster.ref.namespace
         await self._kube.delete(
             POD, namespace, action.pod, uid=action.uid, grace_seconds=0 if action.force else None
         )
 
-    async def _delete_claim(self, look: Look, action: DeleteClaim) -> None:
-        namespace = look.observed.cluster.ref.namespace
+    async def _delete_claim(self, observation: Observation, action: DeleteClaim) -> None:
+        namespace = observation.observed.cluster.ref.namespace
         await self._kube.delete(CLAIM, namespace, action.claim, uid=action.uid)
 
-    async def _grow_claim(self, look: Look, action: GrowClaim) -> None:
+    async def _grow_claim(self, observation: Observation, action: GrowClaim) -> None:
         patch = {
             "metadata": {"uid": action.uid},
             "spec": {"resources": {"requests": {"storage": action.size}}},
         }
-        await self._kube.merge(CLAIM, look.observed.cluster.ref.namespace, action.claim, patch)
+        await self._kube.merge(
+            CLAIM, observation.observed.cluster.ref.namespace, action.claim, patch
+        )
 
-    async def _clear_annotation(self, look: Look, action: ClearAnnotation) -> None:
-        ref = look.observed.cluster.ref
+    async def _clear_annotation(self, observation: Observation, action: ClearAnnotation) -> None:
+        ref = observation.observed.cluster.ref
         found = await self._kube.get(PARTI_CLUSTER, ref.namespace, ref.name)
         annotations: Mapping[str, str] = found["metadata"].get("annotations") or {}
         if annotations.get(action.key) != action.value:
@@ -187,34 +191,36 @@ class Actor:
             }
         }
         written = await self._kube.merge(PARTI_CLUSTER, ref.namespace, ref.name, patch)
-        planned_for = look.resource["metadata"]
+        planned_for = observation.resource["metadata"]
         if planned_for["resourceVersion"] == found["metadata"]["resourceVersion"]:
             # Our own change: the status that follows, and its events, are for this version.
             planned_for["resourceVersion"] = written["metadata"]["resourceVersion"]
 
-    async def _tell_pod(self, look: Look, action: Bootstrap | ForceNewQuorum) -> None:
-        known = {pod.name: pod.uid for pod in look.observed.pods}
+    async def _send_to_pod(
+        self, observation: Observation, action: Bootstrap | ForceNewQuorum
+    ) -> None:
+        known = {pod.name: pod.uid for pod in observation.observed.pods}
         if known.get(action.pod) != action.pod_uid:
-            raise _ImpossibleError(f"pod {action.pod} is not the one that was meant")
-        await self._tell(look, action.pod, action)
+            raise _TargetGoneError(f"pod {action.pod} is not the one that was meant")
+        await self._send(observation, action.pod, action)
 
-    async def _tell_leader(self, look: Look, action: SidecarAction) -> None:
-        view, sidecars = look.observed.view, look.observed.sidecars
+    async def _send_to_leader(self, observation: Observation, action: SidecarAction) -> None:
+        view, sidecars = observation.observed.view, observation.observed.sidecars
         if view is None:
-            raise _ImpossibleError("no leader is known")
-        leading = [pod for pod, said in sidecars.items() if said.member_id == view.leader]
+            raise _TargetGoneError("no leader is known")
+        leading = [pod for pod, sidecar in sidecars.items() if sidecar.member_id == view.leader]
         if not leading:
-            raise _ImpossibleError("the leader's pod is not known")
-        await self._tell(look, leading[0], action)
+            raise _TargetGoneError("the leader's pod is not known")
+        await self._send(observation, leading[0], action)
 
-    async def _tell(self, look: Look, pod: str, action: SidecarAction) -> None:
-        address = look.addresses.get(pod)
+    async def _send(self, observation: Observation, pod: str, action: SidecarAction) -> None:
+        address = observation.addresses.get(pod)
         if address is None:
-            raise _ImpossibleError(f"pod {pod} has no address")
+            raise _TargetGoneError(f"pod {pod} has no address")
         await self._sidecars.carry_out(address, action)
 
 
-class _ImpossibleError(Exception):
+class _TargetGoneError(Exception):
     """What the action is about has gone meanwhile."""
 
 

@@ -32,16 +32,16 @@ _UNKNOWN = "an older version"
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class Standby:
     """Why this operator does nothing about a cluster now."""
 
     again_ms: int
     write: Mapping[str, Any] | None = None  # into the status, before anything else
-    rival: str = ""  # who certainly works on it
+    other_operator: str = ""  # who certainly works on it
 
 
 @dataclass(slots=True)
-class _Asked:
+class _Attempts:
     """What was written for a PartiCluster, by this process."""
 
     uid: str
@@ -50,65 +50,67 @@ class _Asked:
     claimed_ms: int | None = None
 
 
-class Rivals:
+class ClusterOwnership:
     """Belongs to one process; `name` is that of its installation."""
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.known: dict[ClusterKey, str] = {}  # clusters that are left to others, and to whom
-        self._asked: dict[ClusterKey, _Asked] = {}
-        self._ignorant = False  # the CRD is too old to keep names
+        self._attempts: dict[ClusterKey, _Attempts] = {}
+        self._crd_lacks_field = False  # the CRD is too old to keep names
 
-    def standing(
+    def standby(
         self, key: ClusterKey, uid: str, status: Mapping[str, Any], now_ms: int
-    ) -> Standing | None:
+    ) -> Standby | None:
         """Whether to stand back from a cluster; None: it is ours."""
         operator = status.get(OPERATOR, "")
         found = None
-        if operator != self.name and not self._ignorant:
-            asked = self._asked.get(key)
-            if asked is None or asked.uid != uid:
-                asked = self._asked[key] = _Asked(uid)
-            found = self._claim(asked, status, now_ms) if operator else self._mark(asked, now_ms)
-        if found is not None and found.rival:
-            self.known[key] = found.rival
+        if operator != self.name and not self._crd_lacks_field:
+            attempts = self._attempts.get(key)
+            if attempts is None or attempts.uid != uid:
+                attempts = self._attempts[key] = _Attempts(uid)
+            found = (
+                self._claim(attempts, status, now_ms) if operator else self._mark(attempts, now_ms)
+            )
+        if found is not None and found.other_operator:
+            self.known[key] = found.other_operator
         elif found is None or OPERATOR in (found.write or ()):
             self.known.pop(key, None)
         return found
 
     def written(self, patch: Mapping[str, Any], status: Mapping[str, Any]) -> None:
         """What the API server made of a patch that `standing` asked for."""
-        self._ignorant = OPERATOR in patch and OPERATOR not in status
+        self._crd_lacks_field = OPERATOR in patch and OPERATOR not in status
 
     def forget(self, key: ClusterKey) -> None:
         """There is no such PartiCluster any more."""
         self.known.pop(key, None)
-        self._asked.pop(key, None)
+        self._attempts.pop(key, None)
 
     def signed(self, status: Mapping[str, Any]) -> dict[str, Any]:
         """The status as the one writes it who works on the cluster."""
         return {**unsigned(status), OPERATOR: self.name}
 
-    def _mark(self, asked: _Asked, now_ms: int) -> Standing:
-        if now_ms - asked.first_mark_ms >= AGAIN_MS:
-            asked.marks, asked.first_mark_ms = 0, now_ms
-        if asked.marks >= MARKS_MAX:
-            return Standing(asked.first_mark_ms + AGAIN_MS - now_ms, rival=_UNKNOWN)
-        asked.marks += 1
-        return Standing(SOON_MS, write={OPERATOR: self.name})
+    def _mark(self, attempts: _Attempts, now_ms: int) -> Standby:
+        if now_ms - attempts.first_mark_ms >= AGAIN_MS:
+            attempts.marks, attempts.first_mark_ms = 0, now_ms
+        if attempts.marks >= MARKS_MAX:
+            return Standby(attempts.first_mark_ms + AGAIN_MS - now_ms, other_operator=_UNKNOWN)
+        attempts.marks += 1
+        return Standby(SOON_MS, write={OPERATOR: self.name})
 
-    def _claim(self, asked: _Asked, status: Mapping[str, Any], now_ms: int) -> Standing:
-        waited_ms = AGAIN_MS if asked.claimed_ms is None else now_ms - asked.claimed_ms
+    def _claim(self, attempts: _Attempts, status: Mapping[str, Any], now_ms: int) -> Standby:
+        waited_ms = AGAIN_MS if attempts.claimed_ms is None else now_ms - attempts.claimed_ms
         if waited_ms >= AGAIN_MS:
-            asked.claimed_ms = now_ms
-            return Standing(ANSWER_MS, write={CLAIMED_BY: self.name})
+            attempts.claimed_ms = now_ms
+            return Standby(ANSWER_MS, write={CLAIMED_BY: self.name})
         if status.get(CLAIMED_BY) != self.name:
-            return Standing(AGAIN_MS - waited_ms, rival=status[OPERATOR])
+            return Standby(AGAIN_MS - waited_ms, other_operator=status[OPERATOR])
         if waited_ms < ANSWER_MS:
-            return Standing(ANSWER_MS - waited_ms)
-        return Standing(SOON_MS, write={OPERATOR: self.name, CLAIMED_BY: None})
+            return Standby(ANSWER_MS - waited_ms)
+        return Standby(SOON_MS, write={OPERATOR: self.name, CLAIMED_BY: None})
 
 
 def unsigned(status: Mapping[str, Any]) -> dict[str, Any]:
     """The status without what operators tell each other."""
-    return {name: said for name, said in status.items() if name not in (OPERATOR, CLAIMED_BY)}
+    return {name: value for name, value in status.items() if name not in (OPERATOR, CLAIMED_BY)}

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 
 from parti_operator.kube.api import EVENT, KubeApi, KubeError, Object
 from parti_operator.names import OPERATOR
-from parti_operator.plan.values import Occurrence
+from parti_operator.plan.model.values import Event
 
 REPEAT_MS = 600_000
 EVENTS_MAX = 30
@@ -40,24 +40,24 @@ class Recorder:
         self._dropped = dropped
         self._written: dict[str, dict[tuple[str, str], int]] = {}  # by uid: what, when
 
-    async def record(self, resource: Object, occurrences: Iterable[Occurrence]) -> None:
+    async def record(self, resource: Object, events: Iterable[Event]) -> None:
         """Write what was not written lately."""
-        for occurrence in occurrences:
-            if not self._is_due(resource["metadata"]["uid"], occurrence):
+        for event in events:
+            if not self._is_due(resource["metadata"]["uid"], event):
                 continue
             try:
-                await self._kube.create(self._event(resource, occurrence))
+                await self._kube.create(self._event(resource, event))
             except KubeError:
                 self._dropped("refused")
 
-    def _is_due(self, uid: str, occurrence: Occurrence) -> bool:
+    def _is_due(self, uid: str, event: Event) -> bool:
         now_ms = self._clock_ms()
         past = self._written.pop(uid, {})
         written = {what: at for what, at in past.items() if now_ms - at < REPEAT_MS}
         self._written[uid] = written  # the last one in the order: heard of most recently
         if len(self._written) > _CLUSTERS_MAX:
             del self._written[next(iter(self._written))]
-        what = (occurrence.reason.value, occurrence.message)
+        what = (event.reason.value, event.message)
         if what in written:
             self._dropped("repeated")
             return False
@@ -67,7 +67,7 @@ class Recorder:
         written[what] = now_ms
         return True
 
-    def _event(self, resource: Object, occurrence: Occurrence) -> Object:
+    def _event(self, resource: Object, event: Event) -> Object:
         metadata = resource["metadata"]
         moment = datetime.fromtimestamp(self._wall_ms() / 1000, UTC)
         now = moment.isoformat(timespec="seconds").replace("+00:00", "Z")
@@ -86,9 +86,9 @@ class Recorder:
                 "uid": metadata["uid"],
                 "resourceVersion": metadata["resourceVersion"],
             },
-            "type": "Warning" if occurrence.warning else "Normal",
-            "reason": occurrence.reason.value,
-            "message": occurrence.message[:_MESSAGE_CHARS_MAX],
+            "type": "Warning" if event.warning else "Normal",
+            "reason": event.reason.value,
+            "message": event.message[:_MESSAGE_CHARS_MAX],
             "source": {"component": OPERATOR},
             "reportingComponent": OPERATOR,
             "reportingInstance": self._instance,

@@ -10,10 +10,16 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from parti_operator.kube.cache import ClusterKey
-from parti_operator.observed import Turn
-from parti_operator.plan.rollout_order import OUTSIDE, Cluster, Place, next_turns, turn_of
+from parti_operator.observed import RolloutSlot
+from parti_operator.plan.model.rollout_order import (
+    NOT_IN_ROLLOUT,
+    Cluster,
+    RolloutState,
+    next_slots,
+    slot_of,
+)
 
-_NOT_YET = Turn(granted=False)
+_NOT_YET = RolloutSlot(granted=False)
 
 
 class Fleet:
@@ -26,38 +32,38 @@ class Fleet:
         self._rolls_max = rolls_max
         self._count = count
         self._wake = wake
-        self._places: dict[Cluster, Place] = {}
+        self._rollouts: dict[Cluster, RolloutState] = {}
         self._due: list[Cluster] = []
 
-    def turn(self, key: ClusterKey) -> Turn:
+    def slot(self, key: ClusterKey) -> RolloutSlot:
         """Whether the release may change the pods of this cluster now."""
         if self._is_known:
-            return turn_of(key, self._places, self._due)
+            return slot_of(key, self._rollouts, self._due)
         return _NOT_YET
 
-    def tell(self, key: ClusterKey, place: Place) -> None:
+    def update(self, key: ClusterKey, rollout: RolloutState) -> None:
         """What a look at the cluster found. Whose turn comes by it is looked at again."""
-        if self._places.get(key) != place:
-            self._places[key] = place
-            self._give_turns()
+        if self._rollouts.get(key) != rollout:
+            self._rollouts[key] = rollout
+            self._grant_slots()
 
-    def tell_nothing(self, key: ClusterKey) -> None:
+    def report_failure(self, key: ClusterKey) -> None:
         """The cluster cannot be looked at: it is not waited for."""
-        if key not in self._places:
-            self.tell(key, OUTSIDE)
+        if key not in self._rollouts:
+            self.update(key, NOT_IN_ROLLOUT)
 
     def forget(self, key: ClusterKey) -> None:
         """There is no such cluster any more. One that was never looked at held up all turns."""
-        self._places.pop(key, None)
-        self._give_turns()
+        self._rollouts.pop(key, None)
+        self._grant_slots()
 
     @property
     def _is_known(self) -> bool:
-        return len(self._places) >= self._count()
+        return len(self._rollouts) >= self._count()
 
-    def _give_turns(self) -> None:
+    def _grant_slots(self) -> None:
         before = self._due
-        self._due = next_turns(self._places, self._rolls_max) if self._is_known else []
+        self._due = next_slots(self._rollouts, self._rolls_max) if self._is_known else []
         for cluster in self._due:
             if cluster not in before:
                 self._wake(ClusterKey(*cluster))

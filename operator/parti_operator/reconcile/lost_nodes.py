@@ -16,13 +16,13 @@ from parti_operator.observed import ClaimSeen, NodeState, Observed
 _FORBIDDEN = 403
 
 
-class Places:
+class NodeVerifier:
     """Where pods and disks of a cluster are, live."""
 
     def __init__(self, kube: KubeApi) -> None:
         self._kube = kube
 
-    async def look(self, observed: Observed) -> Observed:
+    async def observe(self, observed: Observed) -> Observed:
         """The same, with what seems gone looked at once more. Raises KubeError."""
         if observed.nodes is None:
             return observed
@@ -52,7 +52,7 @@ class Places:
             volume = None
         if volume is None:
             return replace(claim, node="")
-        if claim.node and facts.lies_on(volume, claim.node):
+        if claim.node and facts.is_local_to(volume, claim.node):
             return claim
         host = facts.only_host(volume)
         is_lost = host and not await self._is_there(host)

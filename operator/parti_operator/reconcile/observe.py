@@ -32,7 +32,7 @@ from parti_operator.pki.cluster_secrets import CertificateSecrets
 from parti_operator.pki.identities import Identities
 from parti_operator.reconcile.cluster_ownership import unsigned
 from parti_operator.reconcile.fleet import Fleet
-from parti_operator.reconcile.lost_nodes import Places
+from parti_operator.reconcile.lost_nodes import NodeVerifier
 from parti_operator.reconcile.pod_failures import RefusedPods
 from parti_operator.spec import ClusterSpec, parse, read_names, read_ref
 from parti_operator.spec.placeholder import placeholder
@@ -42,7 +42,7 @@ ANSWERS_AGE_MS_MAX = 2_000
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Observation:
     """What was observed, and where to reach those it is about."""
 
     resource: Object  # the PartiCluster
@@ -91,7 +91,7 @@ class Observer:
         self._sidecar_image = sidecar_image
         self._pod_monitor_labels = pod_monitor_labels or {}
         self._reads_nodes = reads_nodes
-        self._places = Places(kube)
+        self._node_verifier = NodeVerifier(kube)
         self._refused_pods = RefusedPods(kube)
         self._optional_kinds = optional_kinds
         self.encryption: Encryption | None = None  # members speak without TLS, unless it is set
@@ -100,7 +100,7 @@ class Observer:
         """The PartiCluster as the watches told it last."""
         return self._cache.cluster(key)
 
-    async def look(self, key: ClusterKey, *, valid: bool = True) -> Look | None:
+    async def observe(self, key: ClusterKey, *, valid: bool = True) -> Observation | None:
         """From the cache; None if there is no such PartiCluster. Raises InvalidSpecError.
 
         A spec that is known not to be `valid` is replaced by a placeholder.
@@ -111,12 +111,16 @@ class Observer:
         objects = self._cached(key, resource)
         pods = _own_pods(objects)
         addresses = _addresses(pods)
-        tls = await self._look_at_tls(key, objects)
-        look = self._look(objects, await self._sidecars.look(addresses), tls, valid=valid)
-        refused = await self._refused_pods.look(look.observed)
-        return replace(look, observed=replace(look.observed, refused_pods=refused))
+        tls = await self._observe_tls(key, objects)
+        observation = self._observation(
+            objects, await self._sidecars.observe(addresses), tls, valid=valid
+        )
+        refused = await self._refused_pods.observe(observation.observed)
+        return replace(observation, observed=replace(observation.observed, refused_pods=refused))
 
-    async def look_live(self, key: ClusterKey, seen: Look, *, valid: bool = True) -> Look | None:
+    async def observe_live(
+        self, key: ClusterKey, seen: Observation, *, valid: bool = True
+    ) -> Observation | None:
         """Live, with what the sidecars said a moment ago; if the API server took longer than that,
         they are asked again. Raises KubeError, InvalidSpecError.
         """
@@ -125,19 +129,21 @@ class Observer:
         if objects is None:
             return None
         before = seen.observed
-        tls = await self._look_at_tls(key, objects)
-        look = self._look(objects, SidecarsSeen(before.sidecars, before.view), tls, valid=valid)
-        observed = replace(look.observed, refused_pods=before.refused_pods)
-        look = replace(look, observed=await self._places.look(observed))
+        tls = await self._observe_tls(key, objects)
+        observation = self._observation(
+            objects, SidecarsSeen(before.sidecars, before.view), tls, valid=valid
+        )
+        observed = replace(observation.observed, refused_pods=before.refused_pods)
+        observation = replace(observation, observed=await self._node_verifier.observe(observed))
         if asyncio.get_running_loop().time() - began_s > ANSWERS_AGE_MS_MAX / 1000:
-            said = await self._sidecars.look(look.addresses)
-            anew = replace(look.observed, sidecars=said.sidecars, view=said.view)
-            return replace(look, observed=anew)
+            reply = await self._sidecars.observe(observation.addresses)
+            fresh = replace(observation.observed, sidecars=reply.sidecars, view=reply.view)
+            return replace(observation, observed=fresh)
         # A pod that took a name over has not said anything yet.
         asked = {(pod.name, pod.uid) for pod in before.pods}
-        same = {pod.name for pod in look.observed.pods if (pod.name, pod.uid) in asked}
-        answers = {pod: said for pod, said in before.sidecars.items() if pod in same}
-        return replace(look, observed=replace(look.observed, sidecars=answers))
+        same = {pod.name for pod in observation.observed.pods if (pod.name, pod.uid) in asked}
+        answers = {pod: reply for pod, reply in before.sidecars.items() if pod in same}
+        return replace(observation, observed=replace(observation.observed, sidecars=answers))
 
     async def read_resource(self, key: ClusterKey) -> Object | None:
         """The PartiCluster alone, live."""
@@ -148,18 +154,18 @@ class Observer:
         self._refused_pods.forget(key)
         if self.encryption is not None:
             self.encryption.secrets.forget(key)
-            self.encryption.identities.tell(key, (), None)
+            self.encryption.identities.update(key, (), None)
 
     def learn(self, resource: Object) -> None:
         """A PartiCluster as it was just written: the watch may tell of it only later."""
         self._cache.learn(PARTI_CLUSTER, resource)
 
     def _cached(self, key: ClusterKey, resource: Object) -> _Objects:
-        places = facts.child_places(key.name, read_names(resource))
-        wanted = set(places)
+        targets = facts.possible_children(key.name, read_names(resource))
+        wanted = set(targets)
         children = [
             (kind, object_)
-            for kind in dict.fromkeys(kind for kind, _ in places)
+            for kind in dict.fromkeys(kind for kind, _ in targets)
             for object_ in self._cache.of_cluster(key, kind)
             if (kind, object_["metadata"]["name"]) in wanted
             or _is_later_config(key, kind, object_)
@@ -205,19 +211,19 @@ class Observer:
             for kind, object_ in self._cached(key, resource).children
             if not _is_later_config(key, kind, object_)
         ]
-        wanted = dict.fromkeys([*facts.child_places(key.name, read_names(resource)), *known])
-        places = [
+        wanted = dict.fromkeys([*facts.possible_children(key.name, read_names(resource)), *known])
+        targets = [
             (kind, name)
             for kind, name in wanted
             if kind != POD_MONITOR or POD_MONITOR.name in self._optional_kinds()
         ]
         config_maps, found = await asyncio.gather(
             self._kube.list(CONFIG_MAP, key.namespace, names.selector(key.name)),
-            asyncio.gather(*(self._get(kind, key, name) for kind, name in places)),
+            asyncio.gather(*(self._get(kind, key, name) for kind, name in targets)),
         )
         named = [
             (kind, object_)
-            for (kind, _), object_ in zip(places, found, strict=True)
+            for (kind, _), object_ in zip(targets, found, strict=True)
             if object_ is not None
         ]
         later = [each for each in config_maps if _is_later_config(key, CONFIG_MAP, each)]
@@ -231,7 +237,7 @@ class Observer:
                 return None
             raise
 
-    async def _look_at_tls(self, key: ClusterKey, objects: _Objects) -> TlsSeen | None:
+    async def _observe_tls(self, key: ClusterKey, objects: _Objects) -> TlsSeen | None:
         """Also sees to it that the sidecars are dialled as they take it."""
         if self.encryption is None:
             return None
@@ -239,11 +245,11 @@ class Observer:
         # A pod that does not start may wait for its Secret.
         starting = any(facts.is_pending(pod) for pod in objects.pods)
         own, orphans = _own_pods(objects), _orphans(key, objects)
-        in_use = facts.speaks_tls(key.name, objects.children)
+        in_use = facts.accepts_tls(key.name, objects.children)
         mounted = facts.mounted_secret(objects.stateful_set, [*own, *orphans], in_use=in_use)
-        seen = await secrets.look(objects.resource, mounted or "", live=objects.live or starting)
-        shown = secrets.identity(objects.resource, mounted) if mounted and in_use else None
-        identities.tell(key, _addresses(own).values(), shown)
+        seen = await secrets.observe(objects.resource, mounted or "", live=objects.live or starting)
+        identity = secrets.identity(objects.resource, mounted) if mounted and in_use else None
+        identities.update(key, _addresses(own).values(), identity)
         return replace(seen, mounted=mounted, has_orphans=bool(orphans))
 
     def _spec(self, resource: Object) -> ClusterSpec:
@@ -251,9 +257,9 @@ class Observer:
         labels = {**self._pod_monitor_labels, **cluster.pod_monitor_labels}
         return replace(cluster, pod_monitor_labels=labels)
 
-    def _look(
-        self, objects: _Objects, said: SidecarsSeen, tls: TlsSeen | None, *, valid: bool
-    ) -> Look:
+    def _observation(
+        self, objects: _Objects, reply: SidecarsSeen, tls: TlsSeen | None, *, valid: bool
+    ) -> Observation:
         resource = objects.resource
         cluster = self._spec(resource) if valid else placeholder(read_ref(resource))
         pods = _own_pods(objects)
@@ -274,12 +280,12 @@ class Observer:
             foreign=foreign,
             optional_kinds=self._optional_kinds(),
             nodes=self._nodes(),
-            sidecars=said.sidecars,
-            view=said.view,
+            sidecars=reply.sidecars,
+            view=reply.view,
             labels=resource["metadata"].get("labels") or {},
             tls=tls,
         )
-        return Look(resource, observed, _addresses(pods))
+        return Observation(resource, observed, _addresses(pods))
 
     def _nodes(self) -> dict[str, NodeSeen] | None:
         if not self._reads_nodes:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from parti_operator import names
 from parti_operator.kube.api import EVENT, KubeApi, KubeError, Object
 from parti_operator.kube.cache import ClusterKey
-from parti_operator.observed import Observed, Trouble
+from parti_operator.observed import Observed, PodProblem
 
 PATIENCE_S = 3.0
 ASK_AGAIN_S = 10.0
@@ -28,7 +28,7 @@ class _Missing:
 
     since_s: float
     asked_s: float | None = None
-    refusals: Mapping[str, Trouble] = field(default_factory=dict)
+    refusals: Mapping[str, PodProblem] = field(default_factory=dict)
 
 
 class RefusedPods:
@@ -38,7 +38,7 @@ class RefusedPods:
         self._kube = kube
         self._missing: dict[ClusterKey, _Missing] = {}
 
-    async def look(self, observed: Observed) -> Mapping[str, Trouble]:
+    async def observe(self, observed: Observed) -> Mapping[str, PodProblem]:
         """The controller's words, by the name of the pod."""
         ref, stateful_set = observed.cluster.ref, observed.stateful_set
         key = ClusterKey(ref.namespace, ref.name)
@@ -62,7 +62,7 @@ class RefusedPods:
         """There is no such PartiCluster any more."""
         self._missing.pop(key, None)
 
-    async def _ask(self, namespace: str, uid: str) -> Mapping[str, Trouble]:
+    async def _ask(self, namespace: str, uid: str) -> Mapping[str, PodProblem]:
         """Nothing is known without an answer, or the right to read Events."""
         try:
             events = await self._kube.list(EVENT, namespace, fields=f"involvedObject.uid={uid}")
@@ -71,20 +71,20 @@ class RefusedPods:
         return refusals(events)
 
 
-def refusals(events: Iterable[Object]) -> dict[str, Trouble]:
+def refusals(events: Iterable[Object]) -> dict[str, PodProblem]:
     """Of pods whose last Event is a refusal."""
-    last: dict[str, Trouble | None] = {}
+    last: dict[str, PodProblem | None] = {}
     for event in sorted(events, key=_moment):
         found = _OF_POD.search(event.get("message") or "")
         if found is None:
             continue
         refused = event.get("reason") == _FAILED
-        last[found[1]] = Trouble(_FAILED, found[2]) if refused else None
-    return {pod: trouble for pod, trouble in last.items() if trouble is not None}
+        last[found[1]] = PodProblem(_FAILED, found[2]) if refused else None
+    return {pod: problem for pod, problem in last.items() if problem is not None}
 
 
 def _moment(event: Object) -> str:
     """Moments as the API server writes them are ordered as texts, but for their fractions."""
-    told = (event.get("lastTimestamp"), event.get("eventTime"))
+    times = (event.get("lastTimestamp"), event.get("eventTime"))
     made = event["metadata"].get("creationTimestamp")
-    return max(str(moment or "")[:19] for moment in (*told, made))
+    return max(str(moment or "")[:19] for moment in (*times, made))

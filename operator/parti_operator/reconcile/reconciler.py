@@ -28,15 +28,15 @@ from parti_operator.kube.leader_election import LeaseLostError
 from parti_operator.metrics import ClusterReading, Metrics
 from parti_operator.names import ConditionType, EventReason
 from parti_operator.observed import Observed
-from parti_operator.plan.items import with_items_as_before
-from parti_operator.plan.refused_action import with_refused_action
-from parti_operator.plan.rollout_order import OUTSIDE
+from parti_operator.plan.model.rollout_order import NOT_IN_ROLLOUT
+from parti_operator.plan.model.values import Event, Plan
+from parti_operator.plan.settings.items import with_previous_items
+from parti_operator.plan.status.refused_action import with_refused_action
 from parti_operator.plan.upkeep import after_refusal, with_upkeep
-from parti_operator.plan.values import Occurrence, Plan
 from parti_operator.reconcile.act import ActionFailedError, Actor
-from parti_operator.reconcile.cluster_ownership import CLAIMED_BY, Standing
+from parti_operator.reconcile.cluster_ownership import CLAIMED_BY, Standby
 from parti_operator.reconcile.events import Recorder
-from parti_operator.reconcile.observe import Look, Observer
+from parti_operator.reconcile.observe import Observation, Observer
 from parti_operator.reconcile.queue import RequeueMs
 from parti_operator.reconcile.statuses import Statuses
 from parti_operator.spec import InvalidSpecError
@@ -44,8 +44,8 @@ from parti_operator.spec import InvalidSpecError
 PASS_TIMEOUT_MS = 120_000
 # After a change of the status the next looks come soon: the sidecars tell nobody when partitions
 # begin to move, which they do up to `partition_cooldown_ms` later.
-WATCHFUL_MS = 20_000
-WATCHFUL_LOOK_MS = 2_000
+FAST_POLL_WINDOW_MS = 20_000
+FAST_POLL_MS = 2_000
 GROW_AGAIN_MS = 300_000  # somebody may have changed the storage class or the quota
 
 # Nothing is wrong with the operator: a line of log, and another pass later.
@@ -95,7 +95,7 @@ class Reconciler:
         self._make_plan = make_plan
         self._refuse = refuse
         self._wall_ms = wall_ms
-        self._rivals = statuses.rivals
+        self._ownership = statuses.ownership
         self._began_s = wall_ms() / 1000
         self._refused_growths: dict[ClusterKey, _RefusedGrowth] = {}
         self._changed_ms: dict[ClusterKey, int] = {}
@@ -107,7 +107,7 @@ class Reconciler:
                 async with asyncio.timeout(PASS_TIMEOUT_MS / 1000):
                     requeue_ms = await self._pass(key)
         except Exception as error:
-            self._fleet.tell_nothing(key)
+            self._fleet.report_failure(key)
             expected = isinstance(error, _EXPECTED)
             event(
                 _log,
@@ -129,74 +129,76 @@ class Reconciler:
             self._forget(key)
             return None
         uid, status = resource["metadata"]["uid"], resource.get("status") or {}
-        known = self._rivals.known.get(key)
-        standing = self._rivals.standing(key, uid, status, self._wall_ms())
-        if standing is not None:
-            if standing.rival not in ("", known):
+        known = self._ownership.known.get(key)
+        standby = self._ownership.standby(key, uid, status, self._wall_ms())
+        if standby is not None:
+            if standby.other_operator not in ("", known):
                 event(
                     _log,
                     "another operator works on this cluster",
                     level=logging.WARNING,
                     namespace=key.namespace,
                     cluster=key.name,
-                    operator=standing.rival,
+                    operator=standby.other_operator,
                 )
-            return await self._stand_back(key, resource, standing)
+            return await self._stand_by(key, resource, standby)
         return await self._work(key)
 
-    async def _stand_back(self, key: ClusterKey, resource: Object, standing: Standing) -> RequeueMs:
+    async def _stand_by(self, key: ClusterKey, resource: Object, standby: Standby) -> RequeueMs:
         """Ask who works on the cluster, or leave it to those who do."""
-        if standing.write is not None:
-            got = await self._statuses.patch(key, resource, standing.write)
-            self._rivals.written(standing.write, got)
-        if standing.rival or CLAIMED_BY in (standing.write or ()):
-            self._fleet.tell(key, OUTSIDE)
-        if standing.rival:
+        if standby.write is not None:
+            got = await self._statuses.patch(key, resource, standby.write)
+            self._ownership.written(standby.write, got)
+        if standby.other_operator or CLAIMED_BY in (standby.write or ()):
+            self._fleet.update(key, NOT_IN_ROLLOUT)
+        if standby.other_operator:
             self._metrics.clusters.pop(key, None)
             text = (
-                f"the operator {standing.rival} works on this cluster, and {self._rivals.name}"
-                " keeps still: let only one of them look after this namespace"
+                f"the operator {standby.other_operator} manages this cluster, so"
+                f" {self._ownership.name} is standing by: run one operator per namespace"
             )
-            told = Occurrence(EventReason.ANOTHER_OPERATOR, text, warning=True)
-            await self._recorder.record(resource, (told,))
-        return standing.again_ms
+            warning = Event(EventReason.ANOTHER_OPERATOR, text, warning=True)
+            await self._recorder.record(resource, (warning,))
+        return standby.again_ms
 
     async def _work(self, key: ClusterKey) -> RequeueMs:
         try:
-            look = await self._observer.look(key)
-            if look is None:
+            observation = await self._observer.observe(key)
+            if observation is None:
                 self._forget(key)
                 return None
-            self._begin_reading(key, look.resource)
-            plan = self._plan(key, look)
-            if plan.actions or plan.look_closer:
-                look = await self._observer.look_live(key, look)
-                if look is None:
+            self._begin_reading(key, observation.resource)
+            plan = self._plan(key, observation)
+            if plan.actions or plan.needs_live_read:
+                observation = await self._observer.observe_live(key, observation)
+                if observation is None:
                     self._forget(key)
                     return None
-                plan = self._plan(key, look)
+                plan = self._plan(key, observation)
         except InvalidSpecError as error:
-            return await self._keep_up(key, error)
-        return await self._carry_out(key, look, plan)
+            return await self._handle_invalid_spec(key, error)
+        return await self._carry_out(key, observation, plan)
 
-    async def _keep_up(self, key: ClusterKey, error: InvalidSpecError) -> RequeueMs:
+    async def _handle_invalid_spec(self, key: ClusterKey, error: InvalidSpecError) -> RequeueMs:
         """The spec is invalid. People are told so even if the cluster cannot be looked at."""
         try:
-            look = await self._observer.look(key, valid=False)
-            if look is not None and self._upkeep(look, error).actions:
-                look = await self._observer.look_live(key, look, valid=False)
+            observation = await self._observer.observe(key, valid=False)
+            if observation is not None and self._upkeep(observation, error).actions:
+                observation = await self._observer.observe_live(key, observation, valid=False)
         except (InvalidSpecError, KubeError):
-            look = None
-        if look is None:
-            return await self._tell_invalid(key, error)
-        plan = self._upkeep(look, error)
-        self._fleet.tell(key, plan.place)
-        await self._carry_out(key, look, plan)
+            observation = None
+        if observation is None:
+            return await self._report_invalid(key, error)
+        plan = self._upkeep(observation, error)
+        self._fleet.update(key, plan.rollout)
+        await self._carry_out(key, observation, plan)
         return plan.requeue_after_ms
 
-    def _upkeep(self, look: Look, error: InvalidSpecError) -> Plan:
+    def _upkeep(self, observation: Observation, error: InvalidSpecError) -> Plan:
         now_ms = self._wall_ms()
-        return with_upkeep(self._refuse(look.resource, error, now_ms), look.observed, now_ms)
+        return with_upkeep(
+            self._refuse(observation.resource, error, now_ms), observation.observed, now_ms
+        )
 
     def _begin_reading(self, key: ClusterKey, resource: Object) -> None:
         """By the status that is there: alerts must know also a cluster whose every pass fails."""
@@ -204,13 +206,16 @@ class Reconciler:
             status = resource.get("status") or {}
             self._metrics.clusters[key] = _reading(resource, status, self._began_s)
 
-    def _plan(self, key: ClusterKey, look: Look) -> Plan:
+    def _plan(self, key: ClusterKey, observation: Observation) -> Plan:
         """The plan, by which the clusters take turns.
 
         Disks that cannot grow count as grown for a while: asking at each pass would be in vain,
         and every change would have to wait for the next question.
         """
-        observed, now_ms = replace(look.observed, turn=self._fleet.turn(key)), self._wall_ms()
+        observed, now_ms = (
+            replace(observation.observed, slot=self._fleet.slot(key)),
+            self._wall_ms(),
+        )
         refused = self._refused_growths.get(key)
         size = observed.cluster.storage.size
         if refused is None or refused.size != size or now_ms >= refused.until_ms:
@@ -218,43 +223,43 @@ class Reconciler:
         else:
             claims = tuple(replace(claim, size=size) for claim in observed.claims)
             plan = self._make_plan(replace(observed, claims=claims), now_ms)
-            plan = _with_refusal(look.resource, plan, refused.text, now_ms)
-        self._fleet.tell(key, plan.place)
+            plan = _with_refusal(observation.resource, plan, refused.text, now_ms)
+        self._fleet.update(key, plan.rollout)
         return plan
 
-    async def _carry_out(self, key: ClusterKey, look: Look, plan: Plan) -> RequeueMs:
+    async def _carry_out(self, key: ClusterKey, observation: Observation, plan: Plan) -> RequeueMs:
         try:
-            await self._actor.carry_out(look, plan.actions)
+            await self._actor.carry_out(observation, plan.actions)
         except ActionFailedError as failure:
-            if failure.needs_people:
-                withdrawn = after_refusal(failure.action, look.observed, self._wall_ms())
+            if failure.is_permanent:
+                withdrawn = after_refusal(failure.action, observation.observed, self._wall_ms())
                 with suppress(ActionFailedError):  # it is counted, and the next pass tries again
-                    await self._actor.carry_out(look, withdrawn)
-            return await self._tell_failure(key, look.resource, plan, failure)
-        await self._tell(key, look.resource, plan)
-        return self._next_look_ms(key, plan)
+                    await self._actor.carry_out(observation, withdrawn)
+            return await self._report_failure(key, observation.resource, plan, failure)
+        await self._report(key, observation.resource, plan)
+        return self._requeue_ms(key, plan)
 
-    async def _tell_failure(
+    async def _report_failure(
         self, key: ClusterKey, resource: Object, plan: Plan, failure: ActionFailedError
     ) -> RequeueMs:
         """Raises it again, unless it is clear when to go on."""
         requeue_ms = failure.retry_after_ms
-        plan = replace(plan, status=with_items_as_before(plan.status, resource.get("status") or {}))
-        if failure.needs_people:
+        plan = replace(plan, status=with_previous_items(plan.status, resource.get("status") or {}))
+        if failure.is_permanent:
             text, now_ms = str(failure), self._wall_ms()
             plan = _with_refusal(resource, plan, text, now_ms)
-            told = Occurrence(EventReason.ACTION_FAILED, text, warning=True)
-            plan = replace(plan, events=(*plan.events, told))
+            warning = Event(EventReason.ACTION_FAILED, text, warning=True)
+            plan = replace(plan, events=(*plan.events, warning))
             if isinstance(failure.action, GrowClaim):
                 until_ms = now_ms + GROW_AGAIN_MS
                 self._refused_growths[key] = _RefusedGrowth(failure.action.size, text, until_ms)
                 requeue_ms = plan.requeue_after_ms
-        await self._tell(key, resource, plan, succeeded=requeue_ms > 0)
+        await self._report(key, resource, plan, succeeded=requeue_ms > 0)
         if requeue_ms:
             return requeue_ms
         raise failure
 
-    async def _tell(
+    async def _report(
         self, key: ClusterKey, resource: Object, plan: Plan, *, succeeded: bool = True
     ) -> None:
         """By the status, by the metrics, which follow it also when a pass fails, and by events."""
@@ -267,21 +272,21 @@ class Reconciler:
         self._metrics.clusters[key] = _reading(resource, plan.status, success_s)
         await self._recorder.record(resource, plan.events)
 
-    async def _tell_invalid(self, key: ClusterKey, error: InvalidSpecError) -> RequeueMs:
+    async def _report_invalid(self, key: ClusterKey, error: InvalidSpecError) -> RequeueMs:
         resource = await self._observer.read_resource(key)
         if resource is None:
             self._forget(key)
             return None
         plan = self._refuse(resource, error, self._wall_ms())
-        self._fleet.tell(key, plan.place)
-        await self._tell(key, resource, plan)
+        self._fleet.update(key, plan.rollout)
+        await self._report(key, resource, plan)
         return plan.requeue_after_ms
 
-    def _next_look_ms(self, key: ClusterKey, plan: Plan) -> int:
+    def _requeue_ms(self, key: ClusterKey, plan: Plan) -> int:
         changed_ms = self._changed_ms.get(key)
-        if changed_ms is None or self._wall_ms() - changed_ms >= WATCHFUL_MS:
+        if changed_ms is None or self._wall_ms() - changed_ms >= FAST_POLL_WINDOW_MS:
             return plan.requeue_after_ms
-        return min(plan.requeue_after_ms, WATCHFUL_LOOK_MS)
+        return min(plan.requeue_after_ms, FAST_POLL_MS)
 
     def _forget(self, key: ClusterKey) -> None:
         """There is no such PartiCluster any more."""

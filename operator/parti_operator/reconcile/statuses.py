@@ -12,7 +12,7 @@ from typing import Any
 
 from parti_operator.kube.api import PARTI_CLUSTER, KubeApi, Object
 from parti_operator.kube.cache import ClusterKey
-from parti_operator.reconcile.cluster_ownership import Rivals
+from parti_operator.reconcile.cluster_ownership import ClusterOwnership
 from parti_operator.reconcile.observe import Observer
 
 
@@ -27,8 +27,8 @@ class _Written:
 class Statuses:
     """Belongs to one running loop."""
 
-    def __init__(self, kube: KubeApi, observer: Observer, rivals: Rivals) -> None:
-        self.rivals = rivals
+    def __init__(self, kube: KubeApi, observer: Observer, ownership: ClusterOwnership) -> None:
+        self.ownership = ownership
         self._kube = kube
         self._observer = observer
         self._written: dict[ClusterKey, _Written] = {}
@@ -36,7 +36,7 @@ class Statuses:
     async def write(self, key: ClusterKey, resource: Object, status: Mapping[str, Any]) -> bool:
         """Whether there was anything to write. Raises KubeError."""
         found = resource.get("status") or {}
-        signed = self.rivals.signed(status)
+        signed = self.ownership.signed(status)
         if signed == found or self._written.get(key) == _Written(signed, found):
             return False
         got = await self.patch(key, resource, _merge_patch(found, signed))
@@ -63,7 +63,7 @@ class Statuses:
     def forget(self, key: ClusterKey) -> None:
         """There is no such PartiCluster any more."""
         self._written.pop(key, None)
-        self.rivals.forget(key)
+        self.ownership.forget(key)
         self._observer.forget(key)
 
 

@@ -107,7 +107,7 @@ def _voters_are_odd(cluster: ClusterSpec) -> list[Problem]:
     return [Problem("spec.voters", f"must be 1, 3, 5 or 7, not {cluster.voters}")]
 
 
-def _overtime_has_mode(cluster: ClusterSpec) -> list[Problem]:
+def _available_for_matches_mode(cluster: ClusterSpec) -> list[Problem]:
     if cluster.mode is Mode.STRICT and cluster.available_for_ms:
         return [Problem("spec.availableFor", "needs mode Available")]
     if cluster.mode is Mode.AVAILABLE and not cluster.available_for_ms:
@@ -200,7 +200,7 @@ _RULES: tuple[Rule, ...] = (
     _names_are_apart,
     _claims_are_free,
     _voters_are_odd,
-    _overtime_has_mode,
+    _available_for_matches_mode,
     _times_fit,
     _load_needs_balanced,
     _weights_are_apart,

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from parti_operator.children import (
-    asked_hash,
     client_service,
     config_text,
+    pod_spec_hash,
     pod_template,
     stateful_set,
 )
@@ -84,7 +84,9 @@ def test_a_change_of_these_fields_waits_for_no_turn() -> None:
         {"http": {**HTTP, "container": "app"}},
         {"http": {**HTTP, "container": "logs"}},
     ]
-    assert len({asked_hash(cluster_spec(template=two(), **spec)) for spec in specs}) == len(specs)
+    assert len({pod_spec_hash(cluster_spec(template=two(), **spec)) for spec in specs}) == len(
+        specs
+    )
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 """Who names the sidecar's image keeps the pods of parti 0.1, byte for byte.
 
 A difference here replaces pods of people who asked for none. What a pod shall have beyond that goes
-to clusters that name no image, see `parti_operator.plan.release`.
+to clusters that name no image, see `parti_operator.plan.rollout.release`.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ import yaml
 
 from parti_operator import names
 from parti_operator.actions import ApplyChild
-from parti_operator.children import asked_hash, config_map
+from parti_operator.children import config_map, pod_spec_hash
 from parti_operator.observed import ChildKey
-from parti_operator.plan.cluster_state import Look
-from parti_operator.plan.objects import plan_children
-from parti_operator.plan.release import plan_release
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.rollout.objects import plan_children
+from parti_operator.plan.rollout.release import plan_release
 from parti_operator.spec import parse
 from tests.parti_operator.children import released_pods
-from tests.parti_operator.plan.looks import NOW_MS, observed
+from tests.parti_operator.plan.observations import NOW_MS, observed
 
 RELEASED: dict[str, Any] = yaml.safe_load(released_pods.FILE.read_text(encoding="utf-8"))
 # Of pods that people ask for: another value replaces the pods of all clusters at once.
@@ -38,16 +38,18 @@ PODS = ChildKey("StatefulSet", "orders")
 samples = pytest.mark.parametrize("sample", released_pods.PINNED)
 
 
-def look(sample: str, **changes: Any) -> Look:
+def state(sample: str, **changes: Any) -> ClusterState:
     cluster = parse(released_pods.resources()[sample], "example/parti-sidecar:newest")
-    return Look(replace(observed(), cluster=replace(cluster, paused=False), **changes), NOW_MS)
+    return ClusterState(
+        replace(observed(), cluster=replace(cluster, paused=False), **changes), NOW_MS
+    )
 
 
 def as_text(value: Any) -> str:
     return json.dumps(value)
 
 
-def written(seen: Look) -> dict[ChildKey, Any]:
+def written(seen: ClusterState) -> dict[ChildKey, Any]:
     actions, _ = plan_children(seen, 3, plan_release(seen))
     made = (json.loads(as_text(act.child)) for act in actions if isinstance(act, ApplyChild))
     return {ChildKey(child["kind"], child["metadata"]["name"]): child for child in made}
@@ -55,7 +57,7 @@ def written(seen: Look) -> dict[ChildKey, Any]:
 
 @samples
 def test_the_pod_is_the_released_one(sample: str) -> None:
-    made = written(look(sample, stateful_set=None))
+    made = written(state(sample, stateful_set=None))
     assert as_text(made[PODS]["spec"]["template"]) == as_text(RELEASED[sample]["template"])
     assert made[ChildKey("ConfigMap", "orders-sidecar")]["data"] == RELEASED[sample]["data"]
 
@@ -72,9 +74,9 @@ def test_the_settings_hold_no_word_that_a_released_sidecar_does_not_know(sample:
 @samples
 def test_a_released_cluster_is_taken_over_as_it_is(sample: str) -> None:
     """Its StatefulSet gets marks; its pods stay, and what they mount."""
-    live = written(look(sample, stateful_set=None))
+    live = written(state(sample, stateful_set=None))
     live[PODS]["metadata"]["annotations"] = {}
-    taken = look(sample, children=live)
+    taken = state(sample, children=live)
     release = plan_release(taken)
     assert (release.waits, release.begun) == (False, False)
     again = written(taken)
@@ -85,7 +87,7 @@ def test_a_released_cluster_is_taken_over_as_it_is(sample: str) -> None:
 @samples
 def test_what_people_ask_for_is_known_again_by_every_later_release(sample: str) -> None:
     cluster = parse(released_pods.resources()[sample], "example/parti-sidecar:newest")
-    assert asked_hash(cluster) == ASKED[sample]
+    assert pod_spec_hash(cluster) == ASKED[sample]
 
 
 @pytest.mark.external

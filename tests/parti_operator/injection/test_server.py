@@ -72,9 +72,9 @@ async def test_it_answers_over_tls_and_refuses_what_is_no_review() -> None:
     installation = Installation()
     certificate = installation.replica()
     webhook = Webhook(Cache(lambda _: None), certificate)
-    assert "no certificate" in webhook.obstacle
+    assert "no certificate" in webhook.failure
     await certificate.refresh()
-    assert not webhook.obstacle
+    assert not webhook.failure
     listening = listening_socket("127.0.0.1", 0)
     where = listening.getsockname()[1], installation.bundle()
     serving = asyncio.create_task(webhook.run(listening))

@@ -164,7 +164,7 @@ def test_what_watches_tell_is_counted_by_kind() -> None:
     seen.cache.put(SERVICE, _service(1))
     seen.cache.remove(SERVICE, _service(2))
     seen.cache.learn(PARTI_CLUSTER, _object(PARTI_CLUSTER, "orders", 3))
-    assert seen.cache.told == {SERVICE.plural: 2}
+    assert seen.cache.watch_events == {SERVICE.plural: 2}
 
 
 def _pod(version: int, node: str) -> Object:

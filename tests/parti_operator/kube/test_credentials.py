@@ -67,10 +67,10 @@ def test_a_proxy_may_be_named_without_its_scheme() -> None:
 @pytest.fixture
 async def server() -> AsyncIterator[tuple[str, list[str]]]:
     """An API server that notes the `Authorization` of each request."""
-    heard: list[str] = []
+    on_event: list[str] = []
 
     async def handle(request: web.Request) -> web.Response:
-        heard.append(request.headers.get("Authorization", ""))
+        on_event.append(request.headers.get("Authorization", ""))
         return web.json_response({"metadata": {}})
 
     app = web.Application()
@@ -78,7 +78,7 @@ async def server() -> AsyncIterator[tuple[str, list[str]]]:
     runner = web.AppRunner(app, shutdown_timeout=0.1)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    yield f"http://127.0.0.1:{runner.addresses[0][1]}", heard
+    yield f"http://127.0.0.1:{runner.addresses[0][1]}", on_event
     await runner.cleanup()
 
 
@@ -119,7 +119,7 @@ async def test_an_excepted_server_is_not_asked_through_the_proxy(
     tmp_path: Path, server: tuple[str, list[str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The libraries read these variables too, and know no networks in NO_PROXY."""
-    url, heard = server
+    url, on_event = server
     with socket.socket() as proxy:
         proxy.bind(("127.0.0.1", 0))  # it does not listen, so it refuses every request
         monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{proxy.getsockname()[1]}")
@@ -130,21 +130,21 @@ async def test_an_excepted_server_is_not_asked_through_the_proxy(
             await kube.get(POD, "shop", "orders-0")
         finally:
             await kube.close()
-    assert heard == ["Bearer secret"]
+    assert on_event == ["Bearer secret"]
 
 
 @pytest.mark.parametrize("kind", ["token", "tokenFile", "exec"])
 async def test_requests_and_watches_carry_the_same_token(
     kind: str, tmp_path: Path, server: tuple[str, list[str]]
 ) -> None:
-    url, heard = server
+    url, on_event = server
     environ = kubeconfig(tmp_path, url, user_of(kind, tmp_path))
     kube = await connect(lambda *_: None, environ)
     await kube.get(POD, "shop", "orders-0")
     await kube.close()
-    assert heard == ["Bearer secret"]
+    assert on_event == ["Bearer secret"]
     watches = Watches(
-        Cache(lambda _: None), kinds=(), namespaces=(), heard=lambda _: None, environ=environ
+        Cache(lambda _: None), kinds=(), namespaces=(), on_event=lambda _: None, environ=environ
     )
     login = await watches._login()
     assert isinstance(login, kopf.ConnectionInfo)
@@ -155,13 +155,13 @@ async def test_requests_and_watches_carry_the_same_token(
 async def test_a_token_that_was_renewed_is_used(
     tmp_path: Path, server: tuple[str, list[str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    url, heard = server
+    url, on_event = server
     kube = await connect(lambda *_: None, kubeconfig(tmp_path, url, user_of("tokenFile", tmp_path)))
     monkeypatch.setattr(access, "TOKEN_AGE_S_MAX", 0)
     (tmp_path / "token").write_text("newer\r\n")
     await kube.get(POD, "shop", "orders-0")
     await kube.close()
-    assert heard == ["Bearer newer"]
+    assert on_event == ["Bearer newer"]
 
 
 @pytest.mark.parametrize(("host", "shown"), [("10.96.0.1", "10.96.0.1"), ("fd00::1", "[fd00::1]")])
@@ -248,7 +248,7 @@ async def test_watches_check_the_certificate_for_the_tls_server_name(
         cluster = {"certificate-authority": "ca.crt", "tls-server-name": name}
         environ = kubeconfig(tmp_path, named_server, {"token": "secret"}, **cluster)
         watches = Watches(
-            Cache(lambda _: None), kinds=(), namespaces=(), heard=lambda _: None, environ=environ
+            Cache(lambda _: None), kinds=(), namespaces=(), on_event=lambda _: None, environ=environ
         )
         session = APIContext(await watches._login()).session
         async with session, session.get(named_server) as answer:

@@ -10,7 +10,7 @@ from parti_operator import names
 from parti_operator.children import children
 from parti_operator.kube import parsing as facts
 from parti_operator.kube.api import CONFIG_MAP, KINDS, SERVICE, Object
-from parti_operator.observed import ChildKey, NodeState, Trouble
+from parti_operator.observed import ChildKey, NodeState, PodProblem
 from parti_operator.spec import parse
 from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster
 
@@ -35,7 +35,7 @@ def test_a_pod_that_was_just_created_is_not_ready_and_waits_for_nothing() -> Non
     seen = facts.pod_seen({"metadata": _metadata(), "spec": {}})
     assert (seen.name, seen.uid, seen.ordinal) == ("orders-1", "uid-orders-1", 1)
     assert (seen.node, seen.ready, seen.deleting) == ("", False, False)
-    assert (seen.trouble, seen.sidecar_exit_code) == (None, None)
+    assert (seen.problem, seen.sidecar_exit_code) == (None, None)
 
 
 def test_a_pod_tells_readiness_revision_node_and_deletion() -> None:
@@ -104,14 +104,14 @@ def test_a_pod_tells_readiness_revision_node_and_deletion() -> None:
     ],
 )
 def test_why_a_pod_does_not_run(status: Object, words: str) -> None:
-    assert str(facts.pod_seen(_pod(status)).trouble or "") == words
+    assert str(facts.pod_seen(_pod(status)).problem or "") == words
 
 
 def test_a_pod_waits_for_a_node_since_the_scheduler_first_said_so() -> None:
     moment = "2026-01-01T00:00:00Z"
     row = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
-    trouble = facts.pod_seen(_pod({"conditions": [{**row, "lastTransitionTime": moment}]})).trouble
-    assert trouble == Trouble("Unschedulable", since=moment)
+    problem = facts.pod_seen(_pod({"conditions": [{**row, "lastTransitionTime": moment}]})).problem
+    assert problem == PodProblem("Unschedulable", since=moment)
 
 
 @pytest.mark.parametrize(
@@ -145,8 +145,8 @@ def test_a_container_that_crashes_says_how_it_ended() -> None:
     waiting = {"reason": "CrashLoopBackOff", "message": "back-off 40s restarting failed container"}
     ended = {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}
     app = _container("app", state={"waiting": waiting}, lastState=ended)
-    trouble = facts.pod_seen(_pod({"containerStatuses": [app]})).trouble
-    assert str(trouble) == "app: CrashLoopBackOff: it ended with exit code 137 (OOMKilled)"
+    problem = facts.pod_seen(_pod({"containerStatuses": [app]})).problem
+    assert str(problem) == "app: CrashLoopBackOff: it ended with exit code 137 (OOMKilled)"
 
 
 @pytest.mark.parametrize(
@@ -188,8 +188,8 @@ def test_containers_are_created_once_more_when_a_node_was_started_anew() -> None
 def test_an_image_that_cannot_be_pulled_has_one_reason() -> None:
     for reason in ("ErrImagePull", "ImagePullBackOff"):
         app = _container("app", state={"waiting": {"reason": reason}})
-        trouble = facts.pod_seen(_pod({"containerStatuses": [app]})).trouble
-        assert trouble == Trouble("ImagePullBackOff", container="app")
+        problem = facts.pod_seen(_pod({"containerStatuses": [app]})).problem
+        assert problem == PodProblem("ImagePullBackOff", container="app")
 
 
 @pytest.mark.parametrize(
@@ -338,5 +338,5 @@ def test_children_are_those_that_this_very_cluster_controls() -> None:
 def test_every_child_that_is_made_is_looked_for() -> None:
     spec = parse(particluster(networkPolicy={"enabled": True}), SIDECAR_IMAGE)
     made = children(spec, replicas=3, optional_kinds={"PodMonitor"}, tls_mode="require")
-    looked_for = set(facts.child_places("orders", spec.child_names))
+    looked_for = set(facts.possible_children("orders", spec.child_names))
     assert {(KINDS[child["kind"]], child["metadata"]["name"]) for child in made} == looked_for

@@ -20,7 +20,7 @@ def _watches(*namespaces: str, **environ: str) -> Watches:
         Cache(lambda _: None),
         kinds=_KINDS,
         namespaces=namespaces,
-        heard=lambda _: None,
+        on_event=lambda _: None,
         environ=environ,
     )
 

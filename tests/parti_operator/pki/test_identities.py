@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from parti_operator.admin_client import sidecar_seen
 from parti_operator.kube.cache import ClusterKey
-from parti_operator.observed import TlsSaid
+from parti_operator.observed import SidecarTls
 from parti_operator.pki.identities import Identities, Identity
 from parti_proto import admin_pb2
 
@@ -16,20 +16,20 @@ def identity(cluster: str) -> Identity:
 
 
 def test_an_address_belongs_to_the_cluster_that_had_it_last() -> None:
-    told, orders, stock = Identities(), identity("orders"), identity("stock")
-    told.tell(ORDERS, ["10.0.0.1:5102", "10.0.0.2:5102"], orders)
-    told.tell(STOCK, ["10.0.0.2:5102"], stock)  # a pod ended, another one has its address
-    told.tell(ORDERS, ["10.0.0.3:5102"], orders)
-    assert told.of("10.0.0.1:5102") is None
-    assert told.of("10.0.0.2:5102") is stock
-    assert told.of("10.0.0.3:5102") is orders
+    identities, orders, stock = Identities(), identity("orders"), identity("stock")
+    identities.update(ORDERS, ["10.0.0.1:5102", "10.0.0.2:5102"], orders)
+    identities.update(STOCK, ["10.0.0.2:5102"], stock)  # a pod ended, another one has its address
+    identities.update(ORDERS, ["10.0.0.3:5102"], orders)
+    assert identities.of("10.0.0.1:5102") is None
+    assert identities.of("10.0.0.2:5102") is stock
+    assert identities.of("10.0.0.3:5102") is orders
 
 
 def test_who_takes_plain_calls_is_shown_nothing() -> None:
-    told = Identities()
-    told.tell(ORDERS, ["10.0.0.1:5102"], identity("orders"))
-    told.tell(ORDERS, ["10.0.0.1:5102"], None)
-    assert told.of("10.0.0.1:5102") is None
+    identities = Identities()
+    identities.update(ORDERS, ["10.0.0.1:5102"], identity("orders"))
+    identities.update(ORDERS, ["10.0.0.1:5102"], None)
+    assert identities.of("10.0.0.1:5102") is None
 
 
 def test_a_sidecar_says_which_files_it_serves_with() -> None:
@@ -37,5 +37,5 @@ def test_a_sidecar_says_which_files_it_serves_with() -> None:
         mode="prefer", certificate_sha256="a", trusted_sha256="b", plain_connections=2
     )
     said = sidecar_seen(admin_pb2.Status(tls=state)).tls
-    assert said == TlsSaid("prefer", "a", "b", outdated=False, plain=True)
+    assert said == SidecarTls("prefer", "a", "b", outdated=False, plain=True)
     assert sidecar_seen(admin_pb2.Status()).tls is None

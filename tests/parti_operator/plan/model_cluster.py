@@ -156,8 +156,8 @@ class ClusterModel:
         self.changed()
 
     def transfer(self, to: int) -> None:
-        heir = self.members.get(to)
-        if heir is None or heir.role is not Role.VOTER or to not in self.alive:
+        transferee = self.members.get(to)
+        if transferee is None or transferee.role is not Role.VOTER or to not in self.alive:
             raise RefusedError("not a voter that lives")
         self.leader, self.term = to, self.term + 1
 

@@ -18,12 +18,12 @@ from parti_operator.observed import (
     NodeSeen,
     NodeState,
     Observed,
+    PodProblem,
     PodSeen,
+    RolloutSlot,
     SidecarSeen,
     SidecarState,
     StatefulSetSeen,
-    Trouble,
-    Turn,
 )
 from parti_operator.spec import ClusterSpec, parse
 from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster
@@ -38,7 +38,7 @@ from tests.parti_operator.plan.model_cluster import (
 UID = "5ba1b1e2-3c1f-4c5e-9d59-0a3f1c2d4e5f"
 START_MS = 1_795_000_000_000
 GRACE_TICKS = 12
-NO_NODE = Trouble("Unschedulable", "no node has its volume")
+NO_NODE = PodProblem("Unschedulable", "no node has its volume")
 EVICTION_TICKS = 3  # until a cut node's pods are told to go
 STATEFUL_SET = ChildKey("StatefulSet", "orders")
 SETTINGS: Mapping[str, Any] = {
@@ -107,7 +107,7 @@ class Kubernetes:
     def __init__(self, *, nodes: int = 4, uid: str = UID, **spec: Any) -> None:
         self.now_ms = START_MS
         self.release = SIDECAR_IMAGE  # the sidecar's image that the operator comes with
-        self.turn = True  # whether the release may change the cluster now
+        self.slot = True  # whether the release may change the cluster now
         self.version = 0
         self._write(particluster(uid=uid, **{**SETTINGS, **spec}))
         self.children: dict[ChildKey, dict[str, Any]] = {}
@@ -163,7 +163,7 @@ class Kubernetes:
         view = self.cluster.view() if self.cluster is not None else None
         return Said(sidecars, view)
 
-    def look(self, objects: Objects, said: Said, *, live: bool) -> Observed:
+    def observe(self, objects: Objects, said: Said, *, live: bool) -> Observed:
         return Observed(
             cluster=objects.spec,
             status=objects.resource.get("status", {}),
@@ -181,7 +181,7 @@ class Kubernetes:
             },
             sidecars=said.sidecars,
             view=said.view,
-            turn=Turn(granted=self.turn),
+            slot=RolloutSlot(granted=self.slot),
         )
 
     def _pod_seen(self, pod: Pod) -> PodSeen:
@@ -194,7 +194,7 @@ class Kubernetes:
             node=pod.node,
             ready=self.is_ready(pod),
             deleting=pod.ending is not None,
-            trouble=None if pod.node else NO_NODE,
+            problem=None if pod.node else NO_NODE,
         )
 
     def _claim_seen(self, claim: Claim) -> ClaimSeen:

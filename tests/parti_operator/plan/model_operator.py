@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from parti_operator.plan import Plan, plan
 from tests.parti_operator.plan.model_cluster import RefusedError
-from tests.parti_operator.plan.model_world import ForbiddenError, World
+from tests.parti_operator.plan.model_harness import ForbiddenError, Harness
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,59 +26,61 @@ class Pass:
 UNDISTURBED = Pass()
 
 
-def run(world: World, how: Pass = UNDISTURBED) -> Plan:
+def run(harness: Harness, how: Pass = UNDISTURBED) -> Plan:
     """One pass; gives the last plan made."""
-    said = world.said_before[-min(how.said_age + 1, len(world.said_before))]
-    objects = world.objects_before[-min(how.objects_age + 1, len(world.objects_before))]
+    said = harness.said_before[-min(how.said_age + 1, len(harness.said_before))]
+    objects = harness.objects_before[-min(how.objects_age + 1, len(harness.objects_before))]
     if not how.objects_age:
-        objects = world.objects()
+        objects = harness.objects()
     if not how.said_age:
-        said = world.said()
-    made = plan(world.look(objects, said, live=False), world.now_ms)
+        said = harness.said()
+    made = plan(harness.observe(objects, said, live=False), harness.now_ms)
     if any(action.destructive for action in made.actions):
         raise ForbiddenError("something is destroyed on the word of a cache")
-    version = world.version if objects.resource is world.resource else -1
-    if made.actions or made.look_closer:
-        objects, version = world.objects(), world.version
+    version = harness.version if objects.resource is harness.resource else -1
+    if made.actions or made.needs_live_read:
+        objects, version = harness.objects(), harness.version
         known = {(pod.name, pod.uid) for pod in objects.pods}
-        asked = {(pod.name, pod.uid) for pod in world.objects_before[-1].pods}
+        asked = {(pod.name, pod.uid) for pod in harness.objects_before[-1].pods}
         same = {name for name, uid in known & asked}
         live = type(said)({n: s for n, s in said.sidecars.items() if n in same}, said.view)
-        made = plan(world.look(objects, live, live=True), world.now_ms)
+        made = plan(harness.observe(objects, live, live=True), harness.now_ms)
     for done, action in enumerate(made.actions):
         if how.crash_after is not None and done >= how.crash_after:
             return made
-        _wait(world, how)
+        _wait(harness, how)
         try:
-            world.carry_out(action)
+            harness.carry_out(action)
         except RefusedError as refusal:
-            world.log.append(f"  refused: {refusal}")
+            harness.log.append(f"  refused: {refusal}")
             break
     if how.crash_after is not None:
         return made
-    _wait(world, how)
+    _wait(harness, how)
     try:
-        world.write_status(made.status, version)
+        harness.write_status(made.status, version)
     except RefusedError as refusal:
-        world.log.append(f"  status: {refusal}")
+        harness.log.append(f"  status: {refusal}")
     return made
 
 
-def _wait(world: World, how: Pass) -> None:
+def _wait(harness: Harness, how: Pass) -> None:
     for _ in range(how.ticks_between):
-        world.tick()
+        harness.tick()
 
 
-def settle(world: World, passes: int = 250) -> None:
+def settle(harness: Harness, passes: int = 250) -> None:
     """Let the operator work undisturbed until nothing is left to do. Raises AssertionError."""
     calm = 0
     for _ in range(passes):
-        made = run(world)
-        world.tick()
+        made = run(harness)
+        harness.tick()
         # A short silence does not change the phase.
-        silent = world.cluster is None or not world.cluster.leader
-        busy = made.actions or made.look_closer or silent or world.status.get("phase") != "Ready"
+        silent = harness.cluster is None or not harness.cluster.leader
+        busy = (
+            made.actions or made.needs_live_read or silent or harness.status.get("phase") != "Ready"
+        )
         calm = 0 if busy else calm + 1
         if calm == 3:
             return
-    raise AssertionError(f"it does not settle; status {dict(world.status)}")
+    raise AssertionError(f"it does not settle; status {dict(harness.status)}")

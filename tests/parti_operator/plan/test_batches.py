@@ -13,31 +13,31 @@ import pytest
 
 from parti_operator import names
 from parti_operator.actions import DeletePod, EvictPod
-from parti_operator.observed import Intent, Role, Trouble
-from parti_operator.plan.batches import together
-from parti_operator.plan.cluster_state import Look
-from parti_operator.plan.member_facts import plan_policy
-from parti_operator.plan.rolling import Rolling, plan_rolling
+from parti_operator.observed import Intent, PodProblem, Role
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.rollout.batches import next_batch
+from parti_operator.plan.rollout.rolling import Rolling, plan_rolling
+from parti_operator.plan.settings.member_facts import plan_policy
 from tests.parti_operator.defaults import cluster_spec
-from tests.parti_operator.plan.looks import (
+from tests.parti_operator.plan.model_harness import Harness
+from tests.parti_operator.plan.model_operator import Pass, run, settle
+from tests.parti_operator.plan.observations import (
     NOW_MS,
     UID,
     ago,
     dead,
-    look,
     member,
     observed,
     pod,
+    state,
 )
-from tests.parti_operator.plan.model_operator import Pass, run, settle
-from tests.parti_operator.plan.model_world import World
 
 START_TICKS = 18
 # As many as there may be, by hand: ROLL_PODS=200.
 PODS = int(os.environ.get("ROLL_PODS", "40"))
 
 
-class Watched(World):
+class Watched(Harness):
     """Looks at every moment at who is away."""
 
     slow = False
@@ -71,35 +71,35 @@ class Watched(World):
             self.pods[ordinal].down = START_TICKS
 
 
-def large(replicas: int, together: int, **spec: Any) -> Watched:
-    spec = {"partitions": 2 * replicas, "disruption": {"maxUnavailable": together}, **spec}
-    world = Watched(replicas=replicas, nodes=3, **spec)
-    settle(world, passes=2_000)
-    world.slow = True
-    return world
+def large(replicas: int, next_batch: int, **spec: Any) -> Watched:
+    spec = {"partitions": 2 * replicas, "disruption": {"maxUnavailable": next_batch}, **spec}
+    harness = Watched(replicas=replicas, nodes=3, **spec)
+    settle(harness, passes=2_000)
+    harness.slow = True
+    return harness
 
 
-def step(world: Watched, how: Pass = Pass()) -> None:  # noqa: B008 (frozen)
+def step(harness: Watched, how: Pass = Pass()) -> None:  # noqa: B008 (frozen)
     """The operator looks once a second."""
-    run(world, how)
-    world.tick()
-    world.tick()
+    run(harness, how)
+    harness.tick()
+    harness.tick()
 
 
-def is_done(world: Watched) -> bool:
-    new = all(pod.revision == world.revision for pod in world.pods.values())
-    return new and world.status.get("phase") == "Ready"
+def is_done(harness: Watched) -> bool:
+    new = all(pod.revision == harness.revision for pod in harness.pods.values())
+    return new and harness.status.get("phase") == "Ready"
 
 
-def roll(world: Watched, within_s: int) -> float:
+def roll(harness: Watched, within_s: int) -> float:
     """How many seconds it takes."""
-    begun_ms = world.now_ms
-    world.set_image("app:2")
-    step(world)
-    while not is_done(world):
-        step(world)
-        took_s = (world.now_ms - begun_ms) / 1_000
-        assert took_s < within_s, world.status["roll"]
+    begun_ms = harness.now_ms
+    harness.set_image("app:2")
+    step(harness)
+    while not is_done(harness):
+        step(harness)
+        took_s = (harness.now_ms - begun_ms) / 1_000
+        assert took_s < within_s, harness.status["roll"]
     return took_s
 
 
@@ -108,92 +108,92 @@ HEAVY = {"weights": [{"ordinals": "10-11", "weight": 1000}]}
 
 
 @pytest.fixture
-def world() -> Watched:
+def harness() -> Watched:
     return large(12, 4, placement=HEAVY)
 
 
-def until_together(world: Watched) -> None:
+def until_together(harness: Watched) -> None:
     """Several are away, and others of their turn are to follow."""
-    world.set_image("app:2")
+    harness.set_image("app:2")
     for _ in range(300):
-        step(world)
-        away = [pod for pod in world.pods.values() if not world.is_ready(pod)]
-        if len(away) == 2 and len(world.status["roll"].get("pods", ())) == 4:
+        step(harness)
+        away = [pod for pod in harness.pods.values() if not harness.is_ready(pod)]
+        if len(away) == 2 and len(harness.status["roll"].get("pods", ())) == 4:
             return
-    raise AssertionError(world.status)
+    raise AssertionError(harness.status)
 
 
 def test_a_large_cluster_takes_a_fraction_of_the_time() -> None:
     """One after the other they take twelve seconds each."""
-    world = large(PODS, PODS // 10, voters=5)
-    took_s = roll(world, within_s=12 * PODS)
+    harness = large(PODS, PODS // 10, voters=5)
+    took_s = roll(harness, within_s=12 * PODS)
     assert took_s < 8 * PODS, f"{took_s} s"
-    assert 1 < world.away_most <= PODS // 10
+    assert 1 < harness.away_most <= PODS // 10
 
 
 def test_by_default_they_go_one_after_the_other() -> None:
-    world = large(12, 1, placement=HEAVY)
-    assert roll(world, within_s=400) > 120
-    assert world.away_most == 1
+    harness = large(12, 1, placement=HEAVY)
+    assert roll(harness, within_s=400) > 120
+    assert harness.away_most == 1
 
 
-def test_no_partition_moves_to_a_pod_that_goes_next(world: Watched) -> None:
-    until_together(world)
-    assert world.cluster is not None
-    old = [pod.disk.member_id for pod in world.pods.values() if pod.revision != world.revision]
-    before = {member: world.cluster.owned(member) for member in old}
+def test_no_partition_moves_to_a_pod_that_goes_next(harness: Watched) -> None:
+    until_together(harness)
+    assert harness.cluster is not None
+    old = [pod.disk.member_id for pod in harness.pods.values() if pod.revision != harness.revision]
+    before = {member: harness.cluster.owned(member) for member in old}
     for _ in range(10):
-        step(world)
-        assert all(world.cluster.owned(member) <= count for member, count in before.items())
+        step(harness)
+        assert all(harness.cluster.owned(member) <= count for member, count in before.items())
 
 
 @pytest.mark.parametrize("crash_after", [0, 1, 2])
-def test_an_operator_that_is_killed_again_and_again(world: Watched, crash_after: int) -> None:
-    world.set_image("app:2")
+def test_an_operator_that_is_killed_again_and_again(harness: Watched, crash_after: int) -> None:
+    harness.set_image("app:2")
     for number in range(600):
-        step(world, Pass(crash_after=crash_after) if number % 3 else Pass())
-        if number > 5 and is_done(world):
+        step(harness, Pass(crash_after=crash_after) if number % 3 else Pass())
+        if number > 5 and is_done(harness):
             break
-    assert is_done(world), world.status
-    assert world.away_most > 1
+    assert is_done(harness), harness.status
+    assert harness.away_most > 1
 
 
-def test_one_that_does_not_come_back_stops_the_roll(world: Watched) -> None:
+def test_one_that_does_not_come_back_stops_the_roll(harness: Watched) -> None:
     """Those of its turn may have gone already; nobody else does."""
-    until_together(world)
-    lost = next(pod.ordinal for pod in world.pods.values() if not world.is_ready(pod))
+    until_together(harness)
+    lost = next(pod.ordinal for pod in harness.pods.values() if not harness.is_ready(pod))
     for _ in range(90):
-        world.pods[lost].down = 10
-        step(world)
-    old = [pod.ordinal for pod in world.pods.values() if pod.revision != world.revision]
+        harness.pods[lost].down = 10
+        step(harness)
+    old = [pod.ordinal for pod in harness.pods.values() if pod.revision != harness.revision]
     assert sorted(old) == [0, 1, 2, 3]
-    assert world.status["roll"]["pod"] == f"orders-{lost}"
-    assert not world.status["roll"].get("pods")
-    while not is_done(world):
-        step(world)
+    assert harness.status["roll"]["pod"] == f"orders-{lost}"
+    assert not harness.status["roll"].get("pods")
+    while not is_done(harness):
+        step(harness)
 
 
-def test_a_pause_lets_nobody_follow(world: Watched) -> None:
-    until_together(world)
-    world.edit(paused=True)
-    old = {pod.uid for pod in world.pods.values() if pod.ending is None and world.is_ready(pod)}
+def test_a_pause_lets_nobody_follow(harness: Watched) -> None:
+    until_together(harness)
+    harness.edit(paused=True)
+    old = {pod.uid for pod in harness.pods.values() if pod.ending is None and harness.is_ready(pod)}
     for _ in range(30):
-        step(world)
-    assert old <= {pod.uid for pod in world.pods.values()}
-    world.edit(paused=False)
-    while not is_done(world):
-        step(world)
+        step(harness)
+    assert old <= {pod.uid for pod in harness.pods.values()}
+    harness.edit(paused=False)
+    while not is_done(harness):
+        step(harness)
 
 
-def test_more_votes_wait_for_those_that_are_away(world: Watched) -> None:
+def test_more_votes_wait_for_those_that_are_away(harness: Watched) -> None:
     """They would go to pods that are about to end: `Watched` sees that nobody leads."""
-    until_together(world)
-    world.edit(voters=7)
+    until_together(harness)
+    harness.edit(voters=7)
     for _ in range(300):
-        step(world)
-    assert is_done(world)
-    assert world.cluster is not None
-    assert len(world.cluster.voters()) == 7
+        step(harness)
+    assert is_done(harness)
+    assert harness.cluster is not None
+    assert len(harness.cluster.voters()) == 7
 
 
 # --- who may go with others
@@ -209,9 +209,9 @@ def going(
     changes = {"spec": {"disruption": {"maxUnavailable": 5}}, **changes}
     present = [member(o, **{"zone": "", **(members or {}).get(o, {})}) for o in range(count)]
     pods = tuple(pod(o, revision="revision-2" if o in FRESH else OLD) for o in range(count))
-    seen = look(members=present, count=count, pods=pods, **changes)
+    seen = state(members=present, count=count, pods=pods, **changes)
     queue = sorted((p for p in pods if p.revision == OLD), key=lambda p: -p.ordinal)
-    return together(seen, queue, [m for m in seen.staying if seen.ordinal(m) in FRESH])
+    return next_batch(seen, queue, [m for m in seen.staying if seen.ordinal(m) in FRESH])
 
 
 def test_as_many_as_the_updated_ones_have_room_for() -> None:
@@ -256,11 +256,11 @@ def follower(
     drained = {"partitions_owned": 0, "intent": Intent.DRAIN}
     present[6] = member(6, zone="", **{**drained, **(follows or {})})
     pods = [pod(o, revision="revision-2" if o in FRESH else OLD) for o in range(16)]
-    pods[7] = pod(7, ready=False, trouble=changes.pop("trouble", None))
+    pods[7] = pod(7, ready=False, problem=changes.pop("problem", None))
     if "ill" in changes:
         pods[changes.pop("ill")] = pod(15, ready=False)
     roll = {"phase": "Restarting", "pod": "orders-7", "pods": ["orders-7", "orders-6"]}
-    seen = look(
+    seen = state(
         members=present,
         count=16,
         pods=tuple(pods),
@@ -277,7 +277,7 @@ def test_the_next_of_the_turn_follows() -> None:
 @pytest.mark.parametrize(
     "why",
     [
-        {"trouble": Trouble("ImagePullBackOff", container="app")},
+        {"problem": PodProblem("ImagePullBackOff", container="app")},
         {"away": {"role": Role.VOTER}},
         {"follows": {"role": Role.VOTER}},
         {"follows": {"partitions_owned": 1}},
@@ -292,7 +292,7 @@ def test_nobody_follows(why: dict[str, Any]) -> None:
     assert follower(**why) is None
 
 
-def turn(
+def current(
     recorded: list[int], *, of: dict[int, dict[str, Any]] | None = None, **changes: Any
 ) -> Rolling:
     """The roll of sixteen pods while these have their turn and own partitions."""
@@ -308,7 +308,7 @@ def turn(
         "remaining": 20 * len(named),
         "lastProgress": ago(3_600_000),
     }
-    seen = look(
+    seen = state(
         members=present,
         count=16,
         pods=pods,
@@ -324,20 +324,20 @@ def drained_by(made: Rolling) -> set[int]:
 
 
 def test_nobody_joins_a_turn_that_has_begun() -> None:
-    assert drained_by(turn([15])) == {7, 6}  # that turn is over
-    assert drained_by(turn([7])) == {7}
-    assert drained_by(turn([7, 6])) == {7, 6}
+    assert drained_by(current([15])) == {7, 6}  # that turn is over
+    assert drained_by(current([7])) == {7}
+    assert drained_by(current([7, 6])) == {7, 6}
 
 
 def test_one_that_ails_goes_alone() -> None:
-    assert drained_by(turn([15], of={5: {"ready": False}})) == {5}
+    assert drained_by(current([15], of={5: {"ready": False}})) == {5}
 
 
 def test_only_one_at_a_time_goes_without_its_drain() -> None:
     skip = {names.SKIP_DRAIN_CHECK_ANNOTATION: "true"}
-    owning = turn([7, 6], of={7: {"partitions_owned": 20}}, annotations=skip)
+    owning = current([7, 6], of={7: {"partitions_owned": 20}}, annotations=skip)
     assert owning.replace == EvictPod("orders-7", "pod-7")
-    assert turn([7, 6]).replace is None
+    assert current([7, 6]).replace is None
 
 
 def test_more_votes_are_not_told_while_several_have_their_turn() -> None:
@@ -345,6 +345,6 @@ def test_more_votes_are_not_told_while_several_have_their_turn() -> None:
     fewer = observed(count=16)
     assert fewer.view is not None
     wanted = replace(fewer, cluster=cluster_spec(replicas=16, voters=5))
-    assert plan_policy(Look(wanted, NOW_MS)) is not None
+    assert plan_policy(ClusterState(wanted, NOW_MS)) is not None
     held = replace(wanted, status={"clusterID": UID, "roll": roll})
-    assert plan_policy(Look(held, NOW_MS)) is None
+    assert plan_policy(ClusterState(held, NOW_MS)) is None

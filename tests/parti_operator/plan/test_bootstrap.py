@@ -8,8 +8,8 @@ import pytest
 
 from parti_operator.actions import Bootstrap
 from parti_operator.observed import SidecarSeen, SidecarState
-from parti_operator.plan.bootstrap import Bootstrapping, plan_bootstrap
-from tests.parti_operator.plan.looks import UID, blank, claim, look, pod, sidecar
+from parti_operator.plan.membership.bootstrap import Bootstrapping, plan_bootstrap
+from tests.parti_operator.plan.observations import UID, blank, claim, pod, sidecar, state
 
 RECORD = {"pod": "orders-0", "podUID": "pod-0", "claimUID": "claim-0"}
 BLANK = {f"orders-{ordinal}": blank(ordinal) for ordinal in range(3)}
@@ -17,7 +17,7 @@ BLANK = {f"orders-{ordinal}": blank(ordinal) for ordinal in range(3)}
 
 def begin(status: dict[str, Any] | None = None, **changes: Any) -> Bootstrapping:
     fields = {"view": False, "sidecars": BLANK, **changes}
-    return plan_bootstrap(look(status=status or {}, **fields))
+    return plan_bootstrap(state(status=status or {}, **fields))
 
 
 def test_first_the_pod_is_recorded_and_nothing_done() -> None:
@@ -111,8 +111,8 @@ def test_every_disk_of_an_earlier_cluster_is_asked_before_it_begins_anew() -> No
 
 def test_disks_that_are_being_deleted_name_no_cluster() -> None:
     former = tuple(claim(ordinal, cluster_id="former", deleting=True) for ordinal in range(3))
-    assert look(status={}, claims=former).cluster_id == UID
-    assert look(status={}, claims=(claim(0, cluster_id="kept"), *former[1:])).cluster_id == "kept"
+    assert state(status={}, claims=former).cluster_id == UID
+    assert state(status={}, claims=(claim(0, cluster_id="kept"), *former[1:])).cluster_id == "kept"
 
 
 def test_disks_of_two_clusters_are_left_to_a_person() -> None:

@@ -10,16 +10,16 @@ from parti_operator.actions import ApplyChild, DeleteChild
 from parti_operator.children import children, config_hash
 from parti_operator.observed import ChildKey, Observed
 from parti_operator.plan import plan
-from parti_operator.plan.cluster_state import Look
-from parti_operator.plan.config_maps import UNREAD_MAX, config_name, plan_unread
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.rollout.config_maps import UNREAD_MAX, config_name, plan_unread
 from parti_operator.spec import ClusterSpec
 from tests.parti_operator.defaults import cluster_spec
-from tests.parti_operator.plan.looks import (
+from tests.parti_operator.plan.observations import (
     NOW_MS,
     live_children,
-    look,
     planned_children,
     quiet,
+    state,
     with_marks,
 )
 
@@ -32,12 +32,12 @@ def named(spec: ClusterSpec) -> str:
     return names.config_map("orders", config_hash(spec))
 
 
-def after(spec: dict[str, Any], before: Look) -> Look:
+def after(spec: dict[str, Any], before: ClusterState) -> ClusterState:
     """The spec was changed; the objects are those of `before`."""
-    return look(spec=spec, children=live_children(before))
+    return state(spec=spec, children=live_children(before))
 
 
-def applied(seen: Look) -> dict[str, Any]:
+def applied(seen: ClusterState) -> dict[str, Any]:
     actions, _ = planned_children(seen, 3)
     made = (action.child for action in actions if isinstance(action, ApplyChild))
     return {child["kind"]: child for child in made}
@@ -50,14 +50,14 @@ def mounted(stateful_set: dict[str, Any]) -> str:
 
 
 def test_the_first_settings_have_the_name_that_released_pods_mount() -> None:
-    assert config_name(look(stateful_set=None)) == FIRST
-    assert mounted(applied(look(stateful_set=None))["StatefulSet"]) == FIRST
+    assert config_name(state(stateful_set=None)) == FIRST
+    assert mounted(applied(state(stateful_set=None))["StatefulSet"]) == FIRST
 
 
 def test_other_settings_leave_what_running_pods_read() -> None:
     """A sidecar that restarts before its pod's turn reads what it read before."""
     for pin in ({}, PINNED):
-        made = applied(after({**pin, **OTHER}, look(spec=pin)))
+        made = applied(after({**pin, **OTHER}, state(spec=pin)))
         assert set(made) == {"ConfigMap", "StatefulSet"}
         name = named(cluster_spec(**OTHER))
         assert (made["ConfigMap"]["metadata"]["name"], made["ConfigMap"]["immutable"]) == (
@@ -68,38 +68,38 @@ def test_other_settings_leave_what_running_pods_read() -> None:
 
 
 def test_a_change_that_the_settings_do_not_hold_keeps_their_name() -> None:
-    made = applied(after(PINNED, look()))
+    made = applied(after(PINNED, state()))
     assert set(made) == {"StatefulSet"}
     assert mounted(made["StatefulSet"]) == FIRST
 
 
 def test_settings_that_come_back_have_their_former_name() -> None:
-    changed = with_later(look(), OTHER)
-    assert config_name(Look(replace(changed, cluster=cluster_spec()), NOW_MS)) == FIRST
-    assert config_name(Look(changed, NOW_MS)) == named(changed.cluster)
+    changed = with_later(state(), OTHER)
+    assert config_name(ClusterState(replace(changed, cluster=cluster_spec()), NOW_MS)) == FIRST
+    assert config_name(ClusterState(changed, NOW_MS)) == named(changed.cluster)
 
 
 def test_edits_by_others_do_not_look_like_other_settings() -> None:
     """They are repaired; a new name would replace every pod."""
-    live = live_children(look())
+    live = live_children(state())
     config, pods = ChildKey("ConfigMap", FIRST), ChildKey("StatefulSet", "orders")
     data = {names.CONFIG_FILE: "name: x"}
     edit = {"manager": "kubectl-edit", "fieldsV1": {"f:data": {f"f:{names.CONFIG_FILE}": {}}}}
     metadata = {**live[config]["metadata"], "managedFields": [edit]}
     edited = {**live, config: {**live[config], "metadata": metadata, "data": data}}
-    assert set(applied(look(children=edited))) == {"ConfigMap"}
-    assert config_name(look(children=edited)) == FIRST
+    assert set(applied(state(children=edited))) == {"ConfigMap"}
+    assert config_name(state(children=edited)) == FIRST
     missing = {key: child for key, child in live.items() if key != config}
-    assert config_name(look(children=missing)) == FIRST
+    assert config_name(state(children=missing)) == FIRST
     template: dict[str, Any] = {"metadata": {}, "spec": {"volumes": []}}
     strange = {**live[pods], "spec": {**live[pods]["spec"], "template": template}}
-    assert config_name(look(children={**live, pods: strange})) == FIRST
+    assert config_name(state(children={**live, pods: strange})) == FIRST
 
 
 # --- what nobody reads any more
 
 
-def with_later(before: Look, spec: dict[str, Any]) -> Observed:
+def with_later(before: ClusterState, spec: dict[str, Any]) -> Observed:
     """Rolled to other settings, whose ConfigMap stands beside the first one."""
     seen = quiet(spec=spec)
     name = named(seen.cluster)
@@ -122,11 +122,11 @@ def with_unread(seen: Observed, count: int) -> Observed:
 
 
 def unread(seen: Observed) -> list[str]:
-    return [action.uid for action in plan_unread(Look(seen, NOW_MS))]
+    return [action.uid for action in plan_unread(ClusterState(seen, NOW_MS))]
 
 
 def test_what_no_pod_reads_goes_but_for_the_first() -> None:
-    seen = with_unread(with_later(look(), OTHER), 1)
+    seen = with_unread(with_later(state(), OTHER), 1)
     assert unread(seen) == ["uid-0"]
     made = plan(seen, NOW_MS)
     assert made.actions == (
@@ -135,20 +135,20 @@ def test_what_no_pod_reads_goes_but_for_the_first() -> None:
 
 
 def test_what_a_pod_reads_stays() -> None:
-    seen = with_unread(with_later(look(), OTHER), 2)
+    seen = with_unread(with_later(state(), OTHER), 2)
     pods = (replace(seen.pods[0], config_hash=f"{1:016x}"), *seen.pods[1:])
     assert unread(replace(seen, pods=pods)) == ["uid-0"]
 
 
 def test_what_the_template_names_stays_until_it_is_written_anew() -> None:
-    seen = with_later(look(), OTHER)
+    seen = with_later(state(), OTHER)
     waiting = replace(seen, cluster=cluster_spec(timeouts={"drain": "55s"}))
     waiting = replace(waiting, pods=tuple(replace(p, config_hash="") for p in seen.pods))
     assert unread(waiting) == []
 
 
 def test_pods_that_may_still_come_are_waited_for_but_not_without_limit() -> None:
-    seen = with_unread(with_later(look(), OTHER), UNREAD_MAX + 2)
+    seen = with_unread(with_later(state(), OTHER), UNREAD_MAX + 2)
     assert seen.stateful_set is not None
     behind = replace(seen, stateful_set=replace(seen.stateful_set, update_revision=""))
     assert unread(behind) == ["uid-0", "uid-1"]

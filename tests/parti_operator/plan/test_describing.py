@@ -9,61 +9,61 @@ import pytest
 
 from parti_operator.actions import DescribeMember
 from parti_operator.observed import NodeSeen, NodeState
-from parti_operator.plan.cluster_state import Look
-from parti_operator.plan.member_facts import plan_descriptions, plan_policy
-from tests.parti_operator.plan.looks import look, member, pod
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.settings.member_facts import plan_descriptions, plan_policy
+from tests.parti_operator.plan.observations import member, pod, state
 
 
 def test_a_policy_as_the_spec_says_is_left() -> None:
-    assert plan_policy(look()) is None
+    assert plan_policy(state()) is None
 
 
 def test_a_policy_that_differs_is_set() -> None:
-    seen = look(spec={"rebalance": {"mode": "Manual"}})
+    seen = state(spec={"rebalance": {"mode": "Manual"}})
     assert seen.view is not None
-    other = look(spec={"rebalance": {"mode": "Auto"}}, view=True)
+    other = state(spec={"rebalance": {"mode": "Auto"}}, view=True)
     assert other.view is not None
-    mixed = Look(replace(seen.observed, view=other.view), seen.now_ms)
+    mixed = ClusterState(replace(seen.observed, view=other.view), seen.now_ms)
     made = plan_policy(mixed)
     assert made is not None
     assert not made.policy.rebalance
 
 
 def test_votes_are_lowered_only_when_members_have_left() -> None:
-    leaving = look(count=5, spec={"replicas": 2, "voters": 3})
+    leaving = state(count=5, spec={"replicas": 2, "voters": 3})
     assert leaving.view is not None
     assert leaving.view.policy.voters_max == 3
     assert plan_policy(leaving) is None
 
 
 def test_without_a_leader_nothing_is_told() -> None:
-    assert plan_policy(look(view=False)) is None
-    assert plan_descriptions(look(view=False)) == ()
+    assert plan_policy(state(view=False)) is None
+    assert plan_descriptions(state(view=False)) == ()
 
 
 def test_a_zone_is_that_of_the_node() -> None:
-    assert plan_descriptions(look()) == ()
-    seen = look(members=[member(0, zone=""), member(1), member(2)])
+    assert plan_descriptions(state()) == ()
+    seen = state(members=[member(0, zone=""), member(1), member(2)])
     assert plan_descriptions(seen) == (DescribeMember(100, "zone-0", 100),)
 
 
 def test_what_is_not_known_is_left() -> None:
     members = [member(0, zone="by hand"), member(1), member(2)]
-    assert plan_descriptions(look(members=members, nodes=None)) == ()
+    assert plan_descriptions(state(members=members, nodes=None)) == ()
     unzoned = {f"node-{i}": NodeSeen(f"node-{i}", NodeState.READY, "") for i in range(3)}
-    assert plan_descriptions(look(members=members, nodes=unzoned)) == ()
+    assert plan_descriptions(state(members=members, nodes=unzoned)) == ()
 
 
 def test_a_weight_is_that_of_the_ordinal() -> None:
     weights = [{"ordinals": "0-1", "weight": 200}]
-    seen = look(spec={"placement": {"weights": weights}})
+    seen = state(spec={"placement": {"weights": weights}})
     assert [(a.member_id, a.capacity) for a in plan_descriptions(seen)] == [(100, 200), (101, 200)]
 
 
 def test_a_member_without_a_pod_keeps_its_weight() -> None:
     spec: dict[str, Any] = {"placement": {"weightLabel": "size"}}
     members = [member(0), member(1), member(2, capacity=7)]
-    assert plan_descriptions(look(members=members, pods=(pod(0), pod(1)), spec=spec)) == ()
+    assert plan_descriptions(state(members=members, pods=(pod(0), pod(1)), spec=spec)) == ()
 
 
 def test_a_member_keeps_the_weight_of_its_node_until_its_new_pod_has_one() -> None:
@@ -71,7 +71,7 @@ def test_a_member_keeps_the_weight_of_its_node_until_its_new_pod_has_one() -> No
     spec: dict[str, Any] = {"placement": {"weightLabel": "size"}}
     members = [member(0), member(1), member(2, capacity=300)]
     pods = (pod(0), pod(1), pod(2, node=""))
-    assert plan_descriptions(look(members=members, pods=pods, spec=spec)) == ()
+    assert plan_descriptions(state(members=members, pods=pods, spec=spec)) == ()
 
 
 LABELS = {
@@ -92,7 +92,7 @@ def test_a_weight_can_be_a_label(case: tuple[dict[str, str], dict[str, str], int
     spec: dict[str, Any] = {"placement": {"weightLabel": "size"}}
     members = [member(0, capacity=1), member(1), member(2)]
     pods = (pod(0, labels=of_pod), pod(1), pod(2))
-    made = plan_descriptions(look(members=members, pods=pods, nodes=nodes, spec=spec))
+    made = plan_descriptions(state(members=members, pods=pods, nodes=nodes, spec=spec))
     if capacity == 1:
         assert made == ()
     else:

@@ -6,8 +6,8 @@ import pytest
 
 from parti_operator.actions import SetIntent
 from parti_operator.observed import Intent
-from parti_operator.plan.intents import plan_intents
-from tests.parti_operator.plan.looks import UID, look, member, record
+from parti_operator.plan.membership.intents import plan_intents
+from tests.parti_operator.plan.observations import UID, member, record, state
 
 NONE, CORDON, DRAIN, REMOVE = Intent.NONE, Intent.CORDON, Intent.DRAIN, Intent.REMOVE
 
@@ -40,7 +40,7 @@ def test_an_intent_is_recorded_then_asked_then_taken_back(
 ) -> None:
     now, known, wanted, recorded, asked = case
     rows = [record(101, *known)] if known else []
-    seen = look(
+    seen = state(
         members=[member(0), member(1, intent=now), member(2)],
         status={"clusterID": UID, "intents": rows},
     )
@@ -59,28 +59,28 @@ def removing(*members_removed: int) -> list[dict[str, str]]:
 
 
 def test_a_removal_names_the_state_it_was_judged_by() -> None:
-    seen = look(status={"clusterID": UID, "intents": removing(102)})
+    seen = state(status={"clusterID": UID, "intents": removing(102)})
     made = plan_intents(seen, {102: REMOVE}, may_remove=True)
     assert made.actions == (SetIntent(102, REMOVE, expected_config_index=7),)
 
 
 def test_one_removal_at_a_time() -> None:
-    seen = look(status={"clusterID": UID, "intents": removing(101, 102)})
+    seen = state(status={"clusterID": UID, "intents": removing(101, 102)})
     made = plan_intents(seen, {101: REMOVE, 102: REMOVE}, may_remove=True)
     assert len(made.actions) == 1
 
 
 def test_no_removal_while_another_member_is_being_removed() -> None:
     members = [member(0), member(1, intent=REMOVE), member(2)]
-    seen = look(members=members, status={"clusterID": UID, "intents": removing(102)})
+    seen = state(members=members, status={"clusterID": UID, "intents": removing(102)})
     assert not plan_intents(seen, {102: REMOVE}, may_remove=True).actions
 
 
 def test_no_removal_in_a_pass_that_does_something_else() -> None:
-    seen = look(status={"clusterID": UID, "intents": removing(102)})
+    seen = state(status={"clusterID": UID, "intents": removing(102)})
     assert not plan_intents(seen, {102: REMOVE}, may_remove=False).actions
     rows = [*removing(102), record(101, "drain")]
-    seen = look(status={"clusterID": UID, "intents": rows})
+    seen = state(status={"clusterID": UID, "intents": rows})
     made = plan_intents(seen, {101: DRAIN, 102: REMOVE}, may_remove=True)
     assert made.actions == (SetIntent(101, DRAIN),)
 
@@ -88,19 +88,19 @@ def test_no_removal_in_a_pass_that_does_something_else() -> None:
 def test_members_receive_again_before_others_are_drained() -> None:
     rows = [record(101, "drain"), record(102, "drain")]
     members = [member(0), member(1), member(2, intent=DRAIN)]
-    seen = look(members=members, status={"clusterID": UID, "intents": rows})
+    seen = state(members=members, status={"clusterID": UID, "intents": rows})
     made = plan_intents(seen, {101: DRAIN}, may_remove=True)
     assert made.actions == (SetIntent(102, NONE), SetIntent(101, DRAIN))
 
 
 def test_without_a_leader_all_records_are_kept() -> None:
     rows = [record(101, "drain")]
-    seen = look(view=False, status={"clusterID": UID, "intents": rows})
+    seen = state(view=False, status={"clusterID": UID, "intents": rows})
     made = plan_intents(seen, {}, may_remove=True)
     assert [row.as_status() for row in made.records] == rows
     assert not made.actions
 
 
 def test_the_record_of_a_member_that_is_gone_goes() -> None:
-    seen = look(status={"clusterID": UID, "intents": [record(999, "remove")]})
+    seen = state(status={"clusterID": UID, "intents": [record(999, "remove")]})
     assert not plan_intents(seen, {}, may_remove=True).records

@@ -18,14 +18,14 @@ from hypothesis import strategies as st
 from parti_operator.children import sidecar_image
 from parti_operator.observed import Intent, NodeState, Role
 from parti_operator.plan import plan
+from tests.parti_operator.plan.model_harness import Harness
 from tests.parti_operator.plan.model_kubernetes import STATEFUL_SET
 from tests.parti_operator.plan.model_operator import UNDISTURBED, Pass, run, settle
-from tests.parti_operator.plan.model_world import World
 
 # More of them by hand: PLAN_EXAMPLES=2000.
 EXAMPLES = int(os.environ.get("PLAN_EXAMPLES", "60"))
 MOVES_MAX = 40
-Move = Callable[[World], None]
+Move = Callable[[Harness], None]
 
 
 class Named:
@@ -38,9 +38,9 @@ class Named:
         return self.name
 
 
-def is_whole(world: World) -> bool:
+def is_whole(harness: Harness) -> bool:
     """One more loss for good can be borne."""
-    cluster = world.cluster
+    cluster = harness.cluster
     if cluster is None or not cluster.leader or len(cluster.voters()) < 3:
         return False
     return cluster.alive >= cluster.members.keys() and len(cluster.alive) >= 3
@@ -50,39 +50,41 @@ def is_whole(world: World) -> bool:
 
 
 def scale(replicas: int) -> Named:
-    return Named(f"scale {replicas}", lambda world: world.edit(replicas=replicas))
+    return Named(f"scale {replicas}", lambda harness: harness.edit(replicas=replicas))
 
 
 def image(tag: str) -> Named:
-    return Named(f"image {tag}", lambda world: world.set_image(tag))
+    return Named(f"image {tag}", lambda harness: harness.set_image(tag))
 
 
 def settings_of(drain_s: int) -> Named:
     """What the sidecars read at their start."""
 
-    def move(world: World) -> None:
-        world.edit(timeouts={**world.resource["spec"]["timeouts"], "drain": f"{drain_s}s"})
+    def move(harness: Harness) -> None:
+        harness.edit(timeouts={**harness.resource["spec"]["timeouts"], "drain": f"{drain_s}s"})
 
     return Named(f"drain {drain_s} s", move)
 
 
 def upgrade(sidecar: int) -> Named:
-    return Named(f"operator with sidecar {sidecar}", lambda world: world.upgrade(f"s:{sidecar}"))
+    return Named(
+        f"operator with sidecar {sidecar}", lambda harness: harness.upgrade(f"s:{sidecar}")
+    )
 
 
-def turn(granted: bool) -> Named:  # noqa: FBT001 (drawn)
-    return Named(f"turn {granted}", lambda world: setattr(world, "turn", granted))
+def slot(granted: bool) -> Named:  # noqa: FBT001 (drawn)
+    return Named(f"turn {granted}", lambda harness: setattr(harness, "slot", granted))
 
 
 def pause(paused: bool) -> Named:  # noqa: FBT001 (drawn)
-    return Named(f"paused {paused}", lambda world: world.edit(paused=paused))
+    return Named(f"paused {paused}", lambda harness: harness.edit(paused=paused))
 
 
 def cordon(ordinal: int) -> Named:
     """A person cordons a member, or takes it back."""
 
-    def move(world: World) -> None:
-        cluster = world.cluster
+    def move(harness: Harness) -> None:
+        cluster = harness.cluster
         for member in cluster.members.values() if cluster is not None else ():
             if member.name == f"orders-{ordinal}" and member.intent is Intent.NONE:
                 member.intent = Intent.CORDON
@@ -91,10 +93,10 @@ def cordon(ordinal: int) -> Named:
 
 
 def delete_child(which: int) -> Named:
-    def move(world: World) -> None:
-        keys = sorted(key for key in world.children if key.kind != "StatefulSet")
+    def move(harness: Harness) -> None:
+        keys = sorted(key for key in harness.children if key.kind != "StatefulSet")
         if keys:
-            del world.children[keys[which % len(keys)]]
+            del harness.children[keys[which % len(keys)]]
 
     return Named(f"delete child {which}", move)
 
@@ -103,33 +105,33 @@ def delete_child(which: int) -> Named:
 
 
 def wait(ticks: int) -> Named:
-    def move(world: World) -> None:
+    def move(harness: Harness) -> None:
         for _ in range(ticks):
-            world.tick()
+            harness.tick()
 
     return Named(f"wait {ticks}", move)
 
 
 def crash(ordinal: int, ticks: int) -> Named:
-    def move(world: World) -> None:
-        if ordinal in world.pods:
-            world.pods[ordinal].down = ticks
+    def move(harness: Harness) -> None:
+        if ordinal in harness.pods:
+            harness.pods[ordinal].down = ticks
 
     return Named(f"crash {ordinal} for {ticks}", move)
 
 
 def cut(node: int) -> Named:
-    def move(world: World) -> None:
-        if f"node-{node}" in world.nodes:
-            world.nodes[f"node-{node}"] = NodeState.UNREACHABLE
+    def move(harness: Harness) -> None:
+        if f"node-{node}" in harness.nodes:
+            harness.nodes[f"node-{node}"] = NodeState.UNREACHABLE
 
     return Named(f"cut node {node}", move)
 
 
 def heal(node: int) -> Named:
-    def move(world: World) -> None:
-        if world.nodes.get(f"node-{node}") is NodeState.UNREACHABLE:
-            world.nodes[f"node-{node}"] = NodeState.READY
+    def move(harness: Harness) -> None:
+        if harness.nodes.get(f"node-{node}") is NodeState.UNREACHABLE:
+            harness.nodes[f"node-{node}"] = NodeState.READY
 
     return Named(f"heal node {node}", move)
 
@@ -137,11 +139,11 @@ def heal(node: int) -> Named:
 def lose_node(node: int) -> Named:
     """For good, with the disks on it."""
 
-    def move(world: World) -> None:
-        on_it = [pod for pod in world.pods.values() if pod.node == f"node-{node}"]
-        if is_whole(world) and len(on_it) == 1 and len(world.nodes) > 3:
-            world.nodes.pop(f"node-{node}", None)
-            world.tick()
+    def move(harness: Harness) -> None:
+        on_it = [pod for pod in harness.pods.values() if pod.node == f"node-{node}"]
+        if is_whole(harness) and len(on_it) == 1 and len(harness.nodes) > 3:
+            harness.nodes.pop(f"node-{node}", None)
+            harness.tick()
 
     return Named(f"lose node {node}", move)
 
@@ -149,11 +151,11 @@ def lose_node(node: int) -> Named:
 def lose_disk(ordinal: int) -> Named:
     """Somebody deletes a claim and its pod."""
 
-    def move(world: World) -> None:
-        if is_whole(world) and ordinal in world.pods and ordinal in world.claims:
-            world.claims[ordinal].deleting = True
-            world.pods[ordinal].ending = 1
-            world.tick()
+    def move(harness: Harness) -> None:
+        if is_whole(harness) and ordinal in harness.pods and ordinal in harness.claims:
+            harness.claims[ordinal].deleting = True
+            harness.pods[ordinal].ending = 1
+            harness.tick()
 
     return Named(f"lose disk {ordinal}", move)
 
@@ -161,8 +163,8 @@ def lose_disk(ordinal: int) -> Named:
 def elect(ordinal: int) -> Named:
     """An election that this one wins: any voter that is up to date may."""
 
-    def move(world: World) -> None:
-        cluster = world.cluster
+    def move(harness: Harness) -> None:
+        cluster = harness.cluster
         if cluster is None or not cluster.leader:
             return
         for member in cluster.members.values():
@@ -177,9 +179,9 @@ def elect(ordinal: int) -> Named:
 
 
 def operate(how: Pass = UNDISTURBED) -> Named:
-    def move(world: World) -> None:
-        run(world, how)
-        world.tick()
+    def move(harness: Harness) -> None:
+        run(harness, how)
+        harness.tick()
 
     return Named(str(how), move)
 
@@ -201,7 +203,7 @@ PEOPLE = st.one_of(
     st.integers(6, 8).map(settings_of),
     st.booleans().map(pause),
     st.integers(1, 3).map(upgrade),
-    st.booleans().map(turn),
+    st.booleans().map(slot),
     ORDINALS.map(cordon),
     st.integers(0, 5).map(delete_child),
 )
@@ -229,36 +231,36 @@ BAD_AT_0 = [image("bad"), operate(), lose_disk(0)]
 MUTE_AT_0 = [image("mute"), operate(), lose_disk(0)]
 
 
-def peace(world: World) -> None:
+def peace(harness: Harness) -> None:
     """People are content and nothing breaks any more."""
-    for node, state in world.nodes.items():
+    for node, state in harness.nodes.items():
         if state is NodeState.UNREACHABLE:
-            world.nodes[node] = NodeState.READY
-    before = {row["memberID"]: row["before"] for row in world.status.get("intents", ())}
-    if world.cluster is not None:
-        for member in world.cluster.members.values():
+            harness.nodes[node] = NodeState.READY
+    before = {row["memberID"]: row["before"] for row in harness.status.get("intents", ())}
+    if harness.cluster is not None:
+        for member in harness.cluster.members.values():
             was = before.get(f"{member.member_id:016x}", member.intent)
             if was == Intent.CORDON and member.intent is not Intent.REMOVE:
                 member.intent = Intent.NONE
-    world.turn = True
-    world.edit(paused=False)
-    world.set_image("app:last")
+    harness.slot = True
+    harness.edit(paused=False)
+    harness.set_image("app:last")
 
 
-def assert_as_wanted(world: World) -> None:
-    cluster = world.cluster
+def assert_as_wanted(harness: Harness) -> None:
+    cluster = harness.cluster
     assert cluster is not None
-    wanted = [f"orders-{ordinal}" for ordinal in range(world.spec.replicas)]
+    wanted = [f"orders-{ordinal}" for ordinal in range(harness.spec.replicas)]
     assert sorted(member.name for member in cluster.members.values()) == wanted
-    assert world.replicas == len(wanted)
-    assert {pod.revision for pod in world.pods.values()} == {world.revision}
-    assert sidecar_image(world.children[STATEFUL_SET]["spec"]["template"]) == world.release
+    assert harness.replicas == len(wanted)
+    assert {pod.revision for pod in harness.pods.values()} == {harness.revision}
+    assert sidecar_image(harness.children[STATEFUL_SET]["spec"]["template"]) == harness.release
     assert all(cluster.owners)
-    assert len(cluster.voters()) == world.spec.voters_for(len(wanted))
-    assert len(world.founded) == 1
-    assert not world.status.get("intents")
-    look = world.look(world.objects(), world.said(), live=True)
-    assert not plan(look, world.now_ms).actions
+    assert len(cluster.voters()) == harness.spec.voters_for(len(wanted))
+    assert len(harness.founded) == 1
+    assert not harness.status.get("intents")
+    state = harness.observe(harness.objects(), harness.said(), live=True)
+    assert not plan(state, harness.now_ms).actions
 
 
 @settings(
@@ -286,17 +288,17 @@ def test_no_order_of_events_does_harm_or_leaves_work_undone(
     replicas: int,
     moves: list[Named],
 ) -> None:
-    world = World(replicas=replicas, **(TOGETHER if replicas == LARGE else {}))
+    harness = Harness(replicas=replicas, **(TOGETHER if replicas == LARGE else {}))
     if begun:
-        settle(world)
+        settle(harness)
     try:
         for move in moves:
-            world.log.append(f"-- {move}")
-            move.move(world)
-        world.log.append("-- peace")
-        peace(world)
-        settle(world)
-        assert_as_wanted(world)
+            harness.log.append(f"-- {move}")
+            move.move(harness)
+        harness.log.append("-- peace")
+        peace(harness)
+        settle(harness)
+        assert_as_wanted(harness)
     except BaseException:
-        note("\n".join(world.log[:80]))
+        note("\n".join(harness.log[:80]))
         raise

@@ -13,7 +13,7 @@ from parti_operator.plan import plan
 from parti_operator.spec import InvalidSpecError
 from parti_operator.spec.values import DeclaredItem
 from tests.parti_operator.defaults import cluster_spec
-from tests.parti_operator.plan.looks import NOW_MS, member, quiet
+from tests.parti_operator.plan.observations import NOW_MS, member, quiet
 
 EU, US = {"name": "eu", "weight": 3, "data": {"a": 1}}, {"name": "us"}
 BOTH = DeclareItems(

@@ -13,7 +13,7 @@ from parti_operator.names import EventReason
 from parti_operator.observed import ChildKey, Intent, Observed, SidecarState
 from parti_operator.plan import Plan, plan
 from parti_operator.plan.planner import AGAIN_MS, IDLE_MS, STEP_MS, UNSETTLED_MS
-from tests.parti_operator.plan.looks import (
+from tests.parti_operator.plan.observations import (
     NOW_MS,
     UID,
     ago,
@@ -49,9 +49,9 @@ def test_nothing_destructive_without_a_live_look() -> None:
     assert names_of(plan(leaving(), NOW_MS)) == ["SetIntent"]
     cached = plan(leaving(live=False), NOW_MS)
     assert not cached.actions
-    assert cached.look_closer
+    assert cached.needs_live_read
     idle = made(live=False)
-    assert not idle.look_closer
+    assert not idle.needs_live_read
 
 
 def test_what_comes_before_it_is_done_all_the_same() -> None:
@@ -101,7 +101,7 @@ def test_a_cluster_that_is_deleted_is_left_as_it_is() -> None:
     members = [member(0), member(1), member(2, intent=Intent.DRAIN)]
     held = made(status=status, members=members, deleting=True)
     assert not held.actions
-    assert not held.look_closer
+    assert not held.needs_live_read
     assert held.status["intents"] == status["intents"]
     assert held.status["scaling"]["phase"] == "Draining"
 

@@ -6,31 +6,31 @@ from typing import Any
 
 import pytest
 
-from parti_operator.observed import Observed, PodSeen, Trouble
+from parti_operator.observed import Observed, PodProblem, PodSeen
 from parti_operator.plan import plan
-from parti_operator.plan.pod_problems import (
+from parti_operator.plan.model.pod_problems import (
     CREATING_MS_MAX,
     LISTED_MAX,
     failing_pods,
     listed,
 )
-from tests.parti_operator.plan.looks import NOW_MS, UID, ago, blank, look, pod, quiet
+from tests.parti_operator.plan.observations import NOW_MS, UID, ago, blank, pod, quiet, state
 
-ROOT = Trouble(
+ROOT = PodProblem(
     "CreateContainerConfigError",
     "container has runAsNonRoot and image will run as root",
     "app",
 )
-NO_SECRET = Trouble("CreateContainerConfigError", 'secret "keys" not found', "app")
-NO_IMAGE = Trouble("ImagePullBackOff", 'Back-off pulling image "orders:9"', "app")
-CRASH = Trouble("CrashLoopBackOff", "it ended with exit code 1 (Error)", "app")
-NO_NODE = Trouble("Unschedulable", "0/3 nodes are available: 3 Insufficient cpu")
-EVICTED = Trouble("Evicted", "the node was low on memory")
+NO_SECRET = PodProblem("CreateContainerConfigError", 'secret "keys" not found', "app")
+NO_IMAGE = PodProblem("ImagePullBackOff", 'Back-off pulling image "orders:9"', "app")
+CRASH = PodProblem("CrashLoopBackOff", "it ended with exit code 1 (Error)", "app")
+NO_NODE = PodProblem("Unschedulable", "0/3 nodes are available: 3 Insufficient cpu")
+EVICTED = PodProblem("Evicted", "the node was low on memory")
 FROM_BAD_TO_WORSE = (NO_NODE, EVICTED, CRASH, NO_IMAGE, ROOT)
 
 
-def failing(ordinal: int, trouble: Trouble) -> PodSeen:
-    return pod(ordinal, ready=False, trouble=trouble)
+def failing(ordinal: int, problem: PodProblem) -> PodSeen:
+    return pod(ordinal, ready=False, problem=problem)
 
 
 def conditions(seen: Observed) -> dict[str, tuple[str, str, str]]:
@@ -43,7 +43,7 @@ def with_pods(*pods: PodSeen, **changes: Any) -> Observed:
 
 
 @pytest.mark.parametrize(
-    ("trouble", "says"),
+    ("problem", "says"),
     [
         (ROOT, "template.spec.securityContext.runAsUser"),
         (ROOT, "runAsNonRoot: false"),
@@ -54,11 +54,11 @@ def with_pods(*pods: PodSeen, **changes: Any) -> Observed:
         (EVICTED, "low on memory"),
     ],
 )
-def test_conditions_carry_the_reason_and_say_what_to_do(trouble: Trouble, says: str) -> None:
-    found = conditions(with_pods(pod(0), pod(1), failing(2, trouble)))
+def test_conditions_carry_the_reason_and_say_what_to_do(problem: PodProblem, says: str) -> None:
+    found = conditions(with_pods(pod(0), pod(1), failing(2, problem)))
     for kind, status in (("Ready", "False"), ("Degraded", "True")):
-        assert found[kind][:2] == (status, trouble.reason)
-        assert trouble.message in found[kind][2]
+        assert found[kind][:2] == (status, problem.reason)
+        assert problem.message in found[kind][2]
         assert says in found[kind][2]
 
 
@@ -104,12 +104,12 @@ def test_a_pod_that_only_is_not_ready_is_no_trouble() -> None:
 
 
 def test_pods_that_end_or_are_not_wanted_do_not_count() -> None:
-    ending = pod(1, deleting=True, trouble=CRASH)
-    assert failing_pods(look(pods=(pod(0), ending, failing(2, CRASH)), spec={"replicas": 2})) == []
+    ending = pod(1, deleting=True, problem=CRASH)
+    assert failing_pods(state(pods=(pod(0), ending, failing(2, CRASH)), spec={"replicas": 2})) == []
 
 
 def test_many_are_counted_and_not_listed() -> None:
-    many = failing_pods(look(count=6, pods=tuple(failing(o, CRASH) for o in range(6))))
+    many = failing_pods(state(count=6, pods=tuple(failing(o, CRASH) for o in range(6))))
     text = listed(many)
     assert text.count("CrashLoopBackOff") == LISTED_MAX
     assert text.endswith("and 3 pods more")

@@ -9,21 +9,21 @@ import pytest
 
 from parti_operator import names
 from parti_operator.actions import ClearAnnotation, ForceNewQuorum
-from parti_operator.observed import NodeSeen, NodeState, SidecarState, Trouble
-from parti_operator.plan.cluster_state import Look
-from parti_operator.plan.pod_problems import CREATING_MS_MAX
-from parti_operator.plan.quorum import LOST_AFTER_MS, Quorum, plan_quorum
-from tests.parti_operator.plan.looks import (
+from parti_operator.observed import NodeSeen, NodeState, PodProblem, SidecarState
+from parti_operator.plan.membership.quorum import LOST_AFTER_MS, Quorum, plan_quorum
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_problems import CREATING_MS_MAX
+from tests.parti_operator.plan.observations import (
     NOW_MS,
     UID,
     ago,
     blank,
     claim,
-    look,
     member,
     observed,
     pod,
     sidecar,
+    state,
 )
 
 KEY = names.FORCE_NEW_QUORUM_ANNOTATION
@@ -37,16 +37,16 @@ PODS = (pod(0), pod(1), pod(2, deleting=True))
 def leaderless(**changes: Any) -> Quorum:
     status = {"clusterID": UID, **changes.pop("status", LONG_AGO)}
     return plan_quorum(
-        look(view=False, status=status, **{"sidecars": ALONE, "pods": PODS, **changes})
+        state(view=False, status=status, **{"sidecars": ALONE, "pods": PODS, **changes})
     )
 
 
 def test_a_leader_is_a_healthy_quorum() -> None:
-    assert (plan_quorum(look()).status, plan_quorum(look()).reason) == ("True", "LeaderElected")
+    assert (plan_quorum(state()).status, plan_quorum(state()).reason) == ("True", "LeaderElected")
 
 
 def test_fewer_replicas_than_voters_are_told() -> None:
-    made = plan_quorum(look(count=2))
+    made = plan_quorum(state(count=2))
     assert (made.status, made.reason) == ("True", "VotersLowered")
 
 
@@ -67,9 +67,9 @@ FIRST = {"orders-0": ALONE["orders-0"]}
 @pytest.mark.parametrize(
     "changes",
     [
-        {"trouble": Trouble("CrashLoopBackOff", container=names.SIDECAR_CONTAINER)},
-        {"trouble": Trouble("ImagePullBackOff", container=names.SIDECAR_CONTAINER)},
-        {"trouble": Trouble("Unschedulable"), "node": ""},
+        {"problem": PodProblem("CrashLoopBackOff", container=names.SIDECAR_CONTAINER)},
+        {"problem": PodProblem("ImagePullBackOff", container=names.SIDECAR_CONTAINER)},
+        {"problem": PodProblem("Unschedulable"), "node": ""},
         {},  # it runs for a moment, between two crashes
     ],
     ids=str,
@@ -147,8 +147,8 @@ def test_a_history_that_a_forced_quorum_ended_does_not_survive() -> None:
 
 def test_an_order_waits_for_a_pod_that_runs_and_has_not_answered() -> None:
     """It may know more than those that did, and its disk would be given up."""
-    crashing = pod(2, trouble=Trouble("CrashLoopBackOff", container="app"))
-    for silent, nodes in ((pod(2), None), (crashing, look().observed.nodes)):
+    crashing = pod(2, problem=PodProblem("CrashLoopBackOff", container="app"))
+    for silent, nodes in ((pod(2), None), (crashing, state().observed.nodes)):
         made = leaderless(annotations=ORDER, pods=(pod(0), pod(1), silent), nodes=nodes)
         assert (made.status, made.record) == ("False", None)
         assert "waits for orders-2" in made.message
@@ -159,7 +159,7 @@ def test_an_order_waits_for_a_pod_that_runs_and_has_not_answered() -> None:
     [
         {"deleting": True},
         {"node": ""},
-        {"trouble": Trouble("CrashLoopBackOff", container=names.SIDECAR_CONTAINER)},
+        {"problem": PodProblem("CrashLoopBackOff", container=names.SIDECAR_CONTAINER)},
         {"creating_since": ago(CREATING_MS_MAX)},  # its volume does not come
         {"node": "node-9"},  # which is gone
         {"node": "node-8"},  # which is silent
@@ -232,7 +232,7 @@ def led(incarnation: int, count: int = 3, **changes: Any) -> Quorum:
     seen = observed(members=members, count=3, status=status, annotations=ORDER, **changes)
     assert seen.view is not None
     view = replace(seen.view, incarnation=incarnation)
-    return plan_quorum(Look(replace(seen, view=view), NOW_MS))
+    return plan_quorum(ClusterState(replace(seen, view=view), NOW_MS))
 
 
 def test_the_order_ends_when_all_have_joined() -> None:
@@ -250,6 +250,6 @@ def test_the_order_is_dropped_when_the_former_quorum_comes_back() -> None:
 
 
 def test_an_order_without_need_is_dropped() -> None:
-    made = plan_quorum(look(annotations=ORDER))
+    made = plan_quorum(state(annotations=ORDER))
     assert made.actions == (ClearAnnotation(KEY, UID),)
     assert made.record is None

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator.plan import plan
-from parti_operator.plan.refused_action import with_refused_action
-from tests.parti_operator.plan.looks import NOW_MS, ago, dead, member, quiet
+from parti_operator.plan.status.refused_action import with_refused_action
+from tests.parti_operator.plan.observations import NOW_MS, ago, dead, member, quiet
 
 TEXT = "ApplyChild: Invalid (422): spec.template.spec.containers[0].volumeMounts[0]: not found"
 

@@ -14,24 +14,24 @@ from parti_operator.observed import (
     MemberSeen,
     NodeSeen,
     NodeState,
+    PodProblem,
     Role,
     SidecarState,
-    Trouble,
 )
-from parti_operator.plan.cluster_state import Look
-from parti_operator.plan.replacing import Replacing, plan_replacing
-from tests.parti_operator.plan.looks import (
+from parti_operator.plan.membership.replacing import Replacing, plan_replacing
+from parti_operator.plan.model.cluster_state import ClusterState
+from tests.parti_operator.plan.observations import (
     NOW_MS,
     UID,
     ago,
     blank,
     claim,
     dead,
-    look,
     member,
     observed,
     pod,
     sidecar,
+    state,
 )
 
 FRESH = (DeleteClaim("parti-data-orders-2", "claim-2"), DeletePod("orders-2", "pod-2"))
@@ -41,7 +41,7 @@ OUT = NodeSeen("node-2", NodeState.OUT_OF_SERVICE, "")
 PENDING = {
     "node": "",
     "ready": False,
-    "trouble": Trouble("Unschedulable", "no node has its volume"),
+    "problem": PodProblem("Unschedulable", "no node has its volume"),
 }
 
 
@@ -53,11 +53,11 @@ def lost_status(minutes: int) -> dict[str, Any]:
 def replacing(*members: MemberSeen, third: dict[str, Any], **changes: Any) -> Replacing:
     """With these members, and `third` of the pod orders-2."""
     pods = (pod(0), pod(1), pod(2, **third))
-    return plan_replacing(look(members=list(members), pods=pods, **changes))
+    return plan_replacing(state(members=list(members), pods=pods, **changes))
 
 
 def test_a_healthy_cluster_replaces_nobody() -> None:
-    assert plan_replacing(look()) == Replacing()
+    assert plan_replacing(state()) == Replacing()
 
 
 def test_a_removed_member_that_is_wanted_gets_a_new_disk() -> None:
@@ -123,7 +123,7 @@ def test_a_disk_of_the_former_incarnation_is_replaced() -> None:
     sidecars = {name: replace(said, incarnation=1) for name, said in seen.sidecars.items()}
     sidecars["orders-2"] = sidecar(2, incarnation=0)
     view = replace(seen.view, incarnation=1)
-    made = plan_replacing(Look(replace(seen, view=view, sidecars=sidecars), NOW_MS))
+    made = plan_replacing(ClusterState(replace(seen, view=view, sidecars=sidecars), NOW_MS))
     assert made.actions == FRESH
 
 
@@ -219,7 +219,7 @@ def test_people_are_told_what_became_of_the_pod() -> None:
     members = [member(0), member(1), dead(2)]
     pending = replacing(*members, third=PENDING, nodes=None, status=lost_status(9))
     assert "no node has its volume" in pending.lost[0]
-    away = look(members=members, pods=(pod(0), pod(1)), status=lost_status(9))
+    away = state(members=members, pods=(pod(0), pod(1)), status=lost_status(9))
     assert "no pod" in plan_replacing(away).lost[0]
 
 
@@ -256,5 +256,5 @@ def test_a_former_self_stays_while_the_rest_has_no_live_majority() -> None:
 
 def test_nobody_is_replaced_without_a_leader() -> None:
     states = {"orders-2": sidecar(2, state=SidecarState.REMOVED)}
-    made = plan_replacing(look(view=False, sidecars=states))
+    made = plan_replacing(state(view=False, sidecars=states))
     assert made == Replacing()

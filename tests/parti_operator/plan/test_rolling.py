@@ -10,18 +10,18 @@ import pytest
 from parti_operator import names
 from parti_operator.actions import DeletePod, EvictPod, TransferLeader
 from parti_operator.names import EventReason
-from parti_operator.observed import Intent, MemberSeen, PodSeen, Role, StatefulSetSeen, Trouble
-from parti_operator.plan.rolling import RESTART_GRACE_MS, Rolling, plan_rolling
-from tests.parti_operator.plan.looks import (
+from parti_operator.observed import Intent, MemberSeen, PodProblem, PodSeen, Role, StatefulSetSeen
+from parti_operator.plan.rollout.rolling import RESTART_GRACE_MS, Rolling, plan_rolling
+from tests.parti_operator.plan.observations import (
     NEWEST,
     UID,
     ago,
     dead,
-    look,
     member,
     pod,
     record,
     sidecar,
+    state,
 )
 
 DRAIN, CORDON = Intent.DRAIN, Intent.CORDON
@@ -32,7 +32,7 @@ def roll(
     old: list[int],
     members: list[MemberSeen] | None = None,
     *,
-    turn: int | None = None,
+    current: int | None = None,
     pods: dict[int, PodSeen] | None = None,
     scaling_down: bool = False,
     **changes: Any,
@@ -42,10 +42,10 @@ def roll(
     for ordinal, other in (pods or {}).items():
         present[ordinal] = other
     status: dict[str, Any] = {"clusterID": UID}
-    if turn is not None:
-        status["roll"] = {"phase": "Draining", "pod": f"orders-{turn}", "lastProgress": ago(0)}
+    if current is not None:
+        status["roll"] = {"phase": "Draining", "pod": f"orders-{current}", "lastProgress": ago(0)}
     status |= changes.pop("status", {})
-    seen = look(members=members, pods=tuple(present), status=status, **changes)
+    seen = state(members=members, pods=tuple(present), status=status, **changes)
     return plan_rolling(seen, scaling_down=scaling_down)
 
 
@@ -80,28 +80,28 @@ def test_in_the_first_step_nobody_is_cordoned() -> None:
 
 
 def test_the_outdated_are_cordoned_once_an_updated_one_can_receive() -> None:
-    assert roll([0, 1], turn=1).wanted == {100: CORDON, 101: DRAIN}
+    assert roll([0, 1], current=1).wanted == {100: CORDON, 101: DRAIN}
     cannot = [member(0), member(1), member(2, intent=CORDON)]  # a person's
-    assert roll([0, 1], cannot, turn=1).wanted == {101: DRAIN}
+    assert roll([0, 1], cannot, current=1).wanted == {101: DRAIN}
 
 
 def test_a_drained_follower_is_evicted_when_its_turn_is_recorded() -> None:
     members = [member(0), member(1), drained(2)]
     assert roll([0, 1, 2], members).replace is None
-    made = roll([0, 1, 2], members, turn=2)
+    made = roll([0, 1, 2], members, current=2)
     assert made.replace == EvictPod("orders-2", "pod-2")
     assert phase(made) == ("Restarting", "orders-2")
 
 
 def test_a_member_that_owns_partitions_is_not_evicted() -> None:
-    made = roll([0, 1, 2], [member(0), member(1), drained(2, partitions_owned=1)], turn=2)
+    made = roll([0, 1, 2], [member(0), member(1), drained(2, partitions_owned=1)], current=2)
     assert made.replace is None
     assert phase(made) == ("Draining", "orders-2")
 
 
 def test_a_leader_hands_over_to_an_updated_voter_before() -> None:
     members = [drained(0), member(1, lag=5), member(2)]
-    made = roll([0, 2], members, turn=0)
+    made = roll([0, 2], members, current=0)
     assert made.transfer == TransferLeader(101)
     assert made.replace is None
     assert phase(made) == ("TransferringLeadership", "orders-0")
@@ -110,7 +110,7 @@ def test_a_leader_hands_over_to_an_updated_voter_before() -> None:
 def test_a_budget_of_zero_refuses_evictions_so_the_pod_is_deleted() -> None:
     members = [member(0), member(1), drained(2)]
     spec = {"disruption": {"maxUnavailable": 0}}
-    assert roll([0, 1, 2], members, turn=2, spec=spec).replace == DeletePod("orders-2", "pod-2")
+    assert roll([0, 1, 2], members, current=2, spec=spec).replace == DeletePod("orders-2", "pod-2")
 
 
 ILL = {
@@ -133,7 +133,7 @@ def test_no_step_while_another_pod_is_not_well(
     if of_member is not None:
         present.insert(1, member(1, **of_member))
     pods = {1: pod(1, **of_pod)}
-    made = roll([0, 2], present, turn=2, pods=pods)
+    made = roll([0, 2], present, current=2, pods=pods)
     assert made.replace is None
     assert phase(made) == ("Waiting", "orders-2")
     assert made.wanted.get(102) is DRAIN  # it stays drained, nothing moves back and forth
@@ -144,7 +144,9 @@ def test_no_step_while_another_pod_is_not_well(
 
 def test_an_updated_pod_is_awaited_with_its_drain_on() -> None:
     for change in ({"deleting": True, "revision": OLD}, {"ready": False}):
-        made = roll([0, 1], [member(0), member(1), drained(2)], turn=2, pods={2: pod(2, **change)})
+        made = roll(
+            [0, 1], [member(0), member(1), drained(2)], current=2, pods={2: pod(2, **change)}
+        )
         assert phase(made) == ("Restarting", "orders-2"), change
         assert made.wanted.get(102) is DRAIN
         assert made.replace is None
@@ -152,13 +154,13 @@ def test_an_updated_pod_is_awaited_with_its_drain_on() -> None:
 
 def test_an_updated_member_that_is_well_gives_the_turn_away() -> None:
     status = {"intents": [record(102, "drain")]}
-    made = roll([0, 1], [member(0), member(1), drained(2)], turn=2, status=status)
+    made = roll([0, 1], [member(0), member(1), drained(2)], current=2, status=status)
     assert 102 not in made.wanted
     assert EventReason.POD_REPLACED in [event.reason for event in made.events]
 
 
 def test_the_last_one_that_is_well_ends_the_roll() -> None:
-    made = roll([], turn=0)
+    made = roll([], current=0)
     assert not made.active
     assert made.finished
     assert [event.reason for event in made.events] == [EventReason.ROLL_COMPLETED]
@@ -169,7 +171,7 @@ def test_the_last_one_that_is_well_ends_the_roll() -> None:
 
 def test_an_outdated_pod_that_serves_nothing_is_replaced_without_a_drain() -> None:
     members = [member(0), member(1), dead(2)]
-    made = roll([0, 1, 2], members, turn=2, pods={2: pod(2, revision=OLD, ready=False)})
+    made = roll([0, 1, 2], members, current=2, pods={2: pod(2, revision=OLD, ready=False)})
     assert made.replace == EvictPod("orders-2", "pod-2")
 
 
@@ -194,7 +196,7 @@ def test_a_pod_whose_sidecar_restarts_is_evicted_when_it_is_back_or_late(
 def test_its_vote_must_be_dispensable() -> None:
     useless = member(2, ready=False, partitions_owned=0)
     made = roll(
-        [2], [member(0), dead(1), useless], turn=2, pods={2: pod(2, revision=OLD, ready=False)}
+        [2], [member(0), dead(1), useless], current=2, pods={2: pod(2, revision=OLD, ready=False)}
     )
     assert made.replace is None
     assert phase(made) == ("Waiting", "orders-2")
@@ -205,23 +207,23 @@ def test_half_of_the_voters_is_no_quorum() -> None:
     former = dead(1, member_id=55)
     useless = member(2, ready=False, partitions_owned=0)
     pods = {2: pod(2, revision=OLD, ready=False)}
-    assert roll([2], [member(0), member(1), useless, former], turn=2, pods=pods).replace is None
+    assert roll([2], [member(0), member(1), useless, former], current=2, pods=pods).replace is None
 
 
 def test_a_voter_whose_sidecar_is_silent_does_not_count() -> None:
     """orders-1 has just died; the leader does not know it yet."""
     members = [member(0), member(1), member(2, ready=False, partitions_owned=0)]
     pods = {2: pod(2, revision=OLD, ready=False)}
-    assert roll([2], members, turn=2, pods=pods).replace == EvictPod("orders-2", "pod-2")
+    assert roll([2], members, current=2, pods=pods).replace == EvictPod("orders-2", "pod-2")
     answers = {f"orders-{ordinal}": sidecar(ordinal) for ordinal in (0, 2)}
-    assert roll([2], members, turn=2, pods=pods, sidecars=answers).replace is None
+    assert roll([2], members, current=2, pods=pods, sidecars=answers).replace is None
 
 
 def test_a_newer_revision_cures_what_the_former_broke() -> None:
     """orders-2 has a revision that does not work; a newer one is there."""
     members = [member(0), member(1), member(2, ready=False, partitions_owned=0, intent=DRAIN)]
     broken = pod(2, revision="revision-0", ready=False)
-    made = roll([0, 1], members, turn=2, pods={2: broken})
+    made = roll([0, 1], members, current=2, pods={2: broken})
     assert made.replace == EvictPod("orders-2", "pod-2")
 
 
@@ -230,11 +232,11 @@ def test_a_broken_one_does_not_wait_for_another_broken_one() -> None:
     broken = member(1, ready=False, partitions_owned=0)
     members = [member(0), broken, member(2, ready=False, partitions_owned=0)]
     pods = {1: pod(1, revision=OLD, ready=False), 2: pod(2, ready=False)}
-    made = roll([0, 1], members, turn=2, pods=pods)
+    made = roll([0, 1], members, current=2, pods=pods)
     assert phase(made) == ("Restarting", "orders-1")
     learner = {"role": Role.LEARNER}
     silent = [member(0), replace(broken, role=Role.LEARNER), dead(2, **learner)]
-    assert phase(roll([0, 1], silent, turn=2, pods=pods)) == ("Restarting", "orders-2")
+    assert phase(roll([0, 1], silent, current=2, pods=pods)) == ("Restarting", "orders-2")
 
 
 def test_a_broken_one_goes_first() -> None:
@@ -246,12 +248,12 @@ def test_a_broken_one_goes_first() -> None:
 def test_no_other_pod_is_ending_meanwhile() -> None:
     members = [member(0), member(1), dead(2)]
     pods = {1: pod(1, deleting=True), 2: pod(2, revision=OLD, ready=False)}
-    assert roll([0, 2], members, turn=2, pods=pods).replace is None
+    assert roll([0, 2], members, current=2, pods=pods).replace is None
 
 
 def test_no_other_pod_is_away_meanwhile() -> None:
     """The lease of orders-2 outlives its pod: it seems to be alive."""
-    seen = look(
+    seen = state(
         members=[member(0), member(1, ready=False, partitions_owned=0), member(2)],
         pods=(pod(0), pod(1, revision=OLD, ready=False)),
         status={"clusterID": UID, "roll": {"phase": "Restarting", "pod": "orders-2"}},
@@ -269,7 +271,7 @@ def not_ready(*ordinals: int) -> dict[int, PodSeen]:
 def test_a_broken_one_takes_the_turn_of_one_that_serves() -> None:
     """orders-2 got the turn while it was away for a moment, and is back."""
     members = [member(0), member(1, ready=False, partitions_owned=0), drained(2)]
-    made = roll([0, 1, 2], members, turn=2, pods=not_ready(1))
+    made = roll([0, 1, 2], members, current=2, pods=not_ready(1))
     assert phase(made) == ("Restarting", "orders-1")
     assert made.replace is None  # the turn is recorded first
     assert made.wanted == {101: DRAIN}  # orders-2 serves again
@@ -287,23 +289,25 @@ def test_of_the_ill_the_one_that_is_not_ready_goes_first() -> None:
 def test_one_that_is_silent_for_a_moment_takes_no_turn_away() -> None:
     members = [member(0), member(1, last_heard_ms=3_000), drained(2)]
     away = {1: pod(1, revision=OLD, ready=False)}
-    assert phase(roll([0, 1, 2], members, turn=2, pods=away)) == ("Waiting", "orders-2")
+    assert phase(roll([0, 1, 2], members, current=2, pods=away)) == ("Waiting", "orders-2")
 
 
 def test_an_ill_one_that_owns_partitions_is_drained_before_others() -> None:
-    made = roll([0, 1, 2], [member(0), member(1), drained(2)], turn=2, pods=not_ready(1))
+    made = roll([0, 1, 2], [member(0), member(1), drained(2)], current=2, pods=not_ready(1))
     assert phase(made) == ("Draining", "orders-1")
     assert made.wanted == {101: DRAIN}
     assert made.replace is None
     done = [member(0), drained(1), member(2)]
-    assert roll([0, 1, 2], done, turn=1, pods=not_ready(1)).replace == EvictPod("orders-1", "pod-1")
+    assert roll([0, 1, 2], done, current=1, pods=not_ready(1)).replace == EvictPod(
+        "orders-1", "pod-1"
+    )
 
 
 def test_an_ill_one_that_leads_hands_over_before_others() -> None:
     members = [drained(0, ready=False), member(1), member(2)]
-    made = roll([0, 1, 2], members, turn=2, pods=not_ready(0))
+    made = roll([0, 1, 2], members, current=2, pods=not_ready(0))
     assert phase(made) == ("TransferringLeadership", "orders-0")
-    made = roll([0, 1, 2], members, turn=0, pods=not_ready(0))
+    made = roll([0, 1, 2], members, current=0, pods=not_ready(0))
     assert made.transfer == TransferLeader(101)
     assert made.replace is None
 
@@ -316,11 +320,11 @@ def test_ill_ones_do_not_wait_for_each_other() -> None:
 
 def test_an_ill_one_waits_for_one_that_is_being_replaced() -> None:
     ending = {"revision": OLD, "ready": False, "deleting": True}
-    made = roll([0, 1, 2], turn=2, pods={**not_ready(1), 2: pod(2, **ending)})
+    made = roll([0, 1, 2], current=2, pods={**not_ready(1), 2: pod(2, **ending)})
     assert phase(made) == ("Restarting", "orders-2")
     made = roll([0, 1, 2], pods={**not_ready(2), 1: pod(1, **ending)})
     assert phase(made) == ("Waiting", None)
-    gone = look(pods=(pod(0), *not_ready(2).values()))
+    gone = state(pods=(pod(0), *not_ready(2).values()))
     assert phase(plan_rolling(gone, scaling_down=False)) == ("Waiting", None)
 
 
@@ -341,7 +345,7 @@ def test_an_ill_one_does_not_wait_for_a_scale_down() -> None:
 
 
 def alone(**changes: Any) -> Rolling:
-    seen = look(
+    seen = state(
         members=[member(0, **changes)],
         count=1,
         pods=(pod(0, revision=OLD),),
@@ -360,10 +364,10 @@ def test_the_only_vote_of_a_cluster_that_asks_for_more_is_not_taken() -> None:
         member(1, role=Role.LEARNER),
         member(2, role=Role.LEARNER),
     ]
-    made = roll([0], members, turn=0)
+    made = roll([0], members, current=0)
     assert made.replace is None
     assert phase(made)[0] == "Waiting"
-    assert roll([0], members, turn=0, spec={"voters": 1}).replace is not None
+    assert roll([0], members, current=0, spec={"voters": 1}).replace is not None
 
 
 # --- others first
@@ -371,7 +375,7 @@ def test_the_only_vote_of_a_cluster_that_asks_for_more_is_not_taken() -> None:
 
 def test_a_scale_down_goes_before_the_next_step() -> None:
     members = [member(0), member(1), drained(2)]
-    made = roll([0, 1, 2], members, turn=2, scaling_down=True)
+    made = roll([0, 1, 2], members, current=2, scaling_down=True)
     assert made.replace is None
     assert made.wanted == {}
     made = roll([0, 1, 2], scaling_down=True)
@@ -391,7 +395,7 @@ def test_nobody_is_drained_when_nobody_else_can_receive() -> None:
 
 
 def test_it_says_what_kubernetes_says() -> None:
-    pods = {1: pod(1, ready=False, trouble=Trouble("CrashLoopBackOff", container="app"))}
+    pods = {1: pod(1, ready=False, problem=PodProblem("CrashLoopBackOff", container="app"))}
     made = roll([0, 2], pods=pods)
     assert made.status is not None
     assert made.status["reason"] == "waits for orders-1: app: CrashLoopBackOff"
@@ -409,7 +413,7 @@ def test_a_beginning_on_a_disk_that_stays_may_need_a_newer_revision() -> None:
     old = tuple(pod(ordinal, revision=OLD) for ordinal in range(3))
 
     def replaced(**changes: Any) -> object:
-        seen = look(view=False, members=[], pods=old, **changes)
+        seen = state(view=False, members=[], pods=old, **changes)
         return plan_rolling(seen, scaling_down=False).replace
 
     assert replaced(status=begun, sidecars={}) == DeletePod("orders-0", "pod-0")
@@ -420,26 +424,26 @@ def test_a_beginning_on_a_disk_that_stays_may_need_a_newer_revision() -> None:
 
 
 def test_without_a_leader_everything_is_held() -> None:
-    made = roll([0, 1, 2], view=False, turn=2)
+    made = roll([0, 1, 2], view=False, current=2)
     assert made.replace is None
     assert made.status == {"phase": "Draining", "pod": "orders-2", "lastProgress": ago(0)}
 
 
 def test_without_a_leader_a_sidecar_that_cannot_run_gets_the_newest_revision() -> None:
     """Else whoever mends the image or the setting that took the majority away waits for ever."""
-    broken = Trouble("CrashLoopBackOff", container=names.SIDECAR_CONTAINER)
-    application = Trouble("CrashLoopBackOff", container="app")
+    broken = PodProblem("CrashLoopBackOff", container=names.SIDECAR_CONTAINER)
+    application = PodProblem("CrashLoopBackOff", container="app")
 
     def mended(*, sidecars: dict[str, Any], spec: Any = None, **changes: Any) -> Any:
-        ill = pod(2, **{"revision": OLD, "ready": False, "trouble": broken, **changes})
+        ill = pod(2, **{"revision": OLD, "ready": False, "problem": broken, **changes})
         return roll([0, 1], view=False, pods={2: ill}, sidecars=sidecars, spec=spec).replace
 
     alone = {"orders-0": sidecar(0)}
     assert mended(sidecars=alone) == DeletePod("orders-2", "pod-2")
     assert mended(sidecars={**alone, "orders-2": sidecar(2)}) is None
-    assert mended(sidecars=alone, trouble=application) is None
-    assert mended(sidecars=alone, trouble=None, creating_since=ago(1_000)) is None
-    assert mended(sidecars=alone, trouble=None, creating_since=ago(3_600_000)) is not None
+    assert mended(sidecars=alone, problem=application) is None
+    assert mended(sidecars=alone, problem=None, creating_since=ago(1_000)) is None
+    assert mended(sidecars=alone, problem=None, creating_since=ago(3_600_000)) is not None
     assert mended(sidecars=alone, revision=NEWEST) is None
     assert mended(sidecars=alone, deleting=True) is None
     assert mended(sidecars=alone, spec={"storage": {"ephemeral": True}}) is None
@@ -449,7 +453,7 @@ def test_while_the_newest_revision_is_not_known_everything_is_held() -> None:
     unknown = StatefulSetSeen("set-uid", "9", 3, "", "1Gi")
     members = [member(0), member(1, intent=CORDON), drained(2)]
     for stateful_set in (unknown, None):
-        made = roll([0, 1, 2], members, turn=2, stateful_set=stateful_set)
+        made = roll([0, 1, 2], members, current=2, stateful_set=stateful_set)
         assert made.replace is None
         assert made.wanted == {101: CORDON, 102: DRAIN}
         assert made.active
@@ -458,7 +462,7 @@ def test_while_the_newest_revision_is_not_known_everything_is_held() -> None:
 
 def test_a_pod_that_is_away_keeps_its_turn() -> None:
     members = [member(0), member(1), dead(2)]
-    seen = look(
+    seen = state(
         members=members,
         pods=(pod(0, revision=OLD), pod(1, revision=OLD)),
         status={"clusterID": UID, "roll": {"phase": "Restarting", "pod": "orders-2"}},

@@ -9,9 +9,9 @@ import pytest
 from parti_operator import names
 from parti_operator.names import EventReason
 from parti_operator.observed import Intent, Role
-from parti_operator.plan.quorum import LOST_AFTER_MS
-from parti_operator.plan.scaling import Scaling, plan_scaling
-from tests.parti_operator.plan.looks import UID, ago, claim, dead, look, member
+from parti_operator.plan.membership.quorum import LOST_AFTER_MS
+from parti_operator.plan.membership.scaling import Scaling, plan_scaling
+from tests.parti_operator.plan.observations import UID, ago, claim, dead, member, state
 
 DRAIN, REMOVE, CORDON = Intent.DRAIN, Intent.REMOVE, Intent.CORDON
 
@@ -20,7 +20,7 @@ def down(members: list[Any], replicas: int, **changes: Any) -> Scaling:
     """From as many pods as there are members to fewer."""
     spec = {"replicas": replicas, **changes.pop("spec", {})}
     count = changes.pop("count", len(members))
-    return plan_scaling(look(members=members, count=count, spec=spec, **changes))
+    return plan_scaling(state(members=members, count=count, spec=spec, **changes))
 
 
 def drained(ordinal: int, **changes: Any) -> Any:
@@ -131,7 +131,7 @@ def test_a_removed_members_pod_ends_before_its_session(
 
 
 def test_a_member_without_a_place_in_the_set_is_removed_as_well() -> None:
-    made = plan_scaling(look(members=[member(0), member(1), dead(2)], count=2))
+    made = plan_scaling(state(members=[member(0), member(1), dead(2)], count=2))
     assert made.wanted == {102: REMOVE}
 
 
@@ -219,7 +219,7 @@ def test_a_set_that_somebody_deleted_comes_back_for_all_its_members() -> None:
 
 def test_the_end_and_a_new_beginning_are_told() -> None:
     ended = {"clusterID": UID, "scaling": {"phase": "ShrinkingStatefulSet", "ordinals": [3]}}
-    made = plan_scaling(look(status=ended))
+    made = plan_scaling(state(status=ended))
     assert [event.reason for event in made.events] == [EventReason.SCALED]
     growing = {"clusterID": UID, "scaling": {"phase": "Joining", "ordinals": [4]}}
     made = down([member(ordinal) for ordinal in range(5)], 2, status=growing)
@@ -232,7 +232,7 @@ def test_the_end_and_a_new_beginning_are_told() -> None:
 
 
 def test_up_raises_the_set_and_tells_who_is_missing() -> None:
-    made = plan_scaling(look(have=3, spec={"replicas": 5}))
+    made = plan_scaling(state(have=3, spec={"replicas": 5}))
     assert made.replicas == 5
     assert made.status is not None
     assert (made.status["phase"], made.status["ordinals"]) == ("Joining", [3, 4])
@@ -240,7 +240,7 @@ def test_up_raises_the_set_and_tells_who_is_missing() -> None:
 
 
 def test_a_member_that_is_lost_later_is_no_scaling() -> None:
-    made = plan_scaling(look(members=[member(0), member(1), dead(2)]))
+    made = plan_scaling(state(members=[member(0), member(1), dead(2)]))
     assert made.status is None
     assert not made.events
 
@@ -249,19 +249,19 @@ def test_joining_lasts_until_all_have_caught_up() -> None:
     status = {"clusterID": UID, "scaling": {"phase": "Joining", "ordinals": [2]}}
     for third in (member(2, caught_up=False), dead(2)):
         members = [member(0), member(1), third]
-        assert plan_scaling(look(members=members, status=status)).active
-    made = plan_scaling(look(status=status))
+        assert plan_scaling(state(members=members, status=status)).active
+    made = plan_scaling(state(status=status))
     assert made.finished
     assert [event.reason for event in made.events] == [EventReason.SCALED]
 
 
 def test_a_target_that_went_back_up_cancels() -> None:
     status = {"clusterID": UID, "scaling": {"phase": "Draining", "ordinals": [1, 2]}}
-    made = plan_scaling(look(status=status))
+    made = plan_scaling(state(status=status))
     assert made.finished
     assert not made.wanted
     assert [event.reason for event in made.events] == [EventReason.SCALING_CANCELLED]
-    made = plan_scaling(look(members=[member(0), member(1)], status=status))
+    made = plan_scaling(state(members=[member(0), member(1)], status=status))
     assert made.active
     assert [event.reason for event in made.events] == [EventReason.SCALING_CANCELLED]
 
@@ -270,23 +270,23 @@ def test_a_target_that_went_back_up_cancels() -> None:
 
 
 def test_before_the_beginning_replicas_follow_until_it_is_recorded() -> None:
-    assert plan_scaling(look(status={}, spec={"replicas": 1}, view=False)).replicas == 1
+    assert plan_scaling(state(status={}, spec={"replicas": 1}, view=False)).replicas == 1
     begun = {"bootstrap": {"pod": "orders-0"}}
-    assert plan_scaling(look(status=begun, spec={"replicas": 1}, view=False)).replicas == 3
+    assert plan_scaling(state(status=begun, spec={"replicas": 1}, view=False)).replicas == 3
 
 
 def test_votes_on_kept_disks_of_a_larger_cluster_are_brought_back() -> None:
     """A cluster of five was deleted and is wanted again with three."""
     claims = (*(claim(ordinal) for ordinal in range(5)), claim(6, cluster_id="another"))
     seen = {"view": False, "claims": claims}
-    assert plan_scaling(look(status={"clusterID": UID}, **seen)).replicas == 3
+    assert plan_scaling(state(status={"clusterID": UID}, **seen)).replicas == 3
     lost = {"clusterID": UID, "leaderlessSince": ago(LOST_AFTER_MS)}
-    assert plan_scaling(look(status=lost, **seen)).replicas == 5
+    assert plan_scaling(state(status=lost, **seen)).replicas == 5
 
 
 def test_without_a_leader_nothing_shrinks() -> None:
-    assert plan_scaling(look(view=False, spec={"replicas": 1})).replicas == 3
+    assert plan_scaling(state(view=False, spec={"replicas": 1})).replicas == 3
     rows = [{"name": f"orders-{ordinal}"} for ordinal in range(5)]
     status = {"clusterID": UID, "members": rows}
-    gone = look(view=False, status=status, stateful_set=None, spec={"replicas": 2})
+    gone = state(view=False, status=status, stateful_set=None, spec={"replicas": 2})
     assert plan_scaling(gone).replicas == 5

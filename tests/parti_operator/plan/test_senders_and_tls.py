@@ -7,17 +7,17 @@ from dataclasses import replace
 import pytest
 
 from parti_operator.children import children
-from parti_operator.observed import ChildKey, SecretSeen, TlsSaid, TlsSeen
-from parti_operator.plan.cluster_state import Look
-from parti_operator.plan.encryption import Encryption, plan_encryption
-from tests.parti_operator.plan.looks import NOW_MS, observed
+from parti_operator.observed import ChildKey, SecretSeen, SidecarTls, TlsSeen
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.rollout.encryption import Encryption, plan_encryption
+from tests.parti_operator.plan.observations import NOW_MS, observed
 
 
-def said(mode: str, trusted: str = "ca") -> TlsSaid:
-    return TlsSaid(mode, "certificate", trusted)
+def said(mode: str, trusted: str = "ca") -> SidecarTls:
+    return SidecarTls(mode, "certificate", trusted)
 
 
-def step(mode: str, sender: TlsSaid | None, *, enabled: bool = True) -> Encryption:
+def step(mode: str, sender: SidecarTls | None, *, enabled: bool = True) -> Encryption:
     seen = observed(spec={"tls": {"enabled": enabled}})
     assert seen.view is not None
     made = children(seen.cluster, replicas=3, tls_mode=mode)
@@ -30,11 +30,13 @@ def step(mode: str, sender: TlsSaid | None, *, enabled: bool = True) -> Encrypti
             ("ca",), SecretSeen("orders-tls"), SecretSeen("orders-admin"), mounted="orders-tls"
         ),
     )
-    return plan_encryption(Look(seen, NOW_MS))
+    return plan_encryption(ClusterState(seen, NOW_MS))
 
 
 @pytest.mark.parametrize("sender", [None, said("accept", trusted="another")])
-def test_senders_without_the_certificate_are_named_and_waited_for(sender: TlsSaid | None) -> None:
+def test_senders_without_the_certificate_are_named_and_waited_for(
+    sender: SidecarTls | None,
+) -> None:
     held = step("accept", sender)
     assert (held.mode, held.reason) == ("accept", "SendersWithoutCertificate")
     assert "web-1" in held.message

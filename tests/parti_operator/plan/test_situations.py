@@ -15,11 +15,11 @@ from parti_operator.observed import (
     NodeSeen,
     NodeState,
     Observed,
+    PodProblem,
     PodSeen,
-    Trouble,
 )
 from parti_operator.plan import plan
-from tests.parti_operator.plan.looks import (
+from tests.parti_operator.plan.observations import (
     NOW_MS,
     UID,
     ago,
@@ -40,17 +40,17 @@ LONG_MS, MOMENT_MS = 180_000, 5_000
 def unplaced(ordinal: int, since_ms: int) -> PodSeen:
     """The scheduler waits for its disk, or for a node."""
     text = "pod has unbound immediate PersistentVolumeClaims"
-    trouble = Trouble("Unschedulable", text, since=ago(since_ms))
-    return pod(ordinal, ready=False, node="", trouble=trouble)
+    problem = PodProblem("Unschedulable", text, since=ago(since_ms))
+    return pod(ordinal, ready=False, node="", problem=problem)
 
 
 def starting(ordinal: int, **changes: Any) -> PodSeen:
     return pod(ordinal, ready=False, **changes)
 
 
-def refused(*ordinals: int) -> dict[str, Trouble]:
+def refused(*ordinals: int) -> dict[str, PodProblem]:
     why = 'pods "orders-0" is forbidden: exceeded quota: team'
-    return {f"orders-{ordinal}": Trouble("FailedCreate", why) for ordinal in ordinals}
+    return {f"orders-{ordinal}": PodProblem("FailedCreate", why) for ordinal in ordinals}
 
 
 def manual() -> Observed:
@@ -102,8 +102,8 @@ def silent(ms: int, **changes: Any) -> Observed:
 
 LEADERLESS = {f"orders-{ordinal}": sidecar(ordinal, leader=0) for ordinal in range(3)}
 UNOWNED = [member(ordinal, ready=False, partitions_owned=0) for ordinal in range(3)]
-NO_IMAGE = Trouble("ImagePullBackOff", "", "app")
-CRASH = Trouble("CrashLoopBackOff", "", "app")
+NO_IMAGE = PodProblem("ImagePullBackOff", "", "app")
+CRASH = PodProblem("CrashLoopBackOff", "", "app")
 BLANK = {"orders-0": blank(0)}
 
 SITUATIONS: dict[str, Observed] = {
@@ -134,14 +134,14 @@ SITUATIONS: dict[str, Observed] = {
     ),
     "roll: one pod is replaced": rolling(pod(0, revision="old"), pod(1), starting(2)),
     "roll: the new image does not exist": rolling(
-        pod(0, revision="old"), pod(1), starting(2, trouble=NO_IMAGE)
+        pod(0, revision="old"), pod(1), starting(2, problem=NO_IMAGE)
     ),
     "a pod was evicted and comes back": quiet(
         pods=(pod(0), pod(1), starting(2)), members=[member(0), member(1), dead(2)]
     ),
     "the application of a pod starts anew": quiet(pods=(pod(0), pod(1), starting(2))),
     "the application of a pod crashes again and again": quiet(
-        pods=(pod(0), pod(1), starting(2, trouble=CRASH))
+        pods=(pod(0), pod(1), starting(2, problem=CRASH))
     ),
     "a readiness probe has failed for two minutes": quiet(
         pods=(pod(0), pod(1), starting(2, unready_since=ago(LONG_MS)))

@@ -12,10 +12,10 @@ from parti_operator.actions import RaiseLevel, Split
 from parti_operator.admin_client import cluster_view
 from parti_operator.observed import Observed
 from parti_operator.plan import plan
-from parti_operator.plan.cluster_state import Look
-from parti_operator.plan.splitting import plan_splitting
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.settings.splitting import plan_splitting
 from parti_proto import admin_pb2
-from tests.parti_operator.plan.looks import NOW_MS, UID, member, pod, quiet
+from tests.parti_operator.plan.observations import NOW_MS, UID, member, pod, quiet
 
 
 def with_view(seen: Observed, **changes: Any) -> Observed:
@@ -100,6 +100,6 @@ def test_kept_disks_are_split_only_after_the_spec_has_named_their_number() -> No
 
     first = {"clusterID": "former"}
     assert reasons(kept(128, first))["Degraded"] == "PartitionsDiffer"
-    assert plan_splitting(Look(kept(128, first), NOW_MS)).actions == ()
+    assert plan_splitting(ClusterState(kept(128, first), NOW_MS)).actions == ()
     named = plan(kept(64, first), NOW_MS).status
-    assert plan_splitting(Look(kept(128, named), NOW_MS)).actions == (Split(128),)
+    assert plan_splitting(ClusterState(kept(128, named), NOW_MS)).actions == (Split(128),)

@@ -10,10 +10,10 @@ import pytest
 from parti_operator.names import ConditionType
 from parti_operator.observed import Observed
 from parti_operator.plan import plan, refuse
-from parti_operator.plan.conditions import MESSAGE_LENGTH_MAX, shorten
+from parti_operator.plan.status.conditions import MESSAGE_LENGTH_MAX, shorten
 from parti_operator.spec import InvalidSpecError, Problem
 from tests.parti_operator.defaults import particluster
-from tests.parti_operator.plan.looks import (
+from tests.parti_operator.plan.observations import (
     NOW_MS,
     UID,
     ago,

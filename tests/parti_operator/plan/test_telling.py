@@ -11,12 +11,12 @@ import pytest
 
 from parti_operator import names
 from parti_operator.names import EventReason
-from parti_operator.observed import ChildKey, Intent, Observed, PodSeen, SidecarState, Trouble
+from parti_operator.observed import ChildKey, Intent, Observed, PodProblem, PodSeen, SidecarState
 from parti_operator.plan import Plan, plan, refuse
-from parti_operator.plan.quorum import LOST_AFTER_MS
+from parti_operator.plan.membership.quorum import LOST_AFTER_MS
 from parti_operator.spec import InvalidSpecError, Problem
 from tests.parti_operator.defaults import particluster
-from tests.parti_operator.plan.looks import (
+from tests.parti_operator.plan.observations import (
     NOW_MS,
     UID,
     ago,
@@ -72,15 +72,15 @@ def draining(**changes: Any) -> Observed:
     )
 
 
-def rolling(*old: int, turn: int, age_ms: int = 0, **changes: Any) -> Observed:
+def rolling(*old: int, current: int, age_ms: int = 0, **changes: Any) -> Observed:
     pods = tuple(pod(o, revision=OLD) if o in old else pod(o) for o in range(3))
     fields = {"revision": "revision-2", "updated": 3 - len(old), "remaining": 20}
-    roll = moving(age_ms, pod=f"orders-{turn}", **fields)
+    roll = moving(age_ms, pod=f"orders-{current}", **fields)
     return quiet(**{"pods": pods, "status": status(roll=roll), **changes})
 
 
 def crashing(ordinal: int) -> PodSeen:
-    return pod(ordinal, ready=False, trouble=Trouble("CrashLoopBackOff", "exit code 1", "app"))
+    return pod(ordinal, ready=False, problem=PodProblem("CrashLoopBackOff", "exit code 1", "app"))
 
 
 def leaving() -> Observed:
@@ -129,11 +129,11 @@ SITUATIONS: dict[EventReason, Observed] = {
     EventReason.DRAIN_CHECK_SKIPPED: draining(annotations=SKIP),
     EventReason.LEADER_TRANSFERRED: handing_over(),
     EventReason.MEMBER_REMOVED: leaving(),
-    EventReason.ROLL_STARTED: rolling(0, 1, 2, turn=2, status=status()),
+    EventReason.ROLL_STARTED: rolling(0, 1, 2, current=2, status=status()),
     EventReason.POD_FAILING: quiet(pods=(pod(0), pod(1), crashing(2))),
-    EventReason.POD_REPLACED: rolling(0, 1, turn=2),
-    EventReason.ROLL_WAITING: rolling(0, 1, 2, turn=2, age_ms=LONG_MS),
-    EventReason.ROLL_COMPLETED: rolling(turn=0),
+    EventReason.POD_REPLACED: rolling(0, 1, current=2),
+    EventReason.ROLL_WAITING: rolling(0, 1, 2, current=2, age_ms=LONG_MS),
+    EventReason.ROLL_COMPLETED: rolling(current=0),
     EventReason.MEMBER_LOST: quiet(
         members=[member(0), member(1), dead(2)],
         status=status(members=[{"memberID": f"{102:016x}", "lostSince": ago(LONG_MS)}]),
@@ -210,7 +210,7 @@ def test_a_failing_pod_is_told_once_and_again_when_it_fails_otherwise() -> None:
     assert told.message.startswith("orders-2 app CrashLoopBackOff: exit code 1: ")
     again = quiet(pods=(pod(0), pod(1), crashing(2)), status=first.status)
     assert reasons(again) == []
-    other = pod(2, ready=False, trouble=Trouble("ImagePullBackOff", "", "app"))
+    other = pod(2, ready=False, problem=PodProblem("ImagePullBackOff", "", "app"))
     assert reasons(quiet(pods=(pod(0), pod(1), other), status=first.status)) == [
         EventReason.POD_FAILING
     ]

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from parti_operator.plan.progress import STALL_MS_MIN, progress, stall_after_ms
-from parti_operator.plan.timestamps import as_text, elapsed_ms, read_ms
-from tests.parti_operator.plan.looks import NOW_MS, ago
+from parti_operator.plan.model.progress import STALL_MS_MIN, progress, stall_after_ms
+from parti_operator.plan.model.timestamps import as_text, elapsed_ms, read_ms
+from tests.parti_operator.plan.observations import NOW_MS, ago
 
 
 @given(st.integers(0, 4_000_000_000))

@@ -8,10 +8,16 @@ import aiohttp
 import pytest
 
 from parti_operator.metrics import Metrics
-from parti_operator.process.health import PASS_MS_MAX, HealthServer, Vitals, illnesses, obstacles
+from parti_operator.process.health import (
+    PASS_MS_MAX,
+    HealthServer,
+    Vitals,
+    liveness_failures,
+    readiness_failures,
+)
 from parti_operator.reconcile.reconciler import PASS_TIMEOUT_MS
 from tests.parti_operator.test_encryption import begun
-from tests.parti_operator.tls_world import TlsRig
+from tests.parti_operator.tls_harness import TlsRig
 
 _WELL = Vitals(
     longest_pass_ms=0, since_resync_ms=0, resync_ms=600_000, dead_watches=0, cache_filled=True
@@ -19,26 +25,26 @@ _WELL = Vitals(
 
 
 def test_a_stuck_pass_is_an_illness_only_after_its_own_deadline() -> None:
-    assert illnesses(_WELL) == []
-    assert illnesses(replace(_WELL, longest_pass_ms=PASS_TIMEOUT_MS)) == []
-    [ill] = illnesses(replace(_WELL, longest_pass_ms=PASS_MS_MAX + 1))
+    assert liveness_failures(_WELL) == []
+    assert liveness_failures(replace(_WELL, longest_pass_ms=PASS_TIMEOUT_MS)) == []
+    [ill] = liveness_failures(replace(_WELL, longest_pass_ms=PASS_MS_MAX + 1))
     assert "pass" in ill
 
 
 def test_missed_comparisons_are_an_illness() -> None:
-    assert illnesses(replace(_WELL, since_resync_ms=1_700_000)) == []
-    [ill] = illnesses(replace(_WELL, since_resync_ms=1_900_000))
+    assert liveness_failures(replace(_WELL, since_resync_ms=1_700_000)) == []
+    [ill] = liveness_failures(replace(_WELL, since_resync_ms=1_900_000))
     assert "compared" in ill
 
 
 def test_a_watch_that_ended_is_an_illness() -> None:
-    [ill] = illnesses(replace(_WELL, dead_watches=2))
+    [ill] = liveness_failures(replace(_WELL, dead_watches=2))
     assert ill == "2 watches have ended"
 
 
 def test_clusters_of_another_operator_are_listed_up_to_a_number() -> None:
     left = tuple(f"shop/c{number}" for number in range(9))
-    [text] = obstacles(replace(_WELL, left_to_others=left))
+    [text] = readiness_failures(replace(_WELL, left_to_others=left))
     assert text == (
         "another operator works on 9 clusters: shop/c0, shop/c1, shop/c2, shop/c3, shop/c4, ..."
     )
@@ -64,7 +70,7 @@ async def _ask(port: int, path: str, host: str = "127.0.0.1") -> tuple[int, str]
 async def test_the_pages(vitals: Vitals, health: int, readiness: int) -> None:
     metrics = Metrics()
     metrics.count_request("get", "pods", 200)
-    metrics.heard("pods")
+    metrics.on_event("pods")
     server = HealthServer(lambda: vitals, metrics.text)
     port = await server.start("127.0.0.1", 0)
     try:

@@ -15,7 +15,7 @@ from parti_operator.metrics import Metrics
 from parti_operator.names import CLUSTER_LABEL, RENEW_CA_ANNOTATION
 from parti_operator.process import lifecycle
 from parti_operator.process.config import load_config
-from parti_operator.process.lifecycle import Operator, Outside
+from parti_operator.process.lifecycle import Dependencies, Operator
 from tests.parti_operator.defaults import particluster
 from tests.parti_operator.memory_kube import Call, MemoryKube
 from tests.parti_operator.virtual_time import run_virtual
@@ -37,13 +37,13 @@ def test_a_namespace_that_cannot_be_read_is_not_watched(monkeypatch: pytest.Monk
 
     async def main() -> None:
         kube.rules.append(refuse)
-        outside = Outside(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+        dependencies = Dependencies(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
         variables = {
             "PARTI_OPERATOR_NAMESPACE": "shop",
             "PARTI_OPERATOR_NAMESPACES": "gone,shop",
         }
         with pytest.raises(WatchError):
-            await Operator(load_config([], variables), outside)._work()
+            await Operator(load_config([], variables), dependencies)._work()
 
     monkeypatch.setattr(lifecycle, "Watches", watch)
     run_virtual(main())
@@ -55,8 +55,8 @@ def test_after_an_outage_everything_is_compared_closely() -> None:
     kube = MemoryKube()
 
     async def main() -> None:
-        outside = Outside(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
-        operator = Operator(load_config([], {"PARTI_OPERATOR_NAMESPACE": "shop"}), outside)
+        dependencies = Dependencies(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+        operator = Operator(load_config([], {"PARTI_OPERATOR_NAMESPACE": "shop"}), dependencies)
         await operator._resync.first()
         running = asyncio.create_task(operator._resync.run(600_000))
         kube.fail("get", "leases", 500)
@@ -74,8 +74,8 @@ def test_no_cluster_waits_in_the_queue_of_a_replica_that_stands_by() -> None:
     kube = MemoryKube()
 
     async def main() -> None:
-        outside = Outside(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
-        operator = Operator(load_config([], {"PARTI_OPERATOR_NAMESPACE": "shop"}), outside)
+        dependencies = Dependencies(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+        operator = Operator(load_config([], {"PARTI_OPERATOR_NAMESPACE": "shop"}), dependencies)
         kube.feed(operator._cache)
         kube.put(particluster(name="first"))
         await operator._resync.first()
@@ -98,17 +98,17 @@ def test_a_replica_that_begins_to_lead_reads_the_ca_anew() -> None:
     kube = MemoryKube()
 
     async def main() -> None:
-        outside = Outside(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+        dependencies = Dependencies(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
         config = load_config([], {"PARTI_OPERATOR_NAMESPACE": "shop"})
-        standby, former = Operator(config, outside), Operator(config, outside)
-        first = await standby._authority.look()
+        standby, former = Operator(config, dependencies), Operator(config, dependencies)
+        first = await standby._authority.load()
         [secret] = kube.all(SECRET)
         asked = {"metadata": {"annotations": {RENEW_CA_ANNOTATION: "true"}}}
         kube.edit(SECRET, "shop", secret["metadata"]["name"], asked)
-        second = await former._authority.look()
+        second = await former._authority.load()
         leading = asyncio.create_task(standby._lead())
         await asyncio.sleep(1)
-        assert await standby._authority.look() == second != first
+        assert await standby._authority.load() == second != first
         leading.cancel()
         await asyncio.gather(leading, return_exceptions=True)
 

@@ -38,7 +38,7 @@ from parti_operator.observed import (
 )
 from parti_operator.reconcile.act import EVICTION_AGAIN_MS, ActionFailedError, Actor
 from parti_operator.reconcile.failpoints import Failpoints
-from parti_operator.reconcile.observe import Look
+from parti_operator.reconcile.observe import Observation
 from parti_operator.spec import parse
 from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster
 from tests.parti_operator.memory_kube import Call, MemoryKube
@@ -53,7 +53,7 @@ class _Told:
         self.error: SidecarError | None = None
         self.frozen = False
 
-    async def look(self, addresses: object) -> SidecarsSeen:
+    async def observe(self, addresses: object) -> SidecarsSeen:
         return SidecarsSeen()
 
     async def carry_out(self, address: str, action: SidecarAction) -> None:
@@ -78,7 +78,9 @@ class _Desk:
         self.crashes = 0
         self.counted: Counter[tuple[str, str]] = Counter()
         self.resource = self.kube.put(particluster())
-        self.look = Look(self.resource, _observed(self.resource), {"orders-0": "10.0.0.1:5102"})
+        self.observation = Observation(
+            self.resource, _observed(self.resource), {"orders-0": "10.0.0.1:5102"}
+        )
         self.actor = Actor(
             self.kube,
             self.sidecars,
@@ -91,7 +93,7 @@ class _Desk:
         self.crashes += 1
 
     def do(self, *actions: Action) -> None:
-        run_virtual(self.actor.carry_out(self.look, actions))
+        run_virtual(self.actor.carry_out(self.observation, actions))
 
     def fails(self, action: Action) -> ActionFailedError:
         with pytest.raises(ActionFailedError) as failure:
@@ -168,7 +170,9 @@ def test_a_new_child_is_made_and_an_own_one_overwritten() -> None:
     desk.do(ApplyChild(_service(selector={"a": "1"})))
     found = desk.kube.edit(SERVICE, "shop", "orders", {"spec": {"selector": {"a": "edited"}}})
     children = {ChildKey("Service", "orders"): found}
-    desk.look = replace(desk.look, observed=replace(desk.look.observed, children=children))
+    desk.observation = replace(
+        desk.observation, observed=replace(desk.observation.observed, children=children)
+    )
     desk.do(ApplyChild(_service(selector={"a": "1"})))
     again = desk.kube.find(SERVICE, "shop", "orders")
     assert again is not None
@@ -180,7 +184,7 @@ def test_a_child_that_somebody_made_a_moment_ago_is_not_taken_over() -> None:
     desk = _Desk()
     desk.kube.put(_service(selector={"theirs": "x"}, clusterIP="None"))
     failure = desk.fails(ApplyChild(_service(selector={"a": "1"}, clusterIP="")))
-    assert not failure.needs_people
+    assert not failure.is_permanent
     found = desk.kube.find(SERVICE, "shop", "orders")
     assert found is not None
     assert found["spec"]["selector"] == {"theirs": "x"}
@@ -214,7 +218,7 @@ def test_a_pod_is_evicted_or_waited_for() -> None:
     desk.kube.evictions_allowed = False
     failure = desk.fails(EvictPod("orders-0", pod["metadata"]["uid"]))
     assert failure.retry_after_ms == EVICTION_AGAIN_MS
-    assert not failure.needs_people
+    assert not failure.is_permanent
     desk.kube.evictions_allowed = True
     desk.do(EvictPod("orders-0", pod["metadata"]["uid"]))
     found = desk.kube.find(POD, "shop", "orders-0")
@@ -260,17 +264,17 @@ def test_the_leaders_sidecar_is_told() -> None:
 
 def test_without_a_leader_nobody_is_told() -> None:
     desk = _Desk()
-    desk.look = replace(desk.look, observed=_observed(desk.resource, view=None))
+    desk.observation = replace(desk.observation, observed=_observed(desk.resource, view=None))
     failure = desk.fails(TransferLeader(9))
     assert "no leader" in str(failure)
-    desk.look = replace(
-        desk.look, observed=_observed(desk.resource, sidecars={"orders-0": _said(8)})
+    desk.observation = replace(
+        desk.observation, observed=_observed(desk.resource, sidecars={"orders-0": _said(8)})
     )
     assert "leader's pod" in str(desk.fails(TransferLeader(9)))
 
 
 def _bootstrap(desk: _Desk, pod_uid: str) -> Bootstrap:
-    policy = desk.look.observed.cluster.policy(3)
+    policy = desk.observation.observed.cluster.policy(3)
     return Bootstrap("orders-0", pod_uid, "c", 64, policy, 2_000)
 
 
@@ -279,7 +283,7 @@ def test_only_the_very_pod_that_was_meant_is_bootstrapped() -> None:
     desk.do(_bootstrap(desk, "pod-0"))
     assert len(desk.sidecars.told) == 1
     assert "not the one" in str(desk.fails(_bootstrap(desk, "pod-0-earlier")))
-    desk.look = replace(desk.look, addresses={})
+    desk.observation = replace(desk.observation, addresses={})
     assert "no address" in str(desk.fails(_bootstrap(desk, "pod-0")))
     assert len(desk.sidecars.told) == 1
 
@@ -294,13 +298,13 @@ def test_the_first_failure_ends_the_plan() -> None:
 
 
 @pytest.mark.parametrize(
-    ("status", "needs_people"),
+    ("status", "is_permanent"),
     [(403, True), (422, True), (404, False), (409, False), (429, False), (500, False), (0, False)],
 )
-def test_people_are_told_of_what_will_not_pass(status: int, *, needs_people: bool) -> None:
+def test_people_are_told_of_what_will_not_pass(status: int, *, is_permanent: bool) -> None:
     desk = _Desk()
     desk.kube.fail("apply", "services", status)
-    assert desk.fails(ApplyChild(_service())).needs_people is needs_people
+    assert desk.fails(ApplyChild(_service())).is_permanent is is_permanent
 
 
 def test_an_api_that_asks_for_patience_is_a_failure_nevertheless() -> None:
@@ -330,7 +334,7 @@ def test_no_action_outlives_the_lease() -> None:
     async def main() -> float:
         began_s = asyncio.get_running_loop().time()
         with pytest.raises(ActionFailedError):
-            await desk.actor.carry_out(desk.look, (SetIntent(9, Intent.DRAIN),))
+            await desk.actor.carry_out(desk.observation, (SetIntent(9, Intent.DRAIN),))
         return asyncio.get_running_loop().time() - began_s
 
     assert run_virtual(main()) == pytest.approx(3.0, abs=0.1)
@@ -338,7 +342,7 @@ def test_no_action_outlives_the_lease() -> None:
 
 def test_a_plan_from_a_look_that_may_be_old_is_a_bug() -> None:
     desk = _Desk()
-    desk.look = replace(desk.look, observed=_observed(desk.resource, live=False))
+    desk.observation = replace(desk.observation, observed=_observed(desk.resource, live=False))
     with pytest.raises(AssertionError, match="may be old"):
         desk.do(ApplyChild(_service()))
 

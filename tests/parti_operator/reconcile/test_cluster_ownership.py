@@ -9,7 +9,12 @@ import pytest
 
 from parti_operator.kube.api import EVENT, PARTI_CLUSTER, STATEFUL_SET
 from parti_operator.kube.cache import ClusterKey
-from parti_operator.reconcile.cluster_ownership import AGAIN_MS, ANSWER_MS, MARKS_MAX, Rivals
+from parti_operator.reconcile.cluster_ownership import (
+    AGAIN_MS,
+    ANSWER_MS,
+    MARKS_MAX,
+    ClusterOwnership,
+)
 from tests.parti_operator.memory_kube import Call
 from tests.parti_operator.rig import Rig
 
@@ -40,14 +45,14 @@ def test_the_second_operator_of_a_namespace_says_so_and_keeps_still() -> None:
         second = await rig.operator(**OTHER)
         await asyncio.sleep(5)
         assert generation(rig) == before
-        assert second.rivals.known
+        assert second.ownership.known
         await asyncio.sleep(60)
         assert generation(rig) == before
-        assert second.rivals.known == {ORDERS: "parti/operator"}
-        assert not first.rivals.known
+        assert second.ownership.known == {ORDERS: "parti/operator"}
+        assert not first.ownership.known
         assert ORDERS not in second.metrics.clusters
         [text] = told(rig)
-        assert "team/operator keeps still" in text
+        assert "team/operator is standing by" in text
         rig.change(replicas=5)
         await rig.until(lambda: rig.is_settled(5), "scaled by the first")
         assert second.metrics.registry.get_sample_value(
@@ -66,12 +71,12 @@ def test_both_begin_with_a_new_cluster_and_one_makes_it() -> None:
         runs = [await rig.operator(), await rig.operator(**OTHER)]
         rig.create()
         await rig.until(lambda: rig.is_settled(3), "ready")
-        await rig.until(lambda: any(run.rivals.known for run in runs), "noticed", within_s=5)
-        assert sum(bool(run.rivals.known) for run in runs) == 1
+        await rig.until(lambda: any(run.ownership.known for run in runs), "noticed", within_s=5)
+        assert sum(bool(run.ownership.known) for run in runs) == 1
         before = generation(rig)
         await asyncio.sleep(700)
         assert generation(rig) == before
-        assert sum(bool(run.rivals.known) for run in runs) == 1
+        assert sum(bool(run.ownership.known) for run in runs) == 1
         for run in runs:
             await run.end()
 
@@ -90,7 +95,7 @@ def test_an_operator_that_was_moved_takes_its_clusters_over() -> None:
         rig.change(replicas=4)
         took_s = await rig.until(lambda: rig.is_settled(4), "scaled by the second")
         assert took_s > ANSWER_MS / 1000
-        assert not second.rivals.known
+        assert not second.ownership.known
         assert not told(rig)
         await second.end()
 
@@ -105,10 +110,10 @@ def test_an_operator_that_outlives_the_first_takes_over_later() -> None:
         rig.create()
         await rig.until(lambda: rig.is_settled(3), "ready")
         second = await rig.operator(**OTHER)
-        await rig.until(lambda: bool(second.rivals.known), "noticed")
+        await rig.until(lambda: bool(second.ownership.known), "noticed")
         await first.end()
         await rig.until(
-            lambda: not second.rivals.known, "free", within_s=(AGAIN_MS + ANSWER_MS) / 1000 + 5
+            lambda: not second.ownership.known, "free", within_s=(AGAIN_MS + ANSWER_MS) / 1000 + 5
         )
         await rig.until(lambda: rig.status().get("operator") == "team/operator", "taken over")
         await second.end()
@@ -128,8 +133,8 @@ def test_a_rival_that_is_too_old_to_know_of_names_is_noticed_too() -> None:
         rig.create()
         rig.kube.rules.append(wipe)
         run = await rig.operator()
-        await rig.until(lambda: bool(run.rivals.known), "noticed", within_s=30)
-        assert run.rivals.known == {ORDERS: "an older version"}
+        await rig.until(lambda: bool(run.ownership.known), "noticed", within_s=30)
+        assert run.ownership.known == {ORDERS: "an older version"}
         assert not list(rig.kube.all(STATEFUL_SET))
         await run.end()
 
@@ -139,33 +144,33 @@ def test_a_rival_that_is_too_old_to_know_of_names_is_noticed_too() -> None:
 # --- one after the other
 
 
-def stand(rivals: Rivals, status: dict[str, Any], now_ms: int, uid: str = "a") -> Any:
-    return rivals.standing(ORDERS, uid, status, now_ms)
+def stand(ownership: ClusterOwnership, status: dict[str, Any], now_ms: int, uid: str = "a") -> Any:
+    return ownership.standby(ORDERS, uid, status, now_ms)
 
 
 def test_a_crd_that_keeps_no_names_stops_nobody() -> None:
-    rivals = Rivals("me")
-    first = stand(rivals, {}, 0)
+    ownership = ClusterOwnership("me")
+    first = stand(ownership, {}, 0)
     assert first.write == {"operator": "me"}
-    rivals.written(first.write, {"phase": "Ready"})
-    assert stand(rivals, {}, 100) is None
+    ownership.written(first.write, {"phase": "Ready"})
+    assert stand(ownership, {}, 100) is None
 
 
 def test_a_status_that_a_person_wiped_is_signed_again() -> None:
-    rivals = Rivals("me")
+    ownership = ClusterOwnership("me")
     for now_ms in range(0, 100 * MARKS_MAX, 100):
-        assert stand(rivals, {}, now_ms).write == {"operator": "me"}
-    left = stand(rivals, {}, 1_000)
-    assert left.rival
-    assert stand(rivals, {}, AGAIN_MS).write == {"operator": "me"}
+        assert stand(ownership, {}, now_ms).write == {"operator": "me"}
+    left = stand(ownership, {}, 1_000)
+    assert left.other_operator
+    assert stand(ownership, {}, AGAIN_MS).write == {"operator": "me"}
 
 
 @pytest.mark.parametrize("uid", ["a", "b"])
 def test_a_namesake_is_another_cluster(uid: str) -> None:
-    rivals = Rivals("me")
+    ownership = ClusterOwnership("me")
     theirs = {"operator": "they"}
-    assert stand(rivals, theirs, 0).write == {"claimedBy": "me"}
-    again = stand(rivals, theirs, 1_000, uid)
-    assert (again.rival, again.write) == (
+    assert stand(ownership, theirs, 0).write == {"claimedBy": "me"}
+    again = stand(ownership, theirs, 1_000, uid)
+    assert (again.other_operator, again.write) == (
         ("they", None) if uid == "a" else ("", {"claimedBy": "me"})
     )

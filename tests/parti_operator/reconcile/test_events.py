@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from parti_operator.kube.api import EVENT, Object
 from parti_operator.names import EventReason
-from parti_operator.plan.values import Occurrence
+from parti_operator.plan.model.values import Event
 from parti_operator.reconcile.events import EVENTS_MAX, REPEAT_MS, Recorder
 from tests.parti_operator.defaults import particluster
 from tests.parti_operator.memory_kube import MemoryKube
 from tests.parti_operator.virtual_time import run_virtual
 
-_SCALED = Occurrence(EventReason.SCALED, "5 members")
+_SCALED = Event(EventReason.SCALED, "5 members")
 
 
 class _Desk:
@@ -30,8 +30,8 @@ class _Desk:
         self.resource = {**particluster(), "metadata": {**particluster()["metadata"]}}
         self.resource["metadata"]["resourceVersion"] = "17"
 
-    def record(self, *occurrences: Occurrence, resource: Object | None = None) -> None:
-        run_virtual(self.recorder.record(resource or self.resource, occurrences))
+    def record(self, *events: Event, resource: Object | None = None) -> None:
+        run_virtual(self.recorder.record(resource or self.resource, events))
 
     def written(self) -> list[Object]:
         return list(self.kube.all(EVENT))
@@ -39,7 +39,7 @@ class _Desk:
 
 def test_an_event_says_who_what_when() -> None:
     desk = _Desk()
-    desk.record(Occurrence(EventReason.DRAIN_STALLED, "orders-4 owns 3", warning=True))
+    desk.record(Event(EventReason.DRAIN_STALLED, "orders-4 owns 3", warning=True))
     [event] = desk.written()
     assert event["involvedObject"] == {
         "apiVersion": "parti.dev/v1alpha1",
@@ -74,7 +74,7 @@ def test_another_message_or_cluster_is_another_event() -> None:
     desk = _Desk()
     other = particluster(name="other", uid="another")
     other["metadata"]["resourceVersion"] = "18"
-    desk.record(_SCALED, Occurrence(EventReason.SCALED, "6 members"))
+    desk.record(_SCALED, Event(EventReason.SCALED, "6 members"))
     desk.record(_SCALED, resource=other)
     assert len(desk.written()) == 3
 
@@ -82,7 +82,7 @@ def test_another_message_or_cluster_is_another_event() -> None:
 def test_a_cluster_cannot_write_without_end() -> None:
     desk = _Desk()
     for number in range(EVENTS_MAX + 5):
-        desk.record(Occurrence(EventReason.SCALED, str(number)))
+        desk.record(Event(EventReason.SCALED, str(number)))
     assert len(desk.written()) == EVENTS_MAX
     assert desk.dropped == ["too many"] * 5
     desk.clock_ms += REPEAT_MS
@@ -93,12 +93,12 @@ def test_a_cluster_cannot_write_without_end() -> None:
 def test_a_refused_event_is_lost_and_nothing_else() -> None:
     desk = _Desk()
     desk.kube.fail("create", "events", 403)
-    desk.record(_SCALED, Occurrence(EventReason.ROLL_STARTED, "x"))
+    desk.record(_SCALED, Event(EventReason.ROLL_STARTED, "x"))
     assert [event["reason"] for event in desk.written()] == ["RollStarted"]
     assert desk.dropped == ["refused"]
 
 
 def test_a_long_message_is_cut() -> None:
     desk = _Desk()
-    desk.record(Occurrence(EventReason.INVALID_SPEC, "x" * 5_000))
+    desk.record(Event(EventReason.INVALID_SPEC, "x" * 5_000))
     assert len(desk.written()[0]["message"]) <= 1_024

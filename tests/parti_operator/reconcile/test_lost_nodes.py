@@ -8,9 +8,9 @@ import pytest
 
 from parti_operator.kube.api import NODE, VOLUME, KubeError
 from parti_operator.observed import Observed
-from parti_operator.reconcile.lost_nodes import Places
+from parti_operator.reconcile.lost_nodes import NodeVerifier
 from tests.parti_operator.memory_kube import MemoryKube
-from tests.parti_operator.plan.looks import claim, observed, pod
+from tests.parti_operator.plan.observations import claim, observed, pod
 
 HOSTNAME = "kubernetes.io/hostname"
 ZONE = "topology.kubernetes.io/zone"
@@ -58,7 +58,7 @@ async def test_only_a_disk_that_no_other_node_can_use_went_with_its_node(
     kube = MemoryKube()
     if volume is not None:
         kube.put(volume)
-    looked = await Places(kube).look(_on_lost_node())
+    looked = await NodeVerifier(kube).observe(_on_lost_node())
     assert [each.node for each in looked.claims] == ["node-0", "node-1", node]
 
 
@@ -92,14 +92,14 @@ async def test_a_local_disk_is_known_by_the_hostname_in_its_affinity(
         kube.put(node)
     claims = (claim(0), claim(1), claim(2, node=selected, volume="volume-2"))
     seen = observed(pods=(pod(0), pod(1), pod(2, node="")), claims=claims)
-    looked = await Places(kube).look(seen)
+    looked = await NodeVerifier(kube).observe(seen)
     assert looked.node_is_gone(looked.claims[2].node) is lost
 
 
 async def test_volumes_of_pods_that_have_a_node_are_not_asked_for() -> None:
     kube = MemoryKube()
     claims = tuple(claim(ordinal, node="", volume="volume-2") for ordinal in range(3))
-    await Places(kube).look(observed(claims=claims))
+    await NodeVerifier(kube).observe(observed(claims=claims))
     assert kube.requests() == 0
 
 
@@ -107,7 +107,7 @@ async def test_a_node_that_only_the_cache_does_not_know_is_there() -> None:
     kube = MemoryKube()
     kube.put({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "new"}})
     seen = observed(pods=(pod(0), pod(1, node="new"), pod(2, node="gone")))
-    looked = await Places(kube).look(seen)
+    looked = await NodeVerifier(kube).observe(seen)
     assert seen.node_is_gone("new")
     assert not looked.node_is_gone("new")
     assert looked.node_is_gone("gone")
@@ -117,7 +117,7 @@ async def test_who_may_not_read_nodes_asks_for_none() -> None:
     seen = observed(nodes=None)
     kube = MemoryKube()
     kube.fail("get", NODE.plural, 403)
-    assert await Places(kube).look(seen) is seen
+    assert await NodeVerifier(kube).observe(seen) is seen
 
 
 @pytest.mark.parametrize(("plural", "status"), [(NODE.plural, 403), (VOLUME.plural, 500)])
@@ -125,11 +125,11 @@ async def test_what_cannot_be_read_is_not_lost(plural: str, status: int) -> None
     kube = MemoryKube()
     kube.fail("get", plural, status)
     with pytest.raises(KubeError):
-        await Places(kube).look(_on_lost_node())
+        await NodeVerifier(kube).observe(_on_lost_node())
 
 
 async def test_without_the_right_to_volumes_disks_are_kept_and_all_else_goes_on() -> None:
     kube = MemoryKube()
     kube.fail("get", VOLUME.plural, 403)
-    looked = await Places(kube).look(_on_lost_node())
+    looked = await NodeVerifier(kube).observe(_on_lost_node())
     assert looked.claims[2].node == ""

@@ -56,9 +56,9 @@ def test_both_looks_see_the_same() -> None:
 
     async def main() -> None:
         observer = _observer(rig, await _settled(rig))
-        cached = await observer.look(ORDERS)
+        cached = await observer.observe(ORDERS)
         assert cached is not None
-        live = await observer.look_live(ORDERS, cached)
+        live = await observer.observe_live(ORDERS, cached)
         assert live is not None
         assert not cached.observed.live
         assert live.observed.live
@@ -79,9 +79,9 @@ def test_without_the_right_to_nodes_nothing_is_said_of_them() -> None:
     rig = Rig()
 
     async def main() -> None:
-        look = await _observer(rig, await _settled(rig), reads_nodes=False).look(ORDERS)
-        assert look is not None
-        assert look.observed.nodes is None
+        observation = await _observer(rig, await _settled(rig), reads_nodes=False).observe(ORDERS)
+        assert observation is not None
+        assert observation.observed.nodes is None
 
     rig.play(main)
 
@@ -98,10 +98,10 @@ def test_an_object_of_somebody_else_is_seen_by_its_name_only_live() -> None:
     async def main() -> None:
         observer = _observer(rig, await _settled(rig))
         rig.kube.put(foreign)
-        cached = await observer.look(ORDERS)
+        cached = await observer.observe(ORDERS)
         assert cached is not None
         assert cached.observed.foreign == ()
-        live = await observer.look_live(ORDERS, cached)
+        live = await observer.observe_live(ORDERS, cached)
         assert live is not None
         assert live.observed.foreign == (ChildKey("NetworkPolicy", "orders"),)
 
@@ -114,10 +114,10 @@ def test_a_child_that_lost_its_owner_is_nobodys_and_not_ours() -> None:
     async def main() -> None:
         observer = _observer(rig, await _settled(rig))
         rig.kube.edit(SERVICE, "shop", "orders", {"metadata": {"ownerReferences": None}})
-        look = await observer.look(ORDERS)
-        assert look is not None
-        assert look.observed.foreign == (ChildKey("Service", "orders"),)
-        assert ChildKey("Service", "orders") not in look.observed.children
+        observation = await observer.observe(ORDERS)
+        assert observation is not None
+        assert observation.observed.foreign == (ChildKey("Service", "orders"),)
+        assert ChildKey("Service", "orders") not in observation.observed.children
 
     rig.play(main)
 
@@ -128,11 +128,11 @@ def test_answers_that_a_slow_api_server_made_old_are_asked_for_again(latency_ms:
 
     async def main() -> None:
         observer = _observer(rig, await _settled(rig))
-        cached = await observer.look(ORDERS)
+        cached = await observer.observe(ORDERS)
         assert cached is not None
         [dead] = [p for p in rig.sidecars.processes.values() if p.pod == "orders-2"]
         dead.frozen = True
-        live = await observer.look_live(ORDERS, cached)
+        live = await observer.observe_live(ORDERS, cached)
         assert live is not None
         assert ("orders-2" in live.observed.sidecars) == (latency_ms < ANSWERS_AGE_MS_MAX)
         assert live.observed.view is not None
@@ -158,10 +158,14 @@ def test_pods_of_another_stateful_set_are_not_counted() -> None:
             "status": {"phase": "Running", "podIP": "10.9.9.9"},
         }
         rig.kube.put(stray)
-        look = await observer.look(ORDERS)
-        assert look is not None
-        assert [pod.name for pod in look.observed.pods] == ["orders-0", "orders-1", "orders-2"]
-        assert "orders-9" not in look.addresses
+        observation = await observer.observe(ORDERS)
+        assert observation is not None
+        assert [pod.name for pod in observation.observed.pods] == [
+            "orders-0",
+            "orders-1",
+            "orders-2",
+        ]
+        assert "orders-9" not in observation.addresses
 
     rig.play(main)
 
@@ -181,10 +185,10 @@ def test_other_objects_with_the_clusters_label_are_no_children() -> None:
             },
         }
         rig.kube.put(mine)
-        look = await observer.look(ORDERS)
-        assert look is not None
-        assert look.observed.foreign == ()
-        assert ChildKey(CONFIG_MAP.name, "my-own") not in look.observed.children
+        observation = await observer.observe(ORDERS)
+        assert observation is not None
+        assert observation.observed.foreign == ()
+        assert ChildKey(CONFIG_MAP.name, "my-own") not in observation.observed.children
 
     rig.play(main)
 
@@ -194,7 +198,7 @@ def test_what_a_pod_said_is_not_put_into_its_successors_mouth() -> None:
 
     async def main() -> None:
         observer = _observer(rig, await _settled(rig))
-        cached = await observer.look(ORDERS)
+        cached = await observer.observe(ORDERS)
         assert cached is not None
         assert set(cached.observed.sidecars) == {"orders-0", "orders-1", "orders-2"}
         pods = tuple(
@@ -202,7 +206,7 @@ def test_what_a_pod_said_is_not_put_into_its_successors_mouth() -> None:
             for pod in cached.observed.pods
         )
         earlier = replace(cached, observed=replace(cached.observed, pods=pods))
-        live = await observer.look_live(ORDERS, earlier)
+        live = await observer.observe_live(ORDERS, earlier)
         assert live is not None
         assert set(live.observed.sidecars) == {"orders-0", "orders-2"}
 
@@ -241,11 +245,11 @@ def test_a_cluster_that_is_gone_gives_no_look() -> None:
     async def main() -> None:
         run = await _settled(rig)
         observer = _observer(rig, run)
-        cached = await observer.look(ORDERS)
+        cached = await observer.observe(ORDERS)
         assert cached is not None
         rig.kube.remove(PARTI_CLUSTER, "shop", "orders")
-        assert await observer.look_live(ORDERS, cached) is None
-        assert await observer.look(ORDERS) is None
+        assert await observer.observe_live(ORDERS, cached) is None
+        assert await observer.observe(ORDERS) is None
         assert await observer.read_resource(ORDERS) is None
 
     rig.play(main)
@@ -260,10 +264,10 @@ def test_a_live_look_is_whole_or_none(verb: str, plural: str) -> None:
 
     async def main() -> None:
         observer = _observer(rig, await _settled(rig))
-        cached = await observer.look(ORDERS)
+        cached = await observer.observe(ORDERS)
         assert cached is not None
         rig.kube.fail(verb, plural, 500)
         with pytest.raises(KubeError):
-            await observer.look_live(ORDERS, cached)
+            await observer.observe_live(ORDERS, cached)
 
     rig.play(main)

@@ -31,8 +31,8 @@ def event(second: int, reason: str, message: str) -> Object:
     ],
 )
 def test_the_controllers_words_are_read(message: str, pod: str, why: str) -> None:
-    [(name, trouble)] = refusals([event(1, "FailedCreate", message)]).items()
-    assert (name, trouble.reason, trouble.message) == (pod, "FailedCreate", why)
+    [(name, problem)] = refusals([event(1, "FailedCreate", message)]).items()
+    assert (name, problem.reason, problem.message) == (pod, "FailedCreate", why)
 
 
 def test_only_the_last_word_about_a_pod_counts() -> None:
@@ -72,7 +72,7 @@ def test_a_quota_that_refuses_pods_degrades_the_cluster_in_its_words(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     rig = Rig()
-    ensure = rig.world._ensure_pod
+    ensure = rig.harness._ensure_pod
 
     def ensure_or_not(*args: Any) -> None:
         try:
@@ -80,7 +80,7 @@ def test_a_quota_that_refuses_pods_degrades_the_cluster_in_its_words(
         except KubeError:
             return
 
-    monkeypatch.setattr(rig.world, "_ensure_pod", ensure_or_not)
+    monkeypatch.setattr(rig.harness, "_ensure_pod", ensure_or_not)
 
     async def script() -> None:
         run = await rig.operator()

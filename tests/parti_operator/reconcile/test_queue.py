@@ -20,7 +20,7 @@ _LIMITS = QueueLimits(
 )
 
 
-class _World:
+class _Harness:
     """A queue whose work notes when it began and ended, and does what the test says."""
 
     def __init__(self, limits: QueueLimits = _LIMITS, jitter: float = 0.999999) -> None:
@@ -52,244 +52,244 @@ class _World:
         return [at - times[0] for at in times]
 
 
-def _play(world: _World, script: Callable[[], Awaitable[None]]) -> None:
+def _play(harness: _Harness, script: Callable[[], Awaitable[None]]) -> None:
     async def main() -> None:
-        dispatcher = asyncio.create_task(world.queue.run())
+        dispatcher = asyncio.create_task(harness.queue.run())
         try:
             await script()
         finally:
-            await world.queue.drain(60_000)
+            await harness.queue.drain(60_000)
             await dispatcher
 
     run_virtual(main())
 
 
 def test_a_key_runs_once_for_one_add() -> None:
-    world = _World()
+    harness = _Harness()
 
     async def script() -> None:
-        world.queue.add("a")
+        harness.queue.add("a")
         await asyncio.sleep(3_600)
 
-    _play(world, script)
-    assert world.times() == [0]
+    _play(harness, script)
+    assert harness.times() == [0]
 
 
 def test_adds_before_the_run_become_one() -> None:
-    world = _World()
+    harness = _Harness()
 
     async def script() -> None:
         for _ in range(50):
-            world.queue.add("a")
+            harness.queue.add("a")
         await asyncio.sleep(10)
 
-    _play(world, script)
-    assert world.times() == [0]
-    assert world.queue.stats.added == 50
+    _play(harness, script)
+    assert harness.times() == [0]
+    assert harness.queue.stats.added == 50
 
 
 def test_adds_during_a_run_become_exactly_one_more() -> None:
-    world = _World()
-    world.takes_ms = 500
+    harness = _Harness()
+    harness.takes_ms = 500
 
     async def script() -> None:
-        world.queue.add("a")
+        harness.queue.add("a")
         await asyncio.sleep(0.1)
         for _ in range(50):
-            world.queue.add("a")
+            harness.queue.add("a")
         await asyncio.sleep(10)
 
-    _play(world, script)
-    assert world.times() == [0, 500]
+    _play(harness, script)
+    assert harness.times() == [0, 500]
 
 
 def test_no_more_runs_at_once_than_allowed_and_all_come_in_turn() -> None:
-    world = _World()
+    harness = _Harness()
     keys = [str(number) for number in range(20)]
 
     async def script() -> None:
         for key in keys:
-            world.queue.add(key)
+            harness.queue.add(key)
         await asyncio.sleep(0)
         await asyncio.sleep(0)
-        assert world.queue.running == 2
-        assert world.queue.depth == 18
+        assert harness.queue.running == 2
+        assert harness.queue.depth == 18
         await asyncio.sleep(10)
 
-    _play(world, script)
-    assert world.most_running == 2
-    assert [key for _, key in world.starts] == keys
+    _play(harness, script)
+    assert harness.most_running == 2
+    assert [key for _, key in harness.starts] == keys
 
 
 def test_a_storm_of_events_runs_at_the_pace() -> None:
-    world = _World()
+    harness = _Harness()
 
     async def script() -> None:
         for _ in range(1_000):
-            world.queue.add("a")
+            harness.queue.add("a")
             await asyncio.sleep(0.001)
 
-    _play(world, script)
-    assert len(world.starts) <= 11  # one second at ten in a second
+    _play(harness, script)
+    assert len(harness.starts) <= 11  # one second at ten in a second
 
 
 def test_failures_pause_longer_and_longer_up_to_the_limit() -> None:
-    world = _World()
-    world.takes_ms = 0
-    world.fails = 6
+    harness = _Harness()
+    harness.takes_ms = 0
+    harness.fails = 6
 
     async def script() -> None:
-        world.queue.add("a")
+        harness.queue.add("a")
         await asyncio.sleep(100)
-        assert world.queue.failures_of("a") == 0
+        assert harness.queue.failures_of("a") == 0
 
-    _play(world, script)
-    times = world.times()
+    _play(harness, script)
+    times = harness.times()
     pauses = [round((after - before) / 1000) for before, after in pairwise(times)]
     assert pauses == [1, 2, 4, 8, 8, 8]
-    assert world.queue.stats.failures == 6
+    assert harness.queue.stats.failures == 6
 
 
 def test_jitter_takes_up_to_half_of_the_pause() -> None:
-    world = _World(jitter=0.0)
-    world.takes_ms = 0
-    world.fails = 3
+    harness = _Harness(jitter=0.0)
+    harness.takes_ms = 0
+    harness.fails = 3
 
     async def script() -> None:
-        world.queue.add("a")
+        harness.queue.add("a")
         await asyncio.sleep(100)
 
-    _play(world, script)
+    _play(harness, script)
     # The second pause could be 1 s, but runs of a failing key are that far apart anyhow.
-    assert world.times() == [0, 1_000, 2_000, 4_000]
+    assert harness.times() == [0, 1_000, 2_000, 4_000]
 
 
 def test_success_forgets_the_failures() -> None:
-    world = _World()
-    world.takes_ms = 0
+    harness = _Harness()
+    harness.takes_ms = 0
 
     async def script() -> None:
         for _ in range(2):
-            world.fails = 3
-            world.queue.add("a")
+            harness.fails = 3
+            harness.queue.add("a")
             await asyncio.sleep(100)
 
-    _play(world, script)
-    times = [at % 100_000 for at in world.times()]
+    _play(harness, script)
+    times = [at % 100_000 for at in harness.times()]
     assert times[:4] == times[4:]
 
 
 def test_an_event_shortens_a_pause_only_to_the_pace_of_failing_keys() -> None:
-    world = _World()
-    world.takes_ms = 0
-    world.fails = 50
+    harness = _Harness()
+    harness.takes_ms = 0
+    harness.fails = 50
 
     async def script() -> None:
-        world.queue.add("a")
+        harness.queue.add("a")
         await asyncio.sleep(8)  # runs at 0, 1, 3 and 7 s
         for _ in range(100):
-            world.queue.add("a")
+            harness.queue.add("a")
             await asyncio.sleep(0.02)
 
-    _play(world, script)
-    assert [round(at, -2) for at in world.times()[:5]] == [0, 1_000, 3_000, 7_000, 8_000]
-    assert len(world.starts) <= 7
+    _play(harness, script)
+    assert [round(at, -2) for at in harness.times()[:5]] == [0, 1_000, 3_000, 7_000, 8_000]
+    assert len(harness.starts) <= 7
 
 
 def test_a_run_is_repeated_after_the_time_it_asked_for() -> None:
-    world = _World()
-    world.requeue_ms = 60_000
+    harness = _Harness()
+    harness.requeue_ms = 60_000
 
     async def script() -> None:
-        world.queue.add("a")
+        harness.queue.add("a")
         await asyncio.sleep(125)
 
-    _play(world, script)
-    assert world.times() == [0, 60_010, 120_020]
+    _play(harness, script)
+    assert harness.times() == [0, 60_010, 120_020]
 
 
 def test_an_earlier_add_wins_over_the_repetition() -> None:
-    world = _World()
-    world.requeue_ms = 60_000
+    harness = _Harness()
+    harness.requeue_ms = 60_000
 
     async def script() -> None:
-        world.queue.add("a")
+        harness.queue.add("a")
         await asyncio.sleep(5)
-        world.queue.add("a")
-        world.requeue_ms = None
+        harness.queue.add("a")
+        harness.requeue_ms = None
         await asyncio.sleep(300)
 
-    _play(world, script)
-    assert world.times() == [0, 5_000]
+    _play(harness, script)
+    assert harness.times() == [0, 5_000]
 
 
 def test_an_add_for_later_does_not_delay_an_earlier_one() -> None:
-    world = _World()
+    harness = _Harness()
 
     async def script() -> None:
-        world.queue.add("a", after_ms=1_000)
-        world.queue.add("a", after_ms=9_000)
-        world.queue.add("b", after_ms=2_000)
+        harness.queue.add("a", after_ms=1_000)
+        harness.queue.add("a", after_ms=9_000)
+        harness.queue.add("b", after_ms=2_000)
         await asyncio.sleep(100)
 
-    _play(world, script)
-    assert [key for _, key in world.starts] == ["a", "b"]
-    assert world.starts[1][0] - world.starts[0][0] == 1_000
+    _play(harness, script)
+    assert [key for _, key in harness.starts] == ["a", "b"]
+    assert harness.starts[1][0] - harness.starts[0][0] == 1_000
 
 
 def test_nothing_is_remembered_of_keys_that_ask_for_nothing_more() -> None:
     """Clusters come and go, each with another name, for as long as the process lives."""
-    world = _World()
+    harness = _Harness()
 
     async def script() -> None:
         for number in range(100):
-            world.queue.add(str(number))
+            harness.queue.add(str(number))
             await asyncio.sleep(0.5)
 
-    _play(world, script)
-    assert len(world.starts) == 100
-    assert len(world.queue._last_start_s) <= 3
+    _play(harness, script)
+    assert len(harness.starts) == 100
+    assert len(harness.queue._last_start_s) <= 3
 
 
 def test_drain_lets_running_work_end_and_starts_nothing() -> None:
-    world = _World()
-    world.takes_ms = 1_000
+    harness = _Harness()
+    harness.takes_ms = 1_000
 
     async def main() -> None:
-        dispatcher = asyncio.create_task(world.queue.run())
+        dispatcher = asyncio.create_task(harness.queue.run())
         for key in "abc":
-            world.queue.add(key)
+            harness.queue.add(key)
         await asyncio.sleep(0.1)
-        assert await world.queue.drain(5_000)
+        assert await harness.queue.drain(5_000)
         await dispatcher
 
     run_virtual(main())
-    assert [key for _, key in world.starts] == ["a", "b"]
-    assert world.running == []
+    assert [key for _, key in harness.starts] == ["a", "b"]
+    assert harness.running == []
 
 
 def test_drain_cancels_what_takes_too_long() -> None:
-    world = _World()
-    world.takes_ms = 3_600_000
+    harness = _Harness()
+    harness.takes_ms = 3_600_000
 
     async def main() -> None:
-        dispatcher = asyncio.create_task(world.queue.run())
-        world.queue.add("a")
+        dispatcher = asyncio.create_task(harness.queue.run())
+        harness.queue.add("a")
         await asyncio.sleep(1)
-        assert world.queue.longest_running_ms() == 1_000
-        assert not await world.queue.drain(5_000)
-        assert world.queue.longest_running_ms() == 0
+        assert harness.queue.longest_running_ms() == 1_000
+        assert not await harness.queue.drain(5_000)
+        assert harness.queue.longest_running_ms() == 0
         await dispatcher
 
     run_virtual(main())
-    assert world.running == []
+    assert harness.running == []
 
 
 def test_a_cancelled_dispatcher_ends() -> None:
-    world = _World()
+    harness = _Harness()
 
     async def main() -> None:
-        dispatcher = asyncio.create_task(world.queue.run())
+        dispatcher = asyncio.create_task(harness.queue.run())
         await asyncio.sleep(1)
         dispatcher.cancel()
         with suppress(asyncio.CancelledError):
@@ -304,30 +304,30 @@ def test_a_cancelled_dispatcher_ends() -> None:
 def test_no_add_is_ever_lost(seed: int) -> None:
     """After the last add of a key a run of it begins; print the seed to replay."""
     chance = random.Random(seed)
-    world = _World(QueueLimits(concurrency=chance.randint(1, 4), pace_ms=50))
+    harness = _Harness(QueueLimits(concurrency=chance.randint(1, 4), pace_ms=50))
     last_add: dict[str, int] = {}
 
     async def script() -> None:
         for _ in range(60):
             key = chance.choice("abcdef")
-            world.takes_ms = chance.choice([0, 1, 30, 400])
-            world.fails = chance.choice([0, 0, 0, 2])
-            world.queue.add(key)
+            harness.takes_ms = chance.choice([0, 1, 30, 400])
+            harness.fails = chance.choice([0, 0, 0, 2])
+            harness.queue.add(key)
             last_add[key] = now_ms()
             await asyncio.sleep(chance.choice([0, 0.001, 0.05, 1]))
-        world.fails = 0
+        harness.fails = 0
         await asyncio.sleep(3_600)
 
-    _play(world, script)
+    _play(harness, script)
     for key, added in last_add.items():
-        assert max(at for at, started in world.starts if started == key) >= added, f"seed {seed}"
+        assert max(at for at, started in harness.starts if started == key) >= added, f"seed {seed}"
 
 
 @pytest.mark.parametrize("after_ms", [-1, -1_000])
 def test_the_past_cannot_be_asked_for(after_ms: int) -> None:
     async def main() -> None:
-        world = _World()
+        harness = _Harness()
         with pytest.raises(AssertionError):
-            world.queue.add("a", after_ms=after_ms)
+            harness.queue.add("a", after_ms=after_ms)
 
     run_virtual(main())

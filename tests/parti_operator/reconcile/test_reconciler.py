@@ -16,17 +16,17 @@ from parti_operator.kube.cache import Cache, ClusterKey
 from parti_operator.metrics import Metrics
 from parti_operator.names import EventReason
 from parti_operator.observed import Observed
-from parti_operator.plan.values import Occurrence, Plan
+from parti_operator.plan.model.values import Event, Plan
 from parti_operator.reconcile.act import Actor
-from parti_operator.reconcile.cluster_ownership import Rivals, unsigned
+from parti_operator.reconcile.cluster_ownership import ClusterOwnership, unsigned
 from parti_operator.reconcile.events import Recorder
 from parti_operator.reconcile.failpoints import Failpoints
 from parti_operator.reconcile.fleet import Fleet
 from parti_operator.reconcile.observe import Observer
 from parti_operator.reconcile.queue import RequeueMs
 from parti_operator.reconcile.reconciler import (
-    WATCHFUL_LOOK_MS,
-    WATCHFUL_MS,
+    FAST_POLL_MS,
+    FAST_POLL_WINDOW_MS,
     PassFailedError,
     Reconciler,
 )
@@ -61,7 +61,7 @@ class _Desk:
         self.cache = Cache(lambda _: None)
         self.kube.feed(self.cache)
         self.metrics = Metrics()
-        self.looks: list[Observed] = []
+        self.observations: list[Observed] = []
         self.lease = _Lease()
         self.plan = Plan((), _STATUS, (), 60_000)
         self.bug: Exception | None = None
@@ -90,7 +90,7 @@ class _Desk:
             wall_ms=lambda: 0,
             dropped=lambda _: None,
         )
-        self.statuses = Statuses(self.kube, observer, Rivals("parti/operator"))
+        self.statuses = Statuses(self.kube, observer, ClusterOwnership("parti/operator"))
         self.reconciler = Reconciler(
             self.statuses,
             observer,
@@ -105,7 +105,7 @@ class _Desk:
     def _make_plan(self, observed: Observed, now_ms: int) -> Plan:
         if self.bug is not None:
             raise self.bug
-        self.looks.append(observed)
+        self.observations.append(observed)
         return self.plan
 
     def run(self, key: ClusterKey = ORDERS) -> RequeueMs:
@@ -127,7 +127,7 @@ class _Desk:
 
 
 def _refuse(resource: Mapping[str, Any], error: InvalidSpecError, now_ms: int) -> Plan:
-    told = Occurrence(EventReason.INVALID_SPEC, str(error), warning=True)
+    told = Event(EventReason.INVALID_SPEC, str(error), warning=True)
     return Plan((), {"phase": "Degraded"}, (told,), 60_000)
 
 
@@ -145,30 +145,30 @@ def test_a_plan_without_actions_costs_nothing_once_the_status_is_right() -> None
     assert requests == 1
     desk.run()
     assert desk.kube.requests() == requests
-    assert [look.live for look in desk.looks] == [False, False]
+    assert [observation.live for observation in desk.observations] == [False, False]
 
 
 def test_after_a_change_the_next_looks_come_soon() -> None:
     desk = _desk()
-    assert desk.run() == WATCHFUL_LOOK_MS
-    desk.now_ms += WATCHFUL_MS - 1
-    assert desk.run() == WATCHFUL_LOOK_MS
+    assert desk.run() == FAST_POLL_MS
+    desk.now_ms += FAST_POLL_WINDOW_MS - 1
+    assert desk.run() == FAST_POLL_MS
     desk.now_ms += 1
     assert desk.run() == 60_000
     desk.plan = Plan((), {**_STATUS, "ready": "2/3"}, (), 60_000)
-    assert desk.run() == WATCHFUL_LOOK_MS
+    assert desk.run() == FAST_POLL_MS
     desk.plan = replace(desk.plan, requeue_after_ms=100)
     assert desk.run() == 100
 
 
-@pytest.mark.parametrize("look_closer", [True, False])
-def test_whoever_wants_to_do_something_looks_again(*, look_closer: bool) -> None:
+@pytest.mark.parametrize("needs_live_read", [True, False])
+def test_whoever_wants_to_do_something_looks_again(*, needs_live_read: bool) -> None:
     desk = _desk()
-    actions = () if look_closer else (ApplyChild(_SERVICE),)
-    desk.plan = replace(desk.plan, actions=actions, look_closer=look_closer)
+    actions = () if needs_live_read else (ApplyChild(_SERVICE),)
+    desk.plan = replace(desk.plan, actions=actions, needs_live_read=needs_live_read)
     desk.run()
-    assert [look.live for look in desk.looks] == [False, True]
-    assert (desk.kube.find(SERVICE, "shop", "orders") is not None) != look_closer
+    assert [observation.live for observation in desk.observations] == [False, True]
+    assert (desk.kube.find(SERVICE, "shop", "orders") is not None) != needs_live_read
 
 
 def test_a_cluster_that_is_gone_is_forgotten() -> None:
@@ -221,7 +221,7 @@ def test_an_eviction_that_must_wait_is_no_failure() -> None:
 
 def test_events_of_the_plan_are_told() -> None:
     desk = _desk()
-    desk.plan = replace(desk.plan, events=(Occurrence(EventReason.SCALED, "5"),))
+    desk.plan = replace(desk.plan, events=(Event(EventReason.SCALED, "5"),))
     desk.run()
     assert desk.reasons() == ["Scaled"]
 
@@ -232,11 +232,11 @@ def test_the_pass_that_takes_an_order_off_tells_of_it(*, changed: bool) -> None:
     desk = _desk()
     order = {"metadata": {"annotations": {"order": "yes"}}}
     desk.kube.edit(PARTI_CLUSTER, "shop", "orders", order)
-    told = Occurrence(EventReason.QUORUM_FORCED, "the order is dropped")
+    told = Event(EventReason.QUORUM_FORCED, "the order is dropped")
     desk.plan = replace(desk.plan, actions=(ClearAnnotation("order", "yes"),), events=(told,))
 
     def change(call: Call) -> None:
-        if changed and desk.looks and desk.looks[-1].live and call.verb == "get":
+        if changed and desk.observations and desk.observations[-1].live and call.verb == "get":
             desk.kube.edit(PARTI_CLUSTER, "shop", "orders", {"spec": {"replicas": 5}})
 
     desk.kube.rules.append(change)
@@ -287,7 +287,7 @@ def test_a_spec_that_cannot_be_carried_out_is_told() -> None:
     assert desk.run() == 60_000
     assert desk.status() == {"phase": "Degraded"}
     assert desk.reasons() == ["InvalidSpec"]
-    assert desk.looks == []
+    assert desk.observations == []
     assert desk.run() == 60_000
     assert desk.kube.calls["merge", "particlusters"] == 1
 

@@ -1,0 +1,1 @@
+"""Plans that change the set of members: bootstrap, scaling, replacement and forced quorum."""

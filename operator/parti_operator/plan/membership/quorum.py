@@ -1,0 +1,271 @@
+"""Whether the cluster has a leader, and what a person can order when it never will again. Pure.
+
+A leader that does not answer may be an election, or a network between us and the pods. Only when
+the sidecars that do answer know of no leader for a while is the quorum called lost. Nothing is ever
+repaired then without an order: what the lost voters had acknowledged may be gone with them.
+
+The order is the annotation `parti.dev/force-new-quorum` with the uid of the PartiCluster as value.
+Its steps, each known from what is seen:
+
+1. when every pod that runs has answered, the survivor (the highest commit index) and its
+   incarnation are recorded;
+2. the survivor is told to go on alone; its incarnation goes up, which shuts out all others;
+3. pods whose disk has the former incarnation get a new disk, one after the other (`replacing`);
+4. when all have joined, the annotation and the record go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from parti_operator import names
+from parti_operator.actions import ClearAnnotation, ForceNewQuorum
+from parti_operator.names import EventReason
+from parti_operator.observed import NodeState, PodSeen, Role, SidecarSeen, SidecarState
+from parti_operator.plan.membership.replacing import EXIT_CODE_DAMAGED
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_problems import CREATING_MS_MAX
+from parti_operator.plan.model.timestamps import as_text
+from parti_operator.plan.model.values import Event
+
+LOST_AFTER_MS = 30_000  # without a leader; elections take a second or two
+
+
+@dataclass(frozen=True, slots=True)
+class Quorum:
+    """The state of the quorum and what is done about it."""
+
+    status: str  # of the condition: True, False, Unknown
+    reason: str
+    message: str
+    record: Mapping[str, Any] | None = None  # status.forcedQuorum
+    actions: tuple[ForceNewQuorum | ClearAnnotation, ...] = ()
+    events: tuple[Event, ...] = ()
+    leaderless_since: str | None = None
+
+
+def is_leaderless_for_long(state: ClusterState) -> bool:
+    """Whether members answer and have not found a leader for a while."""
+    since = state.status.get("leaderlessSince")
+    return since is not None and state.since_ms(since) >= LOST_AFTER_MS
+
+
+def plan_quorum(state: ClusterState) -> Quorum:
+    """One look at the leader, and at a person's order."""
+    if not state.exists:
+        return Quorum("Unknown", "NotBootstrapped", "there is no cluster yet")
+    request = state.observed.annotations.get(names.FORCE_NEW_QUORUM_ANNOTATION)
+    record = state.status.get("forcedQuorum")
+    if state.view is not None:
+        return _with_leader(state, request, record)
+    health = _without_leader(state)
+    if record is not None:
+        return _continue_forcing(state, health, record, requested=request is not None)
+    if request is None:
+        return health
+    return _start_forcing(state, health, request)
+
+
+def _with_leader(
+    state: ClusterState, request: str | None, record: Mapping[str, Any] | None
+) -> Quorum:
+    assert state.view is not None, "somebody leads"
+    if record is None:
+        healthy = _healthy(state)
+        if request is None:
+            return healthy
+        text = "a new quorum was ordered, but the cluster has one; the order is dropped"
+        event = Event(EventReason.QUORUM_FORCED, text, warning=True)
+        return _with(healthy, None, (_clear(request),), (event,))
+    if state.view.incarnation <= int(record["incarnation"]):
+        text = "the former quorum is back; the order for a new one is dropped"
+        event = Event(EventReason.QUORUM_RESTORED, text)
+        return _with(_healthy(state), None, _clear_all(request), (event,))
+    return _after_force(state, request, record)
+
+
+def _healthy(state: ClusterState) -> Quorum:
+    voters = state.spec.voters_for(state.want)
+    if voters < state.spec.voters:
+        text = f"{state.want} replicas allow {voters} voters, {state.spec.voters} are asked for"
+        return Quorum("True", "VotersLowered", text)
+    return Quorum("True", "LeaderElected", "a majority of the voters follows the leader")
+
+
+def _without_leader(state: ClusterState) -> Quorum:
+    since = str(state.status.get("leaderlessSince") or as_text(state.now_ms))
+    with_state = [s for s in state.observed.sidecars.values() if s.cluster_id]
+    if any(sidecar.leader for sidecar in with_state):
+        text = "the members' leader does not answer the operator"
+        return Quorum("Unknown", "LeaderUnreachable", text)
+    if not with_state:
+        text = "no member of the cluster answers the operator"
+        return Quorum("Unknown", "NobodyAnswers", text)
+    if state.since_ms(since) < LOST_AFTER_MS:
+        text = "the members are looking for a leader"
+        return Quorum("Unknown", "NoLeader", text, leaderless_since=since)
+    text = f"{len(with_state)} members answer and cannot elect a leader. {_advice(state)}"
+    event = Event(EventReason.QUORUM_LOST, text, warning=True)
+    return Quorum("False", "QuorumLost", text, events=(event,), leaderless_since=since)
+
+
+def _advice(state: ClusterState) -> str:
+    """A new quorum loses what only the others know: it is not for pods that can be mended."""
+    recoverable = _recoverable_voters(state)
+    if recoverable:
+        return (
+            f"{', '.join(recoverable)} would restore the majority and still have their disks, so"
+            " nothing is lost once these pods run. The Degraded condition and `kubectl logs"
+            f" {recoverable[0]} -c {names.SIDECAR_CONTAINER} --previous` show why they do not"
+        )
+    return (
+        "Bring the missing voters back with their disks; if they are gone for good, annotate the"
+        f" PartiCluster with {names.FORCE_NEW_QUORUM_ANNOTATION}={state.ref.uid} to go on without"
+        " them: what only they had acknowledged is lost"
+    )
+
+
+def _recoverable_voters(state: ClusterState) -> list[str]:
+    """Voters whose pods do not answer though their disks are there (a setting, an image, a node
+    without room), if they are enough for a majority.
+    """
+    rows = state.status.get("members", ())
+    voters = {row["name"] for row in rows if row.get("role") == Role.VOTER}
+    pods = [pod for pod in state.observed.pods if not voters or pod.name in voters]
+    reported = {pod.name: state.sidecar(pod) for pod in pods}
+    recoverable = [p.name for p in pods if reported[p.name] is None and _has_its_disk(state, p)]
+    answering = sum(
+        1 for sidecar in reported.values() if sidecar is not None and sidecar.cluster_id
+    )
+    majority = (len(voters) or len(pods)) // 2 + 1
+    return recoverable if answering < majority <= answering + len(recoverable) else []
+
+
+def _has_its_disk(state: ClusterState, pod: PodSeen) -> bool:
+    """As far as can be told: a node that is silent may be gone with it."""
+    claim = state.claim(pod.ordinal)
+    node = pod.node or (claim.node if claim is not None else "")
+    nodes = state.observed.nodes
+    if pod.deleting or pod.sidecar_exit_code == EXIT_CODE_DAMAGED:
+        return False
+    if nodes is not None and node and (node not in nodes or nodes[node].state != NodeState.READY):
+        return False
+    return state.spec.storage.ephemeral or (claim is not None and not claim.deleting)
+
+
+# --- the order
+
+
+def _start_forcing(state: ClusterState, health: Quorum, request: str) -> Quorum:
+    if request != state.ref.uid:
+        text = f"the value of {names.FORCE_NEW_QUORUM_ANNOTATION} is not the uid {state.ref.uid}"
+        return _with(health, None, (), (Event(EventReason.QUORUM_FORCED, text, warning=True),))
+    survivor = _survivor(state)
+    if health.status != "False" or survivor is None:
+        return health
+    silent = [pod.name for pod in state.observed.pods if _may_answer_yet(state, pod)]
+    if silent:
+        text = (
+            f"the order waits for {', '.join(silent)}, which may know more than who answers:"
+            " delete the pod if its disk is gone for good"
+        )
+        return replace(health, message=f"{text}. {health.message}")
+    pod, sidecar = survivor
+    record = {
+        "pod": pod.name,
+        "podUID": pod.uid,
+        "memberID": f"{sidecar.member_id:016x}",
+        "incarnation": sidecar.incarnation,
+        "since": as_text(state.now_ms),
+    }
+    text = f"{pod.name} goes on alone, by order; its commit index is {sidecar.commit_index}"
+    event = Event(EventReason.QUORUM_FORCED, text, warning=True)
+    return _with(health, record, (), (*health.events, event))
+
+
+def _may_answer_yet(state: ClusterState, pod: PodSeen) -> bool:
+    """It runs, for all that Kubernetes knows, and has only not answered this time."""
+    if state.sidecar(pod) is not None or pod.deleting or not pod.node:
+        return False
+    if sidecar_cannot_start(state, pod):
+        return False
+    nodes = state.observed.nodes
+    return nodes is None or (pod.node in nodes and nodes[pod.node].state is NodeState.READY)
+
+
+def sidecar_cannot_start(state: ClusterState, pod: PodSeen) -> bool:
+    """It fails, or its pod has waited long for a volume or a Secret."""
+    if pod.problem is not None and pod.problem.container in ("", names.SIDECAR_CONTAINER):
+        return True
+    return bool(pod.creating_since) and state.since_ms(pod.creating_since) >= CREATING_MS_MAX
+
+
+def _survivor(state: ClusterState) -> tuple[PodSeen, SidecarSeen] | None:
+    """Who knows most of the present history, not of one that a forced quorum ended; of equals the
+    lowest ordinal. Also a pod that is to leave: it hands over what it knows before it does.
+    """
+    answering = [
+        (pod, sidecar)
+        for pod in state.observed.pods
+        if (sidecar := state.sidecar(pod)) is not None
+        and sidecar.cluster_id == state.cluster_id
+        and sidecar.state is not SidecarState.REMOVED  # it would refuse
+    ]
+    return max(answering, key=_log_rank, default=None)
+
+
+def _log_rank(answering: tuple[PodSeen, SidecarSeen]) -> tuple[int, int, int]:
+    pod, sidecar = answering
+    return sidecar.incarnation, sidecar.commit_index, -pod.ordinal
+
+
+def _continue_forcing(
+    state: ClusterState, health: Quorum, record: Mapping[str, Any], *, requested: bool
+) -> Quorum:
+    """Ask the recorded survivor, and nobody else: two survivors would be two histories."""
+    pod = next((p for p in state.observed.pods if p.name == record["pod"]), None)
+    sidecar = state.sidecar(pod) if pod is not None else None
+    if pod is None or sidecar is None:
+        return _with(health, record)
+    if f"{sidecar.member_id:016x}" != record["memberID"]:
+        text = f"the survivor {pod.name} lost its disk; the order for a new quorum begins anew"
+        event = Event(EventReason.QUORUM_FORCED, text, warning=True)
+        return _with(health, None, (), (event,))
+    before = int(record["incarnation"])
+    if sidecar.incarnation > before:
+        return _with(health, record)  # done; it will lead in a moment
+    if not requested:
+        return _with(health, None)
+    return _with(health, record, (ForceNewQuorum(pod.name, pod.uid, state.cluster_id, before),))
+
+
+def _after_force(state: ClusterState, request: str | None, record: Mapping[str, Any]) -> Quorum:
+    """The others get new disks by `replacing`; wait until all have joined."""
+    text = f"{record['pod']} went on alone, by order; the others come back with new disks"
+    forced = Quorum("True", "QuorumForced", text)
+    members = [state.member_at(ordinal) for ordinal in range(state.want)]
+    if all(member is not None and state.is_alive(member) for member in members):
+        event = Event(EventReason.QUORUM_RESTORED, "all members have joined the new quorum")
+        return _with(forced, None, _clear_all(request), (event,))
+    return _with(forced, record)
+
+
+def _clear(request: str) -> ClearAnnotation:
+    return ClearAnnotation(names.FORCE_NEW_QUORUM_ANNOTATION, request)
+
+
+def _clear_all(request: str | None) -> tuple[ClearAnnotation, ...]:
+    return () if request is None else (_clear(request),)
+
+
+def _with(
+    health: Quorum,
+    record: Mapping[str, Any] | None,
+    actions: tuple[ForceNewQuorum | ClearAnnotation, ...] = (),
+    events: tuple[Event, ...] | None = None,
+) -> Quorum:
+    """The same health with something done about it."""
+    reported = health.events if events is None else events
+    return replace(health, record=record, actions=actions, events=reported)

@@ -1,0 +1,257 @@
+"""More members, or fewer. Pure; nothing but the wanted number and what is seen decides.
+
+Up: the StatefulSet is raised; pods join by themselves, the leader lets them vote and own.
+
+Down, one look after the other, the highest ordinals first:
+
+1. every leaving member is drained at once; the leader moves their partitions;
+2. a leader among them hands over; then, one at a time, a leaving member that owns nothing is
+   removed. It has to be out of the member list before the next one is asked to go;
+3. the StatefulSet is lowered to just above the highest ordinal whose member still votes or owns
+   anything. A member that is being removed goes on sending for its application until its pod ends;
+   then its session is over, and it is out.
+
+A target that changes midway needs no rule: whoever is not leaving any more has no intent wanted,
+and `intents` takes ours back. A member that was removed before comes back by `replacing`.
+
+A drain needs somebody to drain to. While nobody who stays can receive, leaving members are only
+cordoned: drained, their partitions would have no owner at all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from parti_operator import names
+from parti_operator.actions import TransferLeader
+from parti_operator.names import EventReason
+from parti_operator.observed import Intent, MemberSeen, Role
+from parti_operator.plan.membership.quorum import is_leaderless_for_long
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.progress import progress, stall_after_ms
+from parti_operator.plan.model.values import Event
+
+JOINING = "Joining"
+DRAINING = "Draining"
+TRANSFERRING = "TransferringLeadership"
+REMOVING = "Removing"
+SHRINKING = "ShrinkingStatefulSet"
+_PROGRESS_KEYS = ("phase", "ordinals", "remaining")
+
+
+@dataclass(frozen=True, slots=True)
+class Scaling:
+    """What scaling wants."""
+
+    replicas: int  # of the StatefulSet
+    wanted: Mapping[int, Intent]
+    transfer: TransferLeader | None = None
+    status: Mapping[str, Any] | None = None
+    events: tuple[Event, ...] = ()
+    stalled: str = ""  # why it does not go on, for a person
+    finished: bool = False  # in this look
+
+    @property
+    def active(self) -> bool:
+        return self.status is not None
+
+    @property
+    def coming(self) -> frozenset[int]:
+        """Pods that are new: nobody misses them yet."""
+        status = self.status or {}
+        return frozenset(status.get("ordinals", ()) if status.get("phase") == JOINING else ())
+
+
+def plan_scaling(state: ClusterState) -> Scaling:
+    """One look at the number of members."""
+    if not state.exists:
+        return Scaling(_replicas_before_bootstrap(state), {})
+    if state.view is None:
+        return Scaling(_replicas_without_leader(state), {}, status=state.status.get("scaling"))
+    if state.leaving or state.have > state.want:
+        return _plan_down(state)  # before anybody joins: one thing at a time
+    return _plan_up(state)
+
+
+def _replicas_before_bootstrap(state: ClusterState) -> int:
+    """Free to follow until somebody may have been made the first member."""
+    begun = "bootstrap" in state.status
+    return max(state.want, state.kept_replicas, state.have if begun else 0)
+
+
+def _replicas_without_leader(state: ClusterState) -> int:
+    """Never fewer than there are; a StatefulSet that somebody deleted comes back as large.
+
+    The votes that are missing may lie on disks that were kept from a larger one.
+    """
+    known = [names.ordinal(str(row["name"])) + 1 for row in state.status.get("members", ())]
+    if is_leaderless_for_long(state):
+        stay = (claim for claim in state.observed.claims if not claim.deleting)
+        known += [claim.ordinal + 1 for claim in stay if claim.cluster_id == state.cluster_id]
+    return max([state.have, state.want, *known])
+
+
+# --- up
+
+
+def _plan_up(state: ClusterState) -> Scaling:
+    before = state.status.get("scaling")
+    cancelled = _is_cancelled(state, before)
+    begun = state.have < state.want or cancelled
+    missing = _coming(state, before) if begun or _is_joining(before) else []
+    if not missing:
+        return Scaling(state.want, {}, events=_events_end(state, before), finished=bool(before))
+    waiting = ", ".join(state.pod_name(ordinal) for ordinal in missing)
+    status = _status(state, JOINING, missing, 0, f"waits for {waiting} to join")
+    text = f"{state.want} members are wanted; {waiting} are to join"
+    reason = EventReason.SCALING_CANCELLED if cancelled else EventReason.SCALING_UP
+    events = (Event(reason, text),) if begun else ()
+    return Scaling(state.want, {}, status=status, events=events)
+
+
+def _coming(state: ClusterState, before: Mapping[str, Any] | None) -> list[int]:
+    """Pods that were not there before and are not yet as they should be."""
+    known = before.get("ordinals", ()) if before else ()
+    return sorted(
+        ordinal
+        for ordinal in {*known, *range(state.have, state.want)}
+        if ordinal < state.want and not state.has_arrived(ordinal)
+    )
+
+
+def _is_joining(before: Mapping[str, Any] | None) -> bool:
+    return before is not None and before.get("phase") == JOINING
+
+
+def _is_cancelled(state: ClusterState, before: Mapping[str, Any] | None) -> bool:
+    """Pods that were leaving are wanted again."""
+    if not before or _is_joining(before):
+        return False
+    return any(ordinal < state.want for ordinal in before.get("ordinals", ()))
+
+
+def _events_end(state: ClusterState, before: Mapping[str, Any] | None) -> tuple[Event, ...]:
+    if not before:
+        return ()
+    if _is_cancelled(state, before):
+        text = f"{state.want} members are wanted; none has to leave"
+        return (Event(EventReason.SCALING_CANCELLED, text),)
+    return (Event(EventReason.SCALED, f"there are {state.want} members"),)
+
+
+# --- down
+
+
+def _plan_down(state: ClusterState) -> Scaling:
+    leaving = state.leaving
+    ordinals = list(range(state.want, 1 + max([state.have - 1, *map(state.ordinal, leaving)])))
+    remaining = sum(member.partitions_owned for member in leaving)
+    blocked = "" if _may_drain(state) else "no remaining member can take partitions"
+    phase, reason = _phase(state, remaining, blocked)
+    status = _status(state, phase, ordinals, remaining, reason)
+    stalled = _stalled(state, status)
+    skip = bool(stalled) and state.is_annotated(names.SKIP_DRAIN_CHECK_ANNOTATION)
+    wanted = dict.fromkeys((m.member_id for m in leaving), Intent.DRAIN)
+    if blocked and not skip:
+        wanted = dict.fromkeys((m.member_id for m in leaving), Intent.CORDON)
+    going = _next_to_go(state, skip=skip)
+    transfer = _hand_over(state) if going is not None else None
+    if going is not None and (transfer is None or going.intent is Intent.REMOVE):
+        wanted[going.member_id] = Intent.REMOVE
+    return Scaling(
+        replicas=_replicas_down(state, skip=skip),
+        wanted=wanted,
+        transfer=transfer,
+        status=status,
+        events=_events_down(state, ordinals, stalled, skip=skip),
+        stalled="" if skip else stalled,
+    )
+
+
+def _may_drain(state: ClusterState) -> bool:
+    """Somebody takes what leaving members own, if they own anything."""
+    owners = any(member.partitions_owned for member in state.leaving)
+    return not owners or any(map(state.may_receive, state.staying))
+
+
+def _phase(state: ClusterState, remaining: int, blocked: str) -> tuple[str, str]:
+    if remaining:
+        return DRAINING, blocked or f"{remaining} partitions are to be moved"
+    if _hand_over(state) is not None:
+        return TRANSFERRING, "leadership goes to a member that stays"
+    if state.leaving:
+        return REMOVING, f"{len(state.leaving)} members are to leave, their pods with them"
+    return SHRINKING, "pods end"
+
+
+def _stalled(state: ClusterState, status: Mapping[str, Any]) -> str:
+    limit_ms = stall_after_ms(state.spec.timeouts.handover_ms)
+    if state.since_ms(status["lastProgress"]) < limit_ms:
+        return ""
+    return f"no progress since {status['lastProgress']}: {status['reason']}"
+
+
+def _next_to_go(state: ClusterState, *, skip: bool) -> MemberSeen | None:
+    """The one member that may be asked to leave the Raft group now."""
+    removing = [m for m in state.members.values() if m.intent is Intent.REMOVE]
+    if removing:
+        return next((m for m in removing if m in state.leaving), None)
+    for member in sorted(state.leaving, key=lambda m: m.leader):
+        drained = not member.partitions_owned or skip
+        if drained and _may_stop_voting(state, member):
+            return member
+    return None
+
+
+def _hand_over(state: ClusterState) -> TransferLeader | None:
+    """Before anybody goes: pods end from the highest ordinal, so one that leads holds up all."""
+    if not any(member.leader for member in state.leaving):
+        return None
+    transferee = state.transferee(state.staying)
+    return TransferLeader(transferee.member_id) if transferee is not None else None
+
+
+def _may_stop_voting(state: ClusterState, member: MemberSeen) -> bool:
+    return member.leader or state.rest_is_live_majority(member)
+
+
+def _replicas_down(state: ClusterState, *, skip: bool) -> int:
+    """Just above the highest ordinal that still counts."""
+    counting = [state.ordinal(m) for m in state.leaving if not _may_stop(m, skip=skip)]
+    lowest = max([state.want - 1, *counting]) + 1
+    return min(state.have, lowest) if state.have else lowest
+
+
+def _may_stop(member: MemberSeen, *, skip: bool) -> bool:
+    """Removed but for its session. Partitions that it keeps go elsewhere when its pod ends."""
+    removed = member.role is Role.LEARNER and member.intent is Intent.REMOVE
+    return removed and (skip or not member.partitions_owned)
+
+
+def _status(
+    state: ClusterState, phase: str, ordinals: list[int], remaining: int, reason: str
+) -> dict[str, Any]:
+    status: dict[str, Any] = {
+        "phase": phase,
+        "ordinals": ordinals,
+        "remaining": remaining,
+        "reason": reason,
+    }
+    moments = progress(state.status.get("scaling"), status, _PROGRESS_KEYS, state.now_ms)
+    return {**status, "since": moments.since, "lastProgress": moments.last_progress}
+
+
+def _events_down(
+    state: ClusterState, ordinals: list[int], stalled: str, *, skip: bool
+) -> tuple[Event, ...]:
+    before = state.status.get("scaling")
+    text = f"to {state.want} members; pods {ordinals} are drained first"
+    if not before or before.get("phase") == JOINING:
+        return (Event(EventReason.SCALING_DOWN, text),)
+    if skip:
+        return (Event(EventReason.DRAIN_CHECK_SKIPPED, stalled, warning=True),)
+    if stalled:
+        return (Event(EventReason.DRAIN_STALLED, stalled, warning=True),)
+    return ()

@@ -1,0 +1,1 @@
+"""The values and queries that all planning modules share."""

@@ -1,0 +1,1 @@
+"""Plans that bring a changed spec or operator release to the child objects and pods."""

@@ -1,0 +1,94 @@
+"""Which ConfigMap the pods read, and which ones nobody reads any more. Pure.
+
+What a pod reads belongs to its own revision, see `children.config_map`: a roll may take hours, or
+stall for days, and any sidecar may restart meanwhile. So a ConfigMap stays as long as a pod or the
+template names its settings. The first one, whose name never changes, stays for good.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from parti_operator import names
+from parti_operator.actions import DeleteChild
+from parti_operator.children import config_hash, config_text
+from parti_operator.observed import ChildKey, KubeObject
+from parti_operator.plan.model.cluster_state import ClusterState
+
+KIND = "ConfigMap"
+# While the StatefulSet's controller is behind, pods of an earlier template may still appear. So
+# many unread ConfigMaps wait for that; the oldest go first.
+UNREAD_MAX = 10
+
+
+def config_name(state: ClusterState) -> str:
+    """The ConfigMap for the present settings. Pods that read these already keep theirs: another
+    name alone would replace them.
+    """
+    first = names.config_map(state.ref.name)
+    wanted = config_hash(state.rendered)
+    own = names.config_map(state.ref.name, wanted)
+    template = _template(state)
+    if template and _hash_of(template) == wanted and _mounted(template) in (first, own):
+        return _mounted(template)
+    held = state.observed.children.get(ChildKey(KIND, first))
+    if held is None:
+        return own if template else first
+    return first if _text_of(held) == config_text(state.rendered) else own
+
+
+def plan_unread(state: ClusterState) -> tuple[DeleteChild, ...]:
+    """Take away what no pod reads."""
+    read = {pod.config_hash for pod in state.observed.pods} | {_hash_of(_template(state))}
+    kept = {config_name(state), *(names.config_map(state.ref.name, each) for each in ("", *read))}
+    kept.add(names.tls_mode(state.ref.name))  # pods of any earlier template may mount it
+    unread = [
+        live
+        for key, live in state.observed.children.items()
+        if key.kind == KIND and key.name not in kept
+    ]
+    if not _is_settled(state):
+        unread = sorted(unread, key=_created)[: max(0, len(unread) - UNREAD_MAX)]
+    return tuple(_deletion(live) for live in unread)
+
+
+def _is_settled(state: ClusterState) -> bool:
+    """All pods are there, and the controller makes new ones by the newest template only."""
+    stateful_set = state.observed.stateful_set
+    if stateful_set is None or not stateful_set.update_revision:
+        return False
+    return len(state.observed.pods) >= max(state.want, stateful_set.replicas)
+
+
+def _template(state: ClusterState) -> Mapping[str, Any]:
+    """The pod template as it stands in the API; empty without a StatefulSet."""
+    key = ChildKey("StatefulSet", names.stateful_set(state.ref.name))
+    live = state.observed.children.get(key)
+    template: Mapping[str, Any] = live["spec"]["template"] if live is not None else {}
+    return template
+
+
+def _hash_of(template: Mapping[str, Any]) -> str:
+    annotations = (template.get("metadata") or {}).get("annotations") or {}
+    return str(annotations.get(names.CONFIG_HASH_ANNOTATION, ""))
+
+
+def _mounted(template: Mapping[str, Any]) -> str:
+    for volume in template["spec"].get("volumes") or ():
+        if volume["name"] == names.CONFIG_VOLUME:
+            return str((volume.get("configMap") or {}).get("name", ""))
+    return ""
+
+
+def _text_of(config_map: KubeObject) -> str:
+    return str((config_map.get("data") or {}).get(names.CONFIG_FILE, ""))
+
+
+def _created(live: KubeObject) -> str:
+    return str(live["metadata"].get("creationTimestamp") or "")
+
+
+def _deletion(live: KubeObject) -> DeleteChild:
+    metadata = live["metadata"]
+    return DeleteChild(str(live["apiVersion"]), KIND, str(metadata["name"]), str(metadata["uid"]))

@@ -1,0 +1,132 @@
+"""The children: made where they are missing, written where they differ. Pure.
+
+An idle cluster writes nothing. Only two writes need a live look: the first one of the StatefulSet,
+which brings pods to life, and one that lowers its replicas. The latter names the version it was
+planned for, so it fails if anybody has changed the StatefulSet meanwhile.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from parti_operator.actions import ApplyChild, DeleteChild, DeleteClaim, GrowClaim
+from parti_operator.children import children, must_be_written, spec_hash, with_pods
+from parti_operator.names import EventReason
+from parti_operator.observed import ChildKey, KubeObject
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.values import Event
+from parti_operator.plan.rollout import config_maps
+from parti_operator.plan.rollout.release import Release
+from parti_operator.quantities import amount
+from parti_operator.spec import Retention
+
+_STATEFUL_SET = "StatefulSet"
+
+
+def plan_children(
+    state: ClusterState, replicas: int, release: Release, tls_mode: str = ""
+) -> tuple[tuple[ApplyChild | DeleteChild, ...], tuple[Event, ...]]:
+    """What to write and to delete, and what to say about it; `release` has the pods to make."""
+    seen = state.observed.stateful_set
+    *wanted, pods = children(
+        state.rendered,
+        replicas=replicas,
+        claim_size=seen.claim_size if seen is not None else "",
+        config_name=config_maps.config_name(state),
+        shrinking=any(pod.ordinal >= replicas for pod in state.observed.pods),
+        optional_kinds=state.observed.optional_kinds,
+        tls_mode=tls_mode,
+    )
+    marks, slot = release.marks, release.slot
+    wanted.append(with_pods(pods, state.rendered, release.template, slot=slot, marks=marks))
+    actions: list[ApplyChild | DeleteChild] = []
+    events: list[Event | None] = []
+    for child in wanted:
+        key = ChildKey(child["kind"], child["metadata"]["name"])
+        live = state.observed.children.get(key)
+        if live is None or must_be_written(child, live):
+            actions.append(_apply(state, child, replicas))
+            events.append(_event(key, live, child))
+    needed = {ChildKey(child["kind"], child["metadata"]["name"]) for child in wanted}
+    for key, live in state.observed.children.items():
+        if key not in needed and key.kind != config_maps.KIND:
+            uid = str(live["metadata"]["uid"])
+            actions.append(DeleteChild(str(live["apiVersion"]), key.kind, key.name, uid))
+    return tuple(actions), tuple(event for event in events if event is not None)
+
+
+def needed_children(state: ClusterState, tls_mode: str = "") -> frozenset[ChildKey]:
+    """The names that the children of this spec have."""
+    wanted = children(
+        state.rendered,
+        replicas=state.want,
+        config_name=config_maps.config_name(state),
+        optional_kinds=state.observed.optional_kinds,
+        tls_mode=tls_mode,
+    )
+    return frozenset(ChildKey(child["kind"], child["metadata"]["name"]) for child in wanted)
+
+
+def plan_claims(state: ClusterState) -> tuple[GrowClaim, ...]:
+    """Disks that are smaller than asked for; they never shrink. New ones begin with the size of the
+    claim template, and grow when they are there.
+    """
+    wanted = amount(state.spec.storage.size)
+    if state.spec.storage.ephemeral or wanted is None:
+        return ()
+    return tuple(
+        GrowClaim(claim.name, claim.uid, state.spec.storage.size)
+        for claim in state.observed.claims
+        if claim.ordinal < state.want
+        and claim.bound
+        and not claim.deleting
+        and (size := amount(claim.size)) is not None
+        and size < wanted
+    )
+
+
+def plan_unused_claims(state: ClusterState) -> tuple[DeleteClaim, ...]:
+    """Disks of members that are gone, where the StatefulSet keeps all claims for the sake of the
+    application's own ones.
+    """
+    storage = state.spec.storage
+    if (
+        state.view is None
+        or not state.spec.volume_claims
+        or storage.when_scaled is Retention.RETAIN
+    ):
+        return ()
+    beyond = max(state.want, state.have)
+    members = {state.ordinal(member) for member in state.members.values()}
+    return tuple(
+        DeleteClaim(claim.name, claim.uid)
+        for claim in state.observed.claims
+        if claim.ordinal >= beyond
+        and claim.ordinal not in state.pods
+        and claim.ordinal not in members
+        and claim.cluster_id == state.cluster_id
+        and not claim.deleting
+    )
+
+
+def _apply(state: ClusterState, child: dict[str, Any], replicas: int) -> ApplyChild:
+    if child["kind"] != _STATEFUL_SET:
+        return ApplyChild(child)
+    seen = state.observed.stateful_set
+    if seen is None:
+        return ApplyChild(child, guarded=True)
+    if replicas >= seen.replicas:
+        return ApplyChild(child)
+    fence = {"uid": seen.uid, "resourceVersion": seen.resource_version}
+    metadata = {**child["metadata"], **fence}
+    return ApplyChild({**child, "metadata": metadata}, guarded=True)
+
+
+def _event(key: ChildKey, live: KubeObject | None, child: Mapping[str, Any]) -> Event | None:
+    """Of changes that were not asked for; those that were are told by who asked."""
+    if live is None:
+        return Event(EventReason.CHILD_CREATED, f"{key.kind} {key.name}")
+    if spec_hash(live) != spec_hash(child):
+        return None
+    return Event(EventReason.CHILD_REPAIRED, f"{key.kind} {key.name} was changed by others")

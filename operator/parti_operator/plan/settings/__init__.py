@@ -1,0 +1,1 @@
+"""Plans for replicated settings: policy, member zones and weights, items, partition count."""

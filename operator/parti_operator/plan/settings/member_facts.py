@@ -1,0 +1,70 @@
+"""What the cluster is told besides its members: the policy, and facts about each of them. Pure.
+
+A sidecar cannot see its node, so its zone and its weight come from here. What is not known (nodes
+that may not be read, a pod that is not scheduled) is left as it is.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from parti_operator.actions import DescribeMember, SetPolicy
+from parti_operator.observed import MemberSeen
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.rollout.batches import recorded_ordinals
+from parti_operator.spec import CAPACITY_DEFAULT
+
+_CAPACITY_MAX = 1_000
+
+
+def plan_policy(state: ClusterState) -> SetPolicy | None:
+    """The policy of the spec. While members leave, it is that of those that are still there: fewer
+    votes come with fewer members, not before. More votes wait while pods without one are replaced
+    together: these would get them, and be away.
+    """
+    if state.view is None:
+        return None
+    present = {state.ordinal(member) for member in state.members.values()} - {-1}
+    wanted = state.spec.policy(max(state.want, len(present)))
+    if len(recorded_ordinals(state.status)) > 1:
+        now = state.view.policy.voters_max
+        wanted = replace(wanted, voters_max=min(wanted.voters_max, now))
+    return SetPolicy(wanted) if state.view.policy != wanted else None
+
+
+def plan_descriptions(state: ClusterState) -> tuple[DescribeMember, ...]:
+    """Of every member that its pod can be told of."""
+    described = (_describe(state, ordinal) for ordinal in range(state.want))
+    return tuple(action for action in described if action is not None)
+
+
+def _describe(state: ClusterState, ordinal: int) -> DescribeMember | None:
+    member = state.member_at(ordinal)
+    if member is None:
+        return None
+    zone, capacity = _zone(state, member, ordinal), _capacity(state, member, ordinal)
+    if (zone, capacity) == (member.zone, member.capacity):
+        return None
+    return DescribeMember(member.member_id, zone, capacity)
+
+
+def _zone(state: ClusterState, member: MemberSeen, ordinal: int) -> str:
+    pod, nodes = state.pods.get(ordinal), state.observed.nodes
+    node = nodes.get(pod.node) if pod is not None and nodes is not None else None
+    return node.zone if node is not None and node.zone else member.zone
+
+
+def _capacity(state: ClusterState, member: MemberSeen, ordinal: int) -> int:
+    label = state.spec.placement.weight_label
+    if not label:
+        return state.spec.placement.weight_of(ordinal)
+    pod, nodes = state.pods.get(ordinal), state.observed.nodes
+    if pod is None:
+        return member.capacity
+    node = nodes.get(pod.node) if nodes is not None else None
+    text = pod.labels.get(label) or (node.labels.get(label) if node is not None else None)
+    if text is None and node is None and nodes is not None:
+        return member.capacity  # its new pod is not scheduled yet
+    if text is None or not text.isascii() or not text.isdigit():
+        return CAPACITY_DEFAULT
+    return min(max(1, int(text)), _CAPACITY_MAX)

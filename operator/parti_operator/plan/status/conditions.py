@@ -1,0 +1,301 @@
+"""The conditions of a PartiCluster. Pure.
+
+Each has the generation it was judged by, and keeps the moment of its last flip: a new reason or
+message alone is none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from parti_operator.names import ConditionType
+from parti_operator.observed import MoveSeen
+from parti_operator.plan.membership.quorum import LOST_AFTER_MS
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods, listed
+from parti_operator.plan.model.timestamps import as_text
+from parti_operator.plan.status.findings import Findings
+
+MESSAGE_LENGTH_MAX = 4_096  # the CRD takes eight times as much; nobody reads so far
+_TRUE, _FALSE, _UNKNOWN = "True", "False", "Unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class Condition:
+    """A condition without its moments."""
+
+    type: ConditionType
+    status: str
+    reason: str
+    message: str = ""
+
+
+def evaluate_conditions(state: ClusterState, found: Findings) -> list[Condition]:
+    """All of them, in the order of their names' importance."""
+    return [
+        _ready(state, found),
+        _progressing(state, found),
+        _degraded(state, found),
+        Condition(
+            ConditionType.QUORUM_HEALTHY,
+            found.quorum.status,
+            found.quorum.reason,
+            found.quorum.message,
+        ),
+        _rebalancing(state),
+        _paused(state, found),
+        _up_to_date(state, found),
+        _encrypted(found),
+    ]
+
+
+def as_conditions(
+    conditions: list[Condition], before: Mapping[str, Any], generation: int, now_ms: int
+) -> list[dict[str, Any]]:
+    """As they stand in the status; `before` is the status they follow."""
+    known = {row.get("type"): row for row in before.get("conditions", ())}
+    return [_as_condition(each, known.get(each.type), generation, now_ms) for each in conditions]
+
+
+def _as_condition(
+    condition: Condition, before: Mapping[str, Any] | None, generation: int, now_ms: int
+) -> dict[str, Any]:
+    flipped = before is None or before.get("status") != condition.status
+    since = None if flipped or before is None else before.get("lastTransitionTime")
+    return {
+        "type": condition.type.value,
+        "status": condition.status,
+        "reason": condition.reason,
+        "message": shorten(condition.message),
+        "observedGeneration": generation,
+        "lastTransitionTime": since or as_text(now_ms),
+    }
+
+
+def shorten(message: str) -> str:
+    """As much as a person reads: there may be a sentence for each of many members."""
+    if len(message) <= MESSAGE_LENGTH_MAX:
+        return message
+    return f"{message[: MESSAGE_LENGTH_MAX - 4]} ..."
+
+
+def message_of(status: Mapping[str, Any], kind: ConditionType) -> str:
+    """What a status says under a condition; "" without it."""
+    return str((_row(status, kind) or {}).get("message", ""))
+
+
+def was_paused(status: Mapping[str, Any]) -> bool:
+    """Whether the status was written by a pass that kept its hands off."""
+    return (_row(status, ConditionType.PAUSED) or {}).get("status") == _TRUE
+
+
+def _row(status: Mapping[str, Any], kind: ConditionType) -> Mapping[str, Any] | None:
+    rows: Iterable[Mapping[str, Any]] = status.get("conditions", ())
+    return next((row for row in rows if row.get("type") == kind), None)
+
+
+# --- each of them
+
+
+def is_silence_short(state: ClusterState) -> bool:
+    """Nobody has said for a moment what the cluster does: an election, or one answer too late.
+
+    Traffic goes on meanwhile, and so does what was told last.
+    """
+    if state.view is not None or not state.exists:
+        return False
+    row = _row(state.status, ConditionType.QUORUM_HEALTHY)
+    if row is None:
+        return False
+    return row.get("status") == _TRUE or state.since_ms(row["lastTransitionTime"]) < LOST_AFTER_MS
+
+
+def _previous(state: ClusterState, kind: ConditionType) -> Condition | None:
+    row = _row(state.status, kind) if is_silence_short(state) else None
+    if row is None or row.get("observedGeneration") != state.spec.generation:
+        return None
+    return Condition(kind, str(row["status"]), str(row["reason"]), str(row.get("message", "")))
+
+
+def _ready(state: ClusterState, found: Findings) -> Condition:
+    """The cluster serves: it is led, its pods are ready, every partition has an owner."""
+    kind = ConditionType.READY
+    if found.refused is not None:
+        return Condition(kind, _FALSE, *found.refused)
+    if state.observed.deleting:
+        return Condition(kind, _FALSE, "Deleting", "the cluster is being deleted")
+    if state.exists and state.view is None:
+        previous, quorum = _previous(state, kind), found.quorum
+        return previous or Condition(kind, quorum.status, quorum.reason, quorum.message)
+    reason, message = _why_not_ready(state, found)
+    if reason:
+        return Condition(kind, _FALSE, reason, message)
+    return Condition(kind, _TRUE, "Serving", "every partition has an owner")
+
+
+def _why_not_ready(state: ClusterState, found: Findings) -> tuple[str, str]:
+    failing = failing_pods(state)
+    if state.view is None:
+        reason = failing[0].problem.reason if failing else "NotBootstrapped"
+        return reason, found.bootstrapping.waits_for
+    unready = [o for o in range(state.want) if not state.is_ready(o)]
+    missed = [state.pod_name(o) for o in unready if o not in found.scaling.coming]
+    spared = len((found.rolling.status or {}).get("pods", ())) or int(found.rolling.active)
+    if len(missed) > spared:
+        reason = failing[0].problem.reason if failing else "PodsNotReady"
+        text = f"not ready: {', '.join(missed)}"
+        return reason, f"{text}; {listed(failing)}" if failing else text
+    if state.view.partitions.free:
+        return "PartitionsUnowned", _why_unowned(state, state.view.partitions.free)
+    return "", ""
+
+
+def _why_unowned(state: ClusterState, free: int) -> str:
+    text = f"{free} partitions have no owner"
+    if any(member.ready for member in state.members.values()):
+        return text
+    return f"{text}: no worker of the application is attached to any sidecar"
+
+
+def _progressing(state: ClusterState, found: Findings) -> Condition:
+    """Something is not as it is wanted yet."""
+    kind = ConditionType.PROGRESSING
+    if state.spec.paused or found.refused is not None:
+        return Condition(kind, _FALSE, "Held", "nothing is changed")
+    if state.observed.deleting:
+        return Condition(kind, _TRUE, "Deleting", "what belongs to the cluster is being deleted")
+    if not state.exists:
+        return Condition(kind, _TRUE, "Bootstrapping", found.bootstrapping.waits_for)
+    if state.view is None:
+        text = "only a leader knows what is to be done"
+        return _previous(state, kind) or Condition(kind, _UNKNOWN, found.quorum.reason, text)
+    if found.scaling.status is not None:
+        return Condition(kind, _TRUE, "Scaling", str(found.scaling.status["reason"]))
+    if found.rolling.status is not None:
+        return Condition(kind, _TRUE, "RollingUpdate", str(found.rolling.status["reason"]))
+    if found.writing or _is_unread(state):
+        text = "the children follow the spec; what the pods have to do is not known yet"
+        return Condition(kind, _TRUE, "Applying", text)
+    return _waiting(state) or _with_all_pods(found)
+
+
+def _with_all_pods(found: Findings) -> Condition:
+    kind = ConditionType.PROGRESSING
+    if found.splitting.status is not None:
+        return Condition(kind, _TRUE, "Splitting", str(found.splitting.status["reason"]))
+    if found.declaring.pending:
+        return Condition(kind, _TRUE, "DeclaringItems", found.declaring.pending)
+    if found.encryption.behind_spec:
+        return Condition(kind, _TRUE, "ChangingEncryption", found.encryption.message)
+    return Condition(kind, _FALSE, "Stable", "nothing is to be done")
+
+
+def _waiting(state: ClusterState) -> Condition | None:
+    """For pods that are wanted; None if all are as they should be."""
+    for reason, is_there in (
+        ("MembersMissing", state.has_joined),
+        ("PodsNotReady", state.is_ready),
+    ):
+        missing = [state.pod_name(o) for o in range(state.want) if not is_there(o)]
+        if missing:
+            text = f"waits for {', '.join(missing)}"
+            return Condition(ConditionType.PROGRESSING, _TRUE, reason, text)
+    return None
+
+
+def _is_unread(state: ClusterState) -> bool:
+    """Its controller has not looked at the newest template: a roll may be due."""
+    stateful_set = state.observed.stateful_set
+    return stateful_set is not None and not stateful_set.update_revision
+
+
+def _degraded(state: ClusterState, found: Findings) -> Condition:
+    kind = ConditionType.DEGRADED
+    reasons = _degradations(state, found)
+    if not reasons:
+        return Condition(kind, _FALSE, "AsExpected")
+    message = "; ".join(message for _, message in reasons)
+    return Condition(kind, _TRUE, reasons[0][0], message)
+
+
+def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]:
+    """Everything that a person may have to look at, the gravest first."""
+    reasons: list[tuple[str, str]] = []
+    if found.refused is not None:
+        reasons.append(found.refused)
+    if found.quorum.status == _FALSE:
+        reasons.append((found.quorum.reason, found.quorum.message))
+    if found.splitting.differs:
+        reasons.append(("PartitionsDiffer", found.splitting.differs))
+    reasons.extend(("MemberLost", text) for text in found.replacing.lost)
+    failing = failing_pods(state)
+    if failing:
+        reasons.append((failing[0].problem.reason, listed(failing)))
+    if found.scaling.stalled:
+        reasons.append(("DrainStalled", found.scaling.stalled))
+    if found.rolling.stalled:
+        reasons.append(("RollStalled", found.rolling.stalled))
+    return reasons
+
+
+def _rebalancing(state: ClusterState) -> Condition:
+    kind = ConditionType.REBALANCING
+    if state.view is None:
+        return Condition(kind, _UNKNOWN, "NoLeader", "only a leader knows")
+    moving = state.view.partitions.moving
+    if moving:
+        return Condition(kind, _TRUE, "PartitionsMove", f"{moving} partitions are moving")
+    if state.view.waiting:
+        return Condition(kind, _FALSE, "MovesWait", _waiting_moves(state, state.view.waiting))
+    return Condition(kind, _FALSE, "Balanced", "no partition is moving")
+
+
+def _waiting_moves(state: ClusterState, moves: tuple[MoveSeen, ...]) -> str:
+    listed = [f"{m.partition} from {m.source} to {m.target}" for m in moves[:LISTED_MAX]]
+    more = ["..."] if len(moves) > LISTED_MAX else []
+    return (
+        f"rebalance.mode is Manual, and {len(moves)} partitions wait for a person to move them:"
+        f" {', '.join([*listed, *more])}. `kubectl parti plan {state.ref.name}` shows all,"
+        f" `kubectl parti move {state.ref.name} PARTITION POD` moves one, mode Auto all of them"
+    )
+
+
+def _paused(state: ClusterState, found: Findings) -> Condition:
+    if state.spec.paused:
+        text = f"spec.paused: {pause_text(found)}"
+        return Condition(ConditionType.PAUSED, _TRUE, "Paused", text)
+    return Condition(ConditionType.PAUSED, _FALSE, "NotPaused")
+
+
+def pause_text(found: Findings) -> str:
+    """What a pause does."""
+    text = "only the status is written"
+    return f"{text}; held back: {found.held}" if found.held else f"{text}; nothing is held back"
+
+
+def _up_to_date(state: ClusterState, found: Findings) -> Condition:
+    """Whether the pods are as this release of the operator makes them."""
+    kind = ConditionType.UP_TO_DATE
+    if found.release.waits:
+        text = "the pods wait for their turn to get what came with the operator"
+        held_up = _turn_waits_for(state, found)
+        return Condition(kind, _FALSE, "WaitsForTurn", f"{text}: {held_up}" if held_up else text)
+    if found.release.begun:
+        return Condition(kind, _FALSE, "TurnBegun", "the pods get what came with the operator")
+    return Condition(kind, _TRUE, "AsReleased")
+
+
+def _turn_waits_for(state: ClusterState, found: Findings) -> str:
+    """A cluster that may not be changed asks for no turn, so the others are not the cause."""
+    if state.spec.paused:
+        return "held up by spec.paused"
+    return f"held up by {found.refused[0]}" if found.refused else state.observed.slot.waits_for
+
+
+def _encrypted(found: Findings) -> Condition:
+    """Whether nobody can listen, or speak as a member."""
+    seen = found.encryption
+    status = _TRUE if seen.complete else _FALSE
+    return Condition(ConditionType.ENCRYPTED, status, seen.reason, seen.message)

@@ -1,0 +1,75 @@
+"""What people are told by Events of one plan. Pure.
+
+The concerns tell what they began and ended; here stands what shows only in the actions as a whole,
+or in the spec. An Event says what is asked for: whether it was done, the next look says.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain
+
+from parti_operator.actions import Action, GrowClaim, SetIntent, SetPolicy, TransferLeader
+from parti_operator.names import ConditionType, EventReason
+from parti_operator.observed import Intent
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods
+from parti_operator.plan.model.values import Event
+from parti_operator.plan.status.conditions import message_of, was_paused
+from parti_operator.plan.status.findings import Findings
+from parti_operator.spec import warnings
+
+
+def events_of(
+    state: ClusterState, found: Findings, actions: tuple[Action, ...]
+) -> tuple[Event, ...]:
+    """Everything but what is said of the children."""
+    events = list(warning_events(state))
+    if was_paused(state.status):
+        events.append(Event(EventReason.RESUMED, "the spec is followed again"))
+    of_actions = (event for action in actions if (event := _of_action(state, action)) is not None)
+    lost = (Event(EventReason.MEMBER_LOST, t, warning=True) for t in found.replacing.lost)
+    parts = (
+        found.bootstrapping,
+        found.quorum,
+        found.scaling,
+        found.rolling,
+        found.replacing,
+        found.splitting,
+    )
+    return (*events, *of_actions, *lost, *chain.from_iterable(part.events for part in parts))
+
+
+def warning_events(state: ClusterState) -> Iterator[Event]:
+    """What is unwise in the spec, and pods that do not run, if the status does not say it yet."""
+    known = state.status.get("warnings", ())
+    for text in warnings(state.spec):
+        if text not in known:
+            yield Event(EventReason.SPEC_WARNING, text, warning=True)
+    reported = message_of(state.status, ConditionType.DEGRADED)
+    for pod in failing_pods(state)[:LISTED_MAX]:
+        if pod.headline not in reported:
+            yield Event(EventReason.POD_FAILING, pod.text, warning=True)
+
+
+def _of_action(state: ClusterState, action: Action) -> Event | None:
+    if isinstance(action, SetPolicy):
+        return _of_policy(state, action)
+    if isinstance(action, SetIntent) and action.intent is Intent.REMOVE:
+        text = f"{state.members[action.member_id].name} leaves the Raft group"
+        return Event(EventReason.MEMBER_REMOVED, text)
+    if isinstance(action, TransferLeader) and state.leader is not None:
+        transferee = state.members[action.to_member_id].name
+        text = f"{state.leader.name} hands leadership over to {transferee}"
+        return Event(EventReason.LEADER_TRANSFERRED, text)
+    if isinstance(action, GrowClaim):
+        return Event(EventReason.STORAGE_GROWN, f"{action.claim} grows to {action.size}")
+    return None
+
+
+def _of_policy(state: ClusterState, action: SetPolicy) -> Event:
+    voters = action.policy.voters_max
+    if voters < state.spec.voters:
+        text = f"{state.want} replicas allow {voters} voters, {state.spec.voters} are asked for"
+        return Event(EventReason.VOTERS_LOWERED, text)
+    return Event(EventReason.POLICY_CHANGED, "the policy follows the spec")

@@ -1,0 +1,152 @@
+"""The status of a PartiCluster, whole, from one look. Pure.
+
+What is not known now (without a leader) is kept as it was known last, except for who leads. An idle
+cluster's status does not change: nothing in it counts or ticks by itself.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from parti_operator import names
+from parti_operator.names import ConditionType
+from parti_operator.observed import MemberSeen
+from parti_operator.plan.membership.replacing import lost_since
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.timestamps import as_text
+from parti_operator.plan.rollout.release import template_record
+from parti_operator.plan.status.conditions import (
+    Condition,
+    as_conditions,
+    evaluate_conditions,
+    is_silence_short,
+)
+from parti_operator.plan.status.findings import Findings
+from parti_operator.spec import warnings
+
+IDLE, REBALANCING, MANUAL = "Idle", "Rebalancing", "Manual"
+
+
+def status_of(state: ClusterState, found: Findings) -> dict[str, Any]:
+    """Everything that the status shall say; fields without a value are left out."""
+    conditions = evaluate_conditions(state, found)
+    ready = sum(1 for pod in state.desired_pods if pod.ready and not pod.deleting)
+    status: dict[str, Any] = {
+        "observedGeneration": state.spec.generation,
+        "phase": _phase(state, found, conditions),
+        "conditions": as_conditions(conditions, state.status, state.spec.generation, state.now_ms),
+        "replicas": len(state.observed.pods),
+        "readyReplicas": sum(1 for pod in state.observed.pods if pod.ready and not pod.deleting),
+        "ready": f"{ready}/{state.want}",
+        "selector": names.selector(state.ref.name),
+        "clusterID": found.bootstrapping.cluster_id,
+        "bootstrap": found.bootstrapping.record,
+        "scaling": found.scaling.status,
+        "roll": found.rolling.status,
+        "template": template_record(state, found.release),
+        "split": found.splitting.status,
+        "partitionsConfirmed": found.splitting.confirmed or None,
+        "items": found.declaring.record,
+        "intents": [record.as_status() for record in found.asked],
+        "forcedQuorum": found.quorum.record,
+        "leaderlessSince": found.quorum.leaderless_since,
+        "warnings": list(warnings(state.spec)),
+        **_of_view(state),
+    }
+    return {name: value for name, value in status.items() if value not in (None, "", [])}
+
+
+def _phase(state: ClusterState, found: Findings, conditions: list[Condition]) -> str:
+    states = {condition.type: condition.status for condition in conditions}
+    phases = (
+        ("Deleting", state.observed.deleting),
+        ("Paused", state.spec.paused),
+        ("Degraded", found.refused is not None),
+        ("Pending", not state.exists and not state.desired_pods),
+        ("Bootstrapping", not state.exists),
+        (str(state.status.get("phase")), is_silence_short(state)),
+        ("Degraded", states[ConditionType.QUORUM_HEALTHY] != "True"),
+        ("Scaling", found.scaling.active),
+        ("RollingUpdate", found.rolling.active),
+        ("Degraded", states[ConditionType.DEGRADED] == "True"),
+        ("Ready", states[ConditionType.READY] == "True"),
+        ("Bootstrapping", _is_forming(state)),
+    )
+    return next((phase for phase, holds in phases if holds), "Recovering")
+
+
+def _is_forming(state: ClusterState) -> bool:
+    """It exists, and not all of its first members have been ready."""
+    return "clusterID" not in state.status or state.status.get("phase") == "Bootstrapping"
+
+
+def _of_view(state: ClusterState) -> dict[str, Any]:
+    if state.view is None:
+        kept = {name: state.status.get(name) for name in ("partitions", "term", "version", "level")}
+        return {
+            **kept,
+            "members": _without_leader(state),
+            "rebalance": state.status.get("rebalance"),
+        }
+    counts = state.view.partitions
+    return {
+        "members": _members(state),
+        "partitions": {
+            "total": counts.total,
+            "owned": counts.owned,
+            "moving": counts.moving,
+            "unowned": counts.free,
+        },
+        "leader": state.leader.name if state.leader is not None else None,
+        "term": state.view.term,
+        "level": state.view.level,
+        "version": min((m.version for m in state.staying if m.version), key=_age, default=None),
+        "rebalance": _rebalance(state, counts.moving),
+    }
+
+
+def _without_leader(state: ClusterState) -> list[dict[str, Any]]:
+    return [{**row, "leader": False} for row in state.status.get("members", ())]
+
+
+def _members(state: ClusterState) -> list[dict[str, Any]]:
+    """One row per name: of a member and its former self the one whose disk is there."""
+    ordinals = sorted({state.ordinal(member) for member in state.members.values()} - {-1})
+    found = (state.member_at(o) or state.newest_named(o) for o in ordinals)
+    return [_member(state, member) for member in found if member is not None]
+
+
+def _member(state: ClusterState, member: MemberSeen) -> dict[str, Any]:
+    row: dict[str, Any] = {
+        "name": member.name,
+        "memberID": f"{member.member_id:016x}",
+        "role": member.role.value,
+        "leader": member.leader,
+        "ready": member.ready and state.is_alive(member),
+        "partitions": member.partitions_owned,
+        "lag": 0 if member.caught_up else member.lag,
+        "version": member.version,
+        "zone": member.zone,
+    }
+    if state.is_lost(member):
+        row["lostSince"] = lost_since(state, member) or as_text(state.now_ms)
+    return row
+
+
+def _rebalance(state: ClusterState, moving: int) -> dict[str, Any]:
+    """How far the moves that began with the last time of rest are."""
+    if not moving:
+        if state.view is None or state.view.policy.rebalance:
+            return {"state": IDLE}
+        waiting = len(state.view.waiting)
+        return {"state": MANUAL, **({"waiting": waiting} if waiting else {})}
+    before = state.status.get("rebalance") or {}
+    total = moving
+    if before.get("state") == REBALANCING:
+        total = max(moving, int(before.get("total", 0)))
+    return {"state": REBALANCING, "moved": total - moving, "total": total}
+
+
+def _age(version: str) -> tuple[int, ...]:
+    """Orders versions; what is no number counts as the oldest."""
+    return tuple(int(part) if part.isdigit() else -1 for part in version.split("."))

@@ -1,0 +1,69 @@
+"""What the operator would do if it were not paused, in words for a person. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from parti_operator.actions import ApplyChild
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.rollout.encryption import plan_renewals
+from parti_operator.plan.rollout.objects import plan_children, plan_claims
+from parti_operator.plan.settings.member_facts import plan_descriptions, plan_policy
+from parti_operator.plan.status.findings import Findings
+
+
+def held_back(state: ClusterState, found: Findings) -> str:
+    """Everything that waits for the end of the pause; "" if nothing does."""
+    return "; ".join((*_of_pods(state, found), *_of_cluster(state, found)))
+
+
+def _of_pods(state: ClusterState, found: Findings) -> Iterator[str]:
+    if found.quorum.actions:
+        yield "the order for a new quorum"
+    if not state.exists:
+        yield "the cluster has not begun"
+    if state.have != state.want:
+        yield f"{state.have} pods are to become {state.want}"
+    children = _changed_children(state, found)
+    if children:
+        yield f"changes of {children}"
+    roll = found.rolling.status
+    if roll is not None and state.view is not None:
+        yield f"{roll['total'] - roll['updated']} of {roll['total']} pods have an older revision"
+    yield from (event.message for event in found.replacing.events)
+    if found.release.waits:
+        yield "the upgrade that came with the operator"
+
+
+def _of_cluster(state: ClusterState, found: Findings) -> Iterator[str]:
+    for write in found.encryption.certificates:
+        if write not in plan_renewals(state):
+            yield f"new certificates in the Secret {write.secret}"
+    if plan_descriptions(state):
+        yield "new weights or zones of members"
+    if plan_policy(state) is not None:
+        yield "a new policy"
+    # A split that has begun is the leader's work, and goes on.
+    if (
+        found.splitting.status
+        and state.view
+        and state.view.partitions.total < state.spec.partitions
+    ):
+        yield f"the split to {state.spec.partitions} partitions"
+    if found.declaring.pending:
+        yield "a change of items"
+    if plan_claims(state):
+        yield "volumes are to grow"
+
+
+def _changed_children(state: ClusterState, found: Findings) -> str:
+    """Besides the number of pods, which is told by itself."""
+    replicas, mode = state.have or state.want, found.encryption.mode
+    actions, _ = plan_children(state, replicas, found.release, mode)
+    named = [
+        f"{action.child['kind']} {action.child['metadata']['name']}"
+        if isinstance(action, ApplyChild)
+        else f"{action.kind} {action.object_name}"
+        for action in actions
+    ]
+    return ", ".join(named)
