@@ -1,5 +1,5 @@
-"""The operator: keeps the pods of every PartiCluster as its spec says.
+"""The Kubernetes operator, which keeps the pods of every PartiCluster in line with its spec.
 
-Level-triggered: observe -> plan (pure) -> act (idempotent) -> status. The operator decides which
-members there are; the Raft leader of the cluster decides where partitions go.
+Reconciliation is level-triggered: observe -> plan (pure) -> act (idempotent) -> write the status.
+The operator decides which members exist; the cluster's Raft leader decides where partitions go.
 """

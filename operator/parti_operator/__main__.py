@@ -1,4 +1,4 @@
-"""`python -m parti_operator` is `parti-operator`."""
+"""Run the operator with `python -m parti_operator`, like the `parti-operator` script."""
 
 from parti_operator.main import main
 

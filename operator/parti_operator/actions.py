@@ -1,10 +1,10 @@
-"""What a plan may ask for: a closed list of values. Pure.
+"""The closed set of actions that a plan can contain, as plain values. Pure.
 
-Every action can be repeated: carried out twice it leaves the same as once. Each names what it is
-about so exactly (uid, resource version, config index) that it fails instead of hitting something
-that took the name's place meanwhile. `name` is stable: failpoints and metrics are known by it.
+Every action is idempotent. Each carries a precondition (UID, resource version or config index), so
+it fails instead of hitting a newer object of the same name. `name` is stable, because failpoints
+and metrics use it.
 
-A destructive action cannot be taken back. A plan holds one only if its look was live.
+A destructive action cannot be undone. A plan contains one only if it is based on a live read.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from parti_operator.spec.values import DeclaredItem, Policy
 class _Action:
     @property
     def name(self) -> str:
-        """The kind of action, for failpoints, metrics and logs."""
+        """The action's class name, as used in failpoints, metrics and logs."""
         return type(self).__name__
 
     @property
@@ -37,8 +37,10 @@ class _Destructive(_Action):
 
 @dataclass(frozen=True, slots=True)
 class ApplyChild(_Action):
-    """Server-side apply of a child. `guarded`: the object also carries uid or resourceVersion, or
-    it must not exist; it lowers the number of pods or brings disks to life.
+    """Write a child object by server-side apply.
+
+    `guarded` marks a write that lowers the replica count or starts pods on existing disks. Such a
+    write carries a UID and resourceVersion precondition, or requires that the object is absent.
     """
 
     child: KubeObject
@@ -51,18 +53,18 @@ class ApplyChild(_Action):
 
 @dataclass(frozen=True, slots=True)
 class WriteCertificate(_Action):
-    """Write a Secret with a certificate, which this CA signs; without one the old one stays."""
+    """Write a certificate Secret. If `signs` is empty, keep the certificate and update the CAs."""
 
     secret: str
     role: CertificateRole
-    signs: str  # sum of a CA's certificate, as in `SecretSeen`
-    trusted: tuple[str, ...]  # likewise
-    version: str  # of the Secret that was looked at; "": it must not exist
+    signs: str  # digest of the signing CA's certificate, as in `SecretSeen`
+    trusted: tuple[str, ...]  # digests of the CAs to put into ca.crt
+    version: str  # resourceVersion of the observed Secret; "" if it must not exist
 
 
 @dataclass(frozen=True, slots=True)
 class DeleteChild(_Destructive):
-    """Delete a child that is not wanted any more."""
+    """Delete a child object that the spec no longer requires."""
 
     api_version: str
     kind: str
@@ -72,7 +74,7 @@ class DeleteChild(_Destructive):
 
 @dataclass(frozen=True, slots=True)
 class EvictPod(_Destructive):
-    """Ask Kubernetes to evict a drained pod: refused while its disruption budget is used up."""
+    """Evict a drained pod. Kubernetes refuses while the disruption budget is used up."""
 
     pod: str
     uid: str
@@ -80,7 +82,7 @@ class EvictPod(_Destructive):
 
 @dataclass(frozen=True, slots=True)
 class DeletePod(_Destructive):
-    """Delete a pod that is of no use. `force`: its node is gone and will never confirm."""
+    """Delete a pod, bypassing the disruption budget. `force` is for a pod whose node is gone."""
 
     pod: str
     uid: str
@@ -89,7 +91,7 @@ class DeletePod(_Destructive):
 
 @dataclass(frozen=True, slots=True)
 class DeleteClaim(_Destructive):
-    """Delete the disk of a pod, so that it comes back as a new member."""
+    """Delete a pod's PersistentVolumeClaim, so that the pod comes back as a new member."""
 
     claim: str
     uid: str
@@ -97,7 +99,7 @@ class DeleteClaim(_Destructive):
 
 @dataclass(frozen=True, slots=True)
 class GrowClaim(_Action):
-    """Ask for a larger disk."""
+    """Increase the storage request of a PersistentVolumeClaim."""
 
     claim: str
     uid: str
@@ -106,7 +108,7 @@ class GrowClaim(_Action):
 
 @dataclass(frozen=True, slots=True)
 class ClearAnnotation(_Action):
-    """Take an order off the PartiCluster, if it still has this value."""
+    """Remove an annotation from the PartiCluster if it still has this value."""
 
     key: str
     value: str
@@ -114,8 +116,9 @@ class ClearAnnotation(_Action):
 
 @dataclass(frozen=True, slots=True)
 class Bootstrap(_Destructive):
-    """Make the sidecar of a pod the first member of the cluster. Not destructive by what it
-    overwrites but by what it would begin: a second history of the same cluster.
+    """Make a pod's sidecar the first member of the cluster.
+
+    This counts as destructive because a wrong bootstrap starts a second history of the cluster.
     """
 
     pod: str
@@ -128,21 +131,21 @@ class Bootstrap(_Destructive):
 
 @dataclass(frozen=True, slots=True)
 class ForceNewQuorum(_Destructive):
-    """Make the sidecar of a pod the only voter; what only the others knew is lost."""
+    """Make a pod's sidecar the only voter. Entries that only other members held are lost."""
 
     pod: str
     pod_uid: str
     cluster_id: str
-    incarnation: int  # of the cluster as the order found it; refused if it is another one by now
+    incarnation: int  # expected incarnation; the sidecar refuses if the cluster has another
 
 
 @dataclass(frozen=True, slots=True)
 class SetIntent(_Action):
-    """Cordon, drain or remove a member, or take that back."""
+    """Cordon, drain or remove a member, or clear its intent."""
 
     member_id: int
     intent: Intent
-    expected_config_index: int = 0  # refused if the cluster has moved on; 0: not checked
+    expected_config_index: int = 0  # refused if the config index differs; 0: not checked
 
     @property
     def destructive(self) -> bool:
@@ -151,7 +154,7 @@ class SetIntent(_Action):
 
 @dataclass(frozen=True, slots=True)
 class DescribeMember(_Action):
-    """Tell the cluster what a sidecar cannot know of itself."""
+    """Set a member's zone and capacity, which its sidecar cannot find out itself."""
 
     member_id: int
     zone: str
@@ -167,26 +170,26 @@ class SetPolicy(_Action):
 
 @dataclass(frozen=True, slots=True)
 class TransferLeader(_Action):
-    """Hand leadership to a voter."""
+    """Transfer Raft leadership to another voter."""
 
     to_member_id: int
 
 
 @dataclass(frozen=True, slots=True)
 class DeclareItems(_Action):
-    """Make these the declared items; those that applications have added stay."""
+    """Replace the items declared by the spec. Items that applications added are kept."""
 
     items: tuple[DeclaredItem, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class RaiseLevel(_Destructive):
-    """End the time in which the sidecars can go back to the version before."""
+    """Raise the cluster's level, after which sidecars cannot roll back to the previous version."""
 
 
 @dataclass(frozen=True, slots=True)
 class Split(_Destructive):
-    """Multiply the partitions to this number. `force`: also if workers do not follow splits."""
+    """Split into this many partitions; with `force`, even if workers do not support splits."""
 
     partitions: int
     force: bool = False

@@ -1,12 +1,12 @@
-"""The sidecars' admin API: what they say, and what they are told. The only module with gRPC.
+"""The gRPC client for the sidecars' admin API.
 
-A look asks every sidecar for its own state, and the one that leads for the members. Only the
-leader itself is taken for the leader's word; of several that claim to lead the highest term counts,
-since an older one has not heard yet that it was followed. All terms of a forced quorum are newer
-than those before it, which may have gone on rising where nobody saw it.
+An observation asks every sidecar for its status and the leader for the member list. Only the
+leader's own reply counts as the cluster's view. If several sidecars claim to lead, the highest
+incarnation and then the highest term wins: the others have not yet learned of their successor. The
+incarnation comes first because terms may keep rising among members that a forced quorum excluded.
 
-A channel lives for one question: calls are rare, and an address of a pod is never the address of
-its successor. Every call has a deadline, and so many at most go on at a time.
+Each call opens its own channel, since calls are rare and a replaced pod gets a new address. Every
+call has a deadline, and at most `CALLS_MAX` run at once.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ SidecarAction: TypeAlias = (
     | Split
 )
 Reply = TypeVar("Reply", bound=Message)
-# method, gRPC status
+# Counts a failed call, given its method and gRPC status.
 FailureMeter = Callable[[str, str], None]
 
 _LEADER: Final = "leader"
@@ -79,7 +79,7 @@ _INTENTS_BY_NUMBER: Final = {number: intent for intent, number in _INTENTS.items
 
 
 class SidecarError(Exception):
-    """A sidecar refused or did not answer; `reason` names the kind of failure."""
+    """A sidecar rejected a call or did not answer; `reason` names the kind of failure."""
 
     def __init__(self, method: str, reason: str, message: str) -> None:
         super().__init__(f"{method}: {reason}: {message}")
@@ -89,33 +89,33 @@ class SidecarError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class SidecarsSeen:
-    """What the sidecars said."""
+    """The status replies of a cluster's sidecars, and the leader's view of the cluster."""
 
-    sidecars: Mapping[str, SidecarSeen] = field(default_factory=dict)  # by pod
+    sidecars: Mapping[str, SidecarSeen] = field(default_factory=dict)  # by pod name
     view: ClusterView | None = None
 
 
 class Sidecars(Protocol):
-    """The two things the operator does with sidecars."""
+    """The interface through which the operator observes sidecars and sends them actions."""
 
     async def observe(self, addresses: Mapping[str, str]) -> SidecarsSeen:
-        """Ask all of these, by pod; who does not answer in time is missing."""
+        """Query the sidecars at `addresses` (by pod name), omitting those that time out."""
         ...
 
     async def carry_out(self, address: str, action: SidecarAction) -> None:
-        """Tell one sidecar. Raises `SidecarError`; then it is unknown whether it was done."""
+        """Send an action to a sidecar. After a `SidecarError`, the outcome is unknown."""
         ...
 
 
 class GrpcSidecars:
-    """The adapter; belongs to one running loop."""
+    """Implements `Sidecars` over gRPC. Use it from one event loop."""
 
     def __init__(
         self,
         meter: FailureMeter,
         identify: Callable[[str], Identity | None] = lambda _address: None,
     ) -> None:
-        """`identify` tells what to show at an address; None: dial it without TLS."""
+        """`identify` returns the TLS identity for an address, or None to dial in plaintext."""
         self._meter = meter
         self._identify = identify
         self._room = asyncio.Semaphore(CALLS_MAX)
@@ -146,7 +146,7 @@ class GrpcSidecars:
                 address, "GetStatus", request, admin_pb2.Status, OBSERVE_TIMEOUT_MS, like=like
             )
         except SidecarError:
-            return None  # counted; a look goes on without it
+            return None  # already counted; the observation continues without this sidecar
 
     async def _view(self, address: str, status: admin_pb2.Status) -> ClusterView | None:
         request = admin_pb2.ListMembersRequest()
@@ -177,7 +177,7 @@ class GrpcSidecars:
         }
 
     async def _waiting(self, address: str) -> tuple[MoveSeen, ...]:
-        """What the leader would move if it were not for a person to say so."""
+        """Return the moves that the leader would make if rebalancing were not manual."""
         request = admin_pb2.PlanRequest()
         try:
             reply = await self._call(
@@ -201,7 +201,7 @@ class GrpcSidecars:
         *,
         like: str = "",
     ) -> Reply:
-        """`like`: another address of the same cluster, which tells what to show."""
+        """Make one unary call. If `like` is given, use the TLS identity of that address."""
         identity = self._identify(like or address)
         async with self._room, open_channel(address, Purpose.CALLS, identity) as channel:
             call: Any = channel.unary_unary(
@@ -218,7 +218,7 @@ class GrpcSidecars:
 
 
 def _refusal(method: str, error: grpc.aio.AioRpcError) -> SidecarError:
-    """What the sidecar said, or what gRPC says where nobody answered."""
+    """Convert a gRPC error, preferring the sidecar's error detail to the gRPC status."""
     detail = error_detail(error.trailing_metadata())
     if detail is None:
         return SidecarError(method, error.code().name, str(error.details()))
@@ -226,7 +226,7 @@ def _refusal(method: str, error: grpc.aio.AioRpcError) -> SidecarError:
 
 
 def sidecar_seen(status: admin_pb2.Status) -> SidecarSeen:
-    """What a sidecar says of itself, as a value."""
+    """Convert a sidecar's Status reply to a `SidecarSeen`."""
     return SidecarSeen(
         member_id=status.member_id,
         state=_state(status.state),
@@ -253,7 +253,7 @@ def _sidecar_tls(state: admin_pb2.TlsState) -> SidecarTls:
 
 
 def cluster_view(status: admin_pb2.Status, reply: admin_pb2.ListMembersReply) -> ClusterView:
-    """The leader's word, from its own state and its list of members."""
+    """Build the `ClusterView` from the leader's status and member list."""
     return ClusterView(
         cluster_id=status.cluster_id,
         incarnation=status.incarnation,
@@ -265,12 +265,12 @@ def cluster_view(status: admin_pb2.Status, reply: admin_pb2.ListMembersReply) ->
             _member_seen(row, status.commit_index) for row in reply.members if not row.sender
         ),
         partitions=_partition_counts(status),
-        level=status.level or 1,  # an old program does not say it
+        level=status.level or 1,  # old sidecars report no level
     )
 
 
 def _partition_counts(status: admin_pb2.Status) -> PartitionCounts:
-    """During a split the total counts partitions that do not exist yet."""
+    """Count partitions by state. During a split, the total includes those not yet created."""
     total, unsplit = status.partitions, status.partitions_unsplit
     former = status.former_partitions[-1] if unsplit else 0
     unborn = unsplit * (total // former - 1) if unsplit else 0
@@ -286,7 +286,7 @@ def policy_message(policy: Policy) -> admin_pb2.Policy:
     return admin_pb2.Policy(**{name: getattr(policy, name) for name in _POLICY_FIELDS})
 
 
-# One list of names for both directions: the message has the fields of the value.
+# The protobuf message and the dataclass have the same fields, so one list converts both ways.
 _POLICY_FIELDS: Final = tuple(Policy.__dataclass_fields__)
 
 

@@ -1,12 +1,12 @@
-"""`parti-operator`: settings, logs, access to Kubernetes, then the process until its end.
+"""The `parti-operator` entry point: load the settings, set up logs, connect and run.
 
-What goes wrong is one line on standard error and an exit code:
+A failure prints one line on standard error. The exit codes are:
 
-- 0: ended as asked
-- 1: failed, or lost its lease; the log has the reason
-- 2: cannot start like this: settings, no access to Kubernetes, an address that is taken
+- 0: shut down on request
+- 1: failed or lost the Lease; the log has the reason
+- 2: cannot start: invalid settings, no access to Kubernetes, or an address in use
 
-Asserts guard what must not happen, so Python's optimised mode is refused.
+Assertions enforce safety invariants, so the operator refuses to run under `python -O`.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ _log = logging.getLogger(__name__)
 
 
 def main() -> None:
-    """The console script."""
+    """Run the operator with the process's arguments and environment, then exit."""
     sys.exit(start(sys.argv[1:], os.environ))
 
 
 def start(argv: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Run the operator with these arguments and variables; gives the exit code."""
+    """Run the operator with these arguments and variables, and return the exit code."""
     if not __debug__:
-        return _fail("Python's -O removes checks that the operator relies on; run without")
+        return _fail("Python's -O removes assertions that the operator needs; run without -O")
     try:
         config = load_config(argv, environ)
         failpoints = Failpoints(environ.get(VARIABLE, ""))
@@ -46,7 +46,7 @@ def start(argv: Sequence[str], environ: Mapping[str, str]) -> int:
         return _fail(str(error))
     set_up_logs(config.log_format, config.log_level, context={"pod": config.pod_name})
     logging.getLogger("kopf").setLevel(logging.WARNING)
-    # An error for every request that it repeats, of every watch: `resync` tells it once.
+    # kopf logs an error for every retried request of every watch; `resync` logs an outage once.
     logging.getLogger("kopf._cogs.clients").setLevel(logging.CRITICAL)
     for name, value in grpc_environment().items():
         os.environ.setdefault(name, value)
@@ -58,7 +58,7 @@ def start(argv: Sequence[str], environ: Mapping[str, str]) -> int:
 
 
 def _ensure_home() -> None:
-    """The Kubernetes library asks for it when it is imported; a user without a name has none."""
+    """Set HOME if the user has none, because the Kubernetes library needs it at import."""
     try:
         Path.home()
     except RuntimeError:
@@ -66,7 +66,7 @@ def _ensure_home() -> None:
 
 
 async def _run(config: OperatorConfig, failpoints: Failpoints, environ: Mapping[str, str]) -> int:
-    # Imported when the settings are known to be good: help and complaints come at once.
+    # These imports are slow, so they come after `--help` and the validation of the settings.
     from parti_operator.admin_client import GrpcSidecars  # noqa: PLC0415
     from parti_operator.kube.client import connect  # noqa: PLC0415
     from parti_operator.kube.credentials import KubeConfigError  # noqa: PLC0415
@@ -90,7 +90,7 @@ async def _run(config: OperatorConfig, failpoints: Failpoints, environ: Mapping[
         await Operator(config, dependencies).run()
     except AddressTakenError as error:
         return _fail(str(error))
-    except Exception as error:  # noqa: BLE001 - the end of the process, whatever it is
+    except Exception as error:  # noqa: BLE001  # report any failure before exiting
         reason = _innermost(error)
         event(_log, "operator failed", level=logging.ERROR, error=reason)
         return _fail(f"{type(reason).__name__}: {reason}", EXIT_FAILED)
@@ -100,7 +100,7 @@ async def _run(config: OperatorConfig, failpoints: Failpoints, environ: Mapping[
 
 
 def _innermost(error: BaseException) -> BaseException:
-    """The first reason inside groups of them."""
+    """Return the first leaf of nested exception groups."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return error

@@ -1,10 +1,10 @@
-"""The operator's metrics: counters that the modules write to, and the text for Prometheus.
+"""The operator's Prometheus metrics.
 
-Names begin with `parti_operator_` and end with their unit; counters end with `_total`. Labels are
-closed sets (verbs, kinds, actions, outcomes). Only what stands per cluster is open: it is read
-from `clusters` at scrape time, so a cluster that is gone takes its series along.
+Names begin with `parti_operator_` and end with their unit, or `_total` for counters. Label values
+come from closed sets (verbs, kinds, actions, outcomes), except for per-cluster gauges. Those are
+built from `clusters` at scrape time, so a deleted cluster's series disappear.
 
-Each process makes one `Metrics` with a registry of its own; tests make many.
+Each `Metrics` has its own registry, so tests can create many.
 """
 
 from __future__ import annotations
@@ -57,13 +57,13 @@ _REQUESTS = {
     "delete": (*_CHILDREN, api.POD, api.CLAIM),
     "evict": (api.POD,),
 }
-# HTTP statuses are an open set. These mean trouble; 404 and 409 are part of ordinary work.
+# The HTTP statuses whose series start at zero. 404 and 409 are routine and not failures.
 _FAILURE_STATUSES = ("0", "401", "403", "422", "429", "500", "503")
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterReading:
-    """What dashboards and alerts want to know of one cluster, as its status says."""
+    """The values from one cluster's status that are exported as gauges."""
 
     phase: str
     ready: bool
@@ -79,7 +79,7 @@ class ClusterReading:
 
 @dataclass(frozen=True, slots=True)
 class Described:
-    """A metric for people."""
+    """The name, type, labels and help text of a metric, for the documentation."""
 
     name: str
     kind: str
@@ -88,14 +88,16 @@ class Described:
 
 
 class Metrics:
-    """All metrics of one operator process. What may fail is counted from zero: Prometheus sees no
-    increase in a series that begins with the first failure.
+    """All metrics of one operator process.
+
+    Failure counters start at zero, because Prometheus sees no increase in a series that begins with
+    the first failure.
     """
 
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
         self.clusters: dict[ClusterKey, ClusterReading] = {}
-        self.catalog: list[Described] = []  # for the page on metrics
+        self.catalog: list[Described] = []  # for docs/metrics.md
         self._define_work()
         self._define_kubernetes()
         self._count_calls_from_zero()
@@ -104,20 +106,20 @@ class Metrics:
         self.catalog += _PER_CLUSTER
 
     def text(self) -> bytes:
-        """Everything, in Prometheus' text format."""
+        """Return all metrics in the Prometheus text format."""
         return generate_latest(self.registry)
 
     def read_queue(self, depth: Callable[[], float], longest_run_s: Callable[[], float]) -> None:
-        """Ask these at every scrape."""
+        """Register the callbacks that supply the work queue's gauges at each scrape."""
         self.queue_depth.set_function(depth)
         self.longest_run.set_function(longest_run_s)
 
     def count_request(self, verb: str, plural: str, status: int) -> None:
-        """A request to the Kubernetes API has ended."""
+        """Count a completed request to the Kubernetes API."""
         self.requests.labels(verb, plural, str(status)).inc()
 
     def on_event(self, plural: str) -> None:
-        """A watch has told something."""
+        """Record the time of the latest watch event for a kind."""
         self.last_event.labels(plural).set_to_current_time()
 
     def _define_work(self) -> None:
@@ -126,17 +128,17 @@ class Metrics:
         )
         self.passes = self._counter(
             "parti_operator_reconciles_total",
-            "Passes over a cluster, by how they ended: done, failed",
+            "Reconcile passes, by outcome: done, failed",
             ["outcome"],
         )
         self.pass_seconds = self._histogram(
             "parti_operator_reconcile_duration_seconds",
-            "How long a pass over a cluster took",
+            "Duration of a reconcile pass",
             _PASS_SECONDS,
         )
         self.actions = self._counter(
             "parti_operator_actions_total",
-            "Actions of plans, by kind and by how they ended: done, failed",
+            "Actions, by kind and outcome: done, failed",
             ["action", "outcome"],
         )
         for outcome in ("done", "failed"):
@@ -145,17 +147,17 @@ class Metrics:
                 self.actions.labels(action.__name__, outcome)
         self.queue_depth = self._gauge(
             "parti_operator_queue_depth_keys",
-            "Clusters that are due for a pass and wait for room",
+            "Clusters that are due for a pass and wait for a worker",
         )
         self.longest_run = self._gauge(
             "parti_operator_longest_running_reconcile_seconds",
-            "Age of the oldest pass that has not ended",
+            "Age of the oldest running pass",
         )
 
     def _define_kubernetes(self) -> None:
         self.requests = self._counter(
             "parti_operator_api_requests_total",
-            "Requests to the Kubernetes API, watches aside; status 0: no answer",
+            "Requests to the Kubernetes API, except watches; status 0: no response",
             ["verb", "resource", "status"],
         )
         self.sidecar_calls_failed = self._counter(
@@ -172,16 +174,16 @@ class Metrics:
             self.events_dropped.labels(why)
         self.last_sync = self._gauge(
             "parti_operator_last_sync_timestamp_seconds",
-            "When the cache was last compared with the API server as a whole",
+            "Time of the last full resync of the cache",
         )
         self.last_event = self._gauge(
             "parti_operator_watch_last_event_timestamp_seconds",
-            "When the watch of a kind last told anything; absent until it does",
+            "Time of the last watch event of a kind; absent before the first",
             ["resource"],
         )
         self.missed = self._counter(
             "parti_operator_missed_changes_total",
-            "Changes that a comparison found and no watch had told",
+            "Changes that a resync found and the watch had missed",
             ["resource"],
         )
         for kind in api.KINDS.values():
@@ -208,7 +210,7 @@ class Metrics:
 
 
 class _Clusters(Collector):
-    """Gauges per cluster, made from the readings at scrape time."""
+    """Collects the per-cluster gauges from the latest readings at scrape time."""
 
     def __init__(self, clusters: dict[ClusterKey, ClusterReading]) -> None:
         self._clusters = clusters
@@ -244,12 +246,12 @@ _CLUSTER_GAUGES: tuple[tuple[str, str, Callable[[ClusterReading], float]], ...] 
     ),
     (
         "parti_operator_cluster_quorum_healthy",
-        "1 if the condition QuorumHealthy of a cluster is True, or it has not begun yet",
+        "1 if the condition QuorumHealthy of a cluster is True, or it is not bootstrapped",
         lambda reading: reading.quorum_healthy,
     ),
     (
         "parti_operator_cluster_up_to_date",
-        "1 if the pods of a cluster are as this operator makes them, 0 until their turn is over",
+        "1 if a cluster's pods match this operator version, 0 until their rollout is done",
         lambda reading: reading.up_to_date,
     ),
     (
@@ -264,7 +266,7 @@ _CLUSTER_GAUGES: tuple[tuple[str, str, Callable[[ClusterReading], float]], ...] 
     ),
     (
         "parti_operator_cluster_unowned_partitions",
-        "Partitions of a cluster that nobody owns",
+        "Partitions of a cluster without an owner",
         lambda reading: reading.partitions_unowned,
     ),
     (
@@ -274,7 +276,7 @@ _CLUSTER_GAUGES: tuple[tuple[str, str, Callable[[ClusterReading], float]], ...] 
     ),
     (
         "parti_operator_cluster_last_success_timestamp_seconds",
-        "When a pass over a cluster last ended without an error, or the operator began",
+        "When a pass over a cluster last ended without an error, or the operator started",
         lambda reading: reading.last_success_s,
     ),
 )

@@ -1,7 +1,7 @@
-"""Every name that other programs see: labels, annotations, children, ports, paths, reasons.
+"""All externally visible names: labels, annotations, children, ports, paths, reasons. Pure.
 
-They are an interface: `kubectl` users, dashboards, alerts and the pods of running clusters know
-them. A change of a label, a child's name or a port breaks clusters that exist. Pure.
+They are a public interface for `kubectl` users, dashboards, alerts and running pods. Changing a
+label, a child's name or a port breaks existing clusters.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ PLURAL: Final = "particlusters"
 
 FIELD_MANAGER: Final = "parti-operator"
 
-# A StatefulSet's pods carry its name and a hash of ten characters in one label value (63).
+# A label value (63 characters) must hold the StatefulSet's name plus a ten-character hash.
 NAME_LENGTH_MAX: Final = 52
 
 CLUSTER_LABEL: Final = f"{GROUP}/cluster"
-# On claims, which may outlive their PartiCluster: the cluster that they were made for.
+# On claims, which may outlive their PartiCluster: the ID of the cluster whose data they hold.
 CLUSTER_ID_LABEL: Final = f"{GROUP}/cluster-id"
 NAME_LABEL: Final = "app.kubernetes.io/name"
 INSTANCE_LABEL: Final = "app.kubernetes.io/instance"
@@ -30,25 +30,25 @@ MANAGED_BY_LABEL: Final = "app.kubernetes.io/managed-by"
 APPLICATION: Final = "particluster"
 OPERATOR: Final = "parti-operator"
 
-# What the operator writes.
+# Annotations that the operator writes.
 SPEC_HASH_ANNOTATION: Final = f"{GROUP}/spec-hash"
 CONFIG_HASH_ANNOTATION: Final = f"{GROUP}/config-hash"
-# On the StatefulSet, of its pod template: what it was made of, by people's part and as a whole.
+# On the StatefulSet: hashes of the spec fields that affect pods, and of the whole pod template.
 ASKED_HASH_ANNOTATION: Final = f"{GROUP}/asked-hash"
 TEMPLATE_HASH_ANNOTATION: Final = f"{GROUP}/template-hash"
-SIDECAR_IMAGE_ANNOTATION: Final = f"{GROUP}/sidecar-image"  # as it was asked for
-# On the StatefulSet while a release of the operator reaches the cluster, until it is ready again.
+SIDECAR_IMAGE_ANNOTATION: Final = f"{GROUP}/sidecar-image"  # as requested, before admission
+# On the StatefulSet while the cluster holds a rollout slot for an operator upgrade.
 TURN_ANNOTATION: Final = f"{GROUP}/turn"
-# On the ConfigMap that tells members how far encryption has come: the same word.
+# On the TLS mode ConfigMap: a copy of the mode that the operator wrote.
 TLS_MODE_ANNOTATION: Final = f"{GROUP}/tls-mode"
-# What people write on the Secret of the operator's CA, to have another one.
+# Set by users on the operator's CA Secret to request a new CA.
 RENEW_CA_ANNOTATION: Final = f"{GROUP}/renew-ca"
-# What people write on a PartiCluster.
+# Set by users on a PartiCluster.
 CANARY_LABEL: Final = f"{GROUP}/canary"
 SKIP_DRAIN_CHECK_ANNOTATION: Final = f"{GROUP}/skip-drain-check"
 FORCE_NEW_QUORUM_ANNOTATION: Final = f"{GROUP}/force-new-quorum"
 FORCE_SPLIT_ANNOTATION: Final = f"{GROUP}/force-split"
-# What people write on a pod of their own, and the label that it gets with its sidecar.
+# Users set the annotation on a pod to request a sender; the webhook then adds the label.
 SEND_TO_ANNOTATION: Final = f"{GROUP}/send-to"
 SENDER_LABEL: Final = f"{GROUP}/sender-of"
 
@@ -71,7 +71,7 @@ DATA_VOLUME: Final = f"{VOLUME_PREFIX}data"
 CONFIG_VOLUME: Final = f"{VOLUME_PREFIX}config"
 TLS_VOLUME: Final = f"{VOLUME_PREFIX}tls"
 DATA_MOUNT: Final = "/var/lib/parti"
-# Below the mount: a fresh file system has a folder of its own there.
+# A subdirectory of the mount, because a new file system contains lost+found.
 DATA_DIRECTORY: Final = f"{DATA_MOUNT}/member"
 CONFIG_MOUNT: Final = "/etc/parti"
 CONFIG_FILE: Final = "sidecar.yaml"
@@ -81,14 +81,14 @@ TLS_VARIABLE: Final = "PARTI_TLS_DIR"
 ADDRESS_VARIABLE: Final = "PARTI_ADDRESS"  # read by the SDK
 POD_NAME_VARIABLE: Final = "PARTI_POD_NAME"
 APP_ADDRESS: Final = f"127.0.0.1:{APP_PORT}"
-URL_VARIABLE: Final = "PARTI_URL"  # where applications send over HTTP
+URL_VARIABLE: Final = "PARTI_URL"  # base URL for sending over HTTP
 HTTP_URL: Final = f"http://127.0.0.1:{HTTP_PORT}"
-PORT_VARIABLE: Final = "PORT"  # where an HTTP application listens
+PORT_VARIABLE: Final = "PORT"  # the port on which an HTTP worker should listen
 WAIT_FOR_DRAIN_PATH: Final = "/wait-for-drain"
 
 
 class ConditionType(StrEnum):
-    """The conditions of a PartiCluster."""
+    """The condition types in the status of a PartiCluster."""
 
     READY = "Ready"
     PROGRESSING = "Progressing"
@@ -101,7 +101,7 @@ class ConditionType(StrEnum):
 
 
 class EventReason(StrEnum):
-    """Why an Event was written: a closed list, so that alerts can rely on it."""
+    """The reasons of the operator's Events: a closed list, so that alerts can rely on it."""
 
     INVALID_SPEC = "InvalidSpec"
     SPEC_WARNING = "SpecWarning"
@@ -139,7 +139,7 @@ class EventReason(StrEnum):
 
 
 def stateful_set(cluster: str) -> str:
-    """The StatefulSet; its pods are named after it."""
+    """Return the StatefulSet's name, which is also the prefix of its pods' names."""
     return cluster
 
 
@@ -148,13 +148,13 @@ def pod(cluster: str, ordinal: int) -> str:
 
 
 def ordinal(pod_name: str) -> int:
-    """The ordinal in a pod's name; -1 if it is not the name of a StatefulSet's pod."""
+    """Return the ordinal at the end of a pod's name, or -1 if there is none."""
     _, dash, digits = pod_name.rpartition("-")
     return int(digits) if dash and digits.isascii() and digits.isdigit() else -1
 
 
 def data_claim(cluster: str, ordinal: int) -> str:
-    """The claim that the StatefulSet makes for a pod."""
+    """Return the name of the data claim that the StatefulSet creates for a pod."""
     return f"{DATA_VOLUME}-{pod(cluster, ordinal)}"
 
 
@@ -171,27 +171,27 @@ def disruption_budget(cluster: str) -> str:
 
 
 def config_map(cluster: str, config_hash: str = "") -> str:
-    """The sidecars' settings: the first ones of a cluster, or those with this hash."""
+    """Return the name of the settings ConfigMap with this hash, or of the cluster's first one."""
     return f"{cluster}-sidecar-{config_hash}" if config_hash else f"{cluster}-sidecar"
 
 
 def tls_secret(cluster: str) -> str:
-    """The members' certificate."""
+    """Return the name of the Secret with the members' certificate."""
     return f"{cluster}-tls"
 
 
 def other_tls_secret(cluster: str) -> str:
-    """The same where somebody else has that name, as certificates of an Ingress often do."""
+    """Return the fallback name for `tls_secret`, which Ingress certificates often occupy."""
     return f"{cluster}-parti-tls"
 
 
 def admin_secret(cluster: str) -> str:
-    """The certificate for people."""
+    """Return the name of the Secret with the administrators' client certificate."""
     return f"{cluster}-admin"
 
 
 def tls_mode(cluster: str) -> str:
-    """The ConfigMap that tells members how far encryption has come."""
+    """Return the name of the ConfigMap that holds the members' TLS mode."""
     return f"{cluster}-tls-mode"
 
 
@@ -204,7 +204,7 @@ def pod_monitor(cluster: str) -> str:
 
 
 def peers_host(cluster: str, namespace: str) -> str:
-    """The DNS name of all members; below it each pod has its own."""
+    """Return the headless Service's DNS name, under which each pod has its own name."""
     return f"{headless_service(cluster)}.{namespace}.svc"
 
 
@@ -213,10 +213,10 @@ def pod_host(cluster: str, namespace: str, ordinal: int) -> str:
 
 
 def selector_labels(cluster: str) -> dict[str, str]:
-    """What selects the pods of a cluster; a StatefulSet can never change it."""
+    """Return the labels that select a cluster's pods. A StatefulSet's selector is immutable."""
     return {CLUSTER_LABEL: cluster}
 
 
 def selector(cluster: str) -> str:
-    """The same as text, for the scale subresource."""
+    """Return the pod selector as a string, for list calls and the scale subresource."""
     return f"{CLUSTER_LABEL}={cluster}"

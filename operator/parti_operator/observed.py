@@ -1,14 +1,14 @@
-"""One look at a cluster: everything that a plan may know, as values. Pure.
+"""An observation of a cluster: all the inputs of the planner, as plain values. Pure.
 
-`observe` fills it, `plan` reads it. Nothing in here is computed: what follows from the facts is the
-plan's business. Two rules make a look trustworthy:
+`reconcile.observe` fills it in and `plan` reads it. It holds facts only; the planner derives the
+rest. Two rules apply:
 
-- `live` says that the objects were read from the API server just now. A look from the watches'
-  cache is enough for whatever can be repeated or taken back; nothing is destroyed on its word.
-- `view` is the word of the leader alone, and None when no leader answered. A member's own opinion
-  of the cluster, which may be old, is in `sidecars` and never mixed with it.
+- `live` means that the objects were just read from the API server. Cached objects are enough for
+  repeatable or reversible actions, but never for destructive ones.
+- `view` comes from the Raft leader alone, and is None if no leader answered. Each member's own
+  status, which may be stale, is kept separately in `sidecars`.
 
-Absent means not seen: a sidecar that did not answer has no entry in `sidecars`.
+A sidecar that did not answer has no entry in `sidecars`.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ KubeObject: TypeAlias = Mapping[str, Any]
 
 
 class ChildKey(NamedTuple):
-    """A child of a PartiCluster, inside its namespace."""
+    """The kind and name of a PartiCluster's child, within its namespace."""
 
     kind: str
     name: str
 
 
 class Intent(StrEnum):
-    """What people or the operator want of a member; as in the cluster's table."""
+    """The state requested for a member by a user or the operator, as the cluster stores it."""
 
     NONE = "none"
     CORDON = "cordon"
@@ -40,50 +40,50 @@ class Intent(StrEnum):
 
 
 class Role(StrEnum):
-    """A member's part in consensus."""
+    """A member's Raft role."""
 
     VOTER = "voter"
     LEARNER = "learner"
 
 
 class SidecarState(StrEnum):
-    """What a sidecar says of itself."""
+    """The lifecycle state that a sidecar reports."""
 
-    WAITING = "waiting"  # no state, not told to join or to bootstrap
-    JOINING = "joining"  # no state, asks its peers to take it in
+    WAITING = "waiting"  # no stored state, and neither joining nor bootstrapping
+    JOINING = "joining"  # no stored state; asking its peers to add it
     READY = "ready"
     DRAINING = "draining"
-    REMOVED = "removed"  # has state, and is no member any more
-    OTHER = "other"  # a word that this operator does not know
+    REMOVED = "removed"  # has stored state, but is no longer a member
+    OTHER = "other"  # a state unknown to this operator version
 
 
 class NodeState(StrEnum):
-    """What Kubernetes knows of a node. A node that is not listed is gone."""
+    """The state of a Kubernetes node. A node that is no longer listed counts as gone."""
 
     READY = "ready"
-    UNREACHABLE = "unreachable"  # what runs there may still run
-    OUT_OF_SERVICE = "out-of-service"  # a person vouches that nothing runs there
+    UNREACHABLE = "unreachable"  # its pods may still be running
+    OUT_OF_SERVICE = "out-of-service"  # an administrator confirmed that nothing runs on it
 
 
 @dataclass(frozen=True, slots=True)
 class StatefulSetSeen:
-    """The facts of the StatefulSet that plans turn on; the whole object is among the children."""
+    """The StatefulSet fields that the planner needs; `Observed.children` has the whole object."""
 
     uid: str
     resource_version: str
     replicas: int
-    update_revision: str  # of the newest template; "" while the controller has not looked at it
-    claim_size: str  # of its claim template, which can never change; "" without one
+    update_revision: str  # "" until the controller has processed the newest template
+    claim_size: str  # size in the immutable claim template; "" without one
 
 
 @dataclass(frozen=True, slots=True)
 class PodProblem:
-    """Why a pod does not run and will not by itself in a moment, in Kubernetes' words."""
+    """The reason why a pod is not running and is not about to, as Kubernetes reports it."""
 
-    reason: str  # one word: Unschedulable, ImagePullBackOff, CrashLoopBackOff, ...
+    reason: str  # Unschedulable, ImagePullBackOff, CrashLoopBackOff, ...
     message: str = ""
-    container: str = ""  # "": the pod as a whole
-    since: str = ""  # if it may pass by itself for a while
+    container: str = ""  # "" if it concerns the whole pod
+    since: str = ""  # start time; set only for problems that may resolve themselves
 
     def __str__(self) -> str:
         return ": ".join(part for part in (self.container, self.reason, self.message) if part)
@@ -96,31 +96,31 @@ class PodSeen:
     name: str
     uid: str
     ordinal: int
-    revision: str  # label controller-revision-hash
-    config_hash: str = ""  # annotation: of the settings that its sidecar reads
+    revision: str  # the controller-revision-hash label
+    config_hash: str = ""  # hash of the settings that its sidecar reads
     node: str = ""  # "" while it is not scheduled
     ready: bool = False
     deleting: bool = False
     labels: Mapping[str, str] = field(default_factory=dict)
     problem: PodProblem | None = None
-    creating_since: str = ""  # its containers are being created; "" when they are not
-    unready_since: str = ""  # all of them have started, and the pod is not ready all the same
-    sidecar_exit_code: int | None = None  # None while it runs
-    application_runs: bool = False  # all containers but the sidecar and other init containers
+    creating_since: str = ""  # when container creation began; "" if it is not in progress
+    unready_since: str = ""  # since when it is unready although all containers have started
+    sidecar_exit_code: int | None = None  # None while the sidecar runs
+    application_runs: bool = False  # all regular (non-init) containers are running
 
 
 @dataclass(frozen=True, slots=True)
 class ClaimSeen:
-    """A PersistentVolumeClaim of a pod, whether that pod exists or not."""
+    """A member's PersistentVolumeClaim, whether or not its pod exists."""
 
     name: str
     uid: str
     ordinal: int
-    cluster_id: str  # label: the cluster that it was made for; "" without one
-    size: str  # as requested
-    node: str = ""  # annotation selected-node, if any; live: the only one that it can be on
-    volume: str = ""  # the PersistentVolume, once there is one
-    bound: bool = True  # to that volume; before, Kubernetes refuses to let it grow
+    cluster_id: str  # from its label: the cluster whose data it holds; "" if unlabelled
+    size: str  # the requested size
+    node: str = ""  # the selected-node annotation; in a live read, the node it is tied to
+    volume: str = ""  # name of the PersistentVolume; "" until there is one
+    bound: bool = True  # Kubernetes refuses to resize an unbound claim
     deleting: bool = False
 
 
@@ -135,15 +135,15 @@ class NodeSeen:
 
 
 class TlsMode(StrEnum):
-    """The steps to encryption, in their order. Members of neighbouring ones reach each other."""
+    """The steps from plaintext to TLS, in order. Members in adjacent modes can communicate."""
 
-    ACCEPT = "accept"  # takes TLS and plain, dials plain
-    PREFER = "prefer"  # takes both, dials with TLS
-    REQUIRE = "require"  # TLS alone
+    ACCEPT = "accept"  # accepts TLS and plaintext, dials in plaintext
+    PREFER = "prefer"  # accepts both, dials with TLS
+    REQUIRE = "require"  # TLS only
 
 
 class CertificateRole(StrEnum):
-    """For whom the operator makes certificates, beside itself."""
+    """The roles for which the operator issues certificates into Secrets."""
 
     MEMBER = "member"
     ADMIN = "admin"
@@ -151,78 +151,78 @@ class CertificateRole(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SecretSeen:
-    """A Secret with a certificate; nothing of its key. Sums are SHA-256 in hexadecimal digits."""
+    """A summary of a certificate Secret, without its key. Digests are SHA-256 in hexadecimal."""
 
     name: str
-    version: str = ""  # "": there is none
-    problem: str = ""  # why it cannot serve
-    taken: bool = False  # it belongs to somebody else
+    version: str = ""  # resourceVersion; "" if the Secret does not exist
+    problem: str = ""  # why it is unusable; "" if it is usable
+    taken: bool = False  # it is not controlled by this PartiCluster
     readable: bool = True
-    certificate: str = ""  # sum of the file
-    trusted: str = ""  # sum of the file
-    authorities: tuple[str, ...] = ()  # sums of the CAs in that file
-    issuer: str = ""  # which of them has signed; "": none
-    due: bool = False  # to be renewed
+    certificate: str = ""  # digest of tls.crt
+    trusted: str = ""  # digest of ca.crt
+    authorities: tuple[str, ...] = ()  # digests of the CAs in ca.crt
+    issuer: str = ""  # digest of the CA that signed tls.crt; "" if none of them did
+    due: bool = False  # due for renewal
 
 
 @dataclass(frozen=True, slots=True)
 class TlsSeen:
-    """What the operator has to encrypt a cluster with."""
+    """The CAs and Secrets that are available for a cluster's TLS."""
 
-    authorities: tuple[str, ...]  # its CAs, the newest first; none: it may not keep Secrets
+    authorities: tuple[str, ...]  # the operator's CAs, newest first; empty without Secret access
     member: SecretSeen
     admin: SecretSeen
-    given: SecretSeen | None = None  # the one that the spec names
-    mounted: str | None = None  # by the members; "": none. None: no StatefulSet or pod tells
-    mounted_serves: bool = True  # the operator could read that Secret, and its files fit
-    has_orphans: bool = False  # pods of a deleted StatefulSet: they run, and nobody asks them
+    given: SecretSeen | None = None  # the user's Secret, from spec.tls.secretName
+    mounted: str | None = None  # the Secret that members mount; "": none; None: unknown
+    mounted_serves: bool = True  # the mounted Secret is readable and its files are consistent
+    has_orphans: bool = False  # pods of a deleted StatefulSet still run and are not queried
 
 
 @dataclass(frozen=True, slots=True)
 class SidecarTls:
-    """What a sidecar says of the files that it serves with."""
+    """The TLS mode and files that a sidecar reports having loaded."""
 
     mode: str
-    certificate: str  # sum of the file
-    trusted: str  # sum of the file
-    outdated: bool = False  # it has connections to others from before they were read
-    plain: bool = False  # others have connections to it without TLS
+    certificate: str  # digest of tls.crt
+    trusted: str  # digest of ca.crt
+    outdated: bool = False  # it has outgoing connections from before the last reload
+    plain: bool = False  # it has incoming plaintext connections
 
 
 @dataclass(frozen=True, slots=True)
 class SidecarSeen:
-    """GetStatus of the sidecar in a pod, asked at the pod's own address."""
+    """The status of one pod's sidecar, from GetStatus at the pod's IP address."""
 
     member_id: int
     state: SidecarState
-    cluster_id: str  # "" without state
-    incarnation: int  # of the cluster as this disk knows it: +1 with every forced quorum
-    leader: int  # member id, 0: it knows of none
+    cluster_id: str  # "" if it has no stored state
+    incarnation: int  # the cluster incarnation on this disk; each forced quorum adds 1
+    leader: int  # member ID; 0 if it knows no leader
     term: int
     commit_index: int
     apply_lag: int
     partitions_owned: int
     version: str
-    tls: SidecarTls | None = None  # it has no certificate
+    tls: SidecarTls | None = None  # None if it has no certificate
 
 
 @dataclass(frozen=True, slots=True)
 class MemberSeen:
-    """A member as the leader knows it."""
+    """A member, as the leader reports it."""
 
     member_id: int
-    name: str  # of its pod
+    name: str  # the name of its pod
     role: Role
     leader: bool
-    session: int  # 0: none open
+    session: int  # 0 if it has no open session
     intent: Intent
     ready: bool  # a worker is attached
-    draining: bool  # it asked to be drained because it ends
+    draining: bool  # it requested a drain because it is shutting down
     caught_up: bool
     partitions_owned: int
     capacity: int
     zone: str
-    last_heard_ms: int  # since its last renewal; -1: not yet by this leader
+    last_heard_ms: int  # time since its last renewal; -1 if this leader has seen none
     version: str
     address: str
     lag: int  # entries behind the leader's commit index
@@ -230,59 +230,62 @@ class MemberSeen:
 
 @dataclass(frozen=True, slots=True)
 class PartitionCounts:
-    """The table in numbers."""
+    """The number of partitions in each state."""
 
     total: int
     owned: int
     moving: int
     free: int
-    former: int = 0  # during a split: the total before it
-    unsplit: int = 0  # and how many of those are still to be divided
+    former: int = 0  # during a split: the previous total
+    unsplit: int = 0  # during a split: the previous partitions that are not yet divided
 
 
 @dataclass(frozen=True, slots=True)
 class MoveSeen:
-    """A move that would make placement better and waits for a person."""
+    """A rebalancing move that waits for a user, because rebalancing is manual."""
 
     partition: int
-    source: str  # names of pods
+    source: str  # pod name
     target: str
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterView:
-    """The leader's word."""
+    """The state of the cluster, as the Raft leader reports it."""
 
     cluster_id: str
     incarnation: int
     term: int
-    leader: int  # member id
-    config_index: int  # moves with members, voters, intents, facts, pins and the policy
+    leader: int  # member ID
+    config_index: int  # changes with members, voters, intents, member facts, pins and policy
     policy: Policy
     members: tuple[MemberSeen, ...]
     partitions: PartitionCounts
-    waiting: tuple[MoveSeen, ...] = ()  # while rebalancing is manual and nothing moves
-    level: int = 1  # what the members write, and so which versions can run
-    # By name, of senders that answered while the cluster is on its way to encryption or back.
-    # Senders are not among the members: the operator neither makes nor removes them.
+    waiting: tuple[MoveSeen, ...] = ()  # set while rebalancing is manual and nothing is moving
+    level: int = 1  # the format level that members write, which limits the versions that can run
+    # The TLS state of each sender that answered, by name; filled in only below mode `require`.
+    # Senders are not in `members`, because the operator neither creates nor removes them.
     senders_tls: Mapping[str, SidecarTls | None] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class RolloutSlot:
-    """Whether the operator's release may change the pods of a cluster now."""
+    """Whether an operator upgrade may replace this cluster's pods now.
+
+    The manual, the `UpToDate` condition and the annotation call a slot the cluster's "turn".
+    """
 
     granted: bool
-    waits_for: str = ""  # what holds it up, in words for people
-    behind: int = 0  # clusters that wait for the end of this one's turn
+    waits_for: str = ""  # what blocks the slot, as text for the status
+    behind: int = 0  # number of clusters waiting for this slot to be released
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """Everything seen in one look."""
+    """Everything that one observation found out about a cluster."""
 
     cluster: ClusterSpec
-    status: KubeObject  # of the PartiCluster; {} when it has none yet
+    status: KubeObject  # of the PartiCluster; {} if it has none yet
     annotations: Mapping[str, str]  # of the PartiCluster
     deleting: bool
     live: bool
@@ -290,19 +293,19 @@ class Observed:
     pods: tuple[PodSeen, ...]  # controlled by that StatefulSet
     claims: tuple[ClaimSeen, ...]
     children: Mapping[ChildKey, KubeObject]  # whole objects, controlled by this PartiCluster
-    foreign: tuple[ChildKey, ...]  # objects of a child's name that somebody else controls
-    optional_kinds: frozenset[str]  # kinds of other projects that the API server knows (PodMonitor)
-    nodes: Mapping[str, NodeSeen] | None  # None: this operator may not read nodes
+    foreign: tuple[ChildKey, ...]  # objects that have a child's name but another owner
+    optional_kinds: frozenset[str]  # installed third-party kinds (PodMonitor)
+    nodes: Mapping[str, NodeSeen] | None  # None if this operator may not read nodes
     sidecars: Mapping[str, SidecarSeen]  # by pod name
     view: ClusterView | None
-    # Pods that the StatefulSet's controller may not make, by name.
+    # Why the StatefulSet controller could not create a pod, by pod name.
     refused_pods: Mapping[str, PodProblem] = field(default_factory=dict)
     labels: Mapping[str, str] = field(default_factory=dict)  # of the PartiCluster
     slot: RolloutSlot = RolloutSlot(granted=True)
-    tls: TlsSeen | None = None  # None: this operator encrypts nothing
+    tls: TlsSeen | None = None  # None if this operator does not manage TLS
 
     def node_is_gone(self, node: str) -> bool:
-        """Nothing runs there any more: it is not listed, or a person vouches for it."""
+        """Return whether the node was deleted or marked out of service, so nothing runs on it."""
         if self.nodes is None or not node:
             return False
         seen = self.nodes.get(node)
@@ -310,5 +313,5 @@ class Observed:
 
 
 def is_of_first_release(version: str) -> bool:
-    """Whether a sidecar of this version is of 0.1, which knows no senders, items and splits."""
+    """Return whether this is sidecar version 0.1, which lacks senders, items and splits."""
     return version.split(".")[:2] == ["0", "1"]

@@ -1,4 +1,4 @@
-"""Amounts as Kubernetes writes them (`500m`, `1Gi`, `1e3`), so that they can be compared. Pure."""
+"""Parse Kubernetes quantities (`500m`, `1Gi`, `1e3`) so that they can be compared. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _QUANTITY = re.compile(
 
 
 def amount(quantity: object) -> Fraction | None:
-    """The exact value of a quantity; None if it is none."""
+    """Return the exact value of a quantity, or None if it is not a valid quantity."""
     found = _QUANTITY.fullmatch(str(quantity))
     if found is None:
         return None

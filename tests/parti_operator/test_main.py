@@ -55,14 +55,14 @@ def _run(
 def test_without_access_to_kubernetes_it_cannot_start() -> None:
     ended = _run()
     assert ended.returncode == 2
-    assert ended.stderr.startswith("parti-operator: no access to Kubernetes by")
+    assert ended.stderr.startswith("parti-operator: cannot load Kubernetes credentials")
     assert ended.stderr.count("\n") == 1
 
 
 def test_a_user_without_a_home_is_told_the_same() -> None:
     ended = _run(program=("-c", _NAMELESS))
     assert ended.returncode == 2
-    assert ended.stderr.startswith("parti-operator: no access to Kubernetes by")
+    assert ended.stderr.startswith("parti-operator: cannot load Kubernetes credentials")
 
 
 def test_optimised_python_is_refused() -> None:

@@ -44,8 +44,8 @@ def test_they_are_made_and_stay_while_the_members_disks_go() -> None:
 @pytest.mark.parametrize(
     ("claims", "why"),
     [
-        ([claim("parti-data")], "belong to the operator"),
-        ([claim("a"), claim("a")], "a stands there twice"),
+        ([claim("parti-data")], "is reserved"),
+        ([claim("a"), claim("a")], "a is listed twice"),
     ],
 )
 def test_names_are_free_and_distinct(claims: list[Any], why: str) -> None:

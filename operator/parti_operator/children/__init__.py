@@ -1,4 +1,4 @@
-"""The objects that a PartiCluster consists of, as plain dicts for server-side apply. Pure."""
+"""Build the child objects of a PartiCluster as plain dicts for server-side apply. Pure."""
 
 from __future__ import annotations
 
@@ -67,11 +67,11 @@ def children(
     optional_kinds: Collection[str] = (),
     tls_mode: str = "",
 ) -> list[dict[str, Any]]:
-    """All children in the order in which they are made: what pods need comes before the pods.
+    """Return all children in creation order: the StatefulSet comes after what its pods need.
 
-    `claim_size`: of the existing StatefulSet's claim template; `config_name`: of the ConfigMap, if
-    it does not hold the first settings; `optional_kinds`: those of other projects that the API
-    knows; `tls_mode`: of members that have a certificate.
+    `claim_size` is the size in the existing StatefulSet's claim template. `config_name` names the
+    ConfigMap if it is not the cluster's first. `optional_kinds` lists the third-party kinds that
+    the API server supports. `tls_mode` is set if members have certificates.
     """
     wanted = [
         config_map(cluster, config_name),

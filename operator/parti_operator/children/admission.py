@@ -1,13 +1,12 @@
-"""Whether somebody has changed a child since the operator wrote it. Pure.
+"""Detect edits to a child while tolerating the changes of admission webhooks. Pure.
 
-An admission webhook may put other values in the place of wanted ones (images of a mirror) or add to
-lists, at every write: repairing that would go on for ever. It is told from an edit by the owner of
-the field, see `ownership`: edits have one, admission has none. That holds only while the live
-object was written for what is wanted now, which its hash says. Three things are never left as they
-are found:
+A mutating webhook may replace values (such as images with a mirror's) or extend lists on every
+write, so reverting its changes would never end. Field ownership distinguishes the two (see
+`ownership`): an edited field has another manager, a mutated field does not. This only holds while
+the live object's spec hash matches the desired one. These differences always count as edits:
 
-- what is missing: whoever takes a field away does not own it afterwards;
-- the child's own metadata, and the number of replicas: of their owners nothing is kept.
+- a missing field, because a manager that removes a field does not own it afterwards;
+- the child's own metadata and the replica count, because their managers are not tracked.
 """
 
 from __future__ import annotations
@@ -21,25 +20,25 @@ from parti_operator.children.ownership import entries_of_others
 from parti_operator.names import SPEC_HASH_ANNOTATION
 
 _REPLICAS = "replicas"
-# Lists whose items have owners of their own are told by the keys of their items; of all others the
-# API server knows only the owner of the whole.
+# Keys that identify the items of lists with per-item ownership. For all other lists, the API server
+# records only the owner of the whole list.
 _ITEM_KEYS = ("name", "ip", "mountPath", "containerPort", "port", "topologyKey")
 
-Fields = Sequence[Mapping[str, Any]]  # what others own at a place; an empty one: all of it
+Fields = Sequence[Mapping[str, Any]]  # field sets of other managers at a path; {}: the whole value
 
 
 def must_be_written(wanted: Mapping[str, Any], live: Mapping[str, Any]) -> bool:
-    """Whether `live` differs from what the API server makes of `wanted`."""
+    """Return whether `live` differs from `wanted` by more than defaults and admission changes."""
     return differs(wanted, live) and differs(_as_admitted(wanted, live), live)
 
 
 def spec_hash(child: Mapping[str, Any]) -> Any:
-    """The mark of what the child was written for."""
+    """Return the child's spec-hash annotation, which identifies the desired state last applied."""
     return (child["metadata"].get("annotations") or {}).get(SPEC_HASH_ANNOTATION)
 
 
 def _as_admitted(wanted: Mapping[str, Any], live: Mapping[str, Any]) -> Mapping[str, Any]:
-    """What is wanted, with all that nobody but the API server can have changed."""
+    """Return `wanted` with the live changes that only the API server or a webhook can have made."""
     if spec_hash(wanted) != spec_hash(live):
         return wanted
     others = [entry["fieldsV1"] for entry in entries_of_others(live["metadata"])]
@@ -66,7 +65,7 @@ def _object(wanted: Mapping[str, Any], found: Mapping[str, Any], others: Fields)
 
 
 def _list(wanted: Sequence[Any], found: Sequence[Any], others: Fields) -> Sequence[Any]:
-    """All wanted items in their order, with others between them that nobody owns."""
+    """Return the wanted items in order, interleaved with live items that no other manager owns."""
     missing, made = list(wanted), []
     for item in found:
         owned = _of_item(others, item)

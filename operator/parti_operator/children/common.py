@@ -1,8 +1,8 @@
-"""What all children share: labels, the owner, the mark of what was asked for. Pure.
+"""The metadata that all children share: labels, owner reference and spec hash. Pure.
 
-`parti.dev/spec-hash` is a hash of the whole object as the operator wants it. A field that is not
-wanted any more is missing in the wanted object and would be overlooked when the two are compared;
-the hash differs, the object is applied again, and server-side apply takes the field away.
+`parti.dev/spec-hash` is a hash of the whole desired object. A comparison of fields would miss a
+field that was dropped from the desired object. The hash changes in that case, so the object is
+applied again and server-side apply removes the field.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _HASH_DIGITS = 16
 
 
 def labels(ref: ClusterRef, component: str) -> dict[str, str]:
-    """The labels of a child; `component` says what it is for."""
+    """Return the standard labels of a child; `component` names its purpose."""
     return {
         names.CLUSTER_LABEL: ref.name,
         names.NAME_LABEL: names.APPLICATION,
@@ -39,9 +39,9 @@ def child(
     annotations: Mapping[str, str] | None = None,
     own_labels: Mapping[str, str] | None = None,
 ) -> dict[str, Any]:
-    """A whole object of a (version, kind), owned by the PartiCluster and marked with its hash.
+    """Build a child of `kind` (apiVersion, kind) with an owner reference and a spec hash.
 
-    `own_labels` are a person's; those by which the operator finds its children win over them.
+    `own_labels` come from the user and cannot override the labels that the operator selects by.
     """
     version, kind_name = kind
     wanted: dict[str, Any] = {
@@ -61,7 +61,7 @@ def child(
 
 
 def digest(value: object) -> str:
-    """A short hash that does not depend on the order of keys."""
+    """Return a short hash of a JSON value that does not depend on the order of keys."""
     text = json.dumps(value, sort_keys=True, separators=(",", ":"))
     return hashlib.sha256(text.encode()).hexdigest()[:_HASH_DIGITS]
 

@@ -1,20 +1,16 @@
-"""Whether a live object is as wanted, without asking the API server. Pure.
+"""Compare a live object with the desired one, without calling the API server. Pure.
 
-The live object holds more than the wanted one: defaults, a status. So everything wanted must be
-found in it, and what is not mentioned is looked at only if others own it (`ownership`), with these
-exceptions:
+The live object also has defaults and a status. So every desired field must be present in it, and an
+extra field counts only if another manager owns it (see `ownership`). The exceptions:
 
-- lists have the wanted length, and selectors hold nothing but the wanted keys: an addition there
-  changes what the wanted part means;
-- the API server drops fields that say nothing (`env: []`, `hostNetwork: false`, `value: ""`); for
-  them absent is as wanted. Only fields whose zero says something are kept by it, see `_POINTERS`;
-- quantities are equal by value: `1000m` comes back as `1`.
+- Lists must have the desired length and selectors exactly the desired keys, because an addition
+  changes their meaning.
+- The API server drops empty values (`env: []`, `hostNetwork: false`, `value: ""`), so an absent
+  field matches them. It keeps a zero only for the fields in `_POINTERS`.
+- Quantities are compared by value: `1000m` comes back as `1`.
 
-Every pass compares everything, so JSON's kinds are told apart by `dict` and `list`: with abstract
-classes it takes half as long again.
-
-A field that is not wanted any more shows by the annotation with the hash of the whole, see
-`common`.
+Every pass compares every child, so types are checked against `dict` and `list`; abstract base
+classes take 50% longer. A field that is no longer desired shows in the spec hash (see `common`).
 """
 
 from __future__ import annotations
@@ -25,7 +21,7 @@ from typing import Any
 from parti_operator.children.ownership import additions
 from parti_operator.quantities import amount
 
-# Their absence means something else than their zero value, so the API server keeps the zero.
+# Fields for which absent differs from zero, so the API server keeps an explicit zero.
 _POINTERS = frozenset(
     {
         "allowPrivilegeEscalation",
@@ -54,7 +50,7 @@ _POINTERS = frozenset(
         "tolerationSeconds",
     }
 )
-# Objects of free keys; an empty one is dropped. Other empty objects (`emptyDir: {}`) are kept.
+# Maps, which the API server drops when empty. It keeps other empty objects (`emptyDir: {}`).
 _MAPS = frozenset(
     {"annotations", "data", "labels", "limits", "matchLabels", "nodeSelector", "requests"}
 )
@@ -71,12 +67,12 @@ _EXACT = frozenset(
 )
 _QUANTITY_MAPS = frozenset({"limits", "overhead", "requests"})
 _QUANTITIES = frozenset({"divisor", "sizeLimit"})
-# The API server puts a default in the place of a zero.
+# Fields in which the API server replaces a zero with a default.
 _NEVER_ZERO = frozenset({"failureThreshold", "periodSeconds", "successThreshold", "timeoutSeconds"})
 
 
 def differs(desired: Mapping[str, Any], live: Mapping[str, Any]) -> bool:
-    """Whether `live` must be written to become as `desired`."""
+    """Return whether `live` must be written to match `desired`."""
     if not _is_within(desired, live, is_quantity=False, is_exact=False):
         return True
     return bool(additions(desired, live))
@@ -90,7 +86,7 @@ def _is_within(
     for key, wanted in desired.items():
         found = live.get(key)
         if isinstance(wanted, str) and wanted == found:
-            continue  # as most fields: the rules are for the others
+            continue  # fast path for the most common case
         if not _field_matches(key, wanted, found, is_quantity=is_quantity or key in _QUANTITIES):
             return False
     return True
@@ -106,7 +102,7 @@ def _field_matches(key: str, wanted: object, found: object, *, is_quantity: bool
 
 def _matches(key: str, wanted: object, found: object, *, is_quantity: bool) -> bool:
     if wanted is None:
-        return True  # nothing is asked for
+        return True  # a null field matches any value
     if isinstance(wanted, dict):
         return isinstance(found, dict) and _is_within(
             wanted, found, is_quantity=key in _QUANTITY_MAPS, is_exact=key in _EXACT
@@ -126,7 +122,7 @@ def _lists_match(key: str, wanted: Sequence[object], found: Sequence[object]) ->
 
 
 def _is_dropped(key: str, wanted: object) -> bool:
-    """Whether the API server drops the field if it has this value."""
+    """Return whether the API server drops the field when it has this value."""
     if wanted is None:
         return True
     if isinstance(wanted, dict):

@@ -1,16 +1,15 @@
-"""The ConfigMap: the sidecar's settings that are the same for all members. Pure.
+"""Build the ConfigMap with the sidecar settings that all members share. Pure.
 
-It does not depend on the number of members, so scaling changes no pod. What differs from member to
-member (its name, its address) is in the environment of the container; what may change while the
-sidecars run (placement, voters) is the replicated policy and goes through the admin API.
+The settings do not depend on the replica count, so scaling restarts no pod. Per-member settings
+(name, address) are environment variables. Settings that change at run time (placement, voters) form
+the replicated policy, which is set through the admin API.
 
-The content of a ConfigMap never changes: a sidecar that restarts before its pod's turn in a roll
-has to read what it read before. So other settings get another ConfigMap, named after their hash.
-Only the first ones of a cluster have the bare name, which pods made by parti 0.1 mount.
+A ConfigMap's content never changes: a sidecar that restarts during a rolling update, before its pod
+is replaced, must read its old settings. New settings go into a new ConfigMap named after their
+hash. Only a cluster's first ConfigMap has the plain name, which pods of parti 0.1 mount.
 
-**No key is ever added here.** A sidecar refuses a file with a key that it does not know, and the
-image may be an old one. What later versions can be told goes as `PARTI_*` variables, which older
-ones ignore.
+**Never add a key here.** The image may be an old one, and a sidecar rejects unknown keys. Pass new
+settings as `PARTI_*` variables, which older sidecars ignore.
 """
 
 from __future__ import annotations
@@ -25,18 +24,19 @@ from parti_operator import names
 from parti_operator.children.common import child, digest
 from parti_operator.spec import ClusterRef, ClusterSpec
 
-# Members that a new one asks by name; the headless Service stands for all others.
+# A joining member contacts this many pods by name, and the rest through the headless Service.
 _JOIN_ORDINALS = 5
-# A removed member serves its application until its pod ends: what the operator, the controller and
-# the kubelet take for that, at most. With a dead operator nothing waits for ever.
+# A removed member keeps serving its application until its pod terminates. This allows the operator,
+# the StatefulSet controller and the kubelet time for that, and bounds the wait if the operator is
+# down.
 _REMOVAL_GRACE_MS = 60_000
-# Texts that are kept: YAML is slow to write, and every look at a cluster asks for the same one.
+# Cache size for rendered YAML, which is slow to produce and needed in every pass.
 _TEXTS_MAX = 2_048
-_GRACE_MARGIN_S = 10  # for the application and the sidecar to end when all is handed over
+_GRACE_MARGIN_S = 10  # time for the application and the sidecar to exit after the handover
 
 
 def config_map(cluster: ClusterSpec, name: str = "") -> dict[str, Any]:
-    """The settings as the file that the sidecar reads at its start; `name`: not the first ones."""
+    """Build the ConfigMap with the sidecar's config file; `name` defaults to the first one's."""
     first = names.config_map(cluster.ref.name)
     data = {"data": {names.CONFIG_FILE: config_text(cluster)}}
     return child(
@@ -49,18 +49,18 @@ def config_map(cluster: ClusterSpec, name: str = "") -> dict[str, Any]:
 
 
 def config_hash(cluster: ClusterSpec) -> str:
-    """Changes with the settings: on the pods, it makes them roll."""
+    """Return a hash of the settings. As a pod annotation, it triggers a roll when they change."""
     return digest(config_text(cluster))
 
 
 def grace_period_s(cluster: ClusterSpec) -> int:
-    """How long a pod may take to end: its drain, a last handover and a margin."""
+    """Return the pod's termination grace period: the drain, one last handover and a margin."""
     times = cluster.timeouts
     return -(-(times.drain_ms + times.handover_ms) // 1_000) + _GRACE_MARGIN_S
 
 
 def config_text(cluster: ClusterSpec) -> str:
-    """The file itself."""
+    """Return the sidecar's config file as YAML."""
     return _as_yaml(json.dumps(shared_settings(cluster)))
 
 
@@ -70,7 +70,7 @@ def _as_yaml(settings: str) -> str:
 
 
 def shared_settings(cluster: ClusterSpec) -> dict[str, Any]:
-    """What the file holds."""
+    """Return the settings that go into the sidecar's config file."""
     times = cluster.timeouts
     return {
         "cluster_id": cluster.cluster_id,

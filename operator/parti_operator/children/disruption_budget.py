@@ -1,7 +1,7 @@
-"""The PodDisruptionBudget: how many members evictions may take away at a time. Pure.
+"""Build the PodDisruptionBudget, which limits how many members are evicted at once. Pure.
 
-A pod that is not ready may always be evicted: it serves nobody, and a budget that protects it
-would hold up the drain of its node for ever.
+An unready pod may always be evicted: it serves no traffic, and protecting it would block the drain
+of its node indefinitely.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""The NetworkPolicy: who may reach the sidecars. Pure.
+"""Build the NetworkPolicy that restricts access to the sidecars' ports. Pure.
 
-It selects the whole pod, so that whatever it does not name is shut. The application's ports are
-the user's business, declared or not: every port that is no sidecar's stays open. Some network
-plugins know no ranges of ports and take the first one, so declared ports stand there by themselves.
-The port of pages and metrics stays open too; probes and scrapers come from many places.
+A policy applies to the whole pod and closes every port that it does not list. The application must
+not be affected, so all ports except the sidecar's stay open. Declared ports are also listed one by
+one, because some network plugins ignore `endPort`. The sidecar's HTTP port stays open too, since
+probes and metric scrapers come from many sources.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def _tcp(port: int) -> dict[str, Any]:
 
 
 def _declared_ports(cluster: ClusterSpec) -> list[dict[str, Any]]:
-    """A target that the Service calls by its name is among those of the containers."""
+    """Return the numeric ports of the containers and the Service; named ones are duplicates."""
     ports = (*application_ports(cluster.template["spec"]), *cluster.service_ports)
     targets = dict.fromkeys(
         (port.get("protocol", "TCP"), port.get("targetPort") or port["port"]) for port in ports

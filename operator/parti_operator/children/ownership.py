@@ -1,18 +1,16 @@
-"""Fields of a child that others have added, and how they are taken away. Pure.
+"""Find the fields that other managers added to a child, and build a patch to remove them. Pure.
 
-What a child does is the operator's to decide, as a whole: an addition is an edit as much as a
-changed value. A look at the values cannot tell an addition from a default, but the API server
-records who owns which field (`metadata.managedFields`): defaults have no owner, and what admission
-changes while the operator writes is the operator's. So an addition is a field that another manager
-owns and the operator does not want. Others are free to write
+The operator controls a child's whole spec, so an added field is an edit like a changed value.
+Values alone cannot distinguish an addition from a default, but `metadata.managedFields` can:
+defaults have no manager, and admission changes to the operator's writes belong to the operator. An
+addition is thus an undesired field that another manager owns. Other managers may write:
 
-- the child's own metadata: labels and annotations there change nothing;
-- annotations of the pod template: `kubectl rollout restart` writes one, and the pods then roll as
-  after any change;
-- subresources: the status, and the scale, whose value is compared like all that is wanted.
+- the child's own labels and annotations, which have no effect;
+- annotations of the pod template: `kubectl rollout restart` sets one to trigger a roll;
+- the status and scale subresources; the replica count is still compared by value.
 
-After a repair only the operator's and subresources' entries are left. So nothing is repaired twice,
-also where the API server puts a default in the place of what was taken away.
+A repair keeps only the managedFields entries of the operator and of subresources. So it is not
+repeated, even if the API server replaces the removed field with a default.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ from parti_operator.names import FIELD_MANAGER
 
 _MANAGED = "managedFields"
 _FIELDS = "fieldsV1"
-_FIELD, _ITEM = "f:", "k:"  # prefixes of keys in a set of fields: of an object, of a list
+_FIELD, _ITEM = "f:", "k:"  # managedFields key prefixes: object field, list item
 _ELSEWHERE = frozenset({"f:metadata", "f:status", "f:apiVersion", "f:kind"})
 _FREE = frozenset({("spec", "template", "metadata", "annotations")})
 
@@ -33,7 +31,7 @@ Path = tuple[str, ...]
 
 
 def entries_of_others(metadata: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Who else owns fields of what the child does, and which; mostly nobody."""
+    """Return the managedFields entries of other managers, without metadata and status fields."""
     found = []
     for entry in metadata.get(_MANAGED) or ():
         if entry.get("manager") == FIELD_MANAGER or entry.get("subresource"):
@@ -46,7 +44,7 @@ def entries_of_others(metadata: Mapping[str, Any]) -> list[dict[str, Any]]:
 
 
 def additions(wanted: Mapping[str, Any], live: Mapping[str, Any]) -> dict[str, Any]:
-    """A merge patch that takes away what others have added; empty if they have not."""
+    """Return a merge patch that removes the fields added by other managers; {} if none."""
     patch: dict[str, Any] = {}
     for entry in entries_of_others(live.get("metadata") or {}):
         _merge(patch, _removal_patch(entry[_FIELDS], wanted, ()))
@@ -54,7 +52,7 @@ def additions(wanted: Mapping[str, Any], live: Mapping[str, Any]) -> dict[str, A
 
 
 def repaired(wanted: Mapping[str, Any], live: Mapping[str, Any]) -> dict[str, Any]:
-    """A merge patch that makes of the live object what is wanted: lists are replaced by it."""
+    """Return a merge patch that turns `live` into `wanted`, replacing lists as a whole."""
     patch: dict[str, Any] = dict(wanted)
     stray = additions(wanted, live)
     if stray:
@@ -72,7 +70,7 @@ def _stays(entry: Mapping[str, Any]) -> bool:
 def _removal_patch(
     fields: Mapping[str, Any], wanted: Mapping[str, Any], at: Path
 ) -> dict[str, Any]:
-    """The patch for fields of others below a place."""
+    """Return a merge patch that removes the undesired `fields` below the path `at`."""
     patch: dict[str, Any] = {}
     for key, inner in fields.items():
         name = key.removeprefix(_FIELD)
@@ -92,7 +90,7 @@ def _removal_patch(
 
 
 def _is_touched(fields: Mapping[str, Any], wanted: Sequence[Any], at: Path) -> bool:
-    """Whether others own anything in a list that is not wanted there; of some, only the whole."""
+    """Return whether another manager owns the whole list or an undesired part of it."""
     if not fields:
         return True
     return any(
@@ -105,7 +103,10 @@ def _is_touched(fields: Mapping[str, Any], wanted: Sequence[Any], at: Path) -> b
 def _is_stray_item(
     keys: Mapping[str, Any], fields: Mapping[str, Any], wanted: Sequence[Any], at: Path
 ) -> bool:
-    """A key that is not written out has its default, which is the one that is asked for."""
+    """Return whether the list item with these keys is undesired or has added fields.
+
+    A key that the desired item omits has its default, so it matches any value.
+    """
     for item in wanted:
         if all(item.get(key, value) == value for key, value in keys.items()):
             return bool(_removal_patch(fields, item, at))
@@ -113,7 +114,7 @@ def _is_stray_item(
 
 
 def _merge(patch: dict[str, Any], other: Mapping[str, Any]) -> None:
-    """Add `other` to `patch`, which keeps the objects it was made of as they were."""
+    """Deep-merge `other` into `patch`, copying nested dicts instead of modifying them."""
     for key, value in other.items():
         known = patch.get(key)
         if isinstance(known, Mapping) and isinstance(value, Mapping):

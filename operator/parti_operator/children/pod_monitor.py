@@ -1,4 +1,4 @@
-"""The PodMonitor: tells the Prometheus operator where the members' metrics are. Pure."""
+"""Build the PodMonitor through which the Prometheus operator scrapes the members. Pure."""
 
 from __future__ import annotations
 

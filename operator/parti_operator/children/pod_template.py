@@ -1,7 +1,7 @@
-"""The pod template: the user's, with the sidecar added and a few defaults. Pure.
+"""Build the pod template: the user's template plus the sidecar and a few defaults. Pure.
 
-Whatever the user wrote stays as it is. The operator adds what the sidecar needs, raises the time a
-pod has to end, and fills in fields that the user left out. Contradictions were refused by `parse`.
+The user's fields are kept. The operator adds what the sidecar needs, raises the termination grace
+period and fills in omitted fields. `parse` has already rejected conflicts.
 """
 
 from __future__ import annotations
@@ -27,8 +27,10 @@ _SPREAD_KEYS = ("topology.kubernetes.io/zone", "kubernetes.io/hostname")
 def pod_template(
     cluster: ClusterSpec, config_map: str = "", tls_secret: str = ""
 ) -> dict[str, Any]:
-    """The template of all pods; it does not depend on their number. `config_map`: see there;
-    `tls_secret`: of the members' certificate, "" without one.
+    """Return the template of all pods, which does not depend on the replica count.
+
+    `config_map` names the settings to mount (default: the first ConfigMap). `tls_secret` names the
+    members' certificate, or is "" without TLS.
     """
     template: dict[str, Any] = _without_nulls(cluster.template)
     template["metadata"] = _metadata(cluster, template.get("metadata", {}))
@@ -51,7 +53,7 @@ def pod_template(
 
 
 def _without_nulls(value: Any) -> Any:
-    """A copy without fields that are null, which the API server takes as absent."""
+    """Return a deep copy without null fields, which the API server treats as absent."""
     if isinstance(value, Mapping):
         return {name: _without_nulls(field) for name, field in value.items() if field is not None}
     if isinstance(value, list):
@@ -62,7 +64,7 @@ def _without_nulls(value: Any) -> Any:
 def _metadata(cluster: ClusterSpec, given: Mapping[str, Any]) -> dict[str, Any]:
     return {
         **given,
-        # The user's labels win over ours, but for the one that selects the pods.
+        # The user's labels override the standard ones, except for the selector label.
         "labels": {
             **labels(cluster.ref, "member"),
             **given.get("labels", {}),
@@ -76,8 +78,10 @@ def _metadata(cluster: ClusterSpec, given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _connect(cluster: ClusterSpec, container: dict[str, Any]) -> None:
-    """Tell a container of its sidecar. A plain HTTP server ends at SIGTERM, so a hook holds that
-    signal back until the partitions are handed over.
+    """Add the sidecar's address variables to an application container.
+
+    An HTTP worker also gets a preStop hook. A plain HTTP server exits on SIGTERM, and the hook
+    delays that signal until the partitions are handed over.
     """
     http = cluster.http
     more = {} if http is None else {names.URL_VARIABLE: names.HTTP_URL}
@@ -91,7 +95,7 @@ def _connect(cluster: ClusterSpec, container: dict[str, Any]) -> None:
 def application_variables(
     given: list[dict[str, Any]], more: Mapping[str, str]
 ) -> list[dict[str, Any]]:
-    """What the SDK reads, unless the user says otherwise; first, so that others may refer to it."""
+    """Prepend the SDK's variables, unless the user set them, so that `given` can refer to them."""
     named = {variable.get("name") for variable in given}
     own = [
         {"name": names.ADDRESS_VARIABLE, "value": names.APP_ADDRESS},
@@ -107,7 +111,7 @@ def _volumes(cluster: ClusterSpec, config_map: str) -> list[dict[str, Any]]:
         "configMap": {"name": config_map or names.config_map(cluster.ref.name)},
     }
     if not cluster.storage.ephemeral:
-        return [config]  # the StatefulSet adds the volume of the claim
+        return [config]  # the StatefulSet adds the data volume from its claim template
     return [config, {"name": names.DATA_VOLUME, "emptyDir": {}}]
 
 
@@ -121,10 +125,10 @@ def _pod_security() -> dict[str, Any]:
 
 
 def _fill_in(cluster: ClusterSpec, pod: dict[str, Any]) -> None:
-    """Fields that the user left out."""
+    """Set defaults for the pod fields that the user omitted."""
     pod.setdefault("automountServiceAccountToken", False)
     if pod.get("hostNetwork") and not pod.get("dnsPolicy"):
-        pod["dnsPolicy"] = "ClusterFirstWithHostNet"  # members find each other by names
+        pod["dnsPolicy"] = "ClusterFirstWithHostNet"  # members find each other through cluster DNS
     if cluster.topology_spread is TopologySpread.DISABLED:
         return
     if not pod.get("topologySpreadConstraints"):

@@ -1,9 +1,9 @@
-"""What tells a change of people from one of the operator's release, on the StatefulSet. Pure.
+"""StatefulSet annotations that distinguish a spec change from an operator upgrade. Pure.
 
-Marks on the StatefulSet say what its pod template was made of: a hash of the part of the spec that
-pods depend on, a hash of the whole template, and the image of the sidecar, which an admission
-webhook may have changed in the template itself. A release cannot change the first one. The pods do
-not know of this: a mark in their template would replace them.
+The annotations record the inputs of the pod template: a hash of the spec fields that affect pods, a
+hash of the whole template, and the requested sidecar image (an admission webhook may rewrite the
+image in the template). An operator upgrade never changes the first hash. They are not set on the
+pod template, because that would replace the pods.
 """
 
 from __future__ import annotations
@@ -17,9 +17,10 @@ from parti_operator.spec import ClusterSpec
 
 
 def pod_spec_hash(cluster: ClusterSpec) -> str:
-    """Changes when people ask for other pods. It must be the same in every later release, or the
-    pods of all clusters are replaced at once: fields may only be added here if absent ones leave
-    the hash as it is.
+    """Return a hash of the spec fields that affect pods.
+
+    The hash must be the same in every later release, or the pods of all clusters are replaced at
+    once. A new field may be added only if omitting it leaves the hash unchanged.
     """
     times, sidecar, tls = cluster.timeouts, cluster.sidecar, cluster.tls
     later: list[object] = [[tls.enabled, tls.secret]] if tls.is_asked_for else []
@@ -43,12 +44,12 @@ def pod_spec_hash(cluster: ClusterSpec) -> str:
 
 
 def template_hash(template: Mapping[str, Any]) -> str:
-    """Changes with anything in the pod template."""
+    """Return a hash of the whole pod template."""
     return digest(template)
 
 
 def sidecar_image(template: Mapping[str, Any]) -> str:
-    """The image of the sidecar in a pod template; "" without one."""
+    """Return the sidecar's image in a pod template, or "" if it has no sidecar."""
     containers = template["spec"].get("initContainers") or ()
     images = (str(one["image"]) for one in containers if one["name"] == names.SIDECAR_CONTAINER)
     return next(images, "")
@@ -62,8 +63,10 @@ def with_pods(
     slot: str = "",
     marks: Mapping[str, str] | None = None,
 ) -> dict[str, Any]:
-    """The StatefulSet with this pod template and its marks; `turn`: how the release came to it;
-    `marks`: those of a template that stays, whatever the spec asks for by now.
+    """Return the StatefulSet with this pod template and the annotations that describe it.
+
+    `slot` is the marker of an active rollout slot. `marks` overrides the computed annotations when
+    an old template is kept although the spec has changed.
     """
     metadata = stateful_set["metadata"]
     annotations = {

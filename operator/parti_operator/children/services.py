@@ -1,10 +1,10 @@
-"""The two Services: one by which members find each other, one in front of the application. Pure.
+"""Build the two Services: one for member discovery, one in front of the application. Pure.
 
-The members' Service is headless and publishes addresses before pods are ready: a cluster that
-starts has no ready pod, and its members must find each other to become ready.
-The clients' Service carries the application's own ports, and two of the sidecar for people: the
-admin API (for the CLI through a port-forward) and the page with metrics. A Service that can be
-reached from outside does not carry those two.
+The members' Service is headless and publishes unready pods, because the members of a starting
+cluster must find each other to become ready.
+
+The client Service exposes the application's ports. If it is of type ClusterIP, it also exposes the
+sidecar's admin API (for the CLI's port-forward) and its HTTP port with the metrics.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _SERVICE = ("v1", "Service")
 
 
 def headless_service(cluster: ClusterSpec) -> dict[str, Any]:
-    """Names and addresses of all members, ready or not."""
+    """Build the headless Service that gives every member a DNS name, whether ready or not."""
     return child(
         cluster.ref,
         kind=_SERVICE,
@@ -41,7 +41,7 @@ def headless_service(cluster: ClusterSpec) -> dict[str, Any]:
 
 
 def client_service(cluster: ClusterSpec) -> dict[str, Any]:
-    """One address for the ready pods: any of them takes a request and passes it to the owner."""
+    """Build the Service for all ready pods, any of which can forward a request to the owner."""
     named = [{**_port(each["name"], each["port"]), **each} for each in cluster.service_ports]
     ports = named or list(application_ports(cluster.template["spec"]))
     if cluster.service_type is ServiceType.CLUSTER_IP:
@@ -64,7 +64,7 @@ def client_service(cluster: ClusterSpec) -> dict[str, Any]:
 
 
 def application_ports(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Each port once; its name if that is free, else one made of its number."""
+    """Yield each container port once, with a generated name if its own is missing or taken."""
     seen: set[tuple[int, str]] = set()
     taken = {names.ADMIN_PORT_NAME, names.HTTP_PORT_NAME}
     for container in (*pod["containers"], *_sidecars(pod)):
@@ -81,7 +81,7 @@ def application_ports(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
 
 
 def _sidecars(pod: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
-    """The user's own init containers that go on running."""
+    """Yield the user's restartable init containers (native sidecars)."""
     for container in pod.get("initContainers") or ():
         if container.get("restartPolicy") == "Always":
             yield container

@@ -1,12 +1,11 @@
-"""The sidecar's container: a restartable init container, which Kubernetes calls a sidecar. Pure.
+"""Build the sidecar's container, a restartable init container (a native sidecar). Pure.
 
-It starts before the application's containers, which wait for its startup probe, and it is told to
-end after them: SIGTERM reaches it when they are gone. Its preStop hook, however, runs as soon as
-the pod begins to end. So the hook drains while the application still works, and SIGTERM finds
-nothing left to do.
+It starts before the application's containers, which wait for its startup probe, and receives
+SIGTERM only after they have exited. Its preStop hook, however, runs as soon as the pod starts
+terminating. So the hook drains while the application is still running.
 
-It comes first among the init containers: a member votes and holds the log, and must not depend on
-what the application's own init containers wait for.
+It is the first init container: a member votes and stores the log, and must not wait for the
+application's init containers.
 """
 
 from __future__ import annotations
@@ -17,18 +16,18 @@ from typing import Any
 from parti_operator import names
 from parti_operator.spec import ClusterSpec
 
-USER_ID = 65_532  # of the image; the volume's group too
+USER_ID = 65_532  # the image's user, also used as the volume's group
 _STARTUP_PERIOD_S = 1
-_STARTUP_FAILURES = 120  # a store of a large log is read at the start
+_STARTUP_FAILURES = 120  # reading a large log at startup takes time
 _LIVENESS_PERIOD_S = 10
-_LIVENESS_FAILURES = 6  # a restart costs more than a pause
+_LIVENESS_FAILURES = 6  # a restart costs more than waiting out a stall
 _READINESS_PERIOD_S = 2
 _READINESS_FAILURES = 2
 _PROBE_TIMEOUT_S = 5
 
 
 def sidecar_container(cluster: ClusterSpec) -> dict[str, Any]:
-    """The whole container, whatever the user's containers look like."""
+    """Build the sidecar's container spec, which is independent of the user's containers."""
     sidecar = cluster.sidecar
     return {
         "name": names.SIDECAR_CONTAINER,
@@ -57,17 +56,17 @@ def sidecar_container(cluster: ClusterSpec) -> dict[str, Any]:
 
 
 def pod_name_variable(name: str) -> dict[str, Any]:
-    """A variable that holds the name of the pod."""
+    """Return an environment variable that holds the pod's name."""
     return {"name": name, "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
 
 
 def plain_variables(values: Iterable[tuple[str, str]]) -> list[dict[str, Any]]:
-    """Variables whose values arrive as they are written: the kubelet expands `$(NAME)` and `$$`."""
+    """Return literal environment variables, escaping `$` so that the kubelet expands nothing."""
     return [{"name": name, "value": value.replace("$", "$$")} for name, value in values]
 
 
 def _own_variables(cluster: ClusterSpec) -> list[dict[str, Any]]:
-    """What differs from member to member, and where the rest stands."""
+    """Return the variables for the config file's path and the member's name and address."""
     peers = names.peers_host(cluster.ref.name, cluster.ref.namespace)
     address = f"$(PARTI_NAME).{peers}:{names.PEER_PORT}"
     return [
@@ -96,9 +95,9 @@ def _probe(path: str, period_s: int, failures: int) -> dict[str, Any]:
 
 
 def _restricted() -> dict[str, Any]:
-    """As the restricted profile of Pod Security asks for, and a root file system as it was built.
+    """Return a security context for the restricted Pod Security profile, with a read-only root.
 
-    The user and the seccomp profile stand here too, since the pod's own may be the application's.
+    It sets the user and the seccomp profile, because the pod's values may be the application's.
     """
     return {
         "runAsNonRoot": True,

@@ -1,15 +1,14 @@
-"""The StatefulSet: stable names and disks for the members. Pure.
+"""Build the StatefulSet, which gives members stable names and disks. Pure.
 
-- Parallel: a member becomes ready with a majority of the others; started one after the other, a
-  whole cluster would never come back.
-- OnDelete: the operator chooses which pod is replaced next, the leader last. The controller's own
-  order is by ordinals.
-- The claim template can never change; a larger size goes to the claims themselves, and the
-  template keeps the size that it was made with.
-- Disks go with their pods only while the operator itself makes the set smaller: who scales it to 0
-  by hand, while the operator is paused or away, stops the cluster and does not destroy it.
-- The policy holds for all claims alike. So where the application has volumes of its own, none goes
-  when the set is made smaller; the members' disks are then taken away by the operator.
+- `Parallel`: a member needs a majority to become ready, so a cluster whose pods start one by one
+  would never recover from a full outage.
+- `OnDelete`: the operator chooses the next pod to replace, the leader last. The controller would
+  follow the ordinals.
+- The claim template is immutable and keeps its original size; the claims are resized directly.
+- `whenScaled` is `Retain` except while the operator itself scales down. So scaling to 0 by hand,
+  while the operator is paused or down, stops the cluster without destroying it.
+- The retention policy covers all claims. If the application has its own volumes, it therefore stays
+  `Retain`, and the operator deletes the members' claims itself.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ def stateful_set(
     config_map: str = "",
     shrinking: bool = False,
 ) -> dict[str, Any]:
-    """For so many pods; `claim_size` is that of the existing one's claim template, if any."""
+    """Build the StatefulSet. `claim_size` is the size in the existing claim template, if any."""
     spec: dict[str, Any] = {
         "replicas": replicas,
         "serviceName": names.headless_service(cluster.ref.name),

@@ -1,8 +1,8 @@
-"""The files by which members know each other: their certificate, and how it is used. Pure.
+"""Build the volume with the members' certificate and TLS mode. Pure.
 
-One projected volume, for Kubernetes replaces all files of a volume at once, and the sidecar reads
-them anew while it runs. No other container mounts it, and nothing by `subPath`, which is never
-renewed. The mode stands in a ConfigMap of its own: its change is no change of the pods.
+It is a single projected volume, because Kubernetes updates all files of a volume atomically and the
+sidecar reloads them at run time. Only the sidecar mounts it, and without `subPath`, which is never
+updated. The mode has its own ConfigMap, so changing it replaces no pod.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _SECRET_FILES = ("tls.crt", "tls.key", "ca.crt")
 
 
 def mode_config_map(cluster: ClusterSpec, mode: str) -> dict[str, Any]:
-    """What members take and dial: `accept`, `prefer` or `require`."""
+    """Build the ConfigMap with the members' TLS mode: `accept`, `prefer` or `require`."""
     return child(
         cluster.ref,
         kind=("v1", "ConfigMap"),
@@ -31,13 +31,13 @@ def mode_config_map(cluster: ClusterSpec, mode: str) -> dict[str, Any]:
 
 
 def written_mode(config_map: Mapping[str, Any]) -> str:
-    """What the operator has written there, whatever others have made of it."""
+    """Return the mode that the operator last wrote, from the annotation, ignoring edited data."""
     annotations = config_map["metadata"].get("annotations") or {}
     return str(annotations.get(names.TLS_MODE_ANNOTATION, ""))
 
 
 def tls_volume(cluster: ClusterSpec, secret: str) -> dict[str, Any]:
-    """The files of `tls_dir`."""
+    """Build the projected volume that the sidecar reads as its `tls_dir`."""
     mode = {"name": names.tls_mode(cluster.ref.name), "items": [_item(_MODE_FILE)]}
     files = {"name": secret, "items": [_item(file) for file in _SECRET_FILES]}
     sources = [{"secret": files}, {"configMap": mode}]
@@ -45,12 +45,12 @@ def tls_volume(cluster: ClusterSpec, secret: str) -> dict[str, Any]:
 
 
 def tls_secret_of(stateful_set: Mapping[str, Any]) -> str:
-    """The Secret that its pods mount, as it stands in the API; "" if there is none."""
+    """Return the name of the TLS Secret in a StatefulSet's pod template, or "" if none."""
     return tls_secret_of_pod(stateful_set["spec"]["template"])
 
 
 def tls_secret_of_pod(pod: Mapping[str, Any]) -> str:
-    """The Secret that a pod or a pod template mounts; "" if there is none."""
+    """Return the name of the TLS Secret that a pod or pod template mounts, or "" if none."""
     volumes: list[Mapping[str, Any]] = (pod.get("spec") or {}).get("volumes") or []
     for volume in volumes:
         if volume["name"] == names.TLS_VOLUME:
@@ -60,7 +60,7 @@ def tls_secret_of_pod(pod: Mapping[str, Any]) -> str:
 
 
 def with_tls(container: dict[str, Any]) -> dict[str, Any]:
-    """The sidecar's container with these files. Released sidecars do not know the variable."""
+    """Return the sidecar's container with the TLS volume. Old sidecars ignore the variable."""
     variable = {"name": names.TLS_VARIABLE, "value": names.TLS_MOUNT}
     mount = {"name": names.TLS_VOLUME, "mountPath": names.TLS_MOUNT, "readOnly": True}
     return {

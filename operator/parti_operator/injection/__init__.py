@@ -1,1 +1,1 @@
-"""The optional webhook that gives annotated pods a sidecar which only sends."""
+"""The optional admission webhook that injects a sender sidecar into annotated pods."""

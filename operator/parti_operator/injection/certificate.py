@@ -1,8 +1,9 @@
-"""The webhook's certificate, and the API server's trust in it.
+"""Issue the webhook's serving certificate and keep its CA in the webhook configuration.
 
-Each replica signs one for itself with the operator's CA. It shows that certificate only when the
-webhook's configuration names the CA, and writes the configuration only when it does not. The former
-CA is written, too: so replicas that learn of a new CA at different times do not undo each other.
+Each replica signs its own certificate with the operator's CA. It serves that certificate only once
+the configuration's `caBundle` contains the CA, and writes the bundle only if it does not. The
+bundle includes the previous CA, so replicas that learn of a new CA at different times do not undo
+each other's writes.
 """
 
 from __future__ import annotations
@@ -19,23 +20,23 @@ from parti_operator.pki.certificates import KeyPair, is_due, is_signed_by, issue
 
 
 class WebhookCertificate:
-    """Belongs to one running loop; `name` is that of the configuration."""
+    """The webhook's TLS context. `name` is the name of the MutatingWebhookConfiguration."""
 
     def __init__(
         self, kube: KubeApi, authority: Authority, name: str, wall_ms: Callable[[], int]
     ) -> None:
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self.shown = b""  # the certificate; empty before there is one
+        self.shown = b""  # the certificate being served; empty until the first is issued
         self._kube = kube
         self._authority = authority
         self._name = name
         self._wall_ms = wall_ms
 
     async def refresh(self) -> None:
-        """Bring both up to date. Raises KubeError, OSError."""
+        """Update the CA bundle and renew the certificate if due. Raises KubeError, OSError."""
         authorities = await self._authority.load()
         if not authorities:
-            raise KubeError(403, "Forbidden", "the operator may not keep the Secret of its CA")
+            raise KubeError(403, "Forbidden", "the operator has no access to its CA Secret")
         hosts = await self._publish_ca(authorities)
         now, signer = now_utc(self._wall_ms() / 1000), authorities[0]
         serves = self.shown and is_signed_by(self.shown, signer.certificate)
@@ -43,12 +44,12 @@ class WebhookCertificate:
             self._serve(issue(signer, now, dns=hosts))
 
     async def _publish_ca(self, authorities: tuple[KeyPair, ...]) -> list[str]:
-        """Gives the names by which the API server calls."""
+        """Put the CAs into the configuration's `caBundle`; return the webhook's DNS names."""
         found = await self._kube.get(WEBHOOKS, "", self._name)
         clients = [webhook["clientConfig"] for webhook in found.get("webhooks") or ()]
         services = [client["service"] for client in clients if "service" in client]
         if not services:
-            raise KubeError(404, "NotFound", f"no webhook of {self._name} names a Service")
+            raise KubeError(404, "NotFound", f"no webhook of {self._name} refers to a Service")
         bundles = (base64.b64decode(client.get("caBundle", "")) for client in clients)
         if not all(authorities[0].certificate in bundle for bundle in bundles):
             trusted = b"".join(each.certificate for each in authorities)
@@ -60,7 +61,7 @@ class WebhookCertificate:
         return [f"{service['name']}.{service['namespace']}.svc" for service in services]
 
     def _serve(self, pair: KeyPair) -> None:
-        with tempfile.TemporaryDirectory() as folder:  # `ssl` reads keys from files only
+        with tempfile.TemporaryDirectory() as folder:  # `ssl` loads keys only from files
             file = Path(folder) / "tls.pem"
             file.write_bytes(pair.certificate + pair.key)
             self.context.load_cert_chain(file)

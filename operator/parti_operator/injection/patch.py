@@ -1,10 +1,9 @@
-"""What a pod gets that asks for a sender: a JSON patch. Pure.
+"""Build the JSON patch that adds a sender sidecar to a pod. Pure.
 
-The sidecar is that of the cluster's pods, with their image, settings and certificate. Its settings
-are variables, because the cluster's ConfigMap goes when the cluster's own pods read another one.
-
-The application starts when the sidecar has joined, and ends before it does. There is no readiness
-probe: trouble of the cluster must not take pods out of their Service that do other things, too.
+The sidecar has the image, settings and certificate of the cluster's members. Its settings are
+environment variables, because the cluster's ConfigMap is deleted once the members use a newer one.
+The application starts after the sidecar has joined, and exits before it. There is no readiness
+probe: a cluster outage must not remove pods that also do other work from their Service.
 """
 
 from __future__ import annotations
@@ -24,42 +23,42 @@ from parti_operator.spec.template_rules import clashes_with_sidecar
 
 _OF_WORKERS: Final = "PARTI_WORKER_"
 _OF_MEMBERS_ONLY: Final = ("lifecycle", "readinessProbe")
-# The cluster autoscaler removes no node with an emptyDir that is not listed here.
+# The cluster autoscaler does not remove a node with an emptyDir unless this annotation lists it.
 _EVICTABLE: Final = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes"
 
 Document = dict[str, Any]
 
 
 class CannotInjectError(Exception):
-    """The pod cannot have a sender; the text is for whoever made it."""
+    """A sender cannot be injected into the pod; the message is shown to the pod's creator."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """A cluster as it runs, which may be behind its spec."""
+    """The running configuration of the cluster to send to, which may lag behind its spec."""
 
     cluster: ClusterSpec
     image: str
-    tls_secret: str  # "": its pods mount none
+    tls_secret: str  # "" if the members mount none
     ipv6: bool
 
 
 def target_name(pod: Mapping[str, Any]) -> str | None:
-    """The PartiCluster that a pod asks for; None if it asks for none, or has its sidecar."""
+    """Return the PartiCluster named by the pod's annotation, or None if nothing is to inject."""
     metadata = pod.get("metadata") or {}
     name = (metadata.get("annotations") or {}).get(names.SEND_TO_ANNOTATION)
     if name is None:
         return None
     name = str(name).strip()
     containers = {each.get("name") for each in pod["spec"].get("initContainers") or ()}
-    # A copy of a pod has it already: `kubectl debug --copy-to`, a backup that is restored.
+    # A copied pod already has the sidecar: `kubectl debug --copy-to`, or a restored backup.
     has_it = names.SIDECAR_CONTAINER in containers
     labels = metadata.get("labels") or {}
     return None if has_it and names.CLUSTER_LABEL not in labels else name
 
 
 def sender_patch(pod: Mapping[str, Any], target: Target) -> list[Document]:
-    """Raises CannotInjectError."""
+    """Return the JSON patch that injects a sender. Raises CannotInjectError."""
     spec, cluster = pod["spec"], target.cluster
     labels = pod["metadata"].get("labels") or {}
     _check(spec, labels)
@@ -80,9 +79,11 @@ def sender_patch(pod: Mapping[str, Any], target: Target) -> list[Document]:
 
 def _check(spec: Mapping[str, Any], labels: Mapping[str, str]) -> None:
     if names.CLUSTER_LABEL in labels:
-        raise CannotInjectError("a pod of a PartiCluster has a sidecar, and no room for another")
+        raise CannotInjectError(
+            "a pod of a PartiCluster already has a sidecar: remove the annotation"
+        )
     if spec.get("hostNetwork"):
-        raise CannotInjectError("with hostNetwork every process of the node could send")
+        raise CannotInjectError("hostNetwork is not supported: any process on the node could send")
     clashes = [problem.text for problem in clashes_with_sidecar(spec)]
     if clashes:
         raise CannotInjectError("; ".join(clashes))
@@ -118,7 +119,11 @@ def _sidecar(target: Target) -> Document:
 
 
 def _variables(target: Target) -> list[Document]:
-    """Of `sidecar.env` only settings: whoever reaches the webhook can read its answers."""
+    """Return the sender's environment variables.
+
+    Only `PARTI_*` entries of `sidecar.env` are copied, because any client that reaches the webhook
+    can read its replies.
+    """
     cluster = target.cluster
     shared = {
         f"PARTI_{key.upper()}": ",".join(value) if isinstance(value, list) else str(value)

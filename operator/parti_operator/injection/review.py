@@ -1,7 +1,7 @@
-"""Answers the API server's question about a new pod, from the cache that every replica has.
+"""Answer the AdmissionReview of a new pod from the cache, which every replica maintains.
 
-A pod that cannot get its sidecar is refused: its controller says why and tries again, whereas a pod
-that was let through would stay without one.
+A pod that cannot get its sidecar is rejected. Its controller then reports the reason and retries,
+whereas an admitted pod would run without a sidecar forever.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from parti_operator.spec import InvalidSpecError, parse
 
 
 def review(cache: Cache, request: Mapping[str, Any]) -> Object:
-    """The AdmissionReview that answers a request."""
+    """Return the AdmissionReview response: a patch that injects the sender, or a rejection."""
     try:
         verdict = {"allowed": True, **_changes(cache, request["namespace"], request["object"])}
     except CannotInjectError as error:
@@ -52,7 +52,7 @@ def _target(cache: Cache, key: ClusterKey) -> Target:
     own = [each for each in cache.of_cluster(key, STATEFUL_SET) if is_controlled_by(each, uid)]
     addresses = [ip for pod in cache.of_cluster(key, POD) if (ip := pod["status"].get("podIP"))]
     if not (own and addresses and status.get("clusterID") and status.get("version")):
-        raise CannotInjectError(f"the PartiCluster {key.name} does not run yet")
+        raise CannotInjectError(f"the PartiCluster {key.name} is not running yet")
     if is_of_first_release(status["version"]):
         raise CannotInjectError(f"the PartiCluster {key.name} needs sidecars of 0.2 or later")
     image = sidecar_image(own[0]["spec"]["template"])

@@ -1,4 +1,4 @@
-"""The webhook's HTTPS server. Every replica of the operator runs it, elected or not."""
+"""The webhook's HTTPS server. Every operator replica runs it, not only the leader."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from parti_operator.kube.api import KubeError
 from parti_operator.kube.cache import Cache
 
 PATH: Final = "/inject"
-REFRESH_S: Final = 30.0  # a tool that applies the chart anew may have taken the CA out
+REFRESH_S: Final = 30.0  # re-applying the Helm chart may remove the CA bundle
 RETRY_S: Final = 2.0
-REVIEW_BYTES_MAX: Final = 8 << 20  # the API server takes objects of 3 MiB
+REVIEW_BYTES_MAX: Final = 8 << 20  # the API server accepts objects of up to 3 MiB
 _SHUTDOWN_S: Final = 1.0
 
 _log = logging.getLogger(__name__)
 
 
 class Webhook:
-    """Belongs to one running loop."""
+    """Serves admission requests and refreshes the certificate. Use it from one event loop."""
 
     def __init__(self, cache: Cache, certificate: WebhookCertificate) -> None:
         self._cache = cache
@@ -34,10 +34,10 @@ class Webhook:
 
     @property
     def failure(self) -> str:
-        """Why it cannot answer; empty if it can."""
+        """The reason why the webhook cannot serve, or "" if it can."""
         if self._certificate.shown:
             return ""
-        return f"the webhook has no certificate: {self._failure or 'not yet'}"
+        return f"the webhook has no certificate: {self._failure or 'not issued yet'}"
 
     async def run(self, listening: socket.socket) -> None:
         """Serve until cancelled."""
@@ -59,7 +59,7 @@ class Webhook:
             await self._certificate.refresh()
         except (KubeError, OSError) as error:
             if str(error) != self._failure:
-                event(_log, "webhook not refreshed", level=logging.WARNING, reason=str(error))
+                event(_log, "webhook refresh failed", level=logging.WARNING, reason=str(error))
             self._failure = str(error)
         else:
             self._failure = ""
@@ -68,5 +68,5 @@ class Webhook:
         try:
             answer = review(self._cache, (await request.json())["request"])
         except (ValueError, LookupError, TypeError, AttributeError) as error:
-            return web.Response(status=400, text=f"no AdmissionReview of a pod: {error!r}\n")
+            return web.Response(status=400, text=f"invalid AdmissionReview for a pod: {error!r}\n")
         return web.json_response(answer)

@@ -1,14 +1,14 @@
-"""What the operator asks of the Kubernetes API: kinds, errors and the protocol of eight calls.
+"""The operator's interface to the Kubernetes API: kinds, errors and the `KubeApi` protocol.
 
-Objects are plain dicts as the API gives them. The adapter is `kube`; tests have a twin in memory.
-Everybody who writes goes through this protocol, so the rules stand here:
+Objects are plain dicts. `client` implements the protocol, and tests use an in-memory fake. All
+writes follow these rules:
 
-- children are written by server-side apply only; nothing is read, changed and written back;
-- a status is written by merge patch: server-side apply refuses what the CRD does not know, and an
-  operator that is newer than its CRD must still be able to record what it does;
-- a delete names the uid of what it means: a namesake that came later survives;
-- a call either gives its result, or raises `KubeError`; after an error without an answer (`status`
-  0 or 5xx) it is unknown whether a write happened, so the next look decides.
+- Children are written by server-side apply, never by read-modify-write.
+- A status is written by merge patch. Server-side apply rejects fields that the CRD lacks, and an
+  operator that is newer than its CRD must still be able to record its state.
+- A delete has a UID precondition, so a newer object of the same name survives.
+- A call returns its result or raises `KubeError`. With `status` 0 or 5xx, the outcome of a write is
+  unknown until the next observation.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ Object = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind of object, as far as its address needs it."""
+    """A Kubernetes resource kind, with the names needed to build its URL."""
 
     api_version: str
     name: str
@@ -84,7 +84,7 @@ KINDS: Final = {
 
 
 class KubeError(Exception):
-    """The API refused, failed or did not answer. `status` is HTTP's, 0 without an answer."""
+    """An API request failed. `status` is the HTTP status, or 0 if there was no response."""
 
     def __init__(self, status: int, reason: str, message: str, retry_after_ms: int = 0) -> None:
         super().__init__(f"{reason or 'no reason'} ({status}): {message}")
@@ -95,34 +95,34 @@ class KubeError(Exception):
 
     @property
     def is_missing(self) -> bool:
-        """The object, its namespace or its kind does not exist."""
+        """Whether the object, its namespace or its kind does not exist."""
         return self.status == 404
 
     @property
     def is_conflict(self) -> bool:
-        """Another version, another uid, another owner of a field, or it exists already."""
+        """Whether the version, UID or field manager conflicts, or the object already exists."""
         return self.status == 409
 
     @property
     def is_no_answer(self) -> bool:
-        """Nobody answered, or only something in between or behind the API server that failed."""
+        """Whether there was no response, or a 5xx error from a proxy or the server's backend."""
         return self.status == 0 or self.status >= 500
 
     @property
     def is_transient(self) -> bool:
-        """Nothing is wrong with the request: the API is away, busy or asks for patience."""
+        """Whether the request can be retried unchanged: the API is down, busy or throttling."""
         return self.is_no_answer or self.status in (408, 410, 429)
 
 
 class KubeApi(Protocol):
-    """The calls. Every one has a deadline of its own."""
+    """The Kubernetes API calls that the operator makes. Each has its own deadline."""
 
     async def get(self, kind: Kind, namespace: str, name: str) -> Object: ...
 
     async def list(
         self, kind: Kind, namespace: str | None, labels: str = "", fields: str = ""
     ) -> list[Object]:
-        """All objects of a kind, in one namespace or everywhere; both selectors as `kubectl`'s."""
+        """List a kind in one namespace, or in all if None. Selectors use `kubectl` syntax."""
         ...
 
     async def apply(self, object_: Object, *, force: bool = True) -> Object:
@@ -138,13 +138,13 @@ class KubeApi(Protocol):
         *,
         subresource: str = "",
     ) -> Object:
-        """JSON merge patch; `metadata.resourceVersion` is a precondition if given."""
+        """Apply a JSON merge patch; `metadata.resourceVersion` is a precondition if given."""
         ...
 
     async def create(self, object_: Object) -> Object: ...
 
     async def replace(self, object_: Object) -> Object:
-        """Write the whole object; its `resourceVersion` is a precondition."""
+        """Replace the whole object; its `resourceVersion` is a precondition."""
         ...
 
     async def delete(
@@ -156,9 +156,9 @@ class KubeApi(Protocol):
         uid: str,
         grace_seconds: int | None = None,
     ) -> None:
-        """Begin the deletion of exactly this object. Missing, or another uid: nothing to do."""
+        """Delete the object with this UID. Do nothing if it is missing or has another UID."""
         ...
 
     async def evict(self, namespace: str, pod: str, *, uid: str) -> None:
-        """Evict exactly this pod; status 429 while its disruption budget does not allow it."""
+        """Evict the pod with this UID. Fails with 429 while the disruption budget forbids it."""
         ...

@@ -1,14 +1,14 @@
-"""What the watches have told so far: the objects of every cluster, by cluster.
+"""The cache of watched Kubernetes objects, indexed by cluster.
 
-Watches feed it object by object; a listing of a whole kind corrects it, since a watch that begins
-anew says nothing of what vanished meanwhile. Invariants:
+Watches update single objects. Periodic listings correct the cache, since a restarted watch does not
+report the deletions that it missed. Invariants:
 
-- an older version of an object never replaces a newer one, nor does a listing undo what a watch
-  told while the listing was on its way;
-- every change names the clusters that have to be looked at again, through `changed`;
-- objects are kept without what nobody here reads (`_trimmed`): memory is the operator's cost.
+- An older version of an object never replaces a newer one, and a listing never undoes a watch event
+  that arrived while the listing was in flight.
+- Every change calls `changed` for the clusters that need another pass.
+- Fields that the operator never reads are dropped (`_trimmed`), to save memory.
 
-A look from here may be old. Whatever cannot be taken back is decided on a live look.
+The cache may be stale, so irreversible actions are planned from live reads.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _CHILDREN = frozenset(
 
 
 class ClusterKey(NamedTuple):
-    """A PartiCluster by its place; an earlier and a later one of the same name share it."""
+    """The namespace and name of a PartiCluster; a recreated cluster has the same key."""
 
     namespace: str
     name: str
@@ -55,26 +55,26 @@ class _Ref(NamedTuple):
 
 
 class Listing(NamedTuple):
-    """A listing that is on its way."""
+    """A token for a list request that is in flight."""
 
     kind: Kind
-    began: int  # number of changes told before
+    began: int  # value of the change counter when the request began
 
 
 class Cache:
-    """Belongs to one running loop; nothing here waits."""
+    """Stores the latest known version of each object. Use it from one event loop."""
 
     def __init__(self, changed: Callable[[ClusterKey], None]) -> None:
-        self.watch_events: Counter[str] = Counter()  # changes that watches told, by plural
+        self.watch_events: Counter[str] = Counter()  # changes reported by watches, by plural
         self._changed = changed
         self._objects: dict[Kind, dict[_Ref, Object]] = {}
         self._children: dict[ClusterKey, dict[Kind, set[_Ref]]] = {}
-        self._touched: dict[Kind, dict[_Ref, int]] = {}  # by watches, while listings are made
+        self._touched: dict[Kind, dict[_Ref, int]] = {}  # changed during a listing
         self._listings: set[Listing] = set()
         self._changes = 0
 
     def cluster(self, key: ClusterKey) -> Object | None:
-        """The PartiCluster itself."""
+        """Return the cached PartiCluster, or None if there is none."""
         return self._objects.get(PARTI_CLUSTER, {}).get(_Ref(*key))
 
     def clusters(self) -> Iterator[ClusterKey]:
@@ -82,7 +82,7 @@ class Cache:
             yield ClusterKey(*ref)
 
     def of_cluster(self, key: ClusterKey, kind: Kind) -> list[Object]:
-        """Objects of a kind that carry the cluster's label, by name."""
+        """Return the objects of a kind that carry the cluster's label, sorted by name."""
         refs = self._children.get(key, {}).get(kind, ())
         return [self._objects[kind][ref] for ref in sorted(refs)]
 
@@ -93,16 +93,16 @@ class Cache:
         return len(self._objects.get(kind, {}))
 
     def put(self, kind: Kind, object_: Object) -> None:
-        """A watch tells of an object."""
+        """Store an object reported by a watch."""
         if self._put(kind, object_):
             self.watch_events[kind.plural] += 1
 
     def learn(self, kind: Kind, object_: Object) -> None:
-        """Somebody here has just written the object."""
+        """Store an object that this process has just written, ahead of its watch event."""
         self._put(kind, object_)
 
     def remove(self, kind: Kind, object_: Object) -> None:
-        """A watch tells that an object is gone; a namesake that came later stays."""
+        """Remove an object that a watch reported deleted, unless the cached UID differs."""
         ref = _ref_of(object_)
         known = self._objects.get(kind, {}).get(ref)
         if known is not None and _uid(known) != _uid(object_):
@@ -113,13 +113,13 @@ class Cache:
             self._drop(kind, ref)
 
     def begin_listing(self, kind: Kind) -> Listing:
-        """Call before the request is sent; every one begun must be ended."""
+        """Register a list request before sending it. Always follow with `end_listing`."""
         listing = Listing(kind, self._changes)
         self._listings.add(listing)
         return listing
 
     def end_listing(self, listing: Listing, objects: Iterable[Object] | None) -> int:
-        """Take over what was listed (None: it failed); gives how much no watch had told."""
+        """Merge a listing (None if it failed); return how many changes the watch had missed."""
         self._listings.discard(listing)
         missed = 0 if objects is None else self._merge_listing(listing, objects)
         if not self._listings:
@@ -142,7 +142,7 @@ class Cache:
         return missed
 
     def _put(self, kind: Kind, object_: Object) -> bool:
-        """Whether it is news."""
+        """Store the object if it is newer than the cached one, and return whether it was."""
         ref = _ref_of(object_)
         known = self._objects.get(kind, {}).get(ref)
         if known is not None and not _is_newer(object_, known):
@@ -204,10 +204,10 @@ def _uid(object_: Object) -> str:
 
 
 def _is_newer(object_: Object, known: Object) -> bool:
-    """Versions of one object are numbers that grow; another uid is another object.
+    """Compare resource versions, or creation times if the UIDs differ.
 
-    Each object has a worker of its own in kopf, and our own writes are answered when they are: the
-    last words of an object may come after the first ones of its successor.
+    kopf handles each object in its own task, and responses to our writes arrive at any time. So the
+    last event of a deleted object may arrive after the first event of its replacement.
     """
     if _uid(object_) != _uid(known):
         return _created(object_) >= _created(known)
@@ -215,12 +215,12 @@ def _is_newer(object_: Object, known: Object) -> bool:
 
 
 def _created(object_: Object) -> str:
-    """Moments as the API server writes them are ordered as texts."""
+    """Return the creation timestamp; the API server's format sorts correctly as text."""
     return str(object_["metadata"].get("creationTimestamp") or "")
 
 
 def _has_same_content(known: Object, kept: Object) -> bool:
-    """Whether nothing but the version differs: a node's heartbeat, a write without effect."""
+    """Return whether only the resource version differs, as after a node's heartbeat."""
     metadata = {**kept["metadata"], "resourceVersion": known["metadata"]["resourceVersion"]}
     return known == {**kept, "metadata": metadata}
 
@@ -261,7 +261,7 @@ def _part_of_pod(pod: Object, metadata: dict[str, Any]) -> Object:
 
 
 def _part_of_node(node: Object, metadata: dict[str, Any]) -> Object:
-    """Without its heartbeat, which would look like news every few seconds."""
+    """Trim a node to its taints and condition states, so heartbeats do not count as changes."""
     conditions = [
         {"type": row["type"], "status": row["status"]}
         for row in (node.get("status") or {}).get("conditions") or ()

@@ -1,8 +1,8 @@
-"""The Kubernetes API over `kubernetes.aio`, which only this module and `access` import.
+"""Implements `KubeApi` with `kubernetes.aio`, which only this module and `credentials` import.
 
-Only the request half of its dynamic client is used: the kinds are a closed table (`kube_api`), so
-discovery, which costs requests and writes a cache file, is left out. Objects stay plain dicts.
-Every call has one deadline over everything, connecting included, and is counted.
+Only the dynamic client's request method is used. The kinds are a fixed table in `api`, which avoids
+discovery with its extra requests and cache file. Every call is counted in a metric and has one
+deadline that includes connecting.
 """
 
 from __future__ import annotations
@@ -31,22 +31,22 @@ _MERGE = "application/merge-patch+json"
 _CONFLICT: Final = 409
 _INVALID: Final = 422
 _ANOTHER_UID: Final = "metadata.uid: Invalid value"
-# Refused for good, and answered with 500 all the same.
+# Messages of permanent failures that the API server nevertheless reports with status 500.
 _PERMANENT_500S: Final = (
-    # A misspelt field, or a key twice in a list: see kubernetes/kubernetes#122480.
+    # A misspelt field or a duplicate key in a list: see kubernetes/kubernetes#122480.
     "failed to create typed patch object",
-    # Somebody has made another one for the pods of a cluster, which nobody can evict then.
+    # A second budget selects the cluster's pods, which makes every eviction fail.
     "This pod has more than one PodDisruptionBudget",
-    # Its server is away, and may stay so.
+    # An admission webhook's server is down, possibly for a long time.
     "Internal error occurred: failed calling webhook",
 )
 
-# verb, plural, HTTP status (0: no answer)
+# Counts a request, given its verb, plural and HTTP status (0: no response).
 RequestMeter = Callable[[str, str, int], None]
 
 
 class Kube:
-    """The adapter; belongs to one running loop."""
+    """The `KubeApi` client for a real API server. Use it from one event loop."""
 
     def __init__(self, configuration: Configuration, meter: RequestMeter) -> None:
         self._client = ApiClient(configuration)
@@ -62,7 +62,7 @@ class Kube:
     async def list(
         self, kind: Kind, namespace: str | None, labels: str = "", fields: str = ""
     ) -> list[Object]:
-        """Page by page. A page that expires midway (410) makes the whole list fail: begin anew."""
+        """List all pages. If the continue token expires (410), the caller must start over."""
         items: list[Object] = []
         query: dict[str, Any] = {"limit": LIST_PAGE}
         if labels:
@@ -177,12 +177,12 @@ _METHODS: Final = {
     "replace": "put",
     "delete": "delete",
 }
-# The deadline around the call is the one that counts.
+# Disable aiohttp's timeout; `_deadline` bounds each call.
 _NO_OTHER_TIMEOUT: Final = aiohttp.ClientTimeout(total=None)
 
 
 async def connect(meter: RequestMeter, environ: Mapping[str, str] = os.environ) -> Kube:
-    """Connect as `load_access` says."""
+    """Create a client with the credentials that `load_access` finds."""
     return Kube(await load_access(environ), meter)
 
 
@@ -212,7 +212,7 @@ def _path(kind: Kind, namespace: str | None, name: str = "") -> str:
 
 
 def _with_type(kind: Kind, item: Object) -> Object:
-    """The items of a list lack what every object alone has."""
+    """Add `apiVersion` and `kind`, which the API server omits from the items of a list."""
     return {"apiVersion": kind.api_version, "kind": kind.name, **item}
 
 
@@ -227,10 +227,10 @@ def _refusal(error: ApiException) -> KubeError:
         reason = body.get("reason") or reason
         message = body.get("message") or message
     except (ValueError, AttributeError):
-        message = message[:200]  # not the API server's words: a proxy in between
+        message = message[:200]  # not a Status object, so it came from a proxy
     status = int(error.status or 0)
     if status == _INVALID and _ANOTHER_UID in message:
-        status, reason = _CONFLICT, "Conflict"  # as it is answered for a uid that is gone
+        status, reason = _CONFLICT, "Conflict"  # treat it like the UID of a deleted object
     elif message.startswith(_PERMANENT_500S):
         status, reason = _INVALID, "Invalid"
     wait_s = str((error.headers or {}).get("Retry-After", ""))

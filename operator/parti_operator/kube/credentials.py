@@ -1,8 +1,8 @@
-"""The way to the API server: one for requests and watches, the same that `kubectl` would take.
+"""Load the API server's address, credentials and proxy as `kubectl` would.
 
-Two libraries connect, and each reads proxy variables and kubeconfigs in its own way; so both are
-told here what to use. A kubeconfig may name a program that gives the token, or a file that has it:
-both are asked again, since tokens end.
+Requests and watches use two libraries that interpret kubeconfigs and proxy variables differently,
+so both are configured from here. Tokens expire, so a kubeconfig's exec plugin or token file is read
+again periodically.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ _PORTS: Final = {"http": 80, "https": 443}
 
 
 class KubeConfigError(Exception):
-    """There is no usable way to an API server; the text says what was tried."""
+    """No usable Kubernetes credentials were found; the message names the source that was tried."""
 
 
 async def load_access(environ: Mapping[str, str] = os.environ) -> Configuration:
-    """By `KUBECONFIG` if it is set, otherwise as the pod's service account."""
+    """Load the client configuration from `KUBECONFIG` if set, else from the service account."""
     configuration = Configuration()
     configuration.client_side_validation = False
     path = environ.get(KUBECONFIG_VARIABLE, "")
@@ -49,9 +49,11 @@ async def load_access(environ: Mapping[str, str] = os.environ) -> Configuration:
             loader.load_and_set(configuration)
     except (ConfigException, OSError) as error:
         tried = f"{KUBECONFIG_VARIABLE}={path}" if path else "the pod's service account"
-        raise KubeConfigError(f"no access to Kubernetes by {tried}: {error}") from error
+        raise KubeConfigError(
+            f"cannot load Kubernetes credentials from {tried}: {error}"
+        ) from error
     configuration.proxy = configuration.proxy or proxy_for(configuration.host, environ)
-    # What aiohttp makes of the variables knows no networks in NO_PROXY.
+    # aiohttp's own handling of proxy variables does not support CIDR ranges in NO_PROXY.
     configuration.client_session_kwargs = {"trust_env": False}
     return configuration
 
@@ -74,7 +76,10 @@ async def _load_kubeconfig(path: str, configuration: Configuration) -> None:
 
 
 def _loader(paths: str) -> KubeConfigLoader:
-    """Of several files `kubectl` follows the first that names a context, the library the last."""
+    """Merge kubeconfig files, using the first `current-context` like `kubectl`.
+
+    By default, the library would use the last one.
+    """
     try:
         merged = KubeConfigMerger(paths)
         for path, file in merged.config_files.items():
@@ -89,8 +94,10 @@ def _loader(paths: str) -> KubeConfigLoader:
 
 
 def _anchor_commands(file: Mapping[str, Any], folder: Path) -> None:
-    """A relative path starts at the kubeconfig's folder, as for `kubectl`. If nothing is there, it
-    starts at the working directory; a bare name is looked up in PATH.
+    """Resolve relative exec-plugin paths against the kubeconfig's folder, like `kubectl`.
+
+    A path that does not exist there stays relative to the working directory. A bare name is still
+    looked up in PATH.
     """
     for entry in file.get("users") or ():
         program = (entry.get("user") or {}).get("exec") or {}
@@ -100,12 +107,12 @@ def _anchor_commands(file: Mapping[str, Any], folder: Path) -> None:
 
 
 def _tokens(configuration: Configuration) -> dict[str, str]:
-    """A token's file often ends with a line break, which no header may hold."""
+    """Return the tokens stripped of whitespace; a file's final newline is invalid in a header."""
     return {name: token.strip() for name, token in configuration.api_key.items()}
 
 
 def connection_of(configuration: Configuration) -> dict[str, Any]:
-    """The same access in the words of kopf's `ConnectionInfo`."""
+    """Convert a client configuration to the arguments of kopf's `ConnectionInfo`."""
     scheme, _, token = configuration.api_key.get("BearerToken", "").strip().partition(" ")
     return {
         "server": configuration.host,
@@ -120,7 +127,7 @@ def connection_of(configuration: Configuration) -> dict[str, Any]:
 
 
 def proxy_for(url: str, environ: Mapping[str, str]) -> str | None:
-    """The proxy that the variables name for this address, read as `kubectl` reads them."""
+    """Return the proxy for `url` from the environment, by `kubectl`'s rules; None for direct."""
     parts = urlsplit(url)
     host, port = parts.hostname or "", parts.port or _PORTS.get(parts.scheme, 0)
     if host == "localhost" or _is_loopback(host):
@@ -151,7 +158,7 @@ def _address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
 
 
 def _matches_no_proxy(entry: str, host: str, port: int) -> bool:
-    """Whether an entry of NO_PROXY is about this host: `*`, a network, an address or a domain."""
+    """Return whether a NO_PROXY entry (`*`, CIDR, address or domain) matches host and port."""
     if not entry:
         return False
     if entry == "*":
@@ -174,7 +181,7 @@ def _matches_no_proxy(entry: str, host: str, port: int) -> bool:
 
 
 def _split_port(entry: str) -> tuple[str, int]:
-    """An entry may be for one port; an IPv6 address has brackets then."""
+    """Split a NO_PROXY entry into host and port (0 if absent); `[v6]:port` is supported."""
     if entry.startswith("["):
         name, _, port = entry[1:].partition("]")
         port = port.removeprefix(":")

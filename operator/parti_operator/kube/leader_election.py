@@ -1,16 +1,16 @@
-"""One replica acts: whoever holds the Lease. Nothing here trusts a wall clock.
+"""Leader election through a Lease: only its holder acts. No decision uses a wall clock.
 
-- A candidate takes the Lease over when it has seen no change of it for `lease_ms` of its *own*
-  clock. What time the Lease names is for people.
-- The holder renews every `retry_ms` and stops acting `renew_ms` after the *start* of its last
-  successful renewal, again by its own clock. `renew_ms` < `lease_ms`: it has stopped before anybody
-  may begin, as long as clock rates agree within a third. The clock counts through suspend.
-- Every write names the version that was read, so of two candidates one wins.
-- A holder that loses the Lease ends its process: no state of a leader survives in memory.
-- A holder that leaves gives the Lease up, so that the next one need not wait.
+- A candidate takes over the Lease after seeing it unchanged for `lease_ms` on its *own* clock. The
+  timestamps in the Lease are informational.
+- The holder renews every `retry_ms`, and stops acting `renew_ms` after the *start* of its last
+  successful renewal. Since `renew_ms` < `lease_ms`, it stops before another replica starts,
+  provided that clock rates agree within a third. The clock keeps counting during suspend.
+- Every write has a resource version precondition, so only one of two candidates wins.
+- A holder that loses the Lease exits, so no leader state survives in memory.
+- A holder that shuts down releases the Lease, so the next one need not wait.
 
-This keeps two operators from working against each other. What must never happen twice is guarded
-where it happens as well: uids, resource versions and the cluster's own log.
+The election only keeps replicas from interfering with each other. Actions that must never happen
+twice are also guarded by UIDs, resource versions and the cluster's Raft log.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class ElectionTimes:
-    """See the module."""
+    """The Lease duration, the holder's renewal deadline and the interval between attempts."""
 
     lease_ms: int = 15_000
     renew_ms: int = 10_000
@@ -41,18 +41,19 @@ class ElectionTimes:
 
     @property
     def attempt_ms(self) -> int:
-        """A holder has at least two attempts before it must stop."""
+        """The timeout of one attempt, short enough for two attempts before the deadline."""
         return self.renew_ms // 2 - self.retry_ms
 
 
 class LeaseLostError(Exception):
-    """This process must not act any more."""
+    """This process no longer holds the Lease and must stop acting."""
 
 
 class Election:
-    """One candidate. `clock_ms` counts through suspend; `wall_ms` only labels.
+    """One candidate in the election. `clock_ms` counts during suspend; `wall_ms` is for display.
 
-    It asks the API server every `retry_ms`, so it knows first that one was away: `api_returned`.
+    It calls the API server every `retry_ms`, so it is the first to notice the end of an outage, and
+    then calls `api_returned`.
     """
 
     def __init__(
@@ -85,18 +86,18 @@ class Election:
 
     @property
     def may_act(self) -> bool:
-        """Asked before everything that changes anything."""
+        """Whether this process holds the Lease and may make changes."""
         return self.remaining_ms > 0
 
     @property
     def remaining_ms(self) -> int:
-        """For how long this process may act without another renewal."""
+        """The time for which this process may act without another renewal."""
         if self._held is None:
             return 0
         return max(0, self._renewed_at_ms + self._times.renew_ms - self._clock_ms())
 
     async def win(self) -> None:
-        """Wait, however long, until this process holds the Lease."""
+        """Wait, without a deadline, until this process holds the Lease."""
         while True:
             if await self._try():
                 break
@@ -104,7 +105,7 @@ class Election:
         event(_log, "elected", lease=self._name, identity=self._identity)
 
     async def keep(self) -> None:
-        """Renew for ever. Raises `LeaseLostError` when this process must end."""
+        """Renew the Lease forever. Raises `LeaseLostError` when this process must exit."""
         while True:
             await asyncio.sleep(self._times.retry_ms / 1000)
             renewed = await self._try()
@@ -116,7 +117,7 @@ class Election:
                 raise LeaseLostError("another replica has taken the lease over")
 
     async def resign(self) -> None:
-        """Stop acting, and let the next one begin at once if the API can be told."""
+        """Stop acting and try to release the Lease, so that another replica can start at once."""
         held, self._held = self._held, None
         if held is None:
             return
@@ -124,16 +125,16 @@ class Election:
             async with asyncio.timeout(self._times.attempt_ms / 1000):
                 await self._kube.replace(self._record(held, holder="", duration_ms=1_000))
         except (KubeError, TimeoutError) as error:
-            event(_log, "lease not given up", reason=str(error))
+            event(_log, "lease release failed", reason=str(error))
 
     async def _try(self) -> bool:
-        """One attempt to take or to renew; whether it succeeded."""
+        """Try once to acquire or renew the Lease, and return whether that succeeded."""
         began_ms = self._clock_ms()
         try:
             async with asyncio.timeout(self._times.attempt_ms / 1000):
                 written = await self._write()
         except (KubeError, TimeoutError) as error:
-            event(_log, "lease not written", level=logging.WARNING, reason=str(error))
+            event(_log, "lease update failed", level=logging.WARNING, reason=str(error))
             self._api_away |= not isinstance(error, KubeError) or error.is_no_answer
             return False
         if self._api_away:
@@ -147,7 +148,7 @@ class Election:
         return True
 
     async def _write(self) -> Object | None:
-        """The Lease as written; None if somebody else holds it."""
+        """Create, renew or take over the Lease and return it; None if another replica holds it."""
         if self._held is not None:
             try:
                 return await self._kube.replace(self._renewal(self._held))
@@ -213,8 +214,10 @@ class Election:
         return {**lease, "spec": spec}
 
     def _now(self) -> str:
-        """The wall clock's milliseconds; the digits below make every write differ from the last,
-        for the API server drops a write that changes nothing, and the version would stand still.
+        """Return the current time for the Lease, with a write counter as its microseconds.
+
+        The counter makes every write differ. The API server ignores a write that changes nothing,
+        and the Lease would then appear unrenewed.
         """
         self._writes = (self._writes + 1) % 1_000
         moment = datetime.fromtimestamp(self._wall_ms() // 1000, UTC)

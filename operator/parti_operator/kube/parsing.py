@@ -1,8 +1,7 @@
-"""From objects of the Kubernetes API to the values a plan reads. Pure.
+"""Convert Kubernetes objects to the values that the planner reads. Pure.
 
-Objects come from the cache (cut down to what is read here) or live; both look the same. A field
-that is missing means what its absence means in Kubernetes, never an error: an object that was
-created a moment ago has no status yet.
+Trimmed objects from the cache and live objects give the same values. A missing field gets its
+Kubernetes default and is never an error, since a new object has no status yet.
 """
 
 from __future__ import annotations
@@ -40,17 +39,17 @@ _REVISION_LABEL: Final = "controller-revision-hash"
 _ZONE_LABEL: Final = "topology.kubernetes.io/zone"
 HOSTNAME_LABEL: Final = "kubernetes.io/hostname"
 _SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
-# A container that waits for one of these will run by itself in a moment.
+# Waiting reasons that are part of a normal container start.
 _STARTING: Final = frozenset({"ContainerCreating", "PodInitializing"})
-# Conditions that a pod loses when its containers have to be created.
+# Pod conditions that turn False when the containers have to be created again.
 _OF_CREATION: Final = ("PodReadyToStartContainers", "Ready")
 _CRASHING: Final = "CrashLoopBackOff"
-# Words that take turns from one attempt to the next; the second one stays.
+# The kubelet alternates between these reasons on retries; report the second for both.
 _ALIASES: Final = {"ErrImagePull": "ImagePullBackOff"}
 
 
 def possible_children(cluster: str, chosen: ChildNames) -> tuple[tuple[Kind, str], ...]:
-    """Kind and name of everything that may be a child, ConfigMaps of later settings aside."""
+    """Return the kind and name of every possible child, except hash-named ConfigMaps."""
     return (
         (CONFIG_MAP, names.config_map(cluster)),
         (CONFIG_MAP, names.tls_mode(cluster)),
@@ -64,8 +63,10 @@ def possible_children(cluster: str, chosen: ChildNames) -> tuple[tuple[Kind, str
 
 
 def accepts_tls(cluster: str, found: Iterable[tuple[Kind, Object]]) -> bool:
-    """Whether all members take TLS for certain; as long as they may not, all of them take plain.
-    Who has taken the ConfigMap away has not changed what they do.
+    """Return whether to dial members with TLS: always, unless the written mode is `accept`.
+
+    In `accept`, all members allow plaintext. A deleted mode ConfigMap does not change their mode,
+    so it does not count as `accept`.
     """
     name = names.tls_mode(cluster)
     modes = (
@@ -79,10 +80,10 @@ def accepts_tls(cluster: str, found: Iterable[tuple[Kind, Object]]) -> bool:
 def mounted_secret(
     stateful_set: Object | None, pods: Iterable[Object], *, in_use: bool
 ) -> str | None:
-    """The Secret with the members' certificate, see `TlsSeen.mounted`.
+    """Return the name of the Secret with the members' certificate, as in `TlsSeen.mounted`.
 
-    The operator changes it in the template only while members dial plain. So while it is `in_use`
-    the pods tell the truth, whatever people have done to the StatefulSet.
+    The operator changes the Secret in the template only while members dial in plaintext. So while
+    TLS is `in_use`, the pods are authoritative even if a user has edited the StatefulSet.
     """
     of_pods = {tls_secret_of_pod(pod) for pod in pods}
     agreed = len(of_pods) == 1 and "" not in of_pods
@@ -92,12 +93,12 @@ def mounted_secret(
 
 
 def is_config_map(cluster: str, name: str) -> bool:
-    """Whether the name is that of a ConfigMap for settings that are not the cluster's first."""
+    """Return whether `name` is one of the cluster's hash-named settings ConfigMaps."""
     return name.startswith(f"{names.config_map(cluster)}-")
 
 
 def is_controlled_by(object_: Mapping[str, Any], uid: str) -> bool:
-    """Whether the object belongs to the owner with this uid, and to nobody else."""
+    """Return whether the object's controlling owner has this UID."""
     owners = object_["metadata"].get("ownerReferences") or ()
     return any(owner.get("controller") and owner["uid"] == uid for owner in owners)
 
@@ -105,7 +106,7 @@ def is_controlled_by(object_: Mapping[str, Any], uid: str) -> bool:
 def sort_children(
     uid: str, found: Iterable[tuple[Kind, Object]]
 ) -> tuple[dict[ChildKey, Object], tuple[ChildKey, ...]]:
-    """The children of the PartiCluster with this uid, and what others have under their names."""
+    """Split objects into the children of the PartiCluster `uid` and the keys of all others."""
     own: dict[ChildKey, Object] = {}
     foreign: list[ChildKey] = []
     for kind, object_ in found:
@@ -118,7 +119,7 @@ def sort_children(
 
 
 def stateful_set_seen(object_: Mapping[str, Any]) -> StatefulSetSeen:
-    """The StatefulSet; its status counts only for the newest template."""
+    """Convert a StatefulSet. `update_revision` is "" until its status covers the newest spec."""
     metadata, spec, status = object_["metadata"], object_["spec"], object_.get("status") or {}
     is_current = status.get("observedGeneration", 0) >= metadata.get("generation", 0)
     return StatefulSetSeen(
@@ -152,12 +153,12 @@ def pod_seen(object_: Mapping[str, Any]) -> PodSeen:
 
 
 def is_pending(object_: Mapping[str, Any]) -> bool:
-    """Whether none of the pod's containers has started yet."""
+    """Return whether the pod is in the Pending phase, with no container started yet."""
     return (object_.get("status") or {}).get("phase") == "Pending"
 
 
 def pod_address(object_: Mapping[str, Any], port: int) -> str:
-    """Where the pod listens; "" while it has no address or has ended."""
+    """Return the pod's `ip:port`, or "" if it has no IP address or has terminated."""
     status = object_.get("status") or {}
     address = status.get("podIP") or ""
     if not address or status.get("phase") in ("Succeeded", "Failed"):
@@ -168,10 +169,10 @@ def pod_address(object_: Mapping[str, Any], port: int) -> str:
 def claim_seen(
     cluster: str, object_: Mapping[str, Any], stateful_set: str = ""
 ) -> ClaimSeen | None:
-    """The claim of a pod; None if it is another claim that carries the cluster's label.
+    """Convert a member's data claim; return None for other claims with the cluster's label.
 
-    One that is owned by another StatefulSet than the present one, whose uid is given, goes with it:
-    the garbage collector has only not come to it yet.
+    A claim owned by a StatefulSet other than the current one (UID `stateful_set`) counts as
+    deleting, because the garbage collector is about to remove it.
     """
     metadata = object_["metadata"]
     name = metadata["name"]
@@ -195,7 +196,7 @@ def claim_seen(
 
 
 def is_local_to(volume: Mapping[str, Any], node: str) -> bool:
-    """Whether a PersistentVolume can be used on no other node, by its affinity."""
+    """Return whether a PersistentVolume's node affinity restricts it to `node`."""
     required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
     terms: list[Mapping[str, Any]] = required.get("nodeSelectorTerms") or []
     return bool(terms) and all(_names_only(term, node) for term in terms)
@@ -207,8 +208,9 @@ def _names_only(term: Mapping[str, Any], node: str) -> bool:
 
 
 def only_host(volume: Mapping[str, Any]) -> str:
-    """The label `kubernetes.io/hostname` of the only node that can use a PersistentVolume; "" if
-    there may be others. It is mostly, but not everywhere, the node's name.
+    """Return the `kubernetes.io/hostname` of the only node that can use a PersistentVolume.
+
+    Return "" if several nodes may use it. The label usually, but not always, equals the node name.
     """
     required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
     hosts = [_host(term) for term in required.get("nodeSelectorTerms") or ()]
@@ -251,7 +253,7 @@ def _condition(status: Mapping[str, Any], kind: str) -> Mapping[str, Any]:
 
 
 def _pod_problem(status: Mapping[str, Any]) -> PodProblem | None:
-    """Why the pod does not run; None if it does or is about to."""
+    """Return why the pod is not running, or None if it is running or starting normally."""
     scheduled = _condition(status, "PodScheduled")
     if scheduled.get("status") == "False":
         since = str(scheduled.get("lastTransitionTime") or "")
@@ -264,9 +266,10 @@ def _pod_problem(status: Mapping[str, Any]) -> PodProblem | None:
 
 
 def _is_creating(status: Mapping[str, Any]) -> bool:
-    """The sidecar comes first: it waits for volumes, the network and its image, and nothing else.
+    """Return whether the sidecar container is still waiting to be created.
 
-    In a pod with an init container, which it is, the kubelet calls all waiting `PodInitializing`.
+    It starts first, so it waits only for volumes, the network and its image. Since it is an init
+    container, the kubelet reports every such wait as `PodInitializing`.
     """
     own = (each for each in _containers(status) if each["name"] == names.SIDECAR_CONTAINER)
     states = [container.get("state") or {} for container in own]
@@ -274,13 +277,16 @@ def _is_creating(status: Mapping[str, Any]) -> bool:
 
 
 def _creating_since(status: Mapping[str, Any]) -> str:
-    """Not since the pod began, if its node has been started anew: then all is created once more."""
+    """Return when container creation last began: at the pod's start, or after a node reboot."""
     changes = (_condition(status, kind).get("lastTransitionTime") for kind in _OF_CREATION)
     return max(str(moment or "") for moment in (status.get("startTime"), *changes))
 
 
 def _unready_since(status: Mapping[str, Any]) -> str:
-    """Since its last container has started: what a startup probe waits for is no fault."""
+    """Return since when the pod has been unready with all containers started, or "".
+
+    Time spent waiting for a startup probe does not count.
+    """
     ready = _condition(status, "Ready")
     containers: list[Mapping[str, Any]] = status.get("containerStatuses") or []
     running = [(each.get("state") or {}).get("running") or {} for each in containers]
@@ -292,12 +298,15 @@ def _unready_since(status: Mapping[str, Any]) -> str:
 
 
 def _waiting_problem(container: Mapping[str, Any], waiting: Mapping[str, Any]) -> PodProblem:
-    """How it ended says more than how long the kubelet waits, and does not change all the time."""
+    """Describe a waiting container; for a crash loop, by its exit code.
+
+    The exit code is more useful than the kubelet's back-off message, and does not keep changing.
+    """
     found = _problem_of(waiting)
     ended = (container.get("lastState") or {}).get("terminated") or {}
     message = found.message
     if found.reason == _CRASHING and ended:
-        message = f"it ended with exit code {ended['exitCode']} ({ended.get('reason') or 'Error'})"
+        message = f"it exited with code {ended['exitCode']} ({ended.get('reason') or 'Error'})"
     return PodProblem(_ALIASES.get(found.reason, found.reason), message, str(container["name"]))
 
 

@@ -1,17 +1,16 @@
-"""Compares the cache with the API server as a whole: at the start, and every now and then.
+"""Resynchronize the cache by listing all objects, at startup and periodically.
 
-A watch that begins anew does not tell what vanished meanwhile, and one that is open may be silent
-for ever. A listing of every kind corrects both, for all clusters at once: its cost does not grow
-with their number. If twice in a row a kind has changed and its watch has told nothing at all, that
-watch is dead, whatever it looks like: the process has to begin anew.
+A restarted watch does not report the deletions that it missed, and an open watch may hang without
+events. One listing per kind corrects both for all clusters, so the number of requests does not grow
+with the number of clusters. If a kind has changed without any watch event twice in a row, its watch
+is considered dead and the process must restart.
 
-After the API server was away, watches may be open and silent until kopf gives them up (70 s without
-a word). For that long comparisons follow each other closely, and they do not judge watches.
+After an API server outage, watches may hang until kopf's inactivity timeout (70 s). During that
+time, resyncs run more often and never declare a watch dead.
 
-Of several namespaces one may be deleted, and with it the Role by which the operator reads there.
-kopf bears that for ten minutes, then the process begins anew; its first listing leaves out what is
-forbidden and goes on with the others. When such a namespace can be read again, the process begins
-anew once more, to watch it.
+One of several watched namespaces may be deleted, along with the operator's Role in it. kopf retries
+for ten minutes, then the process restarts and its first listing skips the forbidden namespace. When
+the namespace is readable again, the process restarts once more to watch it.
 """
 
 from __future__ import annotations
@@ -28,23 +27,23 @@ from parti_operator.names import CLUSTER_LABEL
 
 FIRST_RETRY_MS = 2_000
 SILENT_MAX = 2
-RETURN_MS = 90_000  # after an outage: longer than kopf bears a silent watch
-RETURN_EVERY_MS = 8_000  # an API server that was overloaded must not be kept so
+RETURN_MS = 90_000  # recovery period after an outage; longer than kopf's inactivity timeout
+RETURN_EVERY_MS = 8_000  # resync interval during recovery; spares an overloaded API server
 _FORBIDDEN = 403
 
 _log = logging.getLogger(__name__)
 
 
 class SilentWatchError(Exception):
-    """A watch tells nothing although its kind changes."""
+    """A watch delivers no events although objects of its kind are changing."""
 
 
 class NamespaceReturnedError(Exception):
-    """A namespace that was left out can be read again, and nobody watches it."""
+    """A skipped namespace is readable again; the process must restart to watch it."""
 
 
 class Resync:
-    """Belongs to one running loop. `missed` counts changes that no watch had told."""
+    """Lists all objects into the cache. `missed` is called with changes that watches missed."""
 
     def __init__(
         self,
@@ -53,12 +52,12 @@ class Resync:
         *,
         kinds: Iterable[Kind],
         optional: Iterable[Kind],
-        namespaces: tuple[str, ...],  # none: all
+        namespaces: tuple[str, ...],  # empty: all
         missed: Callable[[str, int], None],
     ) -> None:
-        self.last_s: float | None = None  # of the loop's clock
+        self.last_s: float | None = None  # time of the last resync, on the loop's clock
         self.known_optional: frozenset[str] = frozenset()
-        self.namespaces = namespaces  # without those that were left out
+        self.namespaces = namespaces  # without the skipped ones
         self._kube = kube
         self._cache = cache
         self._kinds = tuple(kinds)
@@ -68,27 +67,27 @@ class Resync:
         self._watch_events: dict[Kind, int] = {}
         self._silent: dict[Kind, int] = {}
         self._returned = asyncio.Event()
-        self._recovering_until_s = 0.0  # of the loop's clock
+        self._recovering_until_s = 0.0  # on the loop's clock
 
     def api_returned(self) -> None:
-        """The API server answers again after it did not: distrust the watches for a while."""
+        """Resync now, and more often for a while, because an API server outage has ended."""
         self._recovering_until_s = self._now_s() + RETURN_MS / 1000
         self._returned.set()
 
     async def first(self) -> None:
-        """Fill the cache, however long it takes until the API server gives everything."""
+        """Fill the cache, retrying until every listing succeeds."""
         while True:
             try:
                 await self._leave_out_forbidden()
                 await self.once()
             except KubeError as error:
-                event(_log, "not all can be listed yet", level=logging.WARNING, reason=str(error))
+                event(_log, "initial listing failed", level=logging.WARNING, reason=str(error))
                 await asyncio.sleep(FIRST_RETRY_MS / 1000)
             else:
                 return
 
     async def run(self, every_ms: int) -> None:
-        """Compare for ever. Raises SilentWatchError, NamespaceReturnedError."""
+        """Resync periodically, forever. Raises SilentWatchError, NamespaceReturnedError."""
         while True:
             await self._pause(every_ms)
             try:
@@ -97,10 +96,10 @@ class Resync:
                     if await self._refusal(name) is None:
                         raise NamespaceReturnedError(f"namespace {name} can be read again")
             except KubeError as error:
-                event(_log, "comparison failed", level=logging.WARNING, reason=str(error))
+                event(_log, "resync failed", level=logging.WARNING, reason=str(error))
 
     async def _leave_out_forbidden(self) -> None:
-        """Unless that is all of them: then rights are missing altogether, or not known yet."""
+        """Skip forbidden namespaces, unless all are: then RBAC is missing or not yet applied."""
         refusals = {name: await self._refusal(name) for name in self.namespaces}
         forbidden = {name: error for name, error in refusals.items() if error is not None}
         if len(forbidden) == len(refusals):
@@ -108,7 +107,7 @@ class Resync:
         for name, error in forbidden.items():
             event(
                 _log,
-                "namespace left out: give the operator its Role there, or do not list it",
+                "namespace skipped: grant the operator its Role there, or stop watching it",
                 level=logging.WARNING,
                 namespace=name,
                 reason=str(error),
@@ -117,7 +116,7 @@ class Resync:
         self.namespaces = tuple(name for name in refusals if name not in forbidden)
 
     async def _refusal(self, namespace: str) -> KubeError | None:
-        """Why the operator may not read there."""
+        """Return the 403 error if listing in the namespace is forbidden, otherwise None."""
         try:
             await self._kube.list(PARTI_CLUSTER, namespace)
         except KubeError as error:
@@ -142,7 +141,7 @@ class Resync:
         return asyncio.get_running_loop().time()
 
     async def once(self) -> None:
-        """One comparison. Raises KubeError, SilentWatchError."""
+        """Resync every kind once. Raises KubeError, SilentWatchError."""
         known = [kind for kind in self._optional if await self._compare(kind, optional=True)]
         self.known_optional = frozenset(kind.name for kind in known)
         for kind in self._kinds:
@@ -150,20 +149,18 @@ class Resync:
         self.last_s = self._now_s()
 
     async def _compare(self, kind: Kind, *, optional: bool) -> bool:
-        """Whether the API server knows the kind."""
+        """Resync one kind; return False if it is optional and cannot be listed."""
         listing = self._cache.begin_listing(kind)
         objects: list[Object] | None = None
         try:
             objects = await self._list(kind)
         except KubeError as error:
-            # An operator that may not read a kind of others makes none, as if there was none.
+            # Treat a third-party kind that the operator may not read as not installed.
             if not (optional and (error.is_missing or error.status == _FORBIDDEN)):
                 raise
         finally:
             missed = self._cache.end_listing(listing, objects)
-        if (
-            missed and kind in self._watch_events
-        ):  # the first listing tells what no watch could have
+        if missed and kind in self._watch_events:  # the first listing precedes the watch
             self._missed(kind.plural, missed)
         self._check_watch(kind, missed)
         return objects is not None
@@ -182,4 +179,4 @@ class Resync:
         suspect = missed and was_silent and not self._is_recovering
         self._silent[kind] = self._silent.get(kind, 0) + 1 if suspect else 0
         if self._silent[kind] >= SILENT_MAX:
-            raise SilentWatchError(f"the watch of {kind.plural} tells nothing")
+            raise SilentWatchError(f"the watch of {kind.plural} delivers no events")

@@ -1,12 +1,11 @@
-"""Watches, by kopf: the only module that imports it. They feed the cache and do nothing else.
+"""Run the watches that feed the cache. This is the only module that imports kopf.
 
-Only kopf's lowest half is used: `on.event`, one watch per kind and namespace. No change handlers,
-no daemons, no timers, so kopf writes nothing: no annotations, no finalizers, no Events. Peering is
-off; who may act is decided by `election`. Both replicas watch, so the one that takes over is warm.
+It uses only `kopf.on.event`, with one watch per kind and namespace. Without change handlers,
+daemons or timers, kopf writes no annotations, finalizers or Events. Peering is off, because
+`leader_election` decides which replica acts. All replicas watch, so a new leader has a warm cache.
 
-What kopf does not do, and `resync` does instead: notice what vanished while a watch was away, and
-a watch that is open and silent. A watch that died stays dead (kopf logs it and goes on), so
-`dead_watches` counts those that run, by the names that kopf gives their tasks.
+kopf detects neither missed deletions nor a watch that hangs; `resync` does both. kopf also does not
+restart a failed watch, so `dead_watches` finds those by counting kopf's tasks by name.
 """
 
 from __future__ import annotations
@@ -29,29 +28,30 @@ from parti_operator.names import CLUSTER_LABEL
 SERVER_TIMEOUT_S = 300
 CONNECT_TIMEOUT_S = 10
 REQUEST_TIMEOUT_S = 30
-# An API server that is away is asked every two seconds for ten minutes; then the watch dies, which
-# is noticed, and the process begins anew.
+# Retry an unreachable API server every two seconds for ten minutes. Then the watch fails, the
+# liveness probe notices, and the process restarts.
 RETRY_S = 2.0
 RETRIES = 300
 START_TIMEOUT_S = 60.0
-# For peering, which is off. Without one kopf asks for the user's name, and an image has no users.
+# kopf's peering identity. Peering is off, but by default kopf looks up the user name, and the image
+# has no user database.
 _IDENTITY: Any = "parti-operator"
 STOP_TIMEOUT_S = 5.0
 
-_WATCHER: Final = "watcher for "  # kopf's name for the task of a watch
+_WATCHER: Final = "watcher for "  # prefix of kopf's task name for a watch
 _DELETED: Final = "DELETED"
 
 
 class WatchError(Exception):
-    """The watches cannot go on; the process has to begin anew."""
+    """The watches did not start or have stopped; the process must restart."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class _Connection(kopf.ConnectionInfo):
-    """Adds the kubeconfig's `tls-server-name`, which kopf does not know.
+    """Adds support for the kubeconfig's `tls-server-name`, which kopf lacks.
 
-    A session of our own could name it too, but kopf would never see that two logins are the same,
-    and would repeat a refused one without a pause.
+    A custom aiohttp session could set it too, but kopf could then not recognize two logins as
+    equal, and would retry a rejected one without a pause.
     """
 
     server_name: str | None = None
@@ -61,7 +61,7 @@ class _Connection(kopf.ConnectionInfo):
         wrap, host = context.wrap_bio, urlsplit(self.server).hostname or ""
 
         def wrap_named(*args: Any, **options: Any) -> ssl.SSLObject:
-            if options.get("server_hostname") == host.rstrip("."):  # a proxy keeps its own name
+            if options.get("server_hostname") == host.rstrip("."):  # not for the proxy
                 options["server_hostname"] = self.server_name
             return wrap(*args, **options)
 
@@ -71,9 +71,9 @@ class _Connection(kopf.ConnectionInfo):
 
 
 class Watches:
-    """All watches of the process; belongs to one running loop.
+    """All watches of the process. Use it from one event loop.
 
-    `heard` is told the plural of a kind with everything that its watch tells.
+    `on_event` is called with the kind's plural for every watch event.
     """
 
     def __init__(
@@ -81,7 +81,7 @@ class Watches:
         cache: Cache,
         *,
         kinds: Iterable[Kind],
-        namespaces: tuple[str, ...],  # none: all
+        namespaces: tuple[str, ...],  # empty: all
         on_event: Callable[[str], None],
         environ: Mapping[str, str] = os.environ,
     ) -> None:
@@ -94,9 +94,9 @@ class Watches:
         self._run: asyncio.Task[None] | None = None
 
     async def start(self, take_signals: Callable[[], None]) -> asyncio.Task[None]:
-        """Begin to watch. The task ends when `stop` is called, or with an error.
+        """Start the watches and return their task, which runs until `stop` or an error.
 
-        kopf takes the process's signals when it starts: `take_signals` takes them back at once.
+        kopf installs its own signal handlers at startup; `take_signals` must reinstall ours.
         """
         before = asyncio.all_tasks()
         tasks = await kopf.spawn_tasks(
@@ -116,13 +116,13 @@ class Watches:
         return self._run
 
     async def stop(self) -> None:
-        """End all watches. Call last: kopf cancels every task that began after it."""
+        """Stop all watches. Call this last: kopf cancels every task created after it started."""
         self._stop.set()
         if self._run is not None:
             await asyncio.wait([self._run], timeout=STOP_TIMEOUT_S)
 
     def dead_watches(self) -> int:
-        """How many watches should run and do not."""
+        """Return the number of watches that should be running but are not."""
         return max(0, self._expected() - len(_watchers()))
 
     def _expected(self) -> int:
@@ -134,7 +134,7 @@ class Watches:
         while self.dead_watches():
             assert self._run is not None
             if self._run.done() or asyncio.get_running_loop().time() > deadline_s:
-                raise WatchError(f"{self.dead_watches()} watches did not begin")
+                raise WatchError(f"{self.dead_watches()} watches did not start")
             await asyncio.wait([self._run], timeout=0.05)
 
     def _registry(self) -> kopf.OperatorRegistry:
@@ -158,7 +158,7 @@ class Watches:
         return see
 
     async def _login(self, **_: Any) -> kopf.ConnectionInfo:
-        """Asked again whenever the API server refuses the token."""
+        """Load the credentials. kopf calls this again whenever the token is rejected."""
         access = await load_access(self._environ)
         return _Connection(**connection_of(access), server_name=access.tls_server_name)
 
@@ -186,4 +186,4 @@ def _watchers() -> list[str]:
 async def _unexpected_end(run: Coroutine[Any, Any, None], stop: asyncio.Event) -> None:
     await run
     if not stop.is_set():
-        raise WatchError("the watches ended by themselves")
+        raise WatchError("the watches stopped unexpectedly")

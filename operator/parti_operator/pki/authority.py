@@ -1,8 +1,8 @@
-"""The operator's own CA: a Secret in its namespace, made at the first start.
+"""The operator's CA, stored in a Secret in its namespace and created at the first start.
 
-All replicas find the same one: who comes second to create it takes the first one's. The Secret also
-keeps the CA before this one, so that the operator can show itself to members that trust only that.
-What this process has read once serves on while the API server is away, or the Secret is gone.
+All replicas share it: a replica that loses the race to create it reads the winner's. The Secret
+also keeps the previous CA, so the operator can authenticate to members that trust only that one.
+Once loaded, the CAs stay in use even if the API server is down or the Secret is deleted.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from parti_operator.kube.api import SECRET, KubeApi, KubeError, Object
 from parti_operator.pki.certificates import KeyPair, ends, fits, make_authority, now_utc
 
 READ_AGAIN_MS: Final = 600_000
-ASK_AGAIN_MS: Final = 10_000  # without rights: at an install they may come a moment late
+ASK_AGAIN_MS: Final = 10_000  # retry interval after a 403: at install, RBAC may arrive late
 REPLACE_BEFORE_END: Final = timedelta(days=365)
 _NEWEST: Final = ("tls.crt", "tls.key")
 _FORMER: Final = ("former.crt", "former.key")
@@ -32,7 +32,7 @@ _log = logging.getLogger(__name__)
 
 
 class Authority:
-    """Belongs to one running loop."""
+    """Loads, creates and rotates the operator's CA. Use it from one event loop."""
 
     def __init__(
         self, kube: KubeApi, *, namespace: str, name: str, wall_ms: Callable[[], int]
@@ -41,14 +41,15 @@ class Authority:
         self._namespace = namespace
         self._name = name
         self._wall_ms = wall_ms
-        self.pairs: tuple[KeyPair, ...] = ()  # as they were read last
+        self.pairs: tuple[KeyPair, ...] = ()  # the CAs as last loaded
         self._read_at_ms = -READ_AGAIN_MS
         self._complained = False
         self._reading = asyncio.Lock()
 
     async def load(self) -> tuple[KeyPair, ...]:
-        """The CAs, the newest first; none if this operator may not keep Secrets. Raises KubeError
-        if nothing is known and the API server does not answer.
+        """Return the CAs, newest first, or () if this operator has no access to Secrets.
+
+        Raises KubeError if none is cached and the API request fails.
         """
         async with self._reading:
             again_ms = READ_AGAIN_MS if self.pairs else ASK_AGAIN_MS
@@ -58,12 +59,12 @@ class Authority:
                 except KubeError as error:
                     if not self.pairs:
                         raise
-                    event(_log, "CA not read", level=logging.WARNING, reason=str(error))
+                    event(_log, "CA reload failed", level=logging.WARNING, reason=str(error))
                 self._read_at_ms = self._wall_ms()
         return self.pairs
 
     def expire(self) -> None:
-        """Make the next look read the Secret: another replica may have replaced the CA."""
+        """Make the next `load` read the Secret, since another replica may have rotated the CA."""
         self._read_at_ms = -READ_AGAIN_MS
 
     async def _read(self) -> tuple[KeyPair, ...]:
@@ -83,7 +84,7 @@ class Authority:
         return await self._replace(found, pairs[0] if pairs else None)
 
     async def _create(self) -> tuple[KeyPair, ...]:
-        """Write what this process has, if the Secret was taken away from under it."""
+        """Create the Secret, from the cached CAs if it was deleted, otherwise with a new CA."""
         pairs = self.pairs or (self._new(),)
         secret = {
             "apiVersion": SECRET.api_version,
@@ -104,11 +105,13 @@ class Authority:
             if not error.is_conflict:
                 raise
             return await self._read()  # another replica was faster
-        event(_log, "CA made", secret=f"{self._namespace}/{self._name}")
+        event(_log, "CA created", secret=f"{self._namespace}/{self._name}")
         return pairs
 
     async def _replace(self, found: Object, former: KeyPair | None) -> tuple[KeyPair, ...]:
-        """A new CA beside the former one. All clusters go over to it, each at its own pace."""
+        """Rotate to a new CA and keep the previous one, so each cluster migrates at its own
+        pace.
+        """
         pairs = (self._new(), *((former,) if former is not None else ()))
         metadata = {
             "resourceVersion": found["metadata"]["resourceVersion"],
@@ -125,18 +128,18 @@ class Authority:
 
     def _without_rights(self, error: KubeError) -> tuple[KeyPair, ...]:
         if self.pairs or not self._complained:
-            event(_log, "no rights on Secrets", level=logging.WARNING, reason=error.message)
+            event(_log, "no access to Secrets", level=logging.WARNING, reason=error.message)
         self._complained = True
         return self.pairs
 
 
 def digest_of(content: bytes) -> str:
-    """Name a file, or a CA, by its content."""
+    """Return the SHA-256 digest that identifies a file or a CA certificate."""
     return hashlib.sha256(content).hexdigest()
 
 
 def file_of(secret: Object, key: str) -> bytes:
-    """A file of a Secret; empty if it is not there or damaged."""
+    """Return the decoded value of a Secret's key, or b"" if it is missing or not base64."""
     try:
         return base64.b64decode((secret.get("data") or {}).get(key) or "", validate=True)
     except (binascii.Error, ValueError):
@@ -144,7 +147,7 @@ def file_of(secret: Object, key: str) -> bytes:
 
 
 def as_data(files: Mapping[str, bytes]) -> dict[str, str]:
-    """Files as they stand in a Secret."""
+    """Encode files as the base64 `data` of a Secret."""
     return {key: base64.b64encode(content).decode() for key, content in files.items()}
 
 

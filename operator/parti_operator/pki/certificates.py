@@ -1,6 +1,7 @@
-"""Makes certificates: the operator's own CA, and what it signs. Values in, PEM out.
+"""Create and inspect PEM certificates: the operator's CA and the certificates that it signs.
 
-ECDSA on P-256, for gRPC refuses Ed25519. Everything is dated an hour back: clocks differ.
+Keys are ECDSA P-256, because gRPC rejects Ed25519. Certificates are backdated by an hour to
+tolerate clock skew.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 AUTHORITY_DAYS: Final = 3_650
 CERTIFICATE_DAYS: Final = 90
-RENEW_DAYS: Final = 30  # before the end
+RENEW_DAYS: Final = 30  # renew this many days before expiry
 _BACKDATED: Final = timedelta(hours=1)
 _COMMON_NAME_CHARACTERS_MAX: Final = 64
 
@@ -32,7 +33,7 @@ class KeyPair:
 
 
 def make_authority(name: str, now: datetime) -> KeyPair:
-    """Make a CA that signs certificates, and no other CA."""
+    """Create a self-signed CA that can sign leaf certificates but no intermediate CA."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = _subject(name)
     builder = _builder(subject, subject, key, now, AUTHORITY_DAYS)
@@ -49,7 +50,7 @@ def issue(
     uris: Iterable[str] = (),
     days: int = CERTIFICATE_DAYS,
 ) -> KeyPair:
-    """Sign a certificate for both sides of a connection."""
+    """Issue a certificate that is valid for both server and client authentication."""
     ca = x509.load_pem_x509_certificate(authority.certificate)
     ca_key = serialization.load_pem_private_key(authority.key, None)
     assert isinstance(ca_key, ec.EllipticCurvePrivateKey)
@@ -70,19 +71,19 @@ def issue(
 
 
 def ends(certificate: bytes) -> datetime:
-    """Tell until when it counts."""
+    """Return the certificate's expiry time."""
     return x509.load_pem_x509_certificate(certificate).not_valid_after_utc
 
 
 def is_due(certificate: bytes, now: datetime) -> bool:
-    """Whether it should be replaced by now; short ones when two thirds of their time are over."""
+    """Return whether to renew: within `RENEW_DAYS` of expiry and in the last third of its life."""
     read = x509.load_pem_x509_certificate(certificate)
     life = read.not_valid_after_utc - read.not_valid_before_utc
     return read.not_valid_after_utc - now < min(timedelta(days=RENEW_DAYS), life / 3)
 
 
 def fits(pair: KeyPair) -> bool:
-    """Whether these are a certificate and its key."""
+    """Return whether the certificate and the key are valid PEM and belong together."""
     try:
         certificate = x509.load_pem_x509_certificate(pair.certificate)
         key = serialization.load_pem_private_key(pair.key, None)
@@ -92,7 +93,7 @@ def fits(pair: KeyPair) -> bool:
 
 
 def authorities_of(bundle: bytes) -> list[bytes]:
-    """Take a file with the certificates of CAs apart; each as it is written here."""
+    """Split a CA bundle into normalized PEM certificates; return [] if it is invalid."""
     try:
         found = x509.load_pem_x509_certificates(bundle)
     except ValueError:
@@ -101,7 +102,7 @@ def authorities_of(bundle: bytes) -> list[bytes]:
 
 
 def name_of(certificate: bytes) -> str:
-    """Give its first DNS name; "" without one."""
+    """Return the certificate's first DNS name, or "" if it has none."""
     read = x509.load_pem_x509_certificate(certificate)
     try:
         found = read.extensions.get_extension_for_class(x509.SubjectAlternativeName)
@@ -111,17 +112,17 @@ def name_of(certificate: bytes) -> str:
 
 
 def is_signed_by(certificate: bytes, authority: bytes) -> bool:
-    """Whether this CA has signed it."""
+    """Return whether the certificate was issued directly by `authority`."""
     read, ca = (x509.load_pem_x509_certificate(each) for each in (certificate, authority))
     try:
         read.verify_directly_issued_by(ca)
-    except Exception:  # noqa: BLE001 - ValueError, TypeError or InvalidSignature: it has not
+    except Exception:  # noqa: BLE001  # ValueError, TypeError or InvalidSignature
         return False
     return True
 
 
 def now_utc(unix_s: float) -> datetime:
-    """Turn the operator's clock into what certificates count in."""
+    """Convert Unix seconds to a UTC datetime."""
     return datetime.fromtimestamp(unix_s, UTC)
 
 

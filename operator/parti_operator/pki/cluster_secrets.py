@@ -1,7 +1,7 @@
-"""The Secrets with the certificates of clusters. The only place that sees their keys.
+"""Read and write the clusters' certificate Secrets. The planner never sees their keys.
 
-They are read by name, for the operator may neither list nor watch Secrets: seldom for a look from
-the cache, always for a live one.
+The operator may neither list nor watch Secrets, so it gets them by name: rarely for a cached
+observation, and always for a live one.
 """
 
 from __future__ import annotations
@@ -33,32 +33,32 @@ from parti_operator.pki.certificates import (
 from parti_operator.pki.identities import Identity
 from parti_operator.spec import ClusterRef, read_ref, read_tls
 
-READ_AGAIN_MS: Final = 3_600_000  # they are renewed weeks ahead
+READ_AGAIN_MS: Final = 3_600_000  # hourly is enough: renewal is due weeks before expiry
 
 
 @dataclass(slots=True)
 class _CachedSecrets:
-    """What was read for one cluster."""
+    """The Secrets of one cluster, as last read."""
 
     at_ms: int
-    mounted: str  # by the members; the spec may name another one by now
-    objects: dict[str, Object | None] = field(default_factory=dict)  # None: there is none
+    mounted: str  # the Secret that members mount; the spec may name another one by now
+    objects: dict[str, Object | None] = field(default_factory=dict)  # None: it does not exist
     forbidden: set[str] = field(default_factory=set)
     seen: TlsSeen | None = None
 
 
 class CertificateSecrets:
-    """Belongs to one running loop."""
+    """Reads, caches and writes the certificate Secrets of all clusters, on one event loop."""
 
     def __init__(self, kube: KubeApi, authority: Authority, wall_ms: Callable[[], int]) -> None:
         self._kube = kube
         self.authority = authority
         self._wall_ms = wall_ms
         self._held: dict[ClusterKey, _CachedSecrets] = {}
-        self._own: dict[str, KeyPair] = {}  # the operator's certificate, by the CA that signed
+        self._own: dict[str, KeyPair] = {}  # the operator's client certificate, by signing CA
 
     async def observe(self, resource: Object, mounted: str, *, live: bool) -> TlsSeen:
-        """What the cluster's Secrets hold. Raises KubeError."""
+        """Summarize the cluster's Secrets, from the cache if allowed. Raises KubeError."""
         ref, given = read_ref(resource), read_tls(resource).secret
         key = ClusterKey(ref.namespace, ref.name)
         authorities = tuple(digest_of(pair.certificate) for pair in await self.authority.load())
@@ -75,8 +75,9 @@ class CertificateSecrets:
         return held.seen
 
     def identity(self, resource: Object, mounted: str) -> Identity | None:
-        """By what the operator shows itself to members that mount this Secret, after a look; None:
-        by nothing.
+        """Return the operator's client identity for members that mount the Secret `mounted`.
+
+        Call `observe` first. Return None if there is no usable certificate.
         """
         ref = read_ref(resource)
         held = self._held.get(ClusterKey(ref.namespace, ref.name))
@@ -94,7 +95,7 @@ class CertificateSecrets:
         return Identity(own.certificate, own.key, file_of(secret, "ca.crt"), host)
 
     async def write(self, ref: ClusterRef, action: WriteCertificate) -> None:
-        """Carry the action out on the Secret as it was looked at. Raises KubeError."""
+        """Write the Secret, with the observed version as a precondition. Raises KubeError."""
         held = self._held[ClusterKey(ref.namespace, ref.name)]
         before = held.objects.get(action.secret)
         files = self._files(ref, action, before)
@@ -105,10 +106,10 @@ class CertificateSecrets:
             patch = {"metadata": version, "data": as_data(files)}
             written = await self._kube.merge(SECRET, ref.namespace, action.secret, patch)
         held.objects[action.secret] = written
-        held.seen = None  # the next look reads anew
+        held.seen = None  # make the next observation read the Secrets again
 
     def forget(self, key: ClusterKey) -> None:
-        """There is no such PartiCluster any more."""
+        """Drop the cached Secrets of a deleted PartiCluster."""
         self._held.pop(key, None)
 
     async def _read(self, ref: ClusterRef, given: str, mounted: str) -> _CachedSecrets:
@@ -155,12 +156,12 @@ class CertificateSecrets:
         secret = held.objects[name]
         if secret is None:
             readable = name not in held.forbidden
-            return SecretSeen(name, problem="there is none", readable=readable)
+            return SecretSeen(name, problem="it does not exist", readable=readable)
         pair = KeyPair(file_of(secret, "tls.crt"), file_of(secret, "tls.key"))
         trusted = file_of(secret, "ca.crt")
         known = authorities_of(trusted)
         signed = [ca for ca in known if fits(pair) and is_signed_by(pair.certificate, ca)]
-        problem = "" if signed else "its certificate, key and CA do not fit together"
+        problem = "" if signed else "its certificate, key and CA do not match"
         now = now_utc(self._wall_ms() / 1000)
         return SecretSeen(
             name=name,
@@ -177,7 +178,7 @@ class CertificateSecrets:
     def _files(
         self, ref: ClusterRef, action: WriteCertificate, before: Object | None
     ) -> dict[str, bytes]:
-        """What is to be written; the certificate only if one is signed."""
+        """Return the files to write: ca.crt, plus a new certificate and key if a CA is to sign."""
         pairs = {digest_of(pair.certificate): pair for pair in self.authority.pairs}
         present = authorities_of(file_of(before, "ca.crt")) if before is not None else []
         known = {**{digest_of(ca): ca for ca in present}, **_certificates(pairs.items())}
@@ -188,7 +189,7 @@ class CertificateSecrets:
         made = issue(
             pairs[action.signs],
             now_utc(self._wall_ms() / 1000),
-            # Nobody who dials a member is to take a person for it.
+            # An admin certificate has no DNS name, so it cannot impersonate a member.
             dns=[host] if action.role is CertificateRole.MEMBER else [],
             uris=[f"parti://{host}/{action.role}"],
         )
@@ -208,7 +209,7 @@ def _certificates(pairs: Iterable[tuple[str, KeyPair]]) -> dict[str, bytes]:
 
 
 def _user_identity(secret: Object) -> Identity:
-    """A person's Secret has one certificate for all."""
+    """Return the identity in a user-supplied Secret, which members and the operator share."""
     certificate = file_of(secret, "tls.crt")
     key, trusted = file_of(secret, "tls.key"), file_of(secret, "ca.crt")
     return Identity(certificate, key, trusted, name_of(certificate))
@@ -223,7 +224,7 @@ def _is_taken(ref: ClusterRef, secret: Object | None) -> bool:
 
 
 def _secret(ref: ClusterRef, action: WriteCertificate, files: dict[str, bytes]) -> dict[str, Any]:
-    """The whole object. Its mark is made before the files are in it, and tells nothing of them."""
+    """Build the Secret. Its spec hash excludes the data, so it reveals nothing about the key."""
     kind = (SECRET.api_version, SECRET.name)
     body = {"type": "kubernetes.io/tls"}
     made = child(ref, kind=kind, name=action.secret, component="tls", body=body)

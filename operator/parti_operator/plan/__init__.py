@@ -1,6 +1,6 @@
-"""From a look to what is to be done: pure, one small module per concern.
+"""The planner: pure functions from an observation to actions, a status and Events.
 
-`plan` for a PartiCluster that can be carried out, `refuse` for one that cannot.
+`plan` handles a valid PartiCluster, and `refuse` one whose spec is invalid.
 """
 
 from parti_operator.plan.invalid_spec import refuse

@@ -1,7 +1,7 @@
-"""What is said of a PartiCluster whose spec cannot be carried out. Pure.
+"""Report an invalid spec in the status of its PartiCluster. Pure.
 
-The cluster, if there is one, goes on as it is, and so does everything that was known of it. See
-`upkeep` for the little that is still done.
+A running cluster is left as it is, and the rest of its status is kept. `upkeep` adds the few
+actions that still run.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from parti_operator.spec import InvalidSpecError
 
 
 def refuse(resource: Mapping[str, Any], error: InvalidSpecError, now_ms: int) -> Plan:
-    """Tell the person who wrote the spec."""
+    """Return a plan without actions that reports the error in the status and an Event."""
     before: Mapping[str, Any] = resource.get("status") or {}
     generation = int(resource["metadata"].get("generation", 1))
     status = {
@@ -31,11 +31,11 @@ def refuse(resource: Mapping[str, Any], error: InvalidSpecError, now_ms: int) ->
 
 
 def _conditions(before: Mapping[str, Any], message: str) -> list[Condition]:
-    """All conditions as they were, but for the two that this is about."""
+    """Return the previous conditions, with Progressing and Degraded set for the invalid spec."""
     known = {row.get("type"): row for row in before.get("conditions", ())}
     now = {
         ConditionType.PROGRESSING: Condition(
-            ConditionType.PROGRESSING, "False", "Held", "nothing is changed"
+            ConditionType.PROGRESSING, "False", "Held", "changes are on hold"
         ),
         ConditionType.DEGRADED: Condition(ConditionType.DEGRADED, "True", "InvalidSpec", message),
     }
@@ -44,5 +44,5 @@ def _conditions(before: Mapping[str, Any], message: str) -> list[Condition]:
 
 def _as_it_was(kind: ConditionType, row: Mapping[str, Any] | None) -> Condition:
     if row is None:
-        return Condition(kind, "Unknown", "InvalidSpec", "never looked at")
+        return Condition(kind, "Unknown", "InvalidSpec", "not observed yet")
     return Condition(kind, str(row["status"]), str(row["reason"]), str(row.get("message", "")))

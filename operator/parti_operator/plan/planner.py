@@ -1,12 +1,12 @@
-"""The plan: asks every concern, lets one disruption at a time through, and puts all in order. Pure.
+"""Combine the results of all planning modules into one ordered plan. Pure.
 
-The order of actions: the quorum, what pods need, the beginning, what the cluster is told, intents
-and leadership, then what takes something away, and last what may fail for reasons outside. The
-quorum comes first because children may be refused for as long as it takes a person to look: an
-order for a new quorum must not wait for that, and even less outlive the loss that it was given for.
+The order of actions is: a forced quorum, certificates and children, the bootstrap, the policy and
+member facts, intents and leadership, disruptions, and last those that may fail for external
+reasons. The forced quorum comes first because a child may be rejected until a user steps in. The
+request must not wait that long, or it could take effect after the outage that it was meant for.
 
-A disruption is what takes a vote, a pod or a disk away. At most one is in a plan; the gravest
-trouble goes first, and the others wait for the look that follows.
+A disruption removes a vote, a pod or a disk. A plan contains at most one, for the most severe
+problem; the others wait for a later pass.
 """
 
 from __future__ import annotations
@@ -54,8 +54,8 @@ from parti_operator.plan.status.fields import status_of
 from parti_operator.plan.status.findings import Findings
 from parti_operator.plan.status.paused import held_back
 
-AGAIN_MS = 100  # a record was written, the action it is for comes next
-STEP_MS = 1_000  # something goes on that the next step waits for
+AGAIN_MS = 100  # a record was written, and its action comes in the next pass
+STEP_MS = 1_000  # a change is in progress
 UNSETTLED_MS = 5_000
 IDLE_MS = 60_000
 _NAMING_FIELDS = {
@@ -64,12 +64,12 @@ _NAMING_FIELDS = {
     "NetworkPolicy": "spec.names.networkPolicy",
     "PodMonitor": "spec.names.podMonitor",
 }
-# Parts of the status that an action waits for: they are written in a pass before it.
+# Status fields that are written one pass before the action that depends on them.
 _RECORDS = ("clusterID", "bootstrap", "intents", "forcedQuorum", "items")
 
 
 def plan(observed: Observed, now_ms: int) -> Plan:
-    """What to do, what to say, and when to look again."""
+    """Return the actions, status, Events and requeue delay for one observation."""
     state = ClusterState(observed, now_ms)
     found = _find(state)
     if observed.deleting or state.spec.paused or found.refused is not None:
@@ -96,7 +96,10 @@ def _find(state: ClusterState) -> Findings:
 
 
 def _conflicts(state: ClusterState, tls_mode: str) -> str:
-    """Names that no child of this spec needs are free: people write NetworkPolicies themselves."""
+    """Describe the foreign objects that occupy the name of a required child; "" if none.
+
+    Other names are free, for example for a user's own NetworkPolicy.
+    """
     if not state.observed.foreign:
         return ""
     needed = needed_children(state, tls_mode)
@@ -105,22 +108,22 @@ def _conflicts(state: ClusterState, tls_mode: str) -> str:
         return ""
     found = ", ".join(f"{key.kind} {key.name}" for key in taken)
     fields = [field for key in taken if (field := _naming_field(state, key))]
-    advice = f"; choose another name by {', '.join(fields)}" if fields else ""
-    return f"belongs to somebody else and is not taken over: {found}{advice}"
+    advice = f"; choose another name with {', '.join(fields)}" if fields else ""
+    return f"name already in use by another owner: {found}{advice}"
 
 
 def _naming_field(state: ClusterState, key: ChildKey) -> str:
-    """By which field of the spec the child can be called otherwise."""
+    """Return the spec field that renames this child, or "" if it cannot be renamed."""
     if key.kind == "Service" and key.name != state.spec.child_names.service:
         return ""
     return _NAMING_FIELDS.get(key.kind, "")
 
 
-# --- plans without actions
+# --- paused, refused or deleting clusters
 
 
 def _plan_without_changes(state: ClusterState, found: Findings) -> Plan:
-    """The status goes on being told, and nobody stays drained for a change that does not go on."""
+    """Plan for a cluster that must not change: only status, intent withdrawals and certificates."""
     intents = _withdrawn_intents(state, found)
     held = replace(
         found,
@@ -139,7 +142,7 @@ def _plan_without_changes(state: ClusterState, found: Findings) -> Plan:
         events.append(Event(EventReason.NAME_CONFLICT, found.conflicts, warning=True))
     if state.spec.paused and not was_paused(state.status):
         events.append(Event(EventReason.PAUSED, pause_text(held)))
-    # A pause or a conflict of names may last longer than a certificate lives.
+    # A pause or a name conflict may outlast a certificate.
     needed = plan_renewals(state) if state.spec.paused else found.encryption.certificates
     certificates = () if state.observed.deleting else needed
     settled = IDLE_MS if state.view is not None else UNSETTLED_MS
@@ -153,13 +156,13 @@ def _plan_without_changes(state: ClusterState, found: Findings) -> Plan:
 
 
 def _withdrawn_intents(state: ClusterState, found: Findings) -> IntentPlan:
-    """Members serve again as people want them to; of a cluster that ends nobody asks anything."""
+    """Plan the withdrawal of the operator's intents, unless the cluster is being deleted."""
     if state.observed.deleting:
         return IntentPlan(found.asked, ())
     return plan_intents(state, {}, may_remove=False)
 
 
-# --- plans with actions
+# --- all other clusters
 
 
 def _act(state: ClusterState, found: Findings) -> Plan:
@@ -206,7 +209,7 @@ def _act(state: ClusterState, found: Findings) -> Plan:
 
 
 def _disruptions(found: Findings) -> tuple[Action, ...]:
-    """The one thing that takes a pod or a disk away now."""
+    """Return the actions of the one disruption that may remove a pod or a disk now."""
     if found.quorum.actions or found.bootstrapping.actions:
         return ()
     if found.replacing.actions:
@@ -215,12 +218,12 @@ def _disruptions(found: Findings) -> tuple[Action, ...]:
 
 
 def _wanted(found: Findings) -> Mapping[int, Intent]:
-    """A member that two concerns speak of leaves or is replaced rather than rolled."""
+    """Merge the desired intents: replacement overrides scaling, which overrides the roll."""
     return {**found.rolling.wanted, **found.scaling.wanted, **found.replacing.wanted}
 
 
 def _clear_override(state: ClusterState, found: Findings) -> tuple[ClearAnnotation, ...]:
-    """An override holds for the change it was given for, not for the next one."""
+    """Remove the skip-drain-check annotation once the change that it was set for has finished."""
     key = names.SKIP_DRAIN_CHECK_ANNOTATION
     over = found.scaling.finished or found.rolling.finished
     if key not in state.observed.annotations or not over or found.progressing is not None:
@@ -229,30 +232,31 @@ def _clear_override(state: ClusterState, found: Findings) -> tuple[ClearAnnotati
 
 
 def _keep_in_progress(state: ClusterState, found: Findings) -> Findings:
-    """The change ends when its override is gone, too: taking that away may have to be repeated."""
+    """Keep the finished change in the status, so that clearing the annotation can be retried."""
     scaling = replace(found.scaling, status=state.status.get("scaling"), events=())
     rolling = replace(found.rolling, status=state.status.get("roll"), events=())
     return replace(found, scaling=scaling, rolling=rolling)
 
 
 def _until_live_is_needed(state: ClusterState, actions: tuple[Action, ...]) -> tuple[Action, ...]:
-    """Nothing is destroyed on the word of a cache."""
+    """If the observation is cached, drop all actions from the first destructive one on."""
     if state.observed.live:
         return actions
     first = next((i for i, action in enumerate(actions) if action.destructive), len(actions))
     return actions[:first]
 
 
-# --- turns
+# --- rollout slots
 
 
 def _rollout_state(state: ClusterState, found: Findings, status: Mapping[str, Any]) -> RolloutState:
-    """Others wait for this cluster as long as its turn goes on; for one that was ill before, only
-    while its roll does.
+    """Return the cluster's state in the operator upgrade, for the fleet to grant slots by.
+
+    A cluster that was unready before its slot releases the slot as soon as its roll stalls.
     """
     release = found.release
     begun = release.begun and not (release.slot == BEGUN_UNREADY and _is_stalled(state, found))
-    # What the API server refuses is known only from the status that was written after it.
+    # A rejection by the API server shows only in the status of the previous pass.
     degraded = any(holds(each, ConditionType.DEGRADED) for each in (state.status, status))
     return RolloutState(
         waits=release.waits,
@@ -264,23 +268,23 @@ def _rollout_state(state: ClusterState, found: Findings, status: Mapping[str, An
 
 
 def _held_rollout_state(state: ClusterState) -> RolloutState:
-    """Nothing is changed, so its turn does not end by itself: those who wait are told for whom."""
+    """Return the rollout state of a cluster on hold: a slot that it holds counts as stalled."""
     begun = slot_marker(state) == BEGUN and not state.observed.deleting
     return RolloutState(begun=begun, stalled=begun)
 
 
 def _is_unready_for_long(state: ClusterState, status: Mapping[str, Any]) -> bool:
-    """Also without a degradation: no worker attaches to the new sidecars, say."""
+    """Return whether Ready has not been True for `STALL_MS_MIN`, as when no worker attaches."""
     [row] = (row for row in status["conditions"] if row["type"] == ConditionType.READY)
     return row["status"] != "True" and state.since_ms(row["lastTransitionTime"]) >= STALL_MS_MIN
 
 
 def _is_stalled(state: ClusterState, found: Findings) -> bool:
-    """Or nobody leads who could go on."""
+    """Return whether the roll has stalled or the cluster has been without a leader for a while."""
     return bool(found.rolling.stalled) or (state.view is None and not is_silence_short(state))
 
 
-# --- time
+# --- requeue delay
 
 
 def _requeue_after_ms(
@@ -293,7 +297,7 @@ def _requeue_after_ms(
     if not state.exists or state.view is None or state.view.partitions.unsplit:
         return STEP_MS
     joined = all(map(state.has_joined, range(state.want)))
-    # The sidecars tell nobody when partitions begin to move: what has changed may go on changing.
+    # Sidecars send no notification when partitions move, so keep polling after any change.
     rests = not (state.view.partitions.moving or found.encryption.waits or found.splitting.status)
     settled = joined and rests and status == state.status
     return IDLE_MS if settled else UNSETTLED_MS

@@ -1,7 +1,7 @@
-"""What the operator still does for a cluster whose changes cannot go on. Pure.
+"""The actions that continue while an invalid spec or a rejected write blocks a cluster. Pure.
 
-It withdraws its own drains and cordons, and renews certificates. Neither reads the spec, which may
-be a placeholder, and neither replaces a pod.
+The operator withdraws its own drains and cordons, and renews certificates. Neither reads the spec,
+which may be a placeholder, and neither replaces a pod.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from parti_operator.plan.rollout.encryption import plan_renewals
 
 
 def with_upkeep(refusal: Plan, observed: Observed, now_ms: int) -> Plan:
-    """Adds it to the plan that refuses an invalid spec."""
+    """Add intent withdrawals and certificate renewals to the plan for an invalid spec."""
     if observed.deleting:
         return refusal
     state = ClusterState(observed, now_ms)
@@ -40,9 +40,9 @@ def with_upkeep(refusal: Plan, observed: Observed, now_ms: int) -> Plan:
 
 
 def after_refusal(action: Action, observed: Observed, now_ms: int) -> tuple[SetIntent, ...]:
-    """The intents to withdraw when Kubernetes refuses a write that every step comes behind.
+    """Return the intents to withdraw after Kubernetes rejected a write that blocks all steps.
 
-    An action that follows from a drain is left out: the member would be drained again and again.
+    Return none for a destructive action: it follows a drain, which would then repeat endlessly.
     """
     if action.destructive or not isinstance(action, ApplyChild | WriteCertificate):
         return ()

@@ -1,7 +1,7 @@
-"""The operator's settings: flags over `PARTI_OPERATOR_*` variables over defaults.
+"""Load the operator's settings: flags override `PARTI_OPERATOR_*` variables, then defaults.
 
-Everything about a cluster stands in its PartiCluster; this is only what the process itself needs.
-A variable that is present but empty counts as not given.
+These configure only the process; each cluster is configured by its PartiCluster. An empty variable
+counts as unset.
 """
 
 from __future__ import annotations
@@ -33,16 +33,16 @@ _FALSE = frozenset({"false", "no", "off", "0"})
 
 
 class ConfigError(Exception):
-    """The settings cannot be used; the text names the setting."""
+    """A setting is invalid; the message names it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OperatorConfig:
-    """One process of the operator."""
+    """The settings of one operator process."""
 
-    namespaces: tuple[str, ...]  # none: all
-    namespace: str  # its own: where the lease is
-    pod_name: str  # its own: who holds the lease
+    namespaces: tuple[str, ...]  # the namespaces to watch; empty: all
+    namespace: str  # the operator's own namespace, which holds the Lease
+    pod_name: str  # identifies this replica in the Lease
     lease_name: str
     sidecar_image: str
     pod_monitor_labels: Mapping[str, str]
@@ -50,7 +50,7 @@ class OperatorConfig:
     http_port: int
     concurrency: int
     resync_ms: int
-    rolls_max: int  # clusters that a release may change at a time
+    rolls_max: int  # clusters that an operator upgrade may roll at once
     webhook_name: str  # of the MutatingWebhookConfiguration; empty: no webhook
     webhook_port: int
     log_format: LogFormat
@@ -73,15 +73,15 @@ class _Setting:
 
 
 _SETTINGS: Final = (
-    _Setting("namespaces", "", "namespaces to look after, with commas; empty: its own"),
-    _Setting("all_namespaces", "false", "look after every namespace instead"),
-    _Setting("namespace", "default", "its own namespace, where its lease is"),
-    _Setting("pod_name", "parti-operator", "its own name, by which it holds the lease"),
-    _Setting("lease_name", "parti-operator", "name of the lease by which one replica is elected"),
+    _Setting("namespaces", "", "comma-separated namespaces to manage; empty: its own"),
+    _Setting("all_namespaces", "false", "manage every namespace instead"),
+    _Setting("namespace", "default", "the operator's namespace, which holds its lease"),
+    _Setting("pod_name", "parti-operator", "name of this replica in the lease"),
+    _Setting("lease_name", "parti-operator", "name of the lease for leader election"),
     _Setting(
         "sidecar_image",
         f"ghcr.io/parti-dev/parti-sidecar:{VERSION}",
-        "image of the sidecars of clusters that name none",
+        "sidecar image for clusters that do not specify one",
     ),
     _Setting(
         "pod_monitor_labels",
@@ -89,12 +89,10 @@ _SETTINGS: Final = (
         'labels of every PodMonitor of a PartiCluster, as JSON: {"release": "prometheus"}',
     ),
     _Setting("http_address", "127.0.0.1:8080", "where /healthz, /readyz and /metrics are served"),
-    _Setting("concurrency", "16", "clusters that are worked on at the same time"),
-    _Setting("resync_seconds", "600", "how often everything is compared with the API server"),
-    _Setting(
-        "rolls_max", "1", "clusters that get a new sidecar from this operator at a time; 0: none"
-    ),
-    _Setting("webhook_name", "", "MutatingWebhookConfiguration by which pods get senders"),
+    _Setting("concurrency", "16", "number of clusters that are reconciled at once"),
+    _Setting("resync_seconds", "600", "interval between full resyncs of the cache"),
+    _Setting("rolls_max", "1", "clusters that an operator upgrade rolls at once; 0: none"),
+    _Setting("webhook_name", "", "MutatingWebhookConfiguration that injects senders"),
     _Setting("webhook_port", "8443", "port of that webhook, at the host of http-address"),
     _Setting("log_format", LogFormat.JSON.value, "json or human"),
     _Setting("log_level", LogLevel.INFO.value, "debug, info, warning or error"),
@@ -102,20 +100,20 @@ _SETTINGS: Final = (
 
 
 class _Parser(argparse.ArgumentParser):
-    """Raises instead of printing usage and leaving: an error is one line."""
+    """An argument parser that raises a one-line `ConfigError` instead of exiting with usage."""
 
     def error(self, message: str) -> NoReturn:
         raise ConfigError(message)
 
 
 def load_config(argv: Sequence[str], environ: Mapping[str, str]) -> OperatorConfig:
-    """Read the settings; `--help` and `--version` print and leave. Raises `ConfigError`."""
+    """Parse the settings; `--help` and `--version` print and exit. Raises `ConfigError`."""
     parser = _Parser(
         prog="parti-operator",
-        description="Keeps the pods of every PartiCluster as its spec says.",
+        description="Keeps the pods of every PartiCluster in line with its spec.",
         epilog="Access to Kubernetes: KUBECONFIG if it is set, otherwise the pod's service "
-        "account. Exit codes: 0 ended as asked, 1 failed or lost its lease, 2 cannot start like "
-        "this.",
+        "account. Exit codes: 0 shut down on request, 1 failed or lost its lease, 2 cannot "
+        "start.",
         allow_abbrev=False,
     )
     parser.add_argument("--version", action="version", version=f"parti-operator {VERSION}")
@@ -155,7 +153,7 @@ def _namespaces(given: Mapping[str, str]) -> tuple[str, ...]:
     listed = tuple(part.strip() for part in given["namespaces"].split(",") if part.strip())
     for name in listed:
         if not _NAME.fullmatch(name):
-            raise ConfigError(f"namespaces: {name!r} cannot be the name of a namespace")
+            raise ConfigError(f"namespaces: {name!r} is not a valid namespace name")
     if not _flag(given, "all_namespaces"):
         return tuple(dict.fromkeys(listed)) or (_name(given, "namespace"),)
     if listed:
@@ -172,7 +170,7 @@ def _flag(given: Mapping[str, str], name: str) -> bool:
 
 def _name(given: Mapping[str, str], name: str) -> str:
     if not _NAME.fullmatch(given[name]):
-        raise ConfigError(f"{name}: {given[name]!r} cannot be a name in Kubernetes")
+        raise ConfigError(f"{name}: {given[name]!r} is not a valid Kubernetes name")
     return given[name]
 
 

@@ -1,9 +1,8 @@
-"""What the kubelet and Prometheus ask: /healthz, /readyz, /metrics.
+"""Serve /healthz, /readyz and /metrics for the kubelet and Prometheus.
 
-Health is judged by the operator's own work. A replica is alive while no pass runs for longer than a
-pass may take, the cache was compared with the API server not too long ago (from the start on, which
-gives a slow start its time), and all watches run. It is ready when its cache is full and no other
-installation works on its clusters: a replica that stands by is as ready as the one that acts.
+A replica is live while no pass is stuck, all watches run, and the last resync is recent (counted
+from startup at first, which allows for a slow start). It is ready when its cache is filled and no
+other operator installation manages its clusters. A standby replica is as ready as the leader.
 """
 
 from __future__ import annotations
@@ -24,19 +23,19 @@ _METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 @dataclass(frozen=True, slots=True)
 class Vitals:
-    """What health is judged by, read anew for every question."""
+    """The inputs of the health checks, collected for each probe."""
 
     longest_pass_ms: int
-    since_resync_ms: int  # or since the start
+    since_resync_ms: int  # since startup, before the first resync
     resync_ms: int
     dead_watches: int
     cache_filled: bool
-    left_to_others: tuple[str, ...] = ()  # clusters that another operator works on
+    left_to_others: tuple[str, ...] = ()  # clusters that another operator manages
     webhook_failure: str = ""
 
 
 def readiness_failures(vitals: Vitals) -> list[str]:
-    """Why the process does not do all that it is there for."""
+    """Return the reasons why this replica is not ready; [] if it is."""
     if not vitals.cache_filled:
         return ["the cache is not filled yet"]
     if vitals.webhook_failure:
@@ -45,23 +44,23 @@ def readiness_failures(vitals: Vitals) -> list[str]:
     if not left:
         return []
     listed = ", ".join([*left[:LISTED_MAX], *(["..."] if len(left) > LISTED_MAX else ())])
-    return [f"another operator works on {len(left)} clusters: {listed}"]
+    return [f"another operator manages {len(left)} clusters: {listed}"]
 
 
 def liveness_failures(vitals: Vitals) -> list[str]:
-    """Why the process should be started anew; none if it is well."""
+    """Return the reasons why this process should be restarted; [] if it is healthy."""
     found = []
     if vitals.longest_pass_ms > PASS_MS_MAX:
         found.append(f"a pass has been running for {vitals.longest_pass_ms} ms")
     if vitals.since_resync_ms > vitals.resync_ms * RESYNCS_MISSED_MAX:
-        found.append(f"nothing was compared for {vitals.since_resync_ms} ms")
+        found.append(f"no resync has succeeded for {vitals.since_resync_ms} ms")
     if vitals.dead_watches:
-        found.append(f"{vitals.dead_watches} watches have ended")
+        found.append(f"{vitals.dead_watches} watches have stopped")
     return found
 
 
 class HealthServer:
-    """Serves from `start` to `stop`."""
+    """The HTTP server for the health probes and the metrics."""
 
     def __init__(self, vitals: Callable[[], Vitals], metrics: Callable[[], bytes]) -> None:
         self._vitals = vitals
@@ -69,7 +68,7 @@ class HealthServer:
         self._runner: web.AppRunner | None = None
 
     async def start(self, host: str, port: int) -> int:
-        """Listen; gives the port. Raises OSError if the address is taken."""
+        """Start listening and return the bound port. Raises OSError if the address is in use."""
         app = web.Application()
         app.router.add_get("/healthz", self._healthz)
         app.router.add_get("/readyz", self._readyz)

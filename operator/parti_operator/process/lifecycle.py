@@ -1,10 +1,9 @@
-"""The life of the operator's process, from its first listing to the end it is asked for.
+"""Start, run and shut down the operator process.
 
-Order at the start: health (so that the kubelet sees a slow start), a full cache, watches, then the
-election; only the elected replica works on the queue. Order at the end: no new pass, running ones
-get their time, the lease is given up, the watches end. If the lease is lost or a task fails, the
-process ends at once with an error: a new one starts from what is written down, which is all there
-is.
+Startup order: the health server (so the kubelet sees a slow start), the initial listing, the
+watches, then the election. Only the leader processes the queue. Shutdown order: start no new pass,
+wait for running ones, release the Lease, stop the watches. If the Lease is lost or a task fails,
+the process exits at once with an error. All state is in Kubernetes, so a new process can resume.
 """
 
 from __future__ import annotations
@@ -72,12 +71,12 @@ _log = logging.getLogger(__name__)
 
 
 class AddressTakenError(Exception):
-    """The HTTP address cannot be listened on."""
+    """The health server cannot listen on its address."""
 
 
 @dataclass(frozen=True, slots=True)
 class Dependencies:
-    """Everything the process talks to, and the plan it follows."""
+    """The clients and planning functions that the operator uses; tests replace them."""
 
     kube: KubeApi
     sidecars: Sidecars
@@ -85,11 +84,11 @@ class Dependencies:
     failpoints: Failpoints
     make_plan: PlanMaker
     refuse: Refuser
-    identities: Identities | None = None  # of the sidecars; None: they are dialled without TLS
+    identities: Identities | None = None  # TLS identities for sidecars; None: plaintext only
 
 
 class Operator:
-    """One process; belongs to one running loop."""
+    """Wires up and runs all parts of the operator process on one event loop."""
 
     def __init__(self, config: OperatorConfig, dependencies: Dependencies) -> None:
         self._config = config
@@ -136,7 +135,7 @@ class Operator:
         )
 
     async def run(self) -> None:
-        """Until SIGTERM or SIGINT. Raises whatever makes going on impossible."""
+        """Run until SIGTERM or SIGINT. Re-raises any fatal error after shutting down."""
         self._take_signals()
         config = self._config
         try:
@@ -167,7 +166,7 @@ class Operator:
             await self._watches.stop()
         for task in failed:
             task.result()
-        event(_log, "operator ended")
+        event(_log, "operator stopped")
 
     async def _work(self) -> None:
         await self._resync.first()
@@ -190,9 +189,9 @@ class Operator:
                 group.create_task(self._webhook.run(listening), name="webhook")
 
     async def _lead(self) -> None:
-        """Stand by, then act until the end of the process."""
+        """Wait to be elected, then reconcile clusters until the process exits."""
         await self._election.win()
-        self._authority.expire()  # the webhook read it while this replica stood by
+        self._authority.expire()  # the webhook may have cached an old CA during standby
         self._leads = True
         self._metrics.leader.set(1)
         for key in self._cache.clusters():
@@ -259,7 +258,7 @@ class Operator:
         return Webhook(self._cache, certificate)
 
     def _changed(self, key: ClusterKey) -> None:
-        """The cache has news of a cluster. Whoever is elected begins with a look at all of them."""
+        """Queue a changed cluster. A standby skips this: it queues all clusters when elected."""
         if self._leads:
             self._queue.add(key)
 
@@ -286,5 +285,5 @@ class Operator:
 
 
 async def _join(task: asyncio.Task[None]) -> None:
-    """Wait for a task that others end."""
+    """Wait for a task without cancelling it if this wait is cancelled."""
     await asyncio.shield(task)

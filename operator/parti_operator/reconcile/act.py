@@ -1,8 +1,7 @@
-"""Carries out the actions of a plan, one after the other, up to the first that fails.
+"""Run the actions of a plan in order, stopping at the first failure.
 
-Each action is idempotent and names exactly what it is about, so nothing is rolled back: the next
-pass looks again. Before every action this process must still hold the lease, and no action may
-take longer than the lease is certain to be held.
+Actions are idempotent and carry preconditions, so nothing is rolled back: the next pass observes
+the result. The Lease is checked before each action, and its remaining time bounds the action.
 """
 
 from __future__ import annotations
@@ -48,17 +47,17 @@ _LASTING: Final = frozenset({"CONFLICT", "INVALID_ARGUMENT", "STORE_FULL", "UNIM
 
 
 class ActionFailedError(Exception):
-    """An action was not carried out, or it is not known whether it was."""
+    """An action failed, or its outcome is unknown."""
 
     def __init__(self, action: Action, cause: Exception, retry_after_ms: int = 0) -> None:
         super().__init__(f"{action.name}: {cause}")
         self.action = action
-        self.retry_after_ms = retry_after_ms  # 0: after the usual pause
+        self.retry_after_ms = retry_after_ms  # 0: use the queue's normal backoff
         self._cause = cause
 
     @property
     def is_permanent(self) -> bool:
-        """It will be refused again: rights, quotas, invalid fields, workers that cannot split."""
+        """Whether a retry would fail too: RBAC, quotas, invalid fields, an unsupported split."""
         error = self._cause
         if not isinstance(error, KubeError):
             return _is_refused_by_cluster(self.action, error)
@@ -66,14 +65,14 @@ class ActionFailedError(Exception):
 
 
 class Permission(Protocol):
-    """For how long this process may act."""
+    """Reports for how much longer this process may act; implemented by the election."""
 
     @property
     def remaining_ms(self) -> int: ...
 
 
 class Actor:
-    """Belongs to one running loop. `count` is told each action and how it ended."""
+    """Runs actions against Kubernetes and sidecars. `count` gets each action and its outcome."""
 
     def __init__(
         self,
@@ -112,9 +111,9 @@ class Actor:
         }
 
     async def carry_out(self, observation: Observation, actions: tuple[Action, ...]) -> None:
-        """All of them. Raises ActionFailedError at the first that fails, LeaseLostError."""
+        """Run the actions in order. Raises ActionFailedError at a failure, or LeaseLostError."""
         for action in actions:
-            assert observation.observed.live, f"{action.name} rests on a look that may be old"
+            assert observation.observed.live, f"{action.name} was planned from the cache"
             self._failpoints.before(action.name)
             await self._carry_out(observation, action)
             self._failpoints.after(action.name)
@@ -122,7 +121,7 @@ class Actor:
     async def _carry_out(self, observation: Observation, action: Action) -> None:
         allowed_ms = min(self._permission.remaining_ms, ACTION_TIMEOUT_MS)
         if allowed_ms <= 0:
-            raise LeaseLostError("the lease is not certain any more")
+            raise LeaseLostError("the lease may have expired")
         try:
             async with asyncio.timeout(allowed_ms / 1000):
                 await self._handlers[type(action)](observation, action)
@@ -132,10 +131,10 @@ class Actor:
         self._count(action.name, "done")
 
     async def _apply_child(self, observation: Observation, action: ApplyChild) -> None:
-        """What exists is ours, see `look`: fields that others set are taken back. What does not
-        exist is made without force: it fails if somebody else was faster.
+        """Apply a child, then remove the fields that other managers added with a merge patch.
 
-        Server-side apply leaves what others have added; a merge patch takes it away.
+        An observed child is ours, so it is applied with force. A new child is applied without
+        force, which fails if another client has just created an object of that name.
         """
         child = dict(action.child)
         key = ChildKey(child["kind"], child["metadata"]["name"])
@@ -147,7 +146,7 @@ class Actor:
             await self._kube.merge(KINDS[key.kind], namespace, key.name, repaired(whole, live))
 
     async def _write_certificate(self, observation: Observation, action: WriteCertificate) -> None:
-        assert self._certificates is not None, "only who looks at Secrets plans to write them"
+        assert self._certificates is not None, "certificates are planned only with TLS support"
         await self._certificates.write(observation.observed.cluster.ref, action)
 
     async def _delete_child(self, observation: Observation, action: DeleteChild) -> None:
@@ -193,7 +192,7 @@ class Actor:
         written = await self._kube.merge(PARTI_CLUSTER, ref.namespace, ref.name, patch)
         planned_for = observation.resource["metadata"]
         if planned_for["resourceVersion"] == found["metadata"]["resourceVersion"]:
-            # Our own change: the status that follows, and its events, are for this version.
+            # Our own write changed the version, so let the status write expect the new one.
             planned_for["resourceVersion"] = written["metadata"]["resourceVersion"]
 
     async def _send_to_pod(
@@ -201,7 +200,7 @@ class Actor:
     ) -> None:
         known = {pod.name: pod.uid for pod in observation.observed.pods}
         if known.get(action.pod) != action.pod_uid:
-            raise _TargetGoneError(f"pod {action.pod} is not the one that was meant")
+            raise _TargetGoneError(f"pod {action.pod} was replaced or deleted after planning")
         await self._send(observation, action.pod, action)
 
     async def _send_to_leader(self, observation: Observation, action: SidecarAction) -> None:
@@ -221,18 +220,20 @@ class Actor:
 
 
 class _TargetGoneError(Exception):
-    """What the action is about has gone meanwhile."""
+    """The pod or leader that an action was planned for is no longer there."""
 
 
 def _is_refused_by_cluster(action: Action, error: Exception) -> bool:
-    """Whether the leader has said no to something that the spec asks for."""
+    """Return whether the leader permanently rejected a change of items, level or partitions."""
     asked_for = isinstance(action, DeclareItems | RaiseLevel | Split)
     return asked_for and isinstance(error, SidecarError) and error.reason in _LASTING
 
 
 def _retry_after_ms(action: Action, error: Exception) -> int:
-    """Only of an eviction that its disruption budget puts off, and of the leader's refusals, which
-    must not slow other work down. All else is a failure, and the pauses grow: it may take hours.
+    """Return a fixed retry delay for an expected refusal, or 0 for exponential backoff.
+
+    An eviction blocked by the disruption budget and a refusal by the leader must not slow down the
+    cluster's other work. Any other failure may last for hours, so it backs off.
     """
     if _is_refused_by_cluster(action, error):
         return REFUSED_AGAIN_MS

@@ -1,17 +1,17 @@
-"""One installation of the operator to a PartiCluster: the second one notices, and keeps still.
+"""Ensure that only one operator installation manages a PartiCluster.
 
-The lease elects one replica of an installation. Two installations that look after one namespace
-have two leases, and would undo each other's work for ever. So `status.operator` says who works on a
-cluster, and nobody else does:
+The Lease elects one replica within an installation. Two installations that watch the same namespace
+have separate Leases and would keep undoing each other's work. So `status.operator` names the
+cluster's owner, and other installations stand by:
 
-- nobody is named: write the own name, and begin in the pass that finds it there;
-- somebody else is named: write the own name into `status.claimedBy`. Whoever works on the cluster
-  takes it away at once, since it writes the status whole. If it is still there after `ANSWER_MS`,
-  nobody is left who would, and the cluster is taken over;
-- the own name vanishes again and again: an operator that is too old to know of this works here.
+- If the field is empty, write our name, and start in the pass that reads it back.
+- If it names another operator, write our name to `status.claimedBy`. A live owner removes that at
+  once, since it writes the whole status. If the claim is still there after `ANSWER_MS`, the owner
+  is gone and we take over.
+- If our name keeps disappearing, an older operator without this protocol manages the cluster.
 
-A claim that was refused is made again after `AGAIN_MS`. No state but the names is needed: who
-starts anew asks anew.
+A rejected claim is repeated after `AGAIN_MS`. The two fields are the only persistent state: a
+restarted operator simply claims again.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from typing import Any
 
 from parti_operator.kube.cache import ClusterKey
 
-ANSWER_MS = 60_000  # for an operator that is being restarted, too
+ANSWER_MS = 60_000  # long enough for the owner to restart
 AGAIN_MS = 300_000
 SOON_MS = 100
-MARKS_MAX = 3  # that may vanish within `AGAIN_MS`: a person may have written the status
+MARKS_MAX = 3  # writes of our name per `AGAIN_MS`; a user's status edit may also remove it
 
 OPERATOR, CLAIMED_BY = "operator", "claimedBy"
 _UNKNOWN = "an older version"
@@ -33,16 +33,16 @@ _UNKNOWN = "an older version"
 
 @dataclass(frozen=True, slots=True)
 class Standby:
-    """Why this operator does nothing about a cluster now."""
+    """The decision not to reconcile a cluster now, and when to check again."""
 
     again_ms: int
-    write: Mapping[str, Any] | None = None  # into the status, before anything else
-    other_operator: str = ""  # who certainly works on it
+    write: Mapping[str, Any] | None = None  # a status patch to write first
+    other_operator: str = ""  # set once another operator is known to manage the cluster
 
 
 @dataclass(slots=True)
 class _Attempts:
-    """What was written for a PartiCluster, by this process."""
+    """This process's recent attempts to become the owner of one PartiCluster."""
 
     uid: str
     marks: int = 0
@@ -51,18 +51,18 @@ class _Attempts:
 
 
 class ClusterOwnership:
-    """Belongs to one process; `name` is that of its installation."""
+    """Tracks which clusters this installation may manage; `name` identifies the installation."""
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self.known: dict[ClusterKey, str] = {}  # clusters that are left to others, and to whom
+        self.known: dict[ClusterKey, str] = {}  # the other operator, for each cluster it manages
         self._attempts: dict[ClusterKey, _Attempts] = {}
-        self._crd_lacks_field = False  # the CRD is too old to keep names
+        self._crd_lacks_field = False  # an old CRD drops status.operator
 
     def standby(
         self, key: ClusterKey, uid: str, status: Mapping[str, Any], now_ms: int
     ) -> Standby | None:
-        """Whether to stand back from a cluster; None: it is ours."""
+        """Return None if this operator owns the cluster, otherwise how to stand by or claim it."""
         operator = status.get(OPERATOR, "")
         found = None
         if operator != self.name and not self._crd_lacks_field:
@@ -79,16 +79,16 @@ class ClusterOwnership:
         return found
 
     def written(self, patch: Mapping[str, Any], status: Mapping[str, Any]) -> None:
-        """What the API server made of a patch that `standing` asked for."""
+        """Record from the resulting status whether the CRD stored the name that we patched in."""
         self._crd_lacks_field = OPERATOR in patch and OPERATOR not in status
 
     def forget(self, key: ClusterKey) -> None:
-        """There is no such PartiCluster any more."""
+        """Drop the state of a deleted PartiCluster."""
         self.known.pop(key, None)
         self._attempts.pop(key, None)
 
     def signed(self, status: Mapping[str, Any]) -> dict[str, Any]:
-        """The status as the one writes it who works on the cluster."""
+        """Return the status with this operator as the owner and without any claim."""
         return {**unsigned(status), OPERATOR: self.name}
 
     def _mark(self, attempts: _Attempts, now_ms: int) -> Standby:
@@ -112,5 +112,5 @@ class ClusterOwnership:
 
 
 def unsigned(status: Mapping[str, Any]) -> dict[str, Any]:
-    """The status without what operators tell each other."""
+    """Return the status without the ownership fields `operator` and `claimedBy`."""
     return {name: value for name, value in status.items() if name not in (OPERATOR, CLAIMED_BY)}

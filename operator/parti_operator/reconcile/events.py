@@ -1,8 +1,8 @@
-"""Kubernetes Events for people: each thing once, and never in the way of the work.
+"""Write Kubernetes Events, deduplicated and rate-limited, without ever failing a pass.
 
-The same sentence about the same cluster is written once in `REPEAT_MS`; a cluster has at most
-`EVENTS_MAX` in that time. What is left out is counted. An Event that the API refuses is lost: the
-status, which is written until it is true, is what counts.
+The same message for a cluster is written once per `REPEAT_MS`, and a cluster gets at most
+`EVENTS_MAX` Events in that time. Dropped Events are counted. A rejected Event is not retried,
+because the status is the authoritative record.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from parti_operator.plan.model.values import Event
 
 REPEAT_MS = 600_000
 EVENTS_MAX = 30
-_MESSAGE_CHARS_MAX = 1_000  # of the 1024 bytes that the API server allows
-_CLUSTERS_MAX = 10_000  # remembered at a time; the longest silent is forgotten
+_MESSAGE_CHARS_MAX = 1_000  # the API server allows 1024 bytes
+_CLUSTERS_MAX = 10_000  # clusters to track; the least recently active is dropped first
 
 
 class Recorder:
-    """Belongs to one running loop. `dropped` counts what is not written, by why."""
+    """Writes the Events of all clusters. `dropped` is called with the reason for each drop."""
 
     def __init__(
         self,
@@ -38,10 +38,10 @@ class Recorder:
         self._clock_ms = clock_ms
         self._wall_ms = wall_ms
         self._dropped = dropped
-        self._written: dict[str, dict[tuple[str, str], int]] = {}  # by uid: what, when
+        self._written: dict[str, dict[tuple[str, str], int]] = {}  # write times by cluster UID
 
     async def record(self, resource: Object, events: Iterable[Event]) -> None:
-        """Write what was not written lately."""
+        """Write the events that are neither recent duplicates nor over the rate limit."""
         for event in events:
             if not self._is_due(resource["metadata"]["uid"], event):
                 continue
@@ -54,7 +54,7 @@ class Recorder:
         now_ms = self._clock_ms()
         past = self._written.pop(uid, {})
         written = {what: at for what, at in past.items() if now_ms - at < REPEAT_MS}
-        self._written[uid] = written  # the last one in the order: heard of most recently
+        self._written[uid] = written  # reinsert, to keep the dict in LRU order
         if len(self._written) > _CLUSTERS_MAX:
             del self._written[next(iter(self._written))]
         what = (event.reason.value, event.message)

@@ -1,8 +1,8 @@
-"""A failpoint ends the process before or after an action, so that tests can crash it anywhere.
+"""Failpoints kill the process before or after an action, so that tests can crash it anywhere.
 
-`PARTI_OPERATOR_FAILPOINT=before:SetIntent#2` ends the process just before the second action of that
-name is carried out; `after:` just after, when its effect is there and nothing has recorded it. The
-variable is read once at start; without it a failpoint costs one comparison.
+`PARTI_OPERATOR_FAILPOINT=before:SetIntent#2` exits just before the second SetIntent action.
+`after:` exits just after it, when its effect is not yet recorded. The variable is read once at
+startup; without it, a failpoint costs one comparison.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _FORM = re.compile(r"(before|after):([A-Za-z]+)(?:#([1-9]\d*))?")
 
 
 class FailpointError(Exception):
-    """The variable does not name a failpoint."""
+    """The value of the failpoint variable is malformed."""
 
 
 def _end_process() -> None:
@@ -27,7 +27,7 @@ def _end_process() -> None:
 
 
 class Failpoints:
-    """At most one failpoint, which counts how often it was passed."""
+    """Counts actions and crashes the process at the configured one, if any."""
 
     def __init__(self, text: str = "", crash: Callable[[], None] = _end_process) -> None:
         self._armed: tuple[str, str, int] | None = None
@@ -36,7 +36,7 @@ class Failpoints:
         if text:
             found = _FORM.fullmatch(text)
             if found is None:
-                raise FailpointError(f"{VARIABLE}: {text!r} is not like before:SetIntent#2")
+                raise FailpointError(f"{VARIABLE}: {text!r} must have the form before:SetIntent#2")
             self._armed = (found[1], found[2], int(found[3] or 1))
 
     def before(self, action: str) -> None:

@@ -1,8 +1,8 @@
-"""All clusters of this operator, as far as a release takes its way through them.
+"""Grant rollout slots to the operator's clusters during an operator upgrade.
 
-Every pass over a cluster asks here for its turn, and leaves its place. Nothing is remembered beyond
-the process: turns that have begun are marked on the clusters, so the first turn is given only when
-every cluster was looked at once.
+Every pass asks here for its cluster's slot and reports its rollout state. This state lives only in
+memory. Active slots are marked on the StatefulSets, so no slot is granted until every cluster has
+been observed once.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ _NOT_YET = RolloutSlot(granted=False)
 
 
 class Fleet:
-    """Belongs to one running loop."""
+    """Tracks the rollout state of all clusters and grants slots. Use it from one event loop."""
 
     def __init__(
         self, *, rolls_max: int, count: Callable[[], int], wake: Callable[[ClusterKey], None]
     ) -> None:
-        """`count` tells how many clusters there are; `wake` has one looked at again."""
+        """`count` returns the number of clusters; `wake` queues a pass for a cluster."""
         self._rolls_max = rolls_max
         self._count = count
         self._wake = wake
@@ -36,24 +36,24 @@ class Fleet:
         self._due: list[Cluster] = []
 
     def slot(self, key: ClusterKey) -> RolloutSlot:
-        """Whether the release may change the pods of this cluster now."""
+        """Return whether the operator upgrade may replace this cluster's pods now."""
         if self._is_known:
             return slot_of(key, self._rollouts, self._due)
         return _NOT_YET
 
     def update(self, key: ClusterKey, rollout: RolloutState) -> None:
-        """What a look at the cluster found. Whose turn comes by it is looked at again."""
+        """Record a cluster's rollout state, and wake the clusters that get a slot as a result."""
         if self._rollouts.get(key) != rollout:
             self._rollouts[key] = rollout
             self._grant_slots()
 
     def report_failure(self, key: ClusterKey) -> None:
-        """The cluster cannot be looked at: it is not waited for."""
+        """Record that a pass failed, so that a never-observed cluster does not block all slots."""
         if key not in self._rollouts:
             self.update(key, NOT_IN_ROLLOUT)
 
     def forget(self, key: ClusterKey) -> None:
-        """There is no such cluster any more. One that was never looked at held up all turns."""
+        """Drop a deleted cluster and grant the slots that it may have been blocking."""
         self._rollouts.pop(key, None)
         self._grant_slots()
 

@@ -1,8 +1,8 @@
-"""Asks the API whether nodes are gone, and disks with them, before anything is done about it.
+"""Confirm with live reads that nodes and their disks are gone, before acting on it.
 
-The cache may not know a node yet that pods run on already. And a claim names for ever the node that
-its disk was made for: a disk in the network outlives that node. A disk that was there before its
-claim (a local volume made by hand) is named by its own affinity alone.
+The cache may not yet contain a node that already runs pods. A claim's annotation names the node
+that it was provisioned for forever, but a network disk outlives that node. A statically provisioned
+local volume is tied to its node only by its own affinity.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ _FORBIDDEN = 403
 
 
 class NodeVerifier:
-    """Where pods and disks of a cluster are, live."""
+    """Checks apparently lost nodes, and the volumes on them, against the API server."""
 
     def __init__(self, kube: KubeApi) -> None:
         self._kube = kube
 
     async def observe(self, observed: Observed) -> Observed:
-        """The same, with what seems gone looked at once more. Raises KubeError."""
+        """Return `observed` with lost nodes and claim locations verified. Raises KubeError."""
         if observed.nodes is None:
             return observed
         nodes = dict(observed.nodes)
@@ -43,11 +43,11 @@ class NodeVerifier:
         return replace(known, claims=tuple(claims))
 
     async def _where(self, claim: ClaimSeen) -> ClaimSeen:
-        """A disk of which nothing is known is kept: it is on no node."""
+        """Return the claim with `node` set only if its volume is provably tied to a lost node."""
         try:
             volume = await self._find(VOLUME, claim.volume) if claim.volume else None
         except KubeError as error:
-            if error.status != _FORBIDDEN:  # roles that are not of the chart may lack this right
+            if error.status != _FORBIDDEN:  # a custom Role may not allow reading volumes
                 raise
             volume = None
         if volume is None:

@@ -1,7 +1,7 @@
-"""Looks at a cluster: first from the cache, and again live before anything is done.
+"""Observe a cluster: first from the cache, then with live reads before any action.
 
-Both looks give the same value; `live` tells them apart. The sidecars are asked in the first look,
-and their answers serve the second one too, as long as they are fresh.
+Both produce an `Observed`, distinguished by `live`. The sidecars are queried in the first
+observation, and the second reuses their replies while they are fresh.
 """
 
 from __future__ import annotations
@@ -37,21 +37,21 @@ from parti_operator.reconcile.pod_failures import RefusedPods
 from parti_operator.spec import ClusterSpec, parse, read_names, read_ref
 from parti_operator.spec.placeholder import placeholder
 
-# A voter may have died since. Nobody may be taken away on the word that all are well.
+# Older replies are not reused: a voter may have died since, which would make a disruption unsafe.
 ANSWERS_AGE_MS_MAX = 2_000
 
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """What was observed, and where to reach those it is about."""
+    """The planner's input, plus the resource and pod addresses needed to act on the plan."""
 
     resource: Object  # the PartiCluster
     observed: Observed
-    addresses: Mapping[str, str]  # of admin APIs, by pod
+    addresses: Mapping[str, str]  # admin API addresses, by pod name
 
 
 class Encryption(NamedTuple):
-    """What it takes to speak with members that encrypt."""
+    """The Secrets and client identities needed to call members over TLS."""
 
     secrets: CertificateSecrets
     identities: Identities
@@ -59,7 +59,7 @@ class Encryption(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class _Objects:
-    """Everything of one cluster, as objects."""
+    """The raw Kubernetes objects of one cluster."""
 
     resource: Object
     stateful_set: Object | None
@@ -70,7 +70,7 @@ class _Objects:
 
 
 class Observer:
-    """Belongs to one running loop."""
+    """Builds observations from the cache, the API server and the sidecars, on one event loop."""
 
     def __init__(
         self,
@@ -84,7 +84,7 @@ class Observer:
         reads_nodes: bool,
         optional_kinds: Callable[[], frozenset[str]],
     ) -> None:
-        self.fleet = fleet  # what the looks at all clusters found
+        self.fleet = fleet  # the rollout state of all clusters
         self._kube = kube
         self._cache = cache
         self._sidecars = sidecars
@@ -94,16 +94,16 @@ class Observer:
         self._node_verifier = NodeVerifier(kube)
         self._refused_pods = RefusedPods(kube)
         self._optional_kinds = optional_kinds
-        self.encryption: Encryption | None = None  # members speak without TLS, unless it is set
+        self.encryption: Encryption | None = None  # None: no TLS
 
     def cached(self, key: ClusterKey) -> Object | None:
-        """The PartiCluster as the watches told it last."""
+        """Return the cached PartiCluster, or None if there is none."""
         return self._cache.cluster(key)
 
     async def observe(self, key: ClusterKey, *, valid: bool = True) -> Observation | None:
-        """From the cache; None if there is no such PartiCluster. Raises InvalidSpecError.
+        """Observe a cluster from the cache; None if it does not exist. Raises InvalidSpecError.
 
-        A spec that is known not to be `valid` is replaced by a placeholder.
+        With `valid=False`, a placeholder replaces the spec, which is known to be invalid.
         """
         resource = self._cache.cluster(key)
         if resource is None:
@@ -121,8 +121,9 @@ class Observer:
     async def observe_live(
         self, key: ClusterKey, seen: Observation, *, valid: bool = True
     ) -> Observation | None:
-        """Live, with what the sidecars said a moment ago; if the API server took longer than that,
-        they are asked again. Raises KubeError, InvalidSpecError.
+        """Observe a cluster with live reads. Raises KubeError, InvalidSpecError.
+
+        The sidecars' replies in `seen` are reused, unless the reads took too long.
         """
         began_s = asyncio.get_running_loop().time()
         objects = await self._read(key)
@@ -139,25 +140,25 @@ class Observer:
             reply = await self._sidecars.observe(observation.addresses)
             fresh = replace(observation.observed, sidecars=reply.sidecars, view=reply.view)
             return replace(observation, observed=fresh)
-        # A pod that took a name over has not said anything yet.
+        # Drop the replies of pods that were replaced since the first observation.
         asked = {(pod.name, pod.uid) for pod in before.pods}
         same = {pod.name for pod in observation.observed.pods if (pod.name, pod.uid) in asked}
         answers = {pod: reply for pod, reply in before.sidecars.items() if pod in same}
         return replace(observation, observed=replace(observation.observed, sidecars=answers))
 
     async def read_resource(self, key: ClusterKey) -> Object | None:
-        """The PartiCluster alone, live."""
+        """Read only the PartiCluster from the API server; None if it does not exist."""
         return await self._get(PARTI_CLUSTER, key, key.name)
 
     def forget(self, key: ClusterKey) -> None:
-        """There is no such PartiCluster any more."""
+        """Drop the state of a deleted PartiCluster."""
         self._refused_pods.forget(key)
         if self.encryption is not None:
             self.encryption.secrets.forget(key)
             self.encryption.identities.update(key, (), None)
 
     def learn(self, resource: Object) -> None:
-        """A PartiCluster as it was just written: the watch may tell of it only later."""
+        """Put a PartiCluster that was just written into the cache, ahead of its watch event."""
         self._cache.learn(PARTI_CLUSTER, resource)
 
     def _cached(self, key: ClusterKey, resource: Object) -> _Objects:
@@ -200,11 +201,10 @@ class Observer:
         )
 
     async def _read_children(self, key: ClusterKey, resource: Object) -> list[tuple[Kind, Object]]:
-        """Each child by its name, so that one of somebody else is found as well; ConfigMaps of
-        later settings by the cluster's label. Those of a name that was given before are known from
-        the cache.
+        """Read the children from the API server, skipping kinds that are not installed.
 
-        Kinds that the API server does not know are left out.
+        Each is fetched by name, which also finds conflicting objects of other owners. Hash-named
+        ConfigMaps are listed by label. The cache supplies the previous names of renamed children.
         """
         known = [
             (kind, object_["metadata"]["name"])
@@ -238,11 +238,11 @@ class Observer:
             raise
 
     async def _observe_tls(self, key: ClusterKey, objects: _Objects) -> TlsSeen | None:
-        """Also sees to it that the sidecars are dialled as they take it."""
+        """Observe the cluster's Secrets, and update the identity used to dial its sidecars."""
         if self.encryption is None:
             return None
         secrets, identities = self.encryption
-        # A pod that does not start may wait for its Secret.
+        # A pending pod may be waiting for its Secret, so bypass the Secret cache.
         starting = any(facts.is_pending(pod) for pod in objects.pods)
         own, orphans = _own_pods(objects), _orphans(key, objects)
         in_use = facts.accepts_tls(key.name, objects.children)
@@ -299,7 +299,7 @@ def _is_later_config(key: ClusterKey, kind: Kind, object_: Object) -> bool:
 
 
 def _own_pods(objects: _Objects) -> list[Object]:
-    """The pods that the cluster's own StatefulSet controls."""
+    """Return the pods that the cluster's own StatefulSet controls."""
     stateful_set = objects.stateful_set
     if stateful_set is None:
         return []
@@ -310,7 +310,7 @@ def _own_pods(objects: _Objects) -> list[Object]:
 
 
 def _orphans(key: ClusterKey, objects: _Objects) -> list[Object]:
-    """The pods of a deleted StatefulSet, until they end or the next one adopts them."""
+    """Return the pods of a deleted StatefulSet that the current one has not adopted."""
     own = {pod["metadata"]["name"] for pod in _own_pods(objects)}
     return [
         pod
@@ -325,7 +325,7 @@ def _only(children: list[tuple[Kind, Object]], wanted: Kind) -> Object | None:
 
 
 def _addresses(pods: list[Object]) -> dict[str, str]:
-    """Admin APIs of the pods that may answer."""
+    """Return the admin API address of each pod that has one, by pod name."""
     found = {pod["metadata"]["name"]: facts.pod_address(pod, names.ADMIN_PORT) for pod in pods}
     return {pod: address for pod, address in found.items() if address}
 

@@ -1,7 +1,7 @@
-"""Why pods are not made: quotas, webhooks, limit ranges, a missing service account.
+"""Find out why pods are not created: quotas, webhooks, limit ranges, a missing service account.
 
-The StatefulSet's controller tells that nowhere but in Events. They are read only while pods have
-been missing for longer than it takes to make them, and not at every look.
+The StatefulSet controller reports these failures only in Events. They are read once pods have been
+missing for `PATIENCE_S`, and then at most every `ASK_AGAIN_S`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _OF_POD = re.compile(r"\bPod (\S+) in StatefulSet \S+ (?:failed error: )?(.*)", 
 
 @dataclass(slots=True)
 class _Missing:
-    """Pods of a cluster that were not there at the last look."""
+    """Since when a cluster has had missing pods, and the creation errors last read."""
 
     since_s: float
     asked_s: float | None = None
@@ -32,14 +32,14 @@ class _Missing:
 
 
 class RefusedPods:
-    """Belongs to one running loop."""
+    """Reads and caches the errors of pods that the StatefulSet controller cannot create."""
 
     def __init__(self, kube: KubeApi) -> None:
         self._kube = kube
         self._missing: dict[ClusterKey, _Missing] = {}
 
     async def observe(self, observed: Observed) -> Mapping[str, PodProblem]:
-        """The controller's words, by the name of the pod."""
+        """Return the controller's creation error for each missing pod, by pod name."""
         ref, stateful_set = observed.cluster.ref, observed.stateful_set
         key = ClusterKey(ref.namespace, ref.name)
         there = {pod.name for pod in observed.pods}
@@ -59,11 +59,11 @@ class RefusedPods:
         return {pod: why for pod, why in known.refusals.items() if pod in missing}
 
     def forget(self, key: ClusterKey) -> None:
-        """There is no such PartiCluster any more."""
+        """Drop the state of a deleted PartiCluster."""
         self._missing.pop(key, None)
 
     async def _ask(self, namespace: str, uid: str) -> Mapping[str, PodProblem]:
-        """Nothing is known without an answer, or the right to read Events."""
+        """Read the creation errors from the StatefulSet's Events; {} if the request fails."""
         try:
             events = await self._kube.list(EVENT, namespace, fields=f"involvedObject.uid={uid}")
         except KubeError:
@@ -72,7 +72,7 @@ class RefusedPods:
 
 
 def refusals(events: Iterable[Object]) -> dict[str, PodProblem]:
-    """Of pods whose last Event is a refusal."""
+    """Return the error of each pod whose latest Event is `FailedCreate`, by pod name."""
     last: dict[str, PodProblem | None] = {}
     for event in sorted(events, key=_moment):
         found = _OF_POD.search(event.get("message") or "")
@@ -84,7 +84,7 @@ def refusals(events: Iterable[Object]) -> dict[str, PodProblem]:
 
 
 def _moment(event: Object) -> str:
-    """Moments as the API server writes them are ordered as texts, but for their fractions."""
+    """Return the Event's latest timestamp, cut to whole seconds so that it sorts as text."""
     times = (event.get("lastTimestamp"), event.get("eventTime"))
     made = event["metadata"].get("creationTimestamp")
     return max(str(moment or "")[:19] for moment in (*times, made))

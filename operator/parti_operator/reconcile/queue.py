@@ -1,18 +1,16 @@
-"""A work queue of keys: every key is worked on by at most one run at a time, and never forgotten.
+"""A deduplicating work queue of keys, with rate limiting and backoff.
 
-Level-triggered reconciliation needs no payload in its queue, only "look at this again": events of
-any number become one run. The contract:
+Reconciliation is level-triggered, so entries have no payload and any number of events collapse into
+one run. The contract:
 
-- one run of a key at a time, `concurrency` runs in all;
-- `add` while the key runs makes exactly one further run afterwards, however often it is called;
-- two runs of one key begin at least `pace_ms` apart, so that no storm of events (its own writes
-  echo as events, too) can make a hot loop;
-- a run that fails comes again after a growing, jittered pause; `add` does not shorten it below
-  `pace_failed_ms`, and success forgets it;
-- a run may ask to be repeated after some time; an earlier `add` wins;
-- `drain` starts nothing more and gives running work a bounded time to end.
-
-It waits for exactly one thing at a time: the next key that is due, or room for another run.
+- A key has at most one run at a time, and at most `concurrency` runs are active in total.
+- Calling `add` while the key runs causes exactly one further run, however often it is called.
+- Two runs of a key start at least `pace_ms` apart, so a storm of events (including those of our own
+  writes) cannot cause a hot loop.
+- A failed run is retried with jittered exponential backoff. `add` cannot shorten the delay below
+  `pace_failed_ms`, and a success resets it.
+- A run may ask to be repeated after a delay; an earlier `add` takes precedence.
+- `drain` starts no more runs and gives the active ones a bounded time to finish.
 """
 
 from __future__ import annotations
@@ -25,14 +23,14 @@ from typing import Generic, TypeVar
 
 Key = TypeVar("Key", bound=Hashable)
 
-# What a run gives: milliseconds until it wants to be repeated, or None.
+# The result of a run: the delay in milliseconds before it should be repeated, or None.
 RequeueMs = int | None
 _SLACK_S = 0.001  # timers may fire a little early
 
 
 @dataclass(frozen=True, slots=True)
 class QueueLimits:
-    """How fast and how much at once."""
+    """The concurrency, pacing and backoff limits of a `WorkQueue`."""
 
     concurrency: int = 16
     pace_ms: int = 200
@@ -43,7 +41,7 @@ class QueueLimits:
 
 @dataclass(slots=True)
 class QueueStats:
-    """What the queue has counted."""
+    """Counters of the queue's additions, runs and failures."""
 
     added: int = 0
     runs: int = 0
@@ -51,7 +49,7 @@ class QueueStats:
 
 
 class WorkQueue(Generic[Key]):
-    """Belongs to one running loop; `run` is its dispatcher."""
+    """Calls `work` for each due key while `run` is active. Use it from one event loop."""
 
     def __init__(
         self,
@@ -67,9 +65,9 @@ class WorkQueue(Generic[Key]):
         self._due_s: dict[Key, float] = {}
         self._heap: list[tuple[float, int, Key]] = []
         self._sequence = 0
-        self._running: dict[Key, float] = {}  # since when
-        self._again: dict[Key, float] = {}  # runs now; due once more at
-        self._last_start_s: dict[Key, float] = {}  # the oldest first, as long as the pace needs it
+        self._running: dict[Key, float] = {}  # start time of each active run
+        self._again: dict[Key, float] = {}  # when an active key is due again
+        self._last_start_s: dict[Key, float] = {}  # oldest first; pruned once pacing has passed
         self._failures: dict[Key, int] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._changed = asyncio.Event()
@@ -77,7 +75,7 @@ class WorkQueue(Generic[Key]):
 
     @property
     def depth(self) -> int:
-        """Keys that are due now and wait for room."""
+        """The number of keys that are due and wait for the concurrency limit."""
         now_s = _now_s()
         return sum(1 for due_s in self._due_s.values() if due_s <= now_s)
 
@@ -86,17 +84,17 @@ class WorkQueue(Generic[Key]):
         return len(self._running)
 
     def longest_running_ms(self) -> int:
-        """For how long the oldest run has been going on; 0 if none is."""
+        """Return the age of the oldest active run, or 0 if there is none."""
         if not self._running:
             return 0
         return round((_now_s() - min(self._running.values())) * 1000)
 
     def failures_of(self, key: Key) -> int:
-        """How many runs of the key have failed since the last one that did not."""
+        """Return the number of consecutive failed runs of the key."""
         return self._failures.get(key, 0)
 
     def add(self, key: Key, after_ms: int = 0) -> None:
-        """Look at the key once more, after this time at the latest."""
+        """Schedule a run of the key after `after_ms`, unless one is already due earlier."""
         assert after_ms >= 0, after_ms
         self.stats.added += 1
         self._schedule(key, _now_s() + after_ms / 1000)
@@ -108,7 +106,9 @@ class WorkQueue(Generic[Key]):
             await self._wait()
 
     async def drain(self, timeout_ms: int) -> bool:
-        """Start nothing more; whether all runs ended by themselves within the time."""
+        """Stop starting runs, cancel those that outlast the timeout, and return True if none
+        did.
+        """
         self._draining = True
         self._changed.set()
         if not self._tasks:
@@ -138,7 +138,7 @@ class WorkQueue(Generic[Key]):
         while self._heap and len(self._running) < self._limits.concurrency:
             due_s, _, key = self._heap[0]
             if self._due_s.get(key) != due_s:
-                heapq.heappop(self._heap)  # it was due earlier
+                heapq.heappop(self._heap)  # stale entry: the key was rescheduled
                 continue
             if due_s > now_s + _SLACK_S:
                 return
@@ -163,7 +163,7 @@ class WorkQueue(Generic[Key]):
         try:
             requeue_ms = await self._work(key)
             self._failures.pop(key, None)
-        except Exception:  # noqa: BLE001 - one key's failure, told by `work`; it must come again
+        except Exception:  # noqa: BLE001  # `work` has logged it; retry this key
             requeue_ms = self._backoff_ms(key)
         finally:
             del self._running[key]
@@ -178,7 +178,7 @@ class WorkQueue(Generic[Key]):
         return self._limits.pace_failed_ms if key in self._failures else self._limits.pace_ms
 
     def _backoff_ms(self, key: Key) -> int:
-        """Half of the pause is fixed and half is chance, so that keys do not come in step."""
+        """Count a failure and return the retry delay, half of it random to spread the retries."""
         self.stats.failures += 1
         failures = self._failures.get(key, 0) + 1
         self._failures[key] = failures

@@ -1,14 +1,13 @@
-"""One pass over one PartiCluster: look, plan, act, write the status, tell people.
+"""Run one pass over a PartiCluster: observe, plan, act, then write the status and Events.
 
-The first plan is made from the cache. If it wants anything done, everything is read anew and the
-plan made again: only that one is carried out. An idle cluster therefore costs no request.
+The first plan uses the cache. If it has actions, the objects are read live and only the plan made
+from those is run. So an idle cluster causes no Kubernetes request.
 
-The status is written on every way out, also when an action failed, and only if it differs. It is
-written for the version of the PartiCluster that was planned for: if that has changed meanwhile the
-write fails, and the next pass knows better. The operator is its only writer; a cluster that another
-installation of it works on is left alone, see `rivals`.
+The status is written whenever it differs, even if an action failed. The write has the planned
+resource version as a precondition; on a conflict, the next pass starts over. A cluster that another
+operator installation manages is left alone (see `cluster_ownership`).
 
-A pass has a deadline. An exception ends the pass, never the process: other clusters go on.
+A pass has a deadline. An exception ends only that pass, so other clusters are not affected.
 """
 
 from __future__ import annotations
@@ -42,37 +41,37 @@ from parti_operator.reconcile.statuses import Statuses
 from parti_operator.spec import InvalidSpecError
 
 PASS_TIMEOUT_MS = 120_000
-# After a change of the status the next looks come soon: the sidecars tell nobody when partitions
-# begin to move, which they do up to `partition_cooldown_ms` later.
+# Poll faster after a status change. Partitions start moving up to `partition_cooldown_ms` later,
+# and the sidecars do not notify the operator.
 FAST_POLL_WINDOW_MS = 20_000
 FAST_POLL_MS = 2_000
-GROW_AGAIN_MS = 300_000  # somebody may have changed the storage class or the quota
+GROW_AGAIN_MS = 300_000  # retry a rejected resize: the storage class or quota may have changed
 
-# Nothing is wrong with the operator: a line of log, and another pass later.
+# Errors that are not bugs in the operator: they are logged as warnings and the pass is retried.
 _EXPECTED = (ActionFailedError, KubeError, LeaseLostError, TimeoutError)
 
 PlanMaker = Callable[[Observed, int], Plan]
-# What is said of a PartiCluster whose spec cannot be carried out.
+# Builds the plan that reports an invalid spec.
 Refuser = Callable[[Mapping[str, Any], InvalidSpecError, int], Plan]
 
 _log = logging.getLogger(__name__)
 
 
 class PassFailedError(Exception):
-    """The pass did not come to its end; it has been logged and counted."""
+    """A pass failed; the failure has already been logged and counted."""
 
 
 @dataclass(frozen=True, slots=True)
 class _RefusedGrowth:
-    """The API server does not let a disk grow to this size."""
+    """A claim resize that the API server rejected."""
 
     size: str
     text: str
-    until_ms: int  # then it is asked again
+    until_ms: int  # when to try again
 
 
 class Reconciler:
-    """Belongs to one running loop; `reconcile` is the work of the queue."""
+    """Runs the passes over all clusters; the work queue calls `reconcile`."""
 
     def __init__(
         self,
@@ -101,7 +100,7 @@ class Reconciler:
         self._changed_ms: dict[ClusterKey, int] = {}
 
     async def reconcile(self, key: ClusterKey) -> RequeueMs:
-        """One pass. Raises PassFailedError."""
+        """Run one pass and return the delay until the next. Raises PassFailedError."""
         try:
             with self._metrics.pass_seconds.time():
                 async with asyncio.timeout(PASS_TIMEOUT_MS / 1000):
@@ -135,7 +134,7 @@ class Reconciler:
             if standby.other_operator not in ("", known):
                 event(
                     _log,
-                    "another operator works on this cluster",
+                    "another operator manages this cluster",
                     level=logging.WARNING,
                     namespace=key.namespace,
                     cluster=key.name,
@@ -145,7 +144,7 @@ class Reconciler:
         return await self._work(key)
 
     async def _stand_by(self, key: ClusterKey, resource: Object, standby: Standby) -> RequeueMs:
-        """Ask who works on the cluster, or leave it to those who do."""
+        """Write our claim to a cluster that we do not own, or report its other operator."""
         if standby.write is not None:
             got = await self._statuses.patch(key, resource, standby.write)
             self._ownership.written(standby.write, got)
@@ -180,7 +179,7 @@ class Reconciler:
         return await self._carry_out(key, observation, plan)
 
     async def _handle_invalid_spec(self, key: ClusterKey, error: InvalidSpecError) -> RequeueMs:
-        """The spec is invalid. People are told so even if the cluster cannot be looked at."""
+        """Report an invalid spec, and do the basic upkeep if the cluster can still be observed."""
         try:
             observation = await self._observer.observe(key, valid=False)
             if observation is not None and self._upkeep(observation, error).actions:
@@ -201,16 +200,18 @@ class Reconciler:
         )
 
     def _begin_reading(self, key: ClusterKey, resource: Object) -> None:
-        """By the status that is there: alerts must know also a cluster whose every pass fails."""
+        """Export metrics from the stored status, so alerts cover a cluster whose passes all
+        fail.
+        """
         if key not in self._metrics.clusters:
             status = resource.get("status") or {}
             self._metrics.clusters[key] = _reading(resource, status, self._began_s)
 
     def _plan(self, key: ClusterKey, observation: Observation) -> Plan:
-        """The plan, by which the clusters take turns.
+        """Plan with the cluster's rollout slot, and report its rollout state to the fleet.
 
-        Disks that cannot grow count as grown for a while: asking at each pass would be in vain,
-        and every change would have to wait for the next question.
+        After a rejected resize, the claims are treated as resized for a while. Retrying in every
+        pass would be futile, and its failures would delay all other changes.
         """
         observed, now_ms = (
             replace(observation.observed, slot=self._fleet.slot(key)),
@@ -233,7 +234,7 @@ class Reconciler:
         except ActionFailedError as failure:
             if failure.is_permanent:
                 withdrawn = after_refusal(failure.action, observation.observed, self._wall_ms())
-                with suppress(ActionFailedError):  # it is counted, and the next pass tries again
+                with suppress(ActionFailedError):  # already counted; the next pass retries
                     await self._actor.carry_out(observation, withdrawn)
             return await self._report_failure(key, observation.resource, plan, failure)
         await self._report(key, observation.resource, plan)
@@ -242,7 +243,7 @@ class Reconciler:
     async def _report_failure(
         self, key: ClusterKey, resource: Object, plan: Plan, failure: ActionFailedError
     ) -> RequeueMs:
-        """Raises it again, unless it is clear when to go on."""
+        """Report a failed action. Return its retry delay if it has one, otherwise re-raise."""
         requeue_ms = failure.retry_after_ms
         plan = replace(plan, status=with_previous_items(plan.status, resource.get("status") or {}))
         if failure.is_permanent:
@@ -262,7 +263,7 @@ class Reconciler:
     async def _report(
         self, key: ClusterKey, resource: Object, plan: Plan, *, succeeded: bool = True
     ) -> None:
-        """By the status, by the metrics, which follow it also when a pass fails, and by events."""
+        """Write the plan's status, update the cluster's metrics from it, and write its Events."""
         if await self._statuses.write(key, resource, plan.status):
             self._changed_ms[key] = self._wall_ms()
         before = self._metrics.clusters.get(key)
@@ -289,7 +290,7 @@ class Reconciler:
         return min(plan.requeue_after_ms, FAST_POLL_MS)
 
     def _forget(self, key: ClusterKey) -> None:
-        """There is no such PartiCluster any more."""
+        """Drop the state of a deleted PartiCluster."""
         self._changed_ms.pop(key, None)
         self._metrics.clusters.pop(key, None)
         self._statuses.forget(key)
@@ -309,10 +310,10 @@ def _reading(resource: Object, status: Mapping[str, Any], success_s: float) -> C
         phase=status.get("phase", "Pending"),
         ready=conditions.get(ConditionType.READY, False),
         degraded=conditions.get(ConditionType.DEGRADED, False),
-        # A cluster that has not begun, whatever keeps it from that, has lost nothing.
+        # A cluster that is not bootstrapped has no quorum to lose.
         quorum_healthy=conditions.get(ConditionType.QUORUM_HEALTHY, False)
         or not status.get("clusterID"),
-        # One that was never looked at, or whose spec is refused, waits for nothing.
+        # A cluster without the condition (never observed, or invalid) is not waiting for a slot.
         up_to_date=conditions.get(ConditionType.UP_TO_DATE, True),
         replicas=resource["spec"].get("replicas", 0),
         ready_replicas=status.get("readyReplicas", 0),

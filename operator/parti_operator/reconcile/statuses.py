@@ -1,7 +1,7 @@
-"""Writes the status of PartiClusters: whole, signed, and only where it differs.
+"""Write the status of PartiClusters, with this operator's name, and only when it differs.
 
-It is written for the version of the PartiCluster that was looked at: if that has changed meanwhile
-the write fails, and the next pass knows better.
+Each write has the observed resource version as a precondition. If the PartiCluster has changed, the
+write fails and the next pass starts over.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from parti_operator.reconcile.observe import Observer
 
 @dataclass(frozen=True, slots=True)
 class _Written:
-    """What was written last, and what the API server made of it: it drops what it does not know."""
+    """The last status sent and the one stored, which differ if the CRD drops unknown fields."""
 
     asked: Mapping[str, Any]
     got: Mapping[str, Any]
 
 
 class Statuses:
-    """Belongs to one running loop."""
+    """Writes status patches and skips those that would change nothing, on one event loop."""
 
     def __init__(self, kube: KubeApi, observer: Observer, ownership: ClusterOwnership) -> None:
         self.ownership = ownership
@@ -34,7 +34,7 @@ class Statuses:
         self._written: dict[ClusterKey, _Written] = {}
 
     async def write(self, key: ClusterKey, resource: Object, status: Mapping[str, Any]) -> bool:
-        """Whether there was anything to write. Raises KubeError."""
+        """Write the status if it differs, and return whether it did. Raises KubeError."""
         found = resource.get("status") or {}
         signed = self.ownership.signed(status)
         if signed == found or self._written.get(key) == _Written(signed, found):
@@ -46,7 +46,7 @@ class Statuses:
     async def patch(
         self, key: ClusterKey, resource: Object, patch: Mapping[str, Any]
     ) -> Mapping[str, Any]:
-        """Gives the status that the API server made of it. Raises KubeError."""
+        """Merge-patch the status and return the stored result. Raises KubeError."""
         metadata = resource["metadata"]
         precondition = {key: metadata[key] for key in ("uid", "resourceVersion")}
         answer = await self._kube.merge(
@@ -61,14 +61,14 @@ class Statuses:
         return status
 
     def forget(self, key: ClusterKey) -> None:
-        """There is no such PartiCluster any more."""
+        """Drop the state of a deleted PartiCluster."""
         self._written.pop(key, None)
         self.ownership.forget(key)
         self._observer.forget(key)
 
 
 def _merge_patch(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str, Any]:
-    """What makes `after` of `before`, by RFC 7386."""
+    """Return the JSON merge patch (RFC 7386) that turns `before` into `after`."""
     patch: dict[str, Any] = {key: None for key in before if key not in after}
     for key, value in after.items():
         known = before.get(key)

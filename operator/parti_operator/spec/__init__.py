@@ -1,4 +1,4 @@
-"""The spec of a PartiCluster: `parse` gives a `ClusterSpec` or says what is wrong. Pure."""
+"""Parse and validate the spec of a PartiCluster into a `ClusterSpec`. Pure."""
 
 from parti_operator.spec.parsing import parse, read_names, read_ref, read_tls
 from parti_operator.spec.problems import InvalidSpecError, Problem

@@ -1,4 +1,4 @@
-"""`spec.items`, held to the rules by which a sidecar would refuse them. Pure."""
+"""Parse `spec.items`, with the same validation as the sidecar. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from parti_operator.spec.values import DeclaredItem
 
 
 def read_items(spec: Section) -> tuple[DeclaredItem, ...] | None:
-    """The items of all sets, sorted: another order in the spec is no change."""
+    """Return the items of all sets, sorted so that their order in the spec does not matter."""
     if not spec.has("items"):
         return None
     items = [_item(group, row) for group in spec.objects("items") for row in group.objects("names")]
@@ -47,4 +47,4 @@ def _refusing(section: Section, field: str) -> Iterator[None]:
     try:
         yield
     except ValueError as error:
-        raise section.refusal(field, f"is refused: {error}") from error
+        raise section.refusal(field, f"is invalid: {error}") from error

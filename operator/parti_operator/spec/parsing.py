@@ -1,7 +1,7 @@
-"""From a PartiCluster as the API gives it to a `ClusterSpec`. Pure.
+"""Parse a PartiCluster object into a `ClusterSpec`. Pure.
 
-Defaults are filled in by the API server from the CRD, the one place where they stand. Only the
-sidecar's image has none there: it belongs to the operator's release.
+The API server fills in the defaults, which are defined only in the CRD. The exception is the
+sidecar image, whose default depends on the operator's version.
 """
 
 from __future__ import annotations
@@ -49,7 +49,9 @@ _ORDINALS = re.compile(r"(\d{1,4})(?:-(\d{1,4}))?")
 
 
 def parse(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
-    """The cluster that `resource` asks for; `sidecar_image` is used where it names none."""
+    """Parse and validate a PartiCluster, with a default `sidecar_image`. Raises
+    InvalidSpecError.
+    """
     cluster = _read(resource, sidecar_image)
     problems = contradictions(cluster) + template_problems(cluster.template)
     if problems:
@@ -58,13 +60,13 @@ def parse(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
 
 
 def read_ref(resource: Mapping[str, Any]) -> ClusterRef:
-    """The identity of a PartiCluster, which holds even where its spec does not."""
+    """Return the namespace, name and UID of a PartiCluster, even if its spec is invalid."""
     metadata = Section(resource, "").section("metadata")
     return ClusterRef(metadata.text("namespace"), metadata.text("name"), metadata.text("uid"))
 
 
 def read_names(resource: Mapping[str, Any]) -> ChildNames:
-    """Those that are given, and the usual ones for the others."""
+    """Return the children's names from `spec.names`, with defaults for those omitted."""
     cluster = read_ref(resource).name
     spec = Section(resource, "").section("spec")
     given = spec.section("names") if spec.has("names") else Section({}, "spec.names")
@@ -78,7 +80,7 @@ def read_names(resource: Mapping[str, Any]) -> ChildNames:
 
 
 def read_tls(resource: Mapping[str, Any]) -> Tls:
-    """Whether traffic is encrypted, and by whose certificate; CRDs of 0.1 do not have it."""
+    """Return the settings in `spec.tls`, which the CRD of 0.1 does not have."""
     spec = Section(resource, "").section("spec")
     given = spec.section("tls") if spec.has("tls") else Section({}, "spec.tls")
     return Tls(
@@ -147,11 +149,13 @@ def _weight(section: Section) -> OrdinalWeight:
     text = section.text("ordinals")
     found = _ORDINALS.fullmatch(text)
     if found is None:
-        raise section.refusal("ordinals", f"must be an ordinal or a range as 0-3, not {text!r}")
+        raise section.refusal(
+            "ordinals", f"must be an ordinal or a range such as 0-3, not {text!r}"
+        )
     first = int(found[1])
     last = first if found[2] is None else int(found[2])
     if first > last:
-        raise section.refusal("ordinals", f"must not end before it begins, as {text} does")
+        raise section.refusal("ordinals", f"must be an ascending range, not {text}")
     return OrdinalWeight(first, last, section.number("weight", 1, WEIGHT_MAX))
 
 
@@ -204,5 +208,5 @@ def _optional_text(section: Section, name: str) -> str:
 def _texts(section: Section, name: str) -> Mapping[str, str]:
     values = section.mapping(name)
     if not all(isinstance(value, str) for value in values.values()):
-        raise section.refusal(name, "must hold nothing but strings")
+        raise section.refusal(name, "must contain only strings")
     return values

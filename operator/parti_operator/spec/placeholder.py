@@ -1,4 +1,4 @@
-"""What takes the place of an invalid spec, so that its cluster can still be looked at. Pure."""
+"""A stand-in for an invalid spec, so that its cluster can still be observed. Pure."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from parti_operator.spec import values
 
 
 def placeholder(ref: values.ClusterRef) -> values.ClusterSpec:
-    """Only its identity is true. It is paused, so no plan makes anything of the rest."""
+    """Return a paused spec in which only `ref` is real, so no plan acts on the other fields."""
     keep = values.Retention.RETAIN
     return values.ClusterSpec(
         ref=ref,

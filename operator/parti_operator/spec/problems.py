@@ -1,4 +1,4 @@
-"""What is wrong with a spec, in words for the person who wrote it."""
+"""The validation errors of a spec, worded for its author."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One field that cannot be as it is."""
+    """One invalid field: its path and what is wrong with it."""
 
-    path: str  # spec.timeouts.handover
+    path: str  # for example spec.timeouts.handover
     text: str
 
     def __str__(self) -> str:
@@ -18,7 +18,7 @@ class Problem:
 
 
 class InvalidSpecError(Exception):
-    """The spec cannot be carried out; `problems` names every field that is wrong."""
+    """The spec is invalid; `problems` lists every invalid field."""
 
     def __init__(self, problems: Sequence[Problem]) -> None:
         assert problems

@@ -1,8 +1,8 @@
-"""Typed reading of one object of a spec, with the path of each field at hand. Pure.
+"""Read typed fields from an object of the spec, with the field's path in every error. Pure.
 
-The CRD's schema has checked types and filled in defaults before the operator sees anything, so a
-missing or misshapen field means that the CRD in the API is not the one of this operator. It is
-told as such a problem and never guessed.
+The CRD's schema has already checked types and filled in defaults. A missing or malformed field
+therefore means that the installed CRD does not match this operator. It is reported as a problem,
+never guessed.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ Value = TypeVar("Value")
 
 
 def duration_ms(text: str) -> int | None:
-    """The milliseconds of a duration such as `500ms`, `2s` or `1h30m`; None if it is none."""
+    """Parse a duration such as `500ms`, `2s` or `1h30m` to milliseconds; None if it is invalid."""
     if not _DURATION.fullmatch(text):
         return None
     return sum(int(count) * _UNIT_MS[unit] for count, unit in _STEP.findall(text))
 
 
 class Section:
-    """One object of the resource and where it stands."""
+    """An object within the resource, with its path and typed accessors for its fields."""
 
     def __init__(self, value: object, path: str) -> None:
         if not isinstance(value, Mapping):
@@ -73,14 +73,14 @@ class Section:
         return value
 
     def objects(self, name: str) -> list[Section]:
-        """The objects of a list; a list that is not there is empty."""
+        """Return the objects of a list field, or [] if the field is absent."""
         if not self.has(name):
             return []
         items = self._typed(name, list, "a list")
         return [Section(item, f"{self._path(name)}[{at}]") for at, item in enumerate(items)]
 
     def mapping(self, name: str) -> Mapping[str, Any]:
-        """An object that is passed on; one that is not there is empty."""
+        """Return an object field without checking its content, or {} if it is absent."""
         return self.section(name).value if self.has(name) else {}
 
     def refusal(self, name: str, text: str) -> InvalidSpecError:

@@ -1,7 +1,7 @@
-"""What the fields of a spec must fulfil together, and what is allowed but unwise. Pure.
+"""Cross-field validation of a spec, and warnings about risky settings. Pure.
 
-The CRD refuses most contradictions already (CEL); here they are refused again, since a cluster may
-have been stored before a rule was added. Every contradiction is named, not only the first.
+The CRD's CEL rules already reject most conflicts. They are checked again here, because a cluster
+may have been stored before a rule was added. All problems are reported, not only the first.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from parti_operator.quantities import amount
 from parti_operator.spec.problems import Problem
 from parti_operator.spec.values import VOTERS_ALLOWED, ClusterSpec, Mode, ServiceType, Strategy
 
-# The operator sets these for every member; another value breaks the cluster or founds a second one.
+# The operator sets these for every member. Overriding one could break or split the cluster.
 RESERVED_VARIABLES = frozenset(
     {
         "PARTI_ADMIN_ADDRESS",
@@ -49,7 +49,7 @@ RESERVED_VARIABLES = frozenset(
         "PARTI_ZONE",
     }
 )
-# A pod's time to end is this and a margin; the sidecar takes an hour at most.
+# The termination grace period is this plus a margin, and the sidecar accepts at most an hour.
 STOP_MS_MAX = 3_540_000
 _NAME = re.compile(r"[a-z]([-a-z0-9]*[a-z0-9])?")
 
@@ -57,12 +57,12 @@ Rule = Callable[[ClusterSpec], list[Problem]]
 
 
 def contradictions(cluster: ClusterSpec) -> list[Problem]:
-    """Everything in the spec that cannot be."""
+    """Return the problems that all validation rules find in the spec."""
     return [problem for rule in _RULES for problem in rule(cluster)]
 
 
 def warnings(cluster: ClusterSpec) -> tuple[str, ...]:
-    """What is carried out as asked but will probably disappoint."""
+    """Return warnings about settings that are valid but likely to cause problems."""
     return tuple(text for check in _WARNINGS if (text := check(cluster)))
 
 
@@ -78,14 +78,14 @@ def _name_fits(cluster: ClusterSpec) -> list[Problem]:
 
 
 def _names_are_apart(cluster: ClusterSpec) -> list[Problem]:
-    """The Service of the members has its name from the cluster."""
+    """Reject a client Service name that collides with the members' headless Service."""
     if cluster.child_names.service != names.headless_service(cluster.ref.name):
         return []
-    return [Problem("spec.names.service", "is the name of the members' Service")]
+    return [Problem("spec.names.service", "is the name of the members' Service: choose another")]
 
 
 def _claims_are_free(cluster: ClusterSpec) -> list[Problem]:
-    """Names of the application's own volumes, which the API server looks at first."""
+    """Reject reserved and duplicate names among the application's volume claim templates."""
     found: list[Problem] = []
     seen: set[str] = set()
     for at, claim in enumerate(cluster.volume_claims):
@@ -94,9 +94,11 @@ def _claims_are_free(cluster: ClusterSpec) -> list[Problem]:
             f"spec.volumeClaimTemplates[{at}].metadata.name",
         )
         if name.startswith(names.VOLUME_PREFIX):
-            found.append(Problem(path, f"names with {names.VOLUME_PREFIX} belong to the operator"))
+            found.append(
+                Problem(path, f"the prefix {names.VOLUME_PREFIX} is reserved by the operator")
+            )
         if name in seen:
-            found.append(Problem(path, f"{name} stands there twice"))
+            found.append(Problem(path, f"{name} is listed twice"))
         seen.add(name)
     return found
 
@@ -160,12 +162,12 @@ def _size_is_a_quantity(cluster: ClusterSpec) -> list[Problem]:
 def _service_has_ports(cluster: ClusterSpec) -> list[Problem]:
     if cluster.service_type is ServiceType.CLUSTER_IP or cluster.service_ports:
         return []
-    text = f"must say what a Service of the type {cluster.service_type} exposes"
+    text = f"is required for a Service of type {cluster.service_type}"
     return [Problem("spec.service.ports", text)]
 
 
 def _service_spares_the_sidecar(cluster: ClusterSpec) -> list[Problem]:
-    """Without TLS, whoever reaches the sidecar's ports may do everything."""
+    """Reject Service ports that expose the sidecar, which is unauthenticated without TLS."""
     own = {*names.SIDECAR_PORTS, *names.SIDECAR_PORT_NAMES}
     return [
         Problem(f"spec.service.ports[{at}].{field}", f"{port[field]} is a port of the sidecar")
@@ -190,7 +192,7 @@ def _variables_are_distinct(cluster: ClusterSpec) -> list[Problem]:
     for at, row in enumerate(cluster.sidecar.env):
         name = row.get("name")
         if name in seen:
-            found.append(Problem(f"spec.sidecar.env[{at}].name", f"{name} stands there twice"))
+            found.append(Problem(f"spec.sidecar.env[{at}].name", f"{name} is listed twice"))
         seen.add(name)
     return found
 
@@ -221,7 +223,7 @@ def _host_network(cluster: ClusterSpec) -> str:
         return ""
     return (
         "hostNetwork: two members cannot run on one node, since their ports clash, and processes "
-        "of the node reach the application's API of the sidecar"
+        "on the node can reach the sidecar's application API"
     )
 
 
@@ -229,7 +231,7 @@ def _cluster_dns(cluster: ClusterSpec) -> str:
     policy = _pod(cluster).get("dnsPolicy") or "ClusterFirst"
     if policy in {"ClusterFirst", "ClusterFirstWithHostNet"}:
         return ""
-    return f"dnsPolicy {policy}: members find each other by the cluster's DNS"
+    return f"dnsPolicy {policy}: members need the cluster's DNS to find each other"
 
 
 def _ephemeral_state(cluster: ClusterSpec) -> str:
@@ -237,7 +239,7 @@ def _ephemeral_state(cluster: ClusterSpec) -> str:
         return ""
     return (
         "storage.ephemeral: a pod that is deleted comes back as a new member, and the quorum is "
-        "lost when a majority of the voters goes at once"
+        "lost when a majority of the voters is deleted at once"
     )
 
 
@@ -247,8 +249,8 @@ def _budget_and_quorum(cluster: ClusterSpec) -> str:
     if cluster.max_unavailable <= max(1, tolerated):
         return ""
     return (
-        f"disruption.maxUnavailable {cluster.max_unavailable}: evictions may take the quorum, "
-        f"since {voters} voters bear the loss of {tolerated}"
+        f"disruption.maxUnavailable {cluster.max_unavailable}: evictions may break the quorum, "
+        f"since {voters} voters tolerate the loss of {tolerated}"
     )
 
 
@@ -261,8 +263,8 @@ def _own_stop_hook(cluster: ClusterSpec) -> str:
     if not hook or names.WAIT_FOR_DRAIN_PATH in str(hook):
         return ""
     return (
-        f"container {name} has a preStop hook of its own: let it begin with a GET of "
-        f"{names.HTTP_URL}{names.WAIT_FOR_DRAIN_PATH}, or messages fail when its pod ends"
+        f"container {name} has its own preStop hook: start it with a GET of "
+        f"{names.HTTP_URL}{names.WAIT_FOR_DRAIN_PATH}, or messages fail when its pod terminates"
     )
 
 

@@ -1,7 +1,7 @@
-"""`spec.http` and `spec.tracing`: fields that become variables of the sidecar. Pure.
+"""Translate `spec.http` and `spec.tracing` into environment variables of the sidecar. Pure.
 
-They are no keys of the ConfigMap, for which an older sidecar would end. A field that is left out
-gives no variable: the sidecar's default holds, and pods that use none of this stay as they are.
+They are not ConfigMap keys, because an older sidecar exits on an unknown key. An omitted field
+produces no variable, so the sidecar's default applies and existing pods stay unchanged.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _TRACING_TEXTS: Final = {
 
 
 def read_http(spec: Section) -> Http | None:
-    """Which container listens where; None if the application attaches by itself."""
+    """Return the HTTP worker's container and port, or None if the spec has no `http`."""
     if not spec.has("http"):
         return None
     http = spec.section("http")
@@ -37,7 +37,7 @@ def read_http(spec: Section) -> Http | None:
 
 
 def read_settings(spec: Section) -> Iterator[tuple[str, str]]:
-    """Names and values of the variables."""
+    """Yield the name and value of each sidecar variable that `http` and `tracing` imply."""
     if spec.has("http"):
         yield from _of_http(spec.section("http"))
     if spec.has("tracing"):
@@ -52,7 +52,10 @@ def _of_tracing(tracing: Section) -> Iterator[tuple[str, str]]:
 
 
 def _is_plain_url(text: str) -> bool:
-    """A sidecar does not start with any other, and new senders would get it at once."""
+    """Return whether the URL has a valid host and port, and no credentials, query or fragment.
+
+    A sidecar refuses to start with any other URL, and new senders would receive it immediately.
+    """
     try:
         url = urlsplit(text)
         has_address = bool((url.hostname or "").encode("idna")) and url.port != 0
@@ -85,7 +88,10 @@ def _port(http: Section) -> int:
 
 
 def _container(http: Section, containers: list[Section]) -> str:
-    """A guess would put the hook on the wrong container, and lose messages in every roll."""
+    """Return the name of the HTTP worker's container, rejecting the spec if it is ambiguous.
+
+    A wrong guess would misplace the preStop hook and lose messages in every rolling update.
+    """
     known = [each.text("name") for each in containers]
     if http.has("container"):
         found = [name for name in known if name == http.text("container")]

@@ -1,8 +1,8 @@
-"""What the sidecar asks for and may use where a spec names only a part of it. Pure.
+"""Fill in the sidecar's requests and limits when the spec gives only some of them. Pure.
 
-The CRD's defaults hold for a field that is not there at all: whoever writes `requests: {cpu: 250m}`
-would lose the memory. So each amount has its default by itself. An empty object means nothing, as
-it says; a default never contradicts what is given.
+The CRD's defaults apply only to a field that is entirely absent, so `requests: {cpu: 250m}` would
+lose the memory request. Here each quantity is defaulted separately. An empty object stays empty,
+and a default is adjusted so that it never conflicts with a given value.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from parti_operator.quantities import amount
 
-# As in the CRD.
+# The same defaults as in the CRD.
 DEFAULTS: Final[Mapping[str, Mapping[str, str]]] = {
     "requests": {"cpu": "100m", "memory": "128Mi"},
     "limits": {"memory": "512Mi"},
@@ -20,7 +20,7 @@ DEFAULTS: Final[Mapping[str, Mapping[str, str]]] = {
 
 
 def filled(resources: Mapping[str, Any]) -> dict[str, Any]:
-    """The same, with the amounts that were left out."""
+    """Return `resources` with defaults for the omitted quantities."""
     given = {field: resources.get(field) or {} for field in DEFAULTS}
     whole = {
         field: {**DEFAULTS[field], **amounts} if amounts else {} for field, amounts in given.items()
@@ -37,6 +37,6 @@ def filled(resources: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def exceeds_limits(resources: Mapping[str, Any]) -> bool:
-    """Whether a request lies above its limit, for which Kubernetes refuses the pods."""
+    """Return whether a request exceeds its limit, which makes Kubernetes reject the pods."""
     requests, limits = (resources.get(field) or {} for field in ("requests", "limits"))
     return any((amount(requests.get(name)) or 0) > (amount(limits[name]) or 0) for name in limits)

@@ -1,7 +1,7 @@
-"""What a pod template must not contain, since the operator adds the same or needs otherwise. Pure.
+"""Reject the parts of a pod template that conflict with the sidecar or the StatefulSet. Pure.
 
-Everything else of a pod template is taken as it is. What only Kubernetes can judge (an unknown
-field, an image that does not exist) is left to it.
+The rest of the template is passed through. Kubernetes itself reports other errors, such as an
+unknown field or a missing image.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ from parti_operator.spec.problems import Problem
 
 _ROOT = "spec.template"
 _POD = f"{_ROOT}.spec"
-# Fields of a pod that no StatefulSet can have, and why.
+# Pod fields that a StatefulSet's template cannot have, with the error message for each.
 _IMPOSSIBLE = {
     "hostname": "is set to the pod's name by the StatefulSet",
     "subdomain": "is set to the Service of the members by the StatefulSet",
-    "activeDeadlineSeconds": "does not fit pods that are to run for ever",
-    "ephemeralContainers": "cannot stand in a template",
+    "activeDeadlineSeconds": "is not allowed for long-running pods",
+    "ephemeralContainers": "is not allowed in a pod template",
 }
 
 
 def template_problems(template: Mapping[str, Any]) -> list[Problem]:
-    """Everything in the user's pod template that contradicts what the operator adds."""
+    """Return all conflicts between the user's pod template and what the operator adds."""
     pod = template.get("spec")
     if not isinstance(pod, Mapping):
         return [Problem(_POD, "must be an object")]
@@ -34,10 +34,10 @@ def template_problems(template: Mapping[str, Any]) -> list[Problem]:
 
 
 def clashes_with_sidecar(pod: Mapping[str, Any]) -> Iterator[Problem]:
-    """Names and ports in the spec of a pod that the sidecar needs."""
+    """Yield a problem for each name or port in a pod spec that the sidecar reserves."""
     for at, volume in enumerate(_objects(pod, "volumes")):
         if _is_ours(volume):
-            text = f"{volume['name']}: names with {names.VOLUME_PREFIX} belong to the operator"
+            text = f"{volume['name']}: the prefix {names.VOLUME_PREFIX} is reserved by the operator"
             yield Problem(f"{_POD}.volumes[{at}].name", text)
     for path, container in _containers(pod):
         yield from _container_problems(path, container)
@@ -77,7 +77,7 @@ def _container_problems(path: str, container: Mapping[str, Any]) -> Iterator[Pro
             yield Problem(f"{path}.ports[{at}].containerPort", text)
     for at, mount in enumerate(_objects(container, "volumeMounts")):
         if _is_ours(mount):
-            text = f"{mount['name']} belongs to the sidecar alone"
+            text = f"{mount['name']} may be mounted only by the sidecar"
             yield Problem(f"{path}.volumeMounts[{at}].name", text)
 
 
@@ -86,7 +86,7 @@ def _is_ours(named: Mapping[str, Any]) -> bool:
 
 
 def _objects(parent: Mapping[str, Any], field: str) -> list[Mapping[str, Any]]:
-    """The objects of a list; what is none is left for the API server to refuse."""
+    """Return the objects in a list field, skipping malformed values for the API to reject."""
     items = parent.get(field)
     if not isinstance(items, Sequence) or isinstance(items, str):
         return []

@@ -1,8 +1,7 @@
-"""A PartiCluster as values: its identity and every field of its spec. Pure.
+"""The parsed form of a PartiCluster: its identity and every field of its spec. Pure.
 
-Times are whole milliseconds, enumerations closed. A `ClusterSpec` that exists holds no
-contradiction: `parse` makes it and refuses the others. The pod template stays what the user wrote:
-only `children.pod_template` reads and merges it.
+Durations are whole milliseconds. A `ClusterSpec` from `parse` is always valid. The pod template is
+kept as the user wrote it; `children.pod_template` merges in the operator's additions.
 """
 
 from __future__ import annotations
@@ -15,21 +14,21 @@ from typing import Any, NamedTuple
 VOTERS_ALLOWED = (1, 3, 5, 7)
 CAPACITY_DEFAULT = 100
 VOTER_REPLACE_AFTER_MS = 30_000
-# The leader ends the session of an owner that has not let go by then: later than the owner's own
-# limit for its worker.
+# After this deadline, the leader ends the session of an owner that has not released a partition. It
+# must be later than the owner's own handover timeout.
 MOVE_DEADLINE_MS_MIN = 15_000
 MOVE_DEADLINE_MARGIN_MS = 5_000
 
 
 class Mode(StrEnum):
-    """What a member does when its lease runs out: refuse, or go on for a bounded time."""
+    """What a member does when its lease expires: stop serving, or continue for a bounded time."""
 
     STRICT = "Strict"
     AVAILABLE = "Available"
 
 
 class Strategy(StrEnum):
-    """How the leader chooses owners."""
+    """The algorithm by which the leader assigns partitions to members."""
 
     BALANCED = "balanced"
     CONSISTENT_HASH = "consistent-hash"
@@ -38,14 +37,14 @@ class Strategy(StrEnum):
 
 
 class RebalanceMode(StrEnum):
-    """Whether partitions move by themselves for a better balance."""
+    """Whether the leader moves partitions automatically to improve the balance."""
 
     AUTO = "Auto"
     MANUAL = "Manual"
 
 
 class Retention(StrEnum):
-    """What becomes of a claim that is not needed any more."""
+    """Whether a claim that is no longer needed is kept or deleted."""
 
     RETAIN = "Retain"
     DELETE = "Delete"
@@ -59,7 +58,7 @@ class TopologySpread(StrEnum):
 
 
 class HttpOrder(StrEnum):
-    """Which requests to an HTTP application wait for each other."""
+    """Which requests to an HTTP worker are delivered one after another."""
 
     PARTITION = "partition"
     KEY = "key"
@@ -67,7 +66,7 @@ class HttpOrder(StrEnum):
 
 
 class ServiceType(StrEnum):
-    """From where the application's Service can be reached."""
+    """The type of the application's Service."""
 
     CLUSTER_IP = "ClusterIP"
     NODE_PORT = "NodePort"
@@ -76,7 +75,7 @@ class ServiceType(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ClusterRef:
-    """Which PartiCluster; the uid tells it from an earlier one of the same name."""
+    """The identity of a PartiCluster; the UID distinguishes it from earlier ones of that name."""
 
     namespace: str
     name: str
@@ -85,7 +84,7 @@ class ClusterRef:
 
 @dataclass(frozen=True, slots=True)
 class OrdinalWeight:
-    """The weight of the members `first` to `last`, both included."""
+    """The placement weight of the ordinals `first` to `last`, inclusive."""
 
     first: int
     last: int
@@ -94,18 +93,18 @@ class OrdinalWeight:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Placement:
-    """What the leader's placement is told."""
+    """The settings for the leader's placement of partitions."""
 
     strategy: Strategy
     load_aware: bool
     weights: tuple[OrdinalWeight, ...]
-    weight_label: str  # of the node or the pod; empty: none
+    weight_label: str  # the pod or node label that holds the weight; "" if unused
     coalesce_quiet_ms: int
     coalesce_max_ms: int
     cooldown_ms: int
 
     def weight_of(self, ordinal: int) -> int:
-        """The weight of a member by its ordinal."""
+        """Return the configured weight of the member with this ordinal, or the default."""
         for row in self.weights:
             if row.first <= ordinal <= row.last:
                 return row.weight
@@ -114,7 +113,7 @@ class Placement:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rebalance:
-    """Moves for a better balance."""
+    """The rebalancing mode and the limit on concurrent moves."""
 
     mode: RebalanceMode
     moves_in_flight_max: int
@@ -122,20 +121,20 @@ class Rebalance:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Timeouts:
-    """How long the operator and the sidecars wait for each other and for the application."""
+    """The timeouts for drains, handovers, worker reconnects and failed members."""
 
     drain_ms: int
     handover_ms: int
     worker_grace_ms: int
-    failure_ms: int  # a dead member is replaced after it
+    failure_ms: int  # a member that is silent for this long may be replaced
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sidecar:
-    """The sidecar's container."""
+    """The settings of the sidecar's container."""
 
     image: str
-    names_image: bool  # the spec does; else it is that of the operator's release
+    names_image: bool  # the spec sets the image; otherwise it is the operator's default
     image_pull_policy: str
     resources: Mapping[str, Any]
     env: tuple[Mapping[str, Any], ...]
@@ -144,37 +143,37 @@ class Sidecar:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tls:
-    """Whether members encrypt what they say to each other."""
+    """The settings for TLS between members."""
 
-    enabled: bool | None = None  # None: as is usual
-    secret: str = ""  # of a person; "": the operator makes one
+    enabled: bool | None = None  # None: the operator decides
+    secret: str = ""  # a user-supplied Secret; "": the operator issues the certificate
 
     @property
     def is_asked_for(self) -> bool:
-        """Whether the spec has a word on it."""
+        """Whether the spec sets any TLS field explicitly."""
         return self.enabled is not None or bool(self.secret)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Http:
-    """An application that takes its messages as an HTTP server."""
+    """An application that receives its messages as an HTTP server."""
 
     port: int
-    container: str  # that listens there
+    container: str  # the container that listens on the port
 
 
 class DeclaredItem(NamedTuple):
-    """A named item of the spec."""
+    """An item that `spec.items` declares."""
 
     set_name: str
     name: str
     weight: int
-    data: str  # JSON; "": none
+    data: str  # JSON; "" if it has no data
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Storage:
-    """Where a member keeps its state."""
+    """The settings of the members' data volumes."""
 
     size: str
     class_name: str | None  # None: the default class; empty: no class
@@ -185,7 +184,7 @@ class Storage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChildNames:
-    """Names of children that people have objects of their own for."""
+    """The names of the children that users can rename to avoid conflicts with their objects."""
 
     service: str
     disruption_budget: str
@@ -195,7 +194,7 @@ class ChildNames:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Policy:
-    """The replicated policy of the cluster, as `Admin.SetPolicy` takes it."""
+    """The cluster's replicated policy, in the form that `Admin.SetPolicy` accepts."""
 
     strategy: Strategy
     rebalance: bool
@@ -211,10 +210,10 @@ class Policy:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterSpec:
-    """What one PartiCluster asks for."""
+    """The parsed and validated spec of one PartiCluster."""
 
     ref: ClusterRef
-    cluster_id: str  # the uid, unless disks of an earlier PartiCluster of this name were kept
+    cluster_id: str  # the UID, unless an earlier PartiCluster of this name left its disks
     generation: int
     replicas: int
     partitions: int
@@ -228,7 +227,7 @@ class ClusterSpec:
     timeouts: Timeouts
     sidecar: Sidecar
     storage: Storage
-    volume_claims: tuple[Mapping[str, Any], ...]  # templates of the application's own volumes
+    volume_claims: tuple[Mapping[str, Any], ...]  # claim templates for the application
     max_unavailable: int
     service_annotations: Mapping[str, str]
     child_names: ChildNames
@@ -238,19 +237,21 @@ class ClusterSpec:
     topology_spread: TopologySpread
     paused: bool
     tls: Tls = Tls()
-    items: tuple[DeclaredItem, ...] | None = None  # None: the spec has no word on them
+    items: tuple[DeclaredItem, ...] | None = None  # None if spec.items is absent
     http: Http | None = None
-    settings: tuple[tuple[str, str], ...] = ()  # variables of the sidecar that fields stand for
+    settings: tuple[tuple[str, str], ...] = ()  # sidecar variables derived from spec fields
     service_type: ServiceType = ServiceType.CLUSTER_IP
-    service_ports: tuple[Mapping[str, Any], ...] = ()  # none: those of the containers
+    service_ports: tuple[Mapping[str, Any], ...] = ()  # empty: use the containers' ports
 
     def voters_for(self, replicas: int) -> int:
-        """Voters of a cluster of so many members: as asked, or the most that they allow."""
+        """Return the voter count: as specified, or the largest odd number that `replicas`
+        allows.
+        """
         assert replicas > 0, "a cluster has members"
         return max(count for count in VOTERS_ALLOWED if count <= min(self.voters, replicas))
 
     def policy(self, replicas: int) -> Policy:
-        """The policy of a cluster of so many members."""
+        """Return the replicated policy for a cluster with this many members."""
         deadline_ms = self.timeouts.handover_ms + MOVE_DEADLINE_MARGIN_MS
         return Policy(
             strategy=self.placement.strategy,

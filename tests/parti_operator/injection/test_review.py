@@ -130,11 +130,11 @@ def test_a_pod_that_cannot_have_a_sender_is_refused_with_the_cause() -> None:
     port = pod(containers=[{"name": "web", "ports": [{"containerPort": 5100}]}])
     for words, said in {
         "other has no PartiCluster 'orders'": answer(running(), pod(), "other"),
-        "does not run yet": answer(running(ip=""), pod()),
+        "not running yet": answer(running(ip=""), pod()),
         "0.2 or later": answer(running(version="0.1.0"), pod()),
         "hostNetwork": answer(running(), pod(hostNetwork=True)),
         "5100 is a port of the sidecar": answer(running(), port),
-        "no room for another": answer(running(), member),
+        "already has a sidecar": answer(running(), member),
     }.items():
         assert not said["allowed"]
         assert words in said["status"]["message"]

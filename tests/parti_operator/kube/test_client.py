@@ -295,5 +295,5 @@ async def test_nobody_listens(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("environ", [{}, {"KUBECONFIG": "nowhere"}])
 async def test_without_access_it_says_what_was_tried(environ: dict[str, str]) -> None:
-    with pytest.raises(KubeConfigError, match="no access to Kubernetes by"):
+    with pytest.raises(KubeConfigError, match="cannot load Kubernetes credentials"):
         await connect(lambda *_: None, environ)

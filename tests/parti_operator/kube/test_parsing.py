@@ -146,7 +146,7 @@ def test_a_container_that_crashes_says_how_it_ended() -> None:
     ended = {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}
     app = _container("app", state={"waiting": waiting}, lastState=ended)
     problem = facts.pod_seen(_pod({"containerStatuses": [app]})).problem
-    assert str(problem) == "app: CrashLoopBackOff: it ended with exit code 137 (OOMKilled)"
+    assert str(problem) == "app: CrashLoopBackOff: it exited with code 137 (OOMKilled)"
 
 
 @pytest.mark.parametrize(

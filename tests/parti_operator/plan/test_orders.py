@@ -237,7 +237,7 @@ def test_a_pause_says_what_it_holds_back(harness: Harness) -> None:
     harness.edit(replicas=5, rebalance=rebalance, service={"annotations": {"a": "b"}})
     work(harness, 2)
     said = condition(harness, ConditionType.PAUSED)["message"]
-    assert "3 pods are to become 5" in said
+    assert "from 3 to 5 pods" in said
     assert "changes of Service orders" in said
     assert "a new policy" in said
 

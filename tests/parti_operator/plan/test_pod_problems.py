@@ -23,7 +23,7 @@ ROOT = PodProblem(
 )
 NO_SECRET = PodProblem("CreateContainerConfigError", 'secret "keys" not found', "app")
 NO_IMAGE = PodProblem("ImagePullBackOff", 'Back-off pulling image "orders:9"', "app")
-CRASH = PodProblem("CrashLoopBackOff", "it ended with exit code 1 (Error)", "app")
+CRASH = PodProblem("CrashLoopBackOff", "it exited with code 1 (Error)", "app")
 NO_NODE = PodProblem("Unschedulable", "0/3 nodes are available: 3 Insufficient cpu")
 EVICTED = PodProblem("Evicted", "the node was low on memory")
 FROM_BAD_TO_WORSE = (NO_NODE, EVICTED, CRASH, NO_IMAGE, ROOT)
@@ -112,4 +112,4 @@ def test_many_are_counted_and_not_listed() -> None:
     many = failing_pods(state(count=6, pods=tuple(failing(o, CRASH) for o in range(6))))
     text = listed(many)
     assert text.count("CrashLoopBackOff") == LISTED_MAX
-    assert text.endswith("and 3 pods more")
+    assert text.endswith("and 3 more pods")

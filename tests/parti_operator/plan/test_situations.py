@@ -194,7 +194,7 @@ def test_a_second_look_says_the_same(situation: str) -> None:
 def test_moves_that_wait_for_a_person_are_named() -> None:
     status = plan(manual(), NOW_MS).status
     [said] = [row["message"] for row in status["conditions"] if row["type"] == "Rebalancing"]
-    assert "5 partitions wait for a person" in said
+    assert "5 partitions wait" in said
     assert "0 from orders-0 to orders-2, 1 from orders-0 to orders-2" in said
     assert "kubectl parti move orders PARTITION POD" in said
     assert status["rebalance"] == {"state": "Manual", "waiting": 5}

@@ -39,14 +39,14 @@ def test_missed_comparisons_are_an_illness() -> None:
 
 def test_a_watch_that_ended_is_an_illness() -> None:
     [ill] = liveness_failures(replace(_WELL, dead_watches=2))
-    assert ill == "2 watches have ended"
+    assert ill == "2 watches have stopped"
 
 
 def test_clusters_of_another_operator_are_listed_up_to_a_number() -> None:
     left = tuple(f"shop/c{number}" for number in range(9))
     [text] = readiness_failures(replace(_WELL, left_to_others=left))
     assert text == (
-        "another operator works on 9 clusters: shop/c0, shop/c1, shop/c2, shop/c3, shop/c4, ..."
+        "another operator manages 9 clusters: shop/c0, shop/c1, shop/c2, shop/c3, shop/c4, ..."
     )
 
 

@@ -282,7 +282,7 @@ def test_only_the_very_pod_that_was_meant_is_bootstrapped() -> None:
     desk = _Desk()
     desk.do(_bootstrap(desk, "pod-0"))
     assert len(desk.sidecars.told) == 1
-    assert "not the one" in str(desk.fails(_bootstrap(desk, "pod-0-earlier")))
+    assert "was replaced" in str(desk.fails(_bootstrap(desk, "pod-0-earlier")))
     desk.observation = replace(desk.observation, addresses={})
     assert "no address" in str(desk.fails(_bootstrap(desk, "pod-0")))
     assert len(desk.sidecars.told) == 1
@@ -343,7 +343,7 @@ def test_no_action_outlives_the_lease() -> None:
 def test_a_plan_from_a_look_that_may_be_old_is_a_bug() -> None:
     desk = _Desk()
     desk.observation = replace(desk.observation, observed=_observed(desk.resource, live=False))
-    with pytest.raises(AssertionError, match="may be old"):
+    with pytest.raises(AssertionError, match="from the cache"):
         desk.do(ApplyChild(_service()))
 
 

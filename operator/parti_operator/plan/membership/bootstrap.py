@@ -1,14 +1,13 @@
-"""The one beginning of a cluster. Pure.
+"""Bootstrap a cluster exactly once. Pure.
 
-1. Every pod that is wanted answers, and none has state: the pod with ordinal 0 is recorded, with
-   its uid and its claim's.
-2. In a look that finds the record: its sidecar is told to bootstrap. Only the recorded disk is ever
-   told, as often as it takes; the same call twice is fine.
-3. A sidecar shows the cluster's id: it is recorded, and from then on nothing is ever bootstrapped.
+1. When every desired pod answers and has no state, record pod 0 with its UID and its claim's UID.
+2. In a pass that reads that record, send Bootstrap to the pod. The call is idempotent and is
+   repeated as needed, but only ever for the recorded disk.
+3. When a sidecar reports the cluster ID, record it. After that, nothing is bootstrapped again.
 
-So a crash between any two of these leads to the same cluster. A disk that is gone between 1 and 3
-may have begun the cluster, or not: that contradiction is for a person. So is a sidecar that shows
-another cluster, and a cluster whose disks are all gone.
+A crash between any two steps thus leads to the same cluster. Three cases need a user's decision:
+the recorded disk disappears between steps 1 and 3 (it may or may not have been bootstrapped), a
+sidecar reports another cluster, or all disks of an existing cluster are lost.
 """
 
 from __future__ import annotations
@@ -22,23 +21,23 @@ from parti_operator.names import EventReason
 from parti_operator.plan.model.cluster_state import BLANK_STATES, ClusterState
 from parti_operator.plan.model.values import Event
 
-_FIRST = 0  # the ordinal that begins: it is wanted as long as the cluster is
+_FIRST = 0  # the ordinal that bootstraps; no scale-down removes it
 
 
 @dataclass(frozen=True, slots=True)
 class Bootstrapping:
-    """How far the beginning is."""
+    """The bootstrap's progress, with its next action and Events."""
 
-    cluster_id: str  # that exists; "" while none was seen
+    cluster_id: str  # "" until the cluster is known to exist
     record: Mapping[str, Any] | None
     actions: tuple[Bootstrap, ...] = ()
     events: tuple[Event, ...] = ()
-    refused: str = ""  # the contradiction that a person has to look at
+    refused: str = ""  # a conflict that a user must resolve
     waits_for: str = ""
 
 
 def plan_bootstrap(state: ClusterState) -> Bootstrapping:
-    """One look at the beginning."""
+    """Return the next step of the bootstrap, or the conflict that prevents it."""
     record = state.status.get("bootstrap")
     foreign = _contradiction(state)
     if foreign:
@@ -60,21 +59,21 @@ def plan_bootstrap(state: ClusterState) -> Bootstrapping:
 def _contradiction(state: ClusterState) -> str:
     if len(state.claimed_cluster_ids) > 1:
         ids = ", ".join(sorted(state.claimed_cluster_ids))
-        return f"the claims of this name hold the state of several clusters ({ids}); delete the old"
+        return f"the volume claims belong to several clusters ({ids}); delete the old claims"
     for pod in state.desired_pods:
         sidecar = state.sidecar(pod)
         if sidecar is not None and sidecar.cluster_id not in ("", state.cluster_id):
             return f"{pod.name} holds the state of another cluster, {sidecar.cluster_id}"
     if state.exists and state.view is None and not _not_blank(state, max(state.want, state.have)):
         return (
-            "the disks of all members are gone, and with them the cluster: delete this PartiCluster"
-            " and create it anew; its epochs begin at 1 again"
+            "the disks of all members are gone, so the cluster is lost: delete and recreate this"
+            " PartiCluster; its epochs restart at 1"
         )
     return ""
 
 
 def _not_blank(state: ClusterState, replicas: int) -> str:
-    """What is missing until so many pods answer and have no state; "" if nothing is."""
+    """Return "" if the first `replicas` pods answer and have no state, otherwise the reason."""
     for ordinal in range(replicas):
         pod = state.pods.get(ordinal)
         if pod is None or pod.deleting:
@@ -94,13 +93,13 @@ def _record(state: ClusterState) -> dict[str, str]:
 
 
 def _begin(state: ClusterState, record: Mapping[str, Any]) -> Bootstrapping:
-    """The disk decides: the claim where there is one, else the pod."""
+    """Plan Bootstrap if the recorded disk (the claim, else the pod) is still there, or refuse."""
     now = _record(state)
     disk = "claimUID" if record.get("claimUID") else "podUID"
     if record.get(disk) != now[disk]:
         text = (
-            f"the disk of {record.get('pod')} was replaced while the cluster began on it: delete"
-            " this PartiCluster and create it anew"
+            f"the disk of {record.get('pod')} was replaced during the bootstrap: delete and"
+            " recreate this PartiCluster"
         )
         event = Event(EventReason.BOOTSTRAP_REFUSED, text, warning=True)
         return Bootstrapping("", record, (), (event,), refused=text)

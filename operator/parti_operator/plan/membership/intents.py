@@ -1,11 +1,10 @@
-"""From the intents that are wanted to those that are set, and back. Pure.
+"""Set the members' desired intents, and restore the previous ones afterwards. Pure.
 
-The concerns only say which intent each member should have now; nothing else about them is
-remembered. This module compares that with what the cluster has, and keeps in `status.intents` what
-the operator asked for, with what was there before. So a drain or a cordon that a person set by hand
-stays, and one of ours is taken back even by an operator that started a moment ago.
+The other planning modules only state which intent each member should have now. This module compares
+that with the cluster, and records in `status.intents` what the operator set and what was set
+before. So a user's drain or cordon is kept, and a restarted operator can withdraw its own.
 
-The record is written in a pass before the intent is set: whatever we may have set is recorded.
+The record is written one pass before the intent, so every intent that we may have set is recorded.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _STRENGTH = (Intent.NONE, Intent.CORDON, Intent.DRAIN, Intent.REMOVE)
 
 @dataclass(frozen=True, slots=True)
 class IntentPlan:
-    """The records that the status shall have, and the changes that they already cover."""
+    """The records to write to the status, and the actions that are already recorded there."""
 
     records: tuple[IntentRecord, ...]
     actions: tuple[SetIntent, ...]
@@ -32,9 +31,9 @@ class IntentPlan:
 def plan_intents(
     state: ClusterState, wanted: Mapping[int, Intent], *, may_remove: bool
 ) -> IntentPlan:
-    """Compare what is wanted with what is set. Without a leader nothing is known: keep all.
+    """Plan the records and actions that lead to `wanted`. Without a leader, keep all records.
 
-    A removal is the only change of its pass, and there is one at a time in the cluster.
+    A removal is the only intent change in its pass, and only one member is removed at a time.
     """
     recorded = read_records(state.status)
     if state.view is None:
@@ -54,7 +53,10 @@ def plan_intents(
 def _one_removal(
     state: ClusterState, actions: Sequence[SetIntent], *, may_remove: bool
 ) -> tuple[SetIntent, ...]:
-    """Members that may receive again come before others are drained towards them."""
+    """Return the reversible changes, weakest first; if there are none, at most one removal.
+
+    The order uncordons members before others are drained towards them.
+    """
     mild = sorted((a for a in actions if not a.destructive), key=lambda a: _strength(a.intent))
     under_way = any(member.intent is Intent.REMOVE for member in state.members.values())
     if mild or under_way or not may_remove:
@@ -65,15 +67,15 @@ def _one_removal(
 def _decide(
     member: MemberSeen, known: IntentRecord | None, wanted: Intent
 ) -> tuple[IntentRecord | None, Intent | None]:
-    """The record that a member shall have, and the intent to set, if any.
+    """Return the member's new record and the intent to set, either of which may be None.
 
-    What is not stronger than the strongest we have asked may be ours: a change is on its way, or
-    did not arrive. Something stronger is a person's, or the leader's.
+    An intent no stronger than our recorded one may be ours, since a change may be in flight or
+    lost. A stronger intent was set by a user or the leader.
     """
     ours = known is not None and _strength(member.intent) <= _strength(known.intent)
     before = known.before if known is not None else member.intent
     if member.intent is Intent.NONE:
-        before = Intent.NONE  # we set nothing weaker than we found: a person has taken it back
+        before = Intent.NONE  # we never weaken an intent, so a user has cleared it
     if wanted is Intent.NONE:
         return (known, before) if ours and member.intent is not before else (None, None)
     foreign_and_stronger = not ours and _strength(member.intent) > _strength(wanted)
@@ -84,8 +86,8 @@ def _decide(
 
 
 def _expected(state: ClusterState, intent: Intent) -> int:
-    """A removal is refused if anything that it was judged by has changed."""
-    assert state.view is not None, "intents are compared with a leader's word"
+    """Return the config index as a precondition for a removal, or 0 for other intents."""
+    assert state.view is not None, "intents are planned only with a leader"
     return state.view.config_index if intent is Intent.REMOVE else 0
 
 

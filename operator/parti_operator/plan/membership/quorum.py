@@ -1,17 +1,17 @@
-"""Whether the cluster has a leader, and what a person can order when it never will again. Pure.
+"""Assess the cluster's quorum, and force a new one when a user requests it. Pure.
 
-A leader that does not answer may be an election, or a network between us and the pods. Only when
-the sidecars that do answer know of no leader for a while is the quorum called lost. Nothing is ever
-repaired then without an order: what the lost voters had acknowledged may be gone with them.
+A missing leader may mean an election, or a network problem between the operator and the pods. The
+quorum counts as lost only when the sidecars that answer have known no leader for a while. It is
+never forced automatically, because writes that only the lost voters had would be lost.
 
-The order is the annotation `parti.dev/force-new-quorum` with the uid of the PartiCluster as value.
-Its steps, each known from what is seen:
+A user requests it with the annotation `parti.dev/force-new-quorum`, set to the PartiCluster's UID.
+Each step is derived from the observation:
 
-1. when every pod that runs has answered, the survivor (the highest commit index) and its
-   incarnation are recorded;
-2. the survivor is told to go on alone; its incarnation goes up, which shuts out all others;
-3. pods whose disk has the former incarnation get a new disk, one after the other (`replacing`);
-4. when all have joined, the annotation and the record go.
+1. When every running pod has answered, record the survivor (highest commit index) and its
+   incarnation.
+2. Make the survivor the only voter. Its incarnation rises, which locks out all other members.
+3. Give the pods with the previous incarnation new disks, one by one (see `replacing`).
+4. When all have joined, remove the annotation and the record.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ from parti_operator.plan.model.pod_problems import CREATING_MS_MAX
 from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.model.values import Event
 
-LOST_AFTER_MS = 30_000  # without a leader; elections take a second or two
+LOST_AFTER_MS = 30_000  # time without a leader; an election takes a second or two
 
 
 @dataclass(frozen=True, slots=True)
 class Quorum:
-    """The state of the quorum and what is done about it."""
+    """The QuorumHealthy condition, and the next step of a forced quorum."""
 
     status: str  # of the condition: True, False, Unknown
     reason: str
@@ -47,13 +47,13 @@ class Quorum:
 
 
 def is_leaderless_for_long(state: ClusterState) -> bool:
-    """Whether members answer and have not found a leader for a while."""
+    """Return whether the answering members have had no leader for `LOST_AFTER_MS`."""
     since = state.status.get("leaderlessSince")
     return since is not None and state.since_ms(since) >= LOST_AFTER_MS
 
 
 def plan_quorum(state: ClusterState) -> Quorum:
-    """One look at the leader, and at a person's order."""
+    """Return the quorum's health and the next step of a forced quorum, if one was requested."""
     if not state.exists:
         return Quorum("Unknown", "NotBootstrapped", "there is no cluster yet")
     request = state.observed.annotations.get(names.FORCE_NEW_QUORUM_ANNOTATION)
@@ -71,16 +71,16 @@ def plan_quorum(state: ClusterState) -> Quorum:
 def _with_leader(
     state: ClusterState, request: str | None, record: Mapping[str, Any] | None
 ) -> Quorum:
-    assert state.view is not None, "somebody leads"
+    assert state.view is not None, "called only with a leader"
     if record is None:
         healthy = _healthy(state)
         if request is None:
             return healthy
-        text = "a new quorum was ordered, but the cluster has one; the order is dropped"
+        text = "a new quorum was requested, but the cluster has one; the request is dropped"
         event = Event(EventReason.QUORUM_FORCED, text, warning=True)
         return _with(healthy, None, (_clear(request),), (event,))
     if state.view.incarnation <= int(record["incarnation"]):
-        text = "the former quorum is back; the order for a new one is dropped"
+        text = "the previous quorum is back; the request for a new one is dropped"
         event = Event(EventReason.QUORUM_RESTORED, text)
         return _with(_healthy(state), None, _clear_all(request), (event,))
     return _after_force(state, request, record)
@@ -89,7 +89,7 @@ def _with_leader(
 def _healthy(state: ClusterState) -> Quorum:
     voters = state.spec.voters_for(state.want)
     if voters < state.spec.voters:
-        text = f"{state.want} replicas allow {voters} voters, {state.spec.voters} are asked for"
+        text = f"{state.want} replicas allow {voters} voters, {state.spec.voters} are requested"
         return Quorum("True", "VotersLowered", text)
     return Quorum("True", "LeaderElected", "a majority of the voters follows the leader")
 
@@ -104,7 +104,7 @@ def _without_leader(state: ClusterState) -> Quorum:
         text = "no member of the cluster answers the operator"
         return Quorum("Unknown", "NobodyAnswers", text)
     if state.since_ms(since) < LOST_AFTER_MS:
-        text = "the members are looking for a leader"
+        text = "the members are electing a leader"
         return Quorum("Unknown", "NoLeader", text, leaderless_since=since)
     text = f"{len(with_state)} members answer and cannot elect a leader. {_advice(state)}"
     event = Event(EventReason.QUORUM_LOST, text, warning=True)
@@ -112,7 +112,9 @@ def _without_leader(state: ClusterState) -> Quorum:
 
 
 def _advice(state: ClusterState) -> str:
-    """A new quorum loses what only the others know: it is not for pods that can be mended."""
+    """Return the advice for a lost quorum: repair pods if that suffices, since forcing loses
+    data.
+    """
     recoverable = _recoverable_voters(state)
     if recoverable:
         return (
@@ -122,14 +124,15 @@ def _advice(state: ClusterState) -> str:
         )
     return (
         "Bring the missing voters back with their disks; if they are gone for good, annotate the"
-        f" PartiCluster with {names.FORCE_NEW_QUORUM_ANNOTATION}={state.ref.uid} to go on without"
-        " them: what only they had acknowledged is lost"
+        f" PartiCluster with {names.FORCE_NEW_QUORUM_ANNOTATION}={state.ref.uid} to continue"
+        " without them: writes that only they had are lost"
     )
 
 
 def _recoverable_voters(state: ClusterState) -> list[str]:
-    """Voters whose pods do not answer though their disks are there (a setting, an image, a node
-    without room), if they are enough for a majority.
+    """Return the silent voters that still have their disks, if they would restore a majority.
+
+    Such pods may only need a corrected setting, another image or room on a node.
     """
     rows = state.status.get("members", ())
     voters = {row["name"] for row in rows if row.get("role") == Role.VOTER}
@@ -144,7 +147,7 @@ def _recoverable_voters(state: ClusterState) -> list[str]:
 
 
 def _has_its_disk(state: ClusterState, pod: PodSeen) -> bool:
-    """As far as can be told: a node that is silent may be gone with it."""
+    """Return whether the pod's disk is presumably intact; not if its node is unreachable."""
     claim = state.claim(pod.ordinal)
     node = pod.node or (claim.node if claim is not None else "")
     nodes = state.observed.nodes
@@ -155,7 +158,7 @@ def _has_its_disk(state: ClusterState, pod: PodSeen) -> bool:
     return state.spec.storage.ephemeral or (claim is not None and not claim.deleting)
 
 
-# --- the order
+# --- forcing a quorum
 
 
 def _start_forcing(state: ClusterState, health: Quorum, request: str) -> Quorum:
@@ -168,7 +171,7 @@ def _start_forcing(state: ClusterState, health: Quorum, request: str) -> Quorum:
     silent = [pod.name for pod in state.observed.pods if _may_answer_yet(state, pod)]
     if silent:
         text = (
-            f"the order waits for {', '.join(silent)}, which may know more than who answers:"
+            f"the request waits for {', '.join(silent)}, which may have a longer log:"
             " delete the pod if its disk is gone for good"
         )
         return replace(health, message=f"{text}. {health.message}")
@@ -180,13 +183,13 @@ def _start_forcing(state: ClusterState, health: Quorum, request: str) -> Quorum:
         "incarnation": sidecar.incarnation,
         "since": as_text(state.now_ms),
     }
-    text = f"{pod.name} goes on alone, by order; its commit index is {sidecar.commit_index}"
+    text = f"{pod.name} becomes the only voter; its commit index is {sidecar.commit_index}"
     event = Event(EventReason.QUORUM_FORCED, text, warning=True)
     return _with(health, record, (), (*health.events, event))
 
 
 def _may_answer_yet(state: ClusterState, pod: PodSeen) -> bool:
-    """It runs, for all that Kubernetes knows, and has only not answered this time."""
+    """Return whether the pod's sidecar did not answer although it may well be running."""
     if state.sidecar(pod) is not None or pod.deleting or not pod.node:
         return False
     if sidecar_cannot_start(state, pod):
@@ -196,22 +199,23 @@ def _may_answer_yet(state: ClusterState, pod: PodSeen) -> bool:
 
 
 def sidecar_cannot_start(state: ClusterState, pod: PodSeen) -> bool:
-    """It fails, or its pod has waited long for a volume or a Secret."""
+    """Return whether the sidecar is failing, or has long been waiting for a volume or Secret."""
     if pod.problem is not None and pod.problem.container in ("", names.SIDECAR_CONTAINER):
         return True
     return bool(pod.creating_since) and state.since_ms(pod.creating_since) >= CREATING_MS_MAX
 
 
 def _survivor(state: ClusterState) -> tuple[PodSeen, SidecarSeen] | None:
-    """Who knows most of the present history, not of one that a forced quorum ended; of equals the
-    lowest ordinal. Also a pod that is to leave: it hands over what it knows before it does.
+    """Return the pod with the highest incarnation, then commit index, then the lowest ordinal.
+
+    A pod that a scale-down will remove is eligible too, since it replicates its log before leaving.
     """
     answering = [
         (pod, sidecar)
         for pod in state.observed.pods
         if (sidecar := state.sidecar(pod)) is not None
         and sidecar.cluster_id == state.cluster_id
-        and sidecar.state is not SidecarState.REMOVED  # it would refuse
+        and sidecar.state is not SidecarState.REMOVED  # it would reject the call
     ]
     return max(answering, key=_log_rank, default=None)
 
@@ -224,26 +228,26 @@ def _log_rank(answering: tuple[PodSeen, SidecarSeen]) -> tuple[int, int, int]:
 def _continue_forcing(
     state: ClusterState, health: Quorum, record: Mapping[str, Any], *, requested: bool
 ) -> Quorum:
-    """Ask the recorded survivor, and nobody else: two survivors would be two histories."""
+    """Force the quorum on the recorded survivor only: two survivors would have diverging logs."""
     pod = next((p for p in state.observed.pods if p.name == record["pod"]), None)
     sidecar = state.sidecar(pod) if pod is not None else None
     if pod is None or sidecar is None:
         return _with(health, record)
     if f"{sidecar.member_id:016x}" != record["memberID"]:
-        text = f"the survivor {pod.name} lost its disk; the order for a new quorum begins anew"
+        text = f"the survivor {pod.name} lost its disk; choosing another survivor"
         event = Event(EventReason.QUORUM_FORCED, text, warning=True)
         return _with(health, None, (), (event,))
     before = int(record["incarnation"])
     if sidecar.incarnation > before:
-        return _with(health, record)  # done; it will lead in a moment
+        return _with(health, record)  # already forced; it is about to lead
     if not requested:
         return _with(health, None)
     return _with(health, record, (ForceNewQuorum(pod.name, pod.uid, state.cluster_id, before),))
 
 
 def _after_force(state: ClusterState, request: str | None, record: Mapping[str, Any]) -> Quorum:
-    """The others get new disks by `replacing`; wait until all have joined."""
-    text = f"{record['pod']} went on alone, by order; the others come back with new disks"
+    """Keep the record until all members have rejoined with new disks, then clear the request."""
+    text = f"{record['pod']} was forced to be the only voter; the others rejoin with new disks"
     forced = Quorum("True", "QuorumForced", text)
     members = [state.member_at(ordinal) for ordinal in range(state.want)]
     if all(member is not None and state.is_alive(member) for member in members):
@@ -266,6 +270,6 @@ def _with(
     actions: tuple[ForceNewQuorum | ClearAnnotation, ...] = (),
     events: tuple[Event, ...] | None = None,
 ) -> Quorum:
-    """The same health with something done about it."""
+    """Return `health` with this record and these actions, and with `events` if given."""
     reported = health.events if events is None else events
     return replace(health, record=record, actions=actions, events=reported)

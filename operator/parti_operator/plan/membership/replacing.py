@@ -1,18 +1,17 @@
-"""Members that will not come back by themselves. Pure; one at a time, never below a majority.
+"""Replace members that will not recover, one at a time and never below a majority. Pure.
 
-Kubernetes starts pods again and the leader gives a dead voter's vote to somebody else; neither
-needs us. What they cannot do is to tell a disk that is lost from one that is away. So here:
+Kubernetes restarts pods, and the leader gives a dead voter's vote to a learner. Neither can
+distinguish a lost disk from an unavailable one, so the operator handles these cases:
 
-- a pod whose member was removed but that is wanted again gets a new disk;
-- so does one whose sidecar found its state damaged, or that took no part in a forced quorum;
-- a disk that lay on a node that is gone is given up after `timeouts.failure`, or at once if it is
-  no member's;
-- a pod that waits for such a node to confirm its end is deleted by force, after the same time;
-- a former self of a member that came back with a new disk is taken out, if the leader has not.
+- A desired pod whose member was removed gets a new disk.
+- So does a pod whose state is damaged or predates a forced quorum.
+- A disk on a node that is gone is discarded after `timeouts.failure`, or at once if it has no
+  member.
+- A pod on such a node is force-deleted after the same time.
+- The old member of a pod that rejoined with a new disk is removed, if the leader has not done so.
 
-A pod that comes back with a new disk joins as a new member, and the leader takes out the former
-one then, not before: so the number of voters does not shrink meanwhile. A node that is only silent
-may still run its pod; there we wait for Kubernetes, and say so.
+A pod with a new disk joins as a new member. The old member is removed only then, so the number of
+voters never shrinks. An unreachable node may still run its pod, so the operator only reports it.
 """
 
 from __future__ import annotations
@@ -34,21 +33,21 @@ from parti_operator.observed import (
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.values import Event
 
-EXIT_CODE_DAMAGED = 3  # of parti-sidecar: the stored state is damaged
+EXIT_CODE_DAMAGED = 3  # parti-sidecar's exit code for damaged stored state
 
 
 @dataclass(frozen=True, slots=True)
 class Replacing:
-    """What has to go so that something new can come."""
+    """The member removals and the pod and claim deletions that replace lost members."""
 
     wanted: Mapping[int, Intent] = field(default_factory=dict)
     actions: tuple[DeleteClaim | DeletePod, ...] = ()
-    lost: tuple[str, ...] = ()  # what people should know of members that are away
+    lost: tuple[str, ...] = ()  # messages about members that have been silent for too long
     events: tuple[Event, ...] = ()
 
 
 def plan_replacing(state: ClusterState) -> Replacing:
-    """One look for the lost."""
+    """Return the next step in replacing a lost member, and the messages about lost members."""
     if state.view is None:
         return Replacing()
     lost = tuple(text for text in (_loss_message(state, o) for o in range(state.want)) if text)
@@ -64,7 +63,7 @@ def plan_replacing(state: ClusterState) -> Replacing:
 
 
 def lost_since(state: ClusterState, member: MemberSeen) -> str | None:
-    """Since when a member is silent, as the status recorded it."""
+    """Return the status's `lostSince` for a silent member; None if it is not silent or recorded."""
     if not state.is_lost(member):
         return None
     for row in state.status.get("members", ()):
@@ -78,15 +77,15 @@ def lost_since(state: ClusterState, member: MemberSeen) -> str | None:
 
 
 def _why_replace(state: ClusterState, ordinal: int) -> str:
-    """Why the disk of a pod is of no use any more; "" if it is, or may be."""
+    """Return why the pod's disk must be discarded, or "" if it may still be usable."""
     pod, member = state.pods.get(ordinal), state.member_at(ordinal)
     if pod is None:
         return ""
     sidecar = state.sidecar(pod)
     if sidecar is not None and _is_shut_out(state, sidecar):
-        return f"{pod.name} took no part in the quorum that was forced"
+        return f"{pod.name} was not part of the forced quorum"
     if sidecar is not None and sidecar.state is SidecarState.REMOVED:
-        return f"{pod.name} was removed before and is wanted again" if member is None else ""
+        return f"{pod.name} was removed earlier and is needed again" if member is None else ""
     if member is not None and (state.is_alive(member) or not state.keeps_quorum_without(member)):
         return ""
     if sidecar is None and pod.sidecar_exit_code == EXIT_CODE_DAMAGED:
@@ -100,8 +99,10 @@ def _why_replace(state: ClusterState, ordinal: int) -> str:
 
 
 def _is_lost(state: ClusterState, claim: ClaimSeen, member: MemberSeen | None) -> bool:
-    """Of a disk that nobody chose a node for, only a live look knows where it is: ask for one, but
-    not at every look at a new pod that no node has room for.
+    """Return whether the claim's disk was on a node that is gone.
+
+    Only a live read can locate a claim without a node annotation. For a cached observation, return
+    True to trigger that read, but only for an existing member, not for every unschedulable new pod.
     """
     if state.observed.live or claim.node:
         return state.observed.node_is_gone(claim.node)
@@ -109,13 +110,13 @@ def _is_lost(state: ClusterState, claim: ClaimSeen, member: MemberSeen | None) -
 
 
 def _is_shut_out(state: ClusterState, sidecar: SidecarSeen) -> bool:
-    """Its disk is of the cluster before a quorum was forced: nobody lets it in."""
+    """Return whether the sidecar's disk predates a forced quorum, so that its peers reject it."""
     assert state.view is not None, "only a leader knows the present incarnation"
     return sidecar.cluster_id == state.cluster_id and sidecar.incarnation < state.view.incarnation
 
 
 def _discard_disk(state: ClusterState, ordinal: int) -> tuple[DeleteClaim | DeletePod, ...]:
-    """The claim first: it goes with the pod, and the StatefulSet then makes both anew."""
+    """Return the deletions of the claim and then the pod; the StatefulSet recreates both."""
     claim, pod = state.claim(ordinal), state.pods.get(ordinal)
     actions: list[DeleteClaim | DeletePod] = []
     if claim is not None and not claim.deleting and _belongs(state, claim):
@@ -126,12 +127,12 @@ def _discard_disk(state: ClusterState, ordinal: int) -> tuple[DeleteClaim | Dele
 
 
 def _belongs(state: ClusterState, claim: ClaimSeen) -> bool:
-    """Never a disk that was made for something else."""
+    """Return whether the claim may be deleted: it is not labelled with another cluster's ID."""
     return claim.cluster_id in ("", state.cluster_id)
 
 
 def _may_return(state: ClusterState, member: MemberSeen | None) -> bool:
-    """Whether there is a member that was not silent for too long."""
+    """Return whether the member exists and has not been silent for `timeouts.failure`."""
     return member is not None and not _is_overdue(state, member)
 
 
@@ -144,18 +145,18 @@ def _is_overdue(state: ClusterState, member: MemberSeen) -> bool:
 
 
 def _force(state: ClusterState, pod: PodSeen) -> DeletePod | None:
-    """Nobody is left on the node to confirm that the pod has ended."""
+    """Return a force-deletion if the pod's node is gone, so no kubelet can confirm its exit."""
     member = state.member_at(pod.ordinal)
     if _may_return(state, member) or not state.observed.node_is_gone(pod.node):
         return None
     return DeletePod(pod.name, pod.uid, force=True)
 
 
-# --- former selves
+# --- superseded members
 
 
 def _superseded_members(state: ClusterState) -> dict[int, Intent]:
-    """Of members whose pod has come back as another one; the highest id only, one at a time."""
+    """Return the removal of one member whose pod has rejoined as a new member, if it is safe."""
     former = [
         m
         for m in state.members.values()
@@ -175,11 +176,11 @@ def _has_successor(state: ClusterState, member: MemberSeen) -> bool:
     return state.is_alive(current)
 
 
-# --- words
+# --- messages
 
 
 def _loss_message(state: ClusterState, ordinal: int) -> str:
-    """What to tell people of a member that has been away for long."""
+    """Return the message about a member that is silent beyond `timeouts.failure`, or ""."""
     pod, member = state.pods.get(ordinal), state.member_at(ordinal)
     if member is None or not _is_overdue(state, member):
         return ""

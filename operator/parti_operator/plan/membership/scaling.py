@@ -1,21 +1,20 @@
-"""More members, or fewer. Pure; nothing but the wanted number and what is seen decides.
+"""Plan scaling up and down, from the desired replica count and the observation alone. Pure.
 
-Up: the StatefulSet is raised; pods join by themselves, the leader lets them vote and own.
+To scale up, raise the StatefulSet's replicas. Pods join by themselves, and the leader gives them
+votes and partitions. A scale-down takes several passes, highest ordinals first:
 
-Down, one look after the other, the highest ordinals first:
+1. Drain all leaving members at once; the leader moves their partitions.
+2. Transfer leadership if a leaving member leads. Then remove drained members one at a time: each
+   must be out of the member list before the next is removed.
+3. Lower the replicas to just above the highest ordinal that still votes or owns partitions. A
+   member that is being removed keeps sending for its application until its pod terminates; then its
+   session ends and it leaves the list.
 
-1. every leaving member is drained at once; the leader moves their partitions;
-2. a leader among them hands over; then, one at a time, a leaving member that owns nothing is
-   removed. It has to be out of the member list before the next one is asked to go;
-3. the StatefulSet is lowered to just above the highest ordinal whose member still votes or owns
-   anything. A member that is being removed goes on sending for its application until its pod ends;
-   then its session is over, and it is out.
+Changing the target midway needs no special case: `intents` withdraws the intents of members that
+stay after all, and `replacing` brings back those already removed.
 
-A target that changes midway needs no rule: whoever is not leaving any more has no intent wanted,
-and `intents` takes ours back. A member that was removed before comes back by `replacing`.
-
-A drain needs somebody to drain to. While nobody who stays can receive, leaving members are only
-cordoned: drained, their partitions would have no owner at all.
+While no remaining member can take partitions, leaving members are only cordoned, because a drain
+would leave their partitions without an owner.
 """
 
 from __future__ import annotations
@@ -43,15 +42,15 @@ _PROGRESS_KEYS = ("phase", "ordinals", "remaining")
 
 @dataclass(frozen=True, slots=True)
 class Scaling:
-    """What scaling wants."""
+    """The replica count, intents and status for the current step of scaling."""
 
-    replicas: int  # of the StatefulSet
+    replicas: int  # to set on the StatefulSet
     wanted: Mapping[int, Intent]
     transfer: TransferLeader | None = None
     status: Mapping[str, Any] | None = None
     events: tuple[Event, ...] = ()
-    stalled: str = ""  # why it does not go on, for a person
-    finished: bool = False  # in this look
+    stalled: str = ""  # message if it has stalled, otherwise ""
+    finished: bool = False  # scaling completed in this pass
 
     @property
     def active(self) -> bool:
@@ -59,32 +58,32 @@ class Scaling:
 
     @property
     def coming(self) -> frozenset[int]:
-        """Pods that are new: nobody misses them yet."""
+        """The ordinals that a scale-up is adding, which do not count as missing yet."""
         status = self.status or {}
         return frozenset(status.get("ordinals", ()) if status.get("phase") == JOINING else ())
 
 
 def plan_scaling(state: ClusterState) -> Scaling:
-    """One look at the number of members."""
+    """Return the next step towards the desired number of members."""
     if not state.exists:
         return Scaling(_replicas_before_bootstrap(state), {})
     if state.view is None:
         return Scaling(_replicas_without_leader(state), {}, status=state.status.get("scaling"))
     if state.leaving or state.have > state.want:
-        return _plan_down(state)  # before anybody joins: one thing at a time
+        return _plan_down(state)  # finish a scale-down before any scale-up
     return _plan_up(state)
 
 
 def _replicas_before_bootstrap(state: ClusterState) -> int:
-    """Free to follow until somebody may have been made the first member."""
+    """Return the replica count before the bootstrap; it cannot shrink once that is recorded."""
     begun = "bootstrap" in state.status
     return max(state.want, state.kept_replicas, state.have if begun else 0)
 
 
 def _replicas_without_leader(state: ClusterState) -> int:
-    """Never fewer than there are; a StatefulSet that somebody deleted comes back as large.
+    """Return a replica count that covers all known members, even if the StatefulSet was deleted.
 
-    The votes that are missing may lie on disks that were kept from a larger one.
+    After a long time without a leader, it also covers retained disks, which may hold missing votes.
     """
     known = [names.ordinal(str(row["name"])) + 1 for row in state.status.get("members", ())]
     if is_leaderless_for_long(state):
@@ -105,14 +104,14 @@ def _plan_up(state: ClusterState) -> Scaling:
         return Scaling(state.want, {}, events=_events_end(state, before), finished=bool(before))
     waiting = ", ".join(state.pod_name(ordinal) for ordinal in missing)
     status = _status(state, JOINING, missing, 0, f"waits for {waiting} to join")
-    text = f"{state.want} members are wanted; {waiting} are to join"
+    text = f"scaling to {state.want} members; waiting for {waiting} to join"
     reason = EventReason.SCALING_CANCELLED if cancelled else EventReason.SCALING_UP
     events = (Event(reason, text),) if begun else ()
     return Scaling(state.want, {}, status=status, events=events)
 
 
 def _coming(state: ClusterState, before: Mapping[str, Any] | None) -> list[int]:
-    """Pods that were not there before and are not yet as they should be."""
+    """Return the ordinals that the scale-up adds and that are not yet joined and ready."""
     known = before.get("ordinals", ()) if before else ()
     return sorted(
         ordinal
@@ -126,7 +125,7 @@ def _is_joining(before: Mapping[str, Any] | None) -> bool:
 
 
 def _is_cancelled(state: ClusterState, before: Mapping[str, Any] | None) -> bool:
-    """Pods that were leaving are wanted again."""
+    """Return whether the replicas were raised again to include pods that were leaving."""
     if not before or _is_joining(before):
         return False
     return any(ordinal < state.want for ordinal in before.get("ordinals", ()))
@@ -136,7 +135,7 @@ def _events_end(state: ClusterState, before: Mapping[str, Any] | None) -> tuple[
     if not before:
         return ()
     if _is_cancelled(state, before):
-        text = f"{state.want} members are wanted; none has to leave"
+        text = f"scaling back to {state.want} members; none has to leave"
         return (Event(EventReason.SCALING_CANCELLED, text),)
     return (Event(EventReason.SCALED, f"there are {state.want} members"),)
 
@@ -171,7 +170,7 @@ def _plan_down(state: ClusterState) -> Scaling:
 
 
 def _may_drain(state: ClusterState) -> bool:
-    """Somebody takes what leaving members own, if they own anything."""
+    """Return whether leaving members own nothing, or a remaining member can take partitions."""
     owners = any(member.partitions_owned for member in state.leaving)
     return not owners or any(map(state.may_receive, state.staying))
 
@@ -182,8 +181,8 @@ def _phase(state: ClusterState, remaining: int, blocked: str) -> tuple[str, str]
     if _hand_over(state) is not None:
         return TRANSFERRING, "leadership goes to a member that stays"
     if state.leaving:
-        return REMOVING, f"{len(state.leaving)} members are to leave, their pods with them"
-    return SHRINKING, "pods end"
+        return REMOVING, f"removing {len(state.leaving)} members and their pods"
+    return SHRINKING, "pods are terminating"
 
 
 def _stalled(state: ClusterState, status: Mapping[str, Any]) -> str:
@@ -194,7 +193,7 @@ def _stalled(state: ClusterState, status: Mapping[str, Any]) -> str:
 
 
 def _next_to_go(state: ClusterState, *, skip: bool) -> MemberSeen | None:
-    """The one member that may be asked to leave the Raft group now."""
+    """Return the one leaving member that may be removed from the Raft group now, or None."""
     removing = [m for m in state.members.values() if m.intent is Intent.REMOVE]
     if removing:
         return next((m for m in removing if m in state.leaving), None)
@@ -206,7 +205,10 @@ def _next_to_go(state: ClusterState, *, skip: bool) -> MemberSeen | None:
 
 
 def _hand_over(state: ClusterState) -> TransferLeader | None:
-    """Before anybody goes: pods end from the highest ordinal, so one that leads holds up all."""
+    """Return a leadership transfer to a remaining voter if the leader is leaving, else None.
+
+    It precedes all removals: pods terminate from the highest ordinal, so a leader blocks the rest.
+    """
     if not any(member.leader for member in state.leaving):
         return None
     transferee = state.transferee(state.staying)
@@ -218,14 +220,17 @@ def _may_stop_voting(state: ClusterState, member: MemberSeen) -> bool:
 
 
 def _replicas_down(state: ClusterState, *, skip: bool) -> int:
-    """Just above the highest ordinal that still counts."""
+    """Return the lowest replica count that keeps every pod that may not stop yet."""
     counting = [state.ordinal(m) for m in state.leaving if not _may_stop(m, skip=skip)]
     lowest = max([state.want - 1, *counting]) + 1
     return min(state.have, lowest) if state.have else lowest
 
 
 def _may_stop(member: MemberSeen, *, skip: bool) -> bool:
-    """Removed but for its session. Partitions that it keeps go elsewhere when its pod ends."""
+    """Return whether the pod may stop: its member is being removed, has no vote and is drained.
+
+    With `skip` it need not be drained; its partitions are reassigned when the pod terminates.
+    """
     removed = member.role is Role.LEARNER and member.intent is Intent.REMOVE
     return removed and (skip or not member.partitions_owned)
 

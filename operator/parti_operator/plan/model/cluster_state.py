@@ -1,12 +1,13 @@
-"""What follows from one look, asked by every concern: who is who, who is well, who may go. Pure.
+"""Queries over one observation that all planning modules share. Pure.
 
-Terms of this module:
+Terms:
 
-- the *member of a pod* is the one that its own sidecar says it is; without an answer the newest of
-  its name that nobody wants removed. A pod that lost its disk has two members for a while.
-- *alive*: its session is open and the leader heard of it within a lease, or two seconds.
-- *serving*: alive, its worker attached, its log caught up, not about to end.
-- *leaving*: a member whose ordinal is beyond the replicas wanted.
+- The *member of a pod* is the one that its sidecar reports. If the sidecar does not answer, it is
+  the newest member with the pod's name that is not being removed. A pod that lost its disk has two
+  members for a while.
+- *Alive*: the session is open, and the leader heard from it within the lease TTL (at least 2 s).
+- *Serving*: alive, with a worker attached, caught up, and not shutting down.
+- *Leaving*: its ordinal is at or above the desired replica count.
 """
 
 from __future__ import annotations
@@ -32,17 +33,17 @@ from parti_operator.plan.model.timestamps import elapsed_ms
 from parti_operator.spec import ClusterSpec
 
 FALSE_WORDS = frozenset({"", "false", "no", "0"})
-SILENT_AFTER_MS_MIN = 2_000  # with a short lease a renewal may be under way when we look
+SILENT_AFTER_MS_MIN = 2_000  # with a short lease, a renewal may just be in flight
 BLANK_STATES = frozenset({SidecarState.WAITING, SidecarState.JOINING})
 
 
 def is_set(annotations: Mapping[str, str], key: str) -> bool:
-    """Whether a person has switched something on by an annotation."""
+    """Return whether an annotation or label is present and not empty, "false", "no" or "0"."""
     return annotations.get(key, "").strip().lower() not in FALSE_WORDS
 
 
 class ClusterState:
-    """An `Observed` with the answers that several concerns need. Computes, never decides."""
+    """Wraps an `Observed` with derived facts about pods, members and the quorum."""
 
     def __init__(self, observed: Observed, now_ms: int) -> None:
         self.observed = observed
@@ -51,7 +52,7 @@ class ClusterState:
         self.ref = observed.cluster.ref
         self.want = observed.cluster.replicas
         self.status = observed.status
-        # An address in an old cache may belong to a pod of another cluster by now.
+        # A cached pod address may by now belong to another cluster, so check the cluster ID.
         view = observed.view
         self.view = view if view is not None and view.cluster_id == self.cluster_id else None
 
@@ -59,19 +60,21 @@ class ClusterState:
 
     @property
     def recorded_cluster_id(self) -> str:
-        """The cluster that exists, by the status; "" while none was seen."""
+        """The cluster ID in the status, or "" if the cluster is not bootstrapped yet."""
         return str(self.status.get("clusterID", ""))
 
     @cached_property
     def claimed_cluster_ids(self) -> frozenset[str]:
-        """The clusters that the disks of this name were made for; not by disks that go."""
+        """The cluster IDs on the data claims, ignoring claims that are being deleted."""
         stay = (claim for claim in self.observed.claims if not claim.deleting)
         return frozenset(claim.cluster_id for claim in stay if claim.cluster_id)
 
     @cached_property
     def cluster_id(self) -> str:
-        """The id that the cluster has or shall have: the PartiCluster's uid, unless disks of an
-        earlier PartiCluster of this name were kept; then their cluster goes on.
+        """The cluster's current or future ID.
+
+        This is the PartiCluster's UID, unless an earlier PartiCluster of this name left its disks;
+        then that cluster continues under its own ID.
         """
         if self.recorded_cluster_id:
             return self.recorded_cluster_id
@@ -81,12 +84,12 @@ class ClusterState:
 
     @cached_property
     def rendered(self) -> ClusterSpec:
-        """What children are made of: the spec, for the cluster that exists or shall exist."""
+        """The spec from which children are built, with the effective cluster ID."""
         return replace(self.spec, cluster_id=self.cluster_id)
 
     @cached_property
     def kept_replicas(self) -> int:
-        """Pods that the disks of an earlier PartiCluster need, which tell what is on them."""
+        """The number of pods needed to mount all disks retained from an earlier PartiCluster."""
         if self.cluster_id == self.ref.uid:
             return 0
         stay = (claim for claim in self.observed.claims if not claim.deleting)
@@ -94,7 +97,7 @@ class ClusterState:
 
     @property
     def exists(self) -> bool:
-        """There is a cluster, even if it cannot be reached now."""
+        """Whether the cluster has been bootstrapped, even if it is unreachable now."""
         return bool(self.recorded_cluster_id)
 
     # --- pods
@@ -109,7 +112,7 @@ class ClusterState:
 
     @property
     def have(self) -> int:
-        """Replicas that the StatefulSet is set to; 0 without one."""
+        """The StatefulSet's replica count, or 0 if it does not exist."""
         return self.observed.stateful_set.replicas if self.observed.stateful_set else 0
 
     def pod_name(self, ordinal: int) -> str:
@@ -125,28 +128,28 @@ class ClusterState:
 
     @cached_property
     def members(self) -> dict[int, MemberSeen]:
-        """All members by id, as the leader knows them; none without a leader."""
+        """All members by ID, as the leader reports them; empty without a leader."""
         return {member.member_id: member for member in self.view.members} if self.view else {}
 
     def ordinal(self, member: MemberSeen) -> int:
-        """The ordinal of a member's pod, -1 if its name is none of ours."""
+        """Return the ordinal of a member's pod, or -1 if its name is not one of our pods."""
         ordinal = names.ordinal(member.name)
         return ordinal if ordinal >= 0 and self.pod_name(ordinal) == member.name else -1
 
     def member_at(self, ordinal: int) -> MemberSeen | None:
-        """The member of a pod, see the module."""
+        """Return the member that the pod's sidecar reports, else the newest with its name."""
         sidecar = self.observed.sidecars.get(self.pod_name(ordinal))
         if sidecar is not None:
             return self.members.get(sidecar.member_id)
         return self.newest_named(ordinal)
 
     def newest_named(self, ordinal: int) -> MemberSeen | None:
-        """Of the members with the name of a pod the one that is likely to be it."""
+        """Return the newest member with the pod's name, preferring those not being removed."""
         return max(self._named.get(ordinal, ()), key=_recency, default=None)
 
     @cached_property
     def _named(self) -> Mapping[int, list[MemberSeen]]:
-        """The members by the ordinal in their name: two hundred are asked for one by one."""
+        """The members indexed by ordinal, to avoid a scan for each of up to 200 pods."""
         found: dict[int, list[MemberSeen]] = {}
         for member in self.members.values():
             found.setdefault(self.ordinal(member), []).append(member)
@@ -154,13 +157,13 @@ class ClusterState:
 
     @cached_property
     def staying(self) -> list[MemberSeen]:
-        """The members of the pods that are wanted, by ordinal."""
+        """The members of the desired pods, in ordinal order."""
         found = (self.member_at(ordinal) for ordinal in range(self.want))
         return [member for member in found if member is not None]
 
     @cached_property
     def leaving(self) -> list[MemberSeen]:
-        """Members beyond the replicas wanted, the highest first."""
+        """The members that a scale-down must remove, highest ordinal first."""
         beyond = [m for m in self.members.values() if self.ordinal(m) >= self.want]
         return sorted(beyond, key=self.ordinal, reverse=True)
 
@@ -174,7 +177,7 @@ class ClusterState:
         return member.leader or 0 <= member.last_heard_ms <= self._silent_after_ms
 
     def is_lost(self, member: MemberSeen) -> bool:
-        """Certainly silent. A leader that has only just been elected knows of nobody."""
+        """Return whether the member is known to be silent. A new leader may not know yet."""
         return not member.session or member.last_heard_ms > self._silent_after_ms
 
     @property
@@ -182,17 +185,17 @@ class ClusterState:
         return max(SILENT_AFTER_MS_MIN, self.spec.lease_ttl_ms)
 
     def has_joined(self, ordinal: int) -> bool:
-        """The pod's member is there and knows what the others know."""
+        """Return whether the pod's member is alive and has caught up with the log."""
         member = self.member_at(ordinal)
         return member is not None and self.is_alive(member) and member.caught_up
 
     def is_ready(self, ordinal: int) -> bool:
-        """Kubernetes calls the pod ready, and it stays."""
+        """Return whether the pod is Ready and not terminating."""
         pod = self.pods.get(ordinal)
         return pod is not None and pod.ready and not pod.deleting
 
     def has_arrived(self, ordinal: int) -> bool:
-        """Both: the pod is as it should be."""
+        """Return whether the pod has joined the cluster and is Ready."""
         return self.has_joined(ordinal) and self.is_ready(ordinal)
 
     def is_serving(self, member: MemberSeen) -> bool:
@@ -200,7 +203,7 @@ class ClusterState:
         return healthy and self.is_alive(member)
 
     def may_receive(self, member: MemberSeen) -> bool:
-        """It can be given partitions, once a cordon of ours is lifted; a person's one stays."""
+        """Return whether the member can take partitions once the operator lifts its own cordon."""
         ours = self._intent_records.get(member.member_id)
         free = member.intent is Intent.NONE
         if member.intent is Intent.CORDON and ours is not None:
@@ -214,9 +217,10 @@ class ClusterState:
     # --- quorum
 
     def keeps_quorum_without(self, *gone: MemberSeen | None) -> bool:
-        """Whether a majority of all voters lives even if these do not.
+        """Return whether a majority of all voters would be alive without the members `gone`.
 
-        Its sidecar has to answer, too: to the leader a voter is alive for a while after its end.
+        A voter's sidecar must also answer, because the leader lists it as alive for a while after
+        it has exited.
         """
         ids = {member.member_id for member in gone if member is not None}
         answering = {sidecar.member_id for sidecar in self.observed.sidecars.values()} - ids
@@ -225,7 +229,7 @@ class ClusterState:
         return alive * 2 > len(voters)
 
     def rest_is_live_majority(self, leaving: MemberSeen) -> bool:
-        """Whether those voters that stay once this one votes no more have a live majority."""
+        """Return whether the voter set without `leaving` would have a live majority."""
         rest = [
             m
             for m in self.members.values()
@@ -234,7 +238,7 @@ class ClusterState:
         return sum(1 for m in rest if self.is_alive(m)) * 2 > len(rest)
 
     def transferee(self, among: Iterable[MemberSeen]) -> MemberSeen | None:
-        """The voter that leadership can go to; the one least behind, then the lowest ordinal."""
+        """Return the best voter to take over leadership: least lag, then lowest ordinal."""
         fit = [
             m
             for m in among
@@ -247,16 +251,16 @@ class ClusterState:
         ]
         return min(fit, key=lambda m: (m.lag, self.ordinal(m)), default=None)
 
-    # --- people
+    # --- annotations and time
 
     def is_annotated(self, key: str) -> bool:
         return is_set(self.observed.annotations, key)
 
     def since_ms(self, text: Any) -> int:
-        """How long ago a moment of the status was."""
+        """Return the milliseconds elapsed since a timestamp from the status."""
         return elapsed_ms(text, self.now_ms)
 
 
 def _recency(member: MemberSeen) -> tuple[bool, int]:
-    """Orders the members of one name: a later session has a greater number."""
+    """Sort key for members of one name: those not being removed win, then the later session."""
     return member.intent is not Intent.REMOVE, member.session

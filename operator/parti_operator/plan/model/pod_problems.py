@@ -1,8 +1,7 @@
-"""Pods that do not run: the worst one's reason, and what a person can do about it. Pure.
+"""Find the pods that are not running, rank them, and suggest a remedy for each. Pure.
 
-Kubernetes' own words become the reason of the conditions `Ready` and `Degraded`, so that `kubectl
-get particluster -o yaml` says what `kubectl get pods` says. What needs a person at once counts as
-worse than what the next minute may cure.
+Kubernetes' own reasons become those of the Ready and Degraded conditions, so they match `kubectl
+get pods`. A problem that needs a user ranks above one that may resolve itself.
 """
 
 from __future__ import annotations
@@ -12,12 +11,12 @@ from dataclasses import dataclass
 from parti_operator.observed import NodeState, PodProblem, PodSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 
-LISTED_MAX = 3  # in one message; the others are counted
-# How long ordinary work may take: the kubelet gives no reason while it waits for a volume or a
-# network, a pod waits for its disk or for a node that an autoscaler brings, a probe for its answer.
+LISTED_MAX = 3  # pods to list in one message; the rest are only counted
+# How long normal waits may last before they are reported: for a volume, the network, a node from
+# the autoscaler, or a readiness probe.
 CREATING_MS_MAX = 120_000
 
-# The gravest first; what is not named here comes before the last one.
+# Reasons, most severe first. Unlisted reasons come next, and `_MILDEST` last.
 _SEVERITY = (
     "FailedCreate",
     "CreateContainerConfigError",
@@ -29,11 +28,11 @@ _SEVERITY = (
     "CrashLoopBackOff",
 )
 _MILDEST = "Unschedulable"
-_RUNS_AS_ROOT = "runAsNonRoot"  # in the kubelet's message
+_RUNS_AS_ROOT = "runAsNonRoot"  # appears in the kubelet's message
 _ROOT_ADVICE = (
-    "pods do not run as root by default; the image does, or names its user by a word. Set"
-    " template.spec.securityContext.runAsUser to the user's number, or runAsNonRoot: false beside"
-    " it to allow root"
+    "pods may not run as root by default, and the image's user is root or not numeric. Set"
+    " template.spec.securityContext.runAsUser to the numeric user ID, or set"
+    " runAsNonRoot: false there to allow root"
 )
 _IMAGE_ADVICE = "check the name of the image, and template.spec.imagePullSecrets"
 _ADVICE = {
@@ -45,28 +44,28 @@ _ADVICE = {
     "ImagePullBackOff": _IMAGE_ADVICE,
     "NodeUnreachable": "if nothing runs there any more, delete the node or taint it"
     " node.kubernetes.io/out-of-service",
-    "PodNotReady": "its readiness probe fails: kubectl describe pod {pod} says more",
-    "ContainerCreating": "a volume or an image is missing: kubectl describe pod {pod} says more",
-    "CrashLoopBackOff": "its log says why: kubectl logs {pod} -c {container} --previous",
+    "PodNotReady": "its readiness probe fails: see kubectl describe pod {pod}",
+    "ContainerCreating": "a volume or an image is missing: see kubectl describe pod {pod}",
+    "CrashLoopBackOff": "see its log: kubectl logs {pod} -c {container} --previous",
 }
 
 
 @dataclass(frozen=True, slots=True)
 class FailingPod:
-    """A pod that is wanted and does not run."""
+    """A desired pod that is not running, with its problem."""
 
     name: str
     problem: PodProblem
 
     @property
     def headline(self) -> str:
-        """What it is, without words that change from one attempt to the next."""
+        """The pod, container and reason, without the message that changes between retries."""
         parts = (self.name, self.problem.container, self.problem.reason)
         return " ".join(part for part in parts if part)
 
     @property
     def text(self) -> str:
-        """Everything for a person, what to do included."""
+        """The full message for users: headline, Kubernetes' message and the suggested remedy."""
         parts = (self.headline, self.problem.message, self.advice)
         return ": ".join(part for part in parts if part)
 
@@ -80,7 +79,7 @@ class FailingPod:
 
 
 def failing_pods(state: ClusterState) -> list[FailingPod]:
-    """The worst first, then by ordinal."""
+    """Return the desired pods that are failing, most severe first, then by ordinal."""
     refused = state.observed.refused_pods
     absent = (state.pod_name(o) for o in range(state.want) if o not in state.pods)
     found = [FailingPod(name, refused[name]) for name in absent if name in refused]
@@ -93,7 +92,7 @@ def failing_pods(state: ClusterState) -> list[FailingPod]:
 
 
 def _pod_problem(state: ClusterState, pod: PodSeen) -> PodProblem | None:
-    """What will not pass by itself in a moment."""
+    """Return the pod's problem, or None if it has none or may still be starting normally."""
     lost = _on_lost_node(state, pod)
     if lost is not None or pod.deleting:
         return lost
@@ -111,7 +110,7 @@ def _on_lost_node(state: ClusterState, pod: PodSeen) -> PodProblem | None:
     if nodes is None or not pod.node or pod.ready:
         return None
     node = nodes.get(pod.node)
-    # Pods of a new node may be known before it; those of one that went are told to go.
+    # A new node may reach the cache after its pods; pods of a deleted node are terminating.
     healthy = not pod.deleting if node is None else node.state is NodeState.READY
     if healthy:
         return None
@@ -121,15 +120,15 @@ def _on_lost_node(state: ClusterState, pod: PodSeen) -> PodProblem | None:
 
 
 def _lasts(state: ClusterState, since: str) -> bool:
-    """Without a moment it needs a person at once."""
+    """Return whether a problem is old enough to report; one without a start time always is."""
     return not since or state.since_ms(since) >= CREATING_MS_MAX
 
 
 def listed(failing: list[FailingPod]) -> str:
-    """A message about them all."""
+    """Return one message that describes the first few failing pods and counts the rest."""
     texts = [each.text for each in failing[:LISTED_MAX]]
     more = len(failing) - len(texts)
-    return "; ".join([*texts, f"and {more} pods more"] if more else texts)
+    return "; ".join([*texts, f"and {more} more pods"] if more else texts)
 
 
 def _severity(problem: PodProblem) -> int:

@@ -1,7 +1,7 @@
-"""How long something that should go forward has stood still. Pure.
+"""Track when a roll or scaling operation last made progress. Pure.
 
-Progress is kept in the status as moments of the wall clock, so that an operator that took over goes
-on counting. A step has progressed when the words that describe it differ from those recorded.
+The times are wall-clock timestamps in the status, so they survive an operator restart. A step has
+made progress when its status fields differ from the recorded ones.
 """
 
 from __future__ import annotations
@@ -13,33 +13,34 @@ from typing import Any
 from parti_operator.plan.model.timestamps import as_text
 
 STALL_MS_MIN = 60_000
-_STALL_FACTOR = 3  # of the time in which at least one partition should have moved
+_STALL_FACTOR = 3  # times the handover timeout, within which at least one partition should move
 _HELD = "nothing is changed now: see the conditions Paused and Degraded"
 
 
 def stall_after_ms(handover_ms: int) -> int:
-    """When a drain without progress counts as stalled."""
+    """Return the time without progress after which a drain counts as stalled."""
     return max(STALL_MS_MIN, _STALL_FACTOR * handover_ms)
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """When something began and when it last went forward."""
+    """The timestamps of an operation's start and of its latest progress."""
 
     since: str
     last_progress: str
 
 
 def hold(before: Mapping[str, Any] | None) -> Mapping[str, Any] | None:
-    """A change that does not go on, by order or because something is in its way."""
+    """Return the status of a roll or scaling with its reason set to "on hold"; None stays None."""
     return {**before, "reason": _HELD} if before else before
 
 
 def progress(
     before: Mapping[str, Any] | None, now: Mapping[str, Any], keys: tuple[str, ...], now_ms: int
 ) -> Progress:
-    """Compare the words under `keys` with those recorded `before`. What was held begins to count
-    anew: nobody could go forward meanwhile.
+    """Return the timestamps, advancing the latest progress if a field in `keys` has changed.
+
+    Resuming after a hold also counts as progress, since none was possible meanwhile.
     """
     moment = as_text(now_ms)
     if not before:

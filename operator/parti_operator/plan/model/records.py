@@ -1,4 +1,4 @@
-"""What the operator has asked of members, as it stands in `status.intents`. Pure."""
+"""Read and write `status.intents`, the record of intents that the operator has set. Pure."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from parti_operator.observed import Intent
 
 @dataclass(frozen=True, slots=True)
 class IntentRecord:
-    """What the operator has asked, or is about to ask, of a member."""
+    """An intent that the operator has set, or is about to set, on a member."""
 
     member_id: int
-    intent: Intent  # the strongest
-    before: Intent  # what a person wanted of it
+    intent: Intent  # the strongest intent that the operator has requested
+    before: Intent  # the intent to restore afterwards
 
     def as_status(self) -> dict[str, str]:
         return {
@@ -26,7 +26,7 @@ class IntentRecord:
 
 
 def read_records(status: Mapping[str, Any]) -> dict[int, IntentRecord]:
-    """What the status says that we have asked, by member."""
+    """Return the records in `status.intents`, by member ID."""
     return {record.member_id: record for record in map(_read, status.get("intents", ()))}
 
 

@@ -1,8 +1,8 @@
-"""In which order a release of the operator reaches the clusters. Pure.
+"""Decide the order in which an operator upgrade reaches the clusters. Pure.
 
-`rolls_max` clusters have their turn at a time, and a turn ends when the cluster is ready again: one
-that is held up holds up all that come after it. Canaries are first. Of the others those that are
-not ready are last: what ails them is older than the release, and must not keep it from the rest.
+There are `rolls_max` rollout slots. A cluster holds its slot until it is ready again, so a stalled
+cluster blocks those behind it. Canaries go first. Unready clusters go last, because their problems
+predate the upgrade and must not keep it from the others.
 """
 
 from __future__ import annotations
@@ -13,27 +13,25 @@ from dataclasses import dataclass
 from parti_operator.observed import RolloutSlot
 
 Cluster = tuple[str, str]  # namespace and name
-_NAMED_MAX = 3  # clusters in one sentence
+_NAMED_MAX = 3  # clusters to name in one message
 
 
 @dataclass(frozen=True, slots=True)
 class RolloutState:
-    """Where a cluster stands, by the last look at it."""
+    """A cluster's state in the operator upgrade, as of its last pass."""
 
     waits: bool = False
     begun: bool = False
     canary: bool = False
     ready: bool = True
-    stalled: bool = False  # in its turn
+    stalled: bool = False  # it holds a slot and makes no progress
 
 
-NOT_IN_ROLLOUT = (
-    RolloutState()
-)  # of one that takes no part: nothing is to be changed, or nothing can be
+NOT_IN_ROLLOUT = RolloutState()  # the cluster needs no slot, or cannot be changed
 
 
 def next_slots(rollouts: Mapping[Cluster, RolloutState], rolls_max: int) -> list[Cluster]:
-    """The clusters whose turn may begin now."""
+    """Return the waiting clusters that get the free rollout slots, in order of priority."""
     free = rolls_max - sum(1 for rollout in rollouts.values() if rollout.begun)
     waiting = [cluster for cluster, rollout in rollouts.items() if rollout.waits]
     return sorted(waiting, key=lambda cluster: _order(cluster, rollouts[cluster]))[: max(0, free)]
@@ -42,8 +40,10 @@ def next_slots(rollouts: Mapping[Cluster, RolloutState], rolls_max: int) -> list
 def slot_of(
     cluster: Cluster, rollouts: Mapping[Cluster, RolloutState], due: list[Cluster]
 ) -> RolloutSlot:
-    """What a cluster is told; `due` are the next turns. It names only what holds it up: whose turn
-    it is changes all the time, and every cluster that waits would have to write it down.
+    """Return whether the cluster has a slot, given the clusters `due` for one, or what blocks it.
+
+    Only stalled clusters are named. The slot holders change often, and every waiting cluster would
+    have to rewrite its status each time.
     """
     if cluster in due or rollouts.get(cluster, NOT_IN_ROLLOUT).begun:
         return RolloutSlot(
@@ -55,7 +55,7 @@ def slot_of(
         held_up = f"held up by {', '.join(stalled[:_NAMED_MAX])}{more}"
         return RolloutSlot(granted=False, waits_for=held_up)
     if not due and not any(rollout.begun for rollout in rollouts.values()):
-        return RolloutSlot(granted=False, waits_for="the operator gives no turns (rolls.max is 0)")
+        return RolloutSlot(granted=False, waits_for="rollouts are disabled (rolls.max is 0)")
     return RolloutSlot(granted=False)
 
 

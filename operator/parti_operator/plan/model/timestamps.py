@@ -1,7 +1,7 @@
-"""Moments as Kubernetes writes them. Pure: the moment is given, no clock is read.
+"""Convert between Unix milliseconds and Kubernetes timestamps. Pure: no clock is read.
 
-Status keeps whole seconds. A moment that cannot be read counts as this one: what depends on it then
-waits its full time again.
+The status stores whole seconds. An unparsable timestamp counts as now, so a wait that depends on it
+starts over.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ _SECOND_MS = 1_000
 
 
 def as_text(moment_ms: int) -> str:
-    """Wall-clock milliseconds as RFC 3339."""
+    """Format Unix milliseconds as an RFC 3339 timestamp with whole seconds."""
     return datetime.fromtimestamp(moment_ms // _SECOND_MS, UTC).strftime(_FORMAT)
 
 
 def read_ms(text: Any, now_ms: int) -> int:
-    """The moment that `as_text` wrote."""
+    """Parse a timestamp from `as_text` to Unix milliseconds; return `now_ms` if it is invalid."""
     if not isinstance(text, str):
         return now_ms
     try:
@@ -30,5 +30,5 @@ def read_ms(text: Any, now_ms: int) -> int:
 
 
 def elapsed_ms(text: Any, now_ms: int) -> int:
-    """How long ago `text` was; 0 if it lies ahead, as after a clock was set back."""
+    """Return the milliseconds since a timestamp, or 0 if it is in the future."""
     return max(0, now_ms - read_ms(text, now_ms))

@@ -1,9 +1,8 @@
-"""What a plan says. Pure.
+"""The values that the planner returns. Pure.
 
-The order in which a plan is carried out: actions one after the other up to the first that fails,
-then the status, then the events. What has to be known before an action may begin (the pod that is
-bootstrapped, the members that are drained by us) is therefore written in a pass of its own, without
-actions; the action comes in the pass that finds it written.
+A plan is run in this order: its actions up to the first failure, then the status, then the Events.
+So anything that must be persisted before an action (the pod to bootstrap, the members that we
+drain) is written in one pass, and the action follows in a pass that reads it back.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from parti_operator.plan.model.rollout_order import NOT_IN_ROLLOUT, RolloutState
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """Something to tell people about, once."""
+    """A Kubernetes Event to write for the PartiCluster."""
 
     reason: EventReason
     message: str
@@ -27,11 +26,11 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The outcome of one look."""
+    """The result of planning: what to do, what to report, and when to run the next pass."""
 
     actions: tuple[Action, ...]
     status: KubeObject  # the whole status of the PartiCluster
     events: tuple[Event, ...]
     requeue_after_ms: int
-    needs_live_read: bool = False  # more is to be done, by a plan made from a live look
-    rollout: RolloutState = NOT_IN_ROLLOUT  # among the clusters that a release goes through
+    needs_live_read: bool = False  # destructive actions were dropped; plan again from live reads
+    rollout: RolloutState = NOT_IN_ROLLOUT  # this cluster's state in the operator upgrade

@@ -1,12 +1,12 @@
-"""Which pods a roll replaces at the same time. Pure.
+"""Choose the pods that a rolling update replaces at the same time. Pure.
 
-Only pods without a vote go together, no more than the disruption budget lets go, and only as many
-as the updated ones have room for. What they own goes to these, so no partition moves to a pod that
-is replaced next, and the first pods go alone: they show whether the new revision works.
+A batch contains only learners. Its size is limited by the disruption budget and by the spare
+capacity of the updated pods, which receive its partitions. So no partition moves to a pod that is
+replaced next, and the first pods are replaced one by one, which tests the new revision.
 
-A pod without a vote must not get one while it is away. The leader gives votes when the policy asks
-for more (`plan_policy` waits with that), when a zone has too few, and in the place of a dead voter:
-that one costs nothing, since the majority lived without it.
+A learner must not be promoted while it is down. The leader promotes when the policy asks for more
+voters (`plan_policy` delays that), when a zone has too few, and to replace a dead voter. The last
+case is harmless, since the majority already did without that vote.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from parti_operator import names
 from parti_operator.observed import Intent, MemberSeen, PodSeen, Role
 from parti_operator.plan.model.cluster_state import ClusterState
 
-_LOAD_SHARE = 4  # the updated ones take a quarter more than their own share at most
+_LOAD_SHARE = 4  # updated pods take on at most a quarter more than their own share
 
 
 def recorded_ordinals(status: Mapping[str, Any]) -> tuple[int, ...]:
-    """The ordinals whose turn it is by a status."""
+    """Return the ordinals of the pods that `status.roll` records as being replaced."""
     roll = status.get("roll") or {}
     found = (names.ordinal(str(name)) for name in roll.get("pods") or [roll.get("pod", "")])
     return tuple(ordinal for ordinal in found if ordinal >= 0)
@@ -32,7 +32,7 @@ def recorded_ordinals(status: Mapping[str, Any]) -> tuple[int, ...]:
 def next_batch(
     state: ClusterState, queue: Sequence[PodSeen], updated: Iterable[MemberSeen]
 ) -> tuple[int, ...]:
-    """The ordinals that go now: the first of the queue, and those that may go with it."""
+    """Return the ordinals to replace now: the head of the queue and those that can join it."""
     first = queue[0].ordinal
     room = sum(member.capacity for member in updated if state.may_receive(member)) // _LOAD_SHARE
     going: list[int] = []
@@ -48,12 +48,12 @@ def next_batch(
 
 
 def batch_size_max(state: ClusterState) -> int:
-    """With ephemeral storage each comes back as a new member, and needs the whole state anew."""
+    """Return the batch size limit; 1 with ephemeral storage, where each pod needs a snapshot."""
     return 1 if state.spec.storage.ephemeral else max(1, state.spec.max_unavailable)
 
 
 def may_join_batch(state: ClusterState, ordinal: int) -> bool:
-    """It is well, has no vote, and the leader has no reason to give it one."""
+    """Return whether the pod is a healthy learner that the leader has no reason to promote."""
     member = state.member_at(ordinal)
     if member is None or not has_no_vote(state, ordinal) or not state.has_arrived(ordinal):
         return False
@@ -69,7 +69,7 @@ def has_no_vote(state: ClusterState, ordinal: int) -> bool:
 
 
 def is_drained(state: ClusterState, ordinal: int) -> bool:
-    """It owns nothing and is given nothing any more."""
+    """Return whether the pod's member owns no partitions and is being drained or removed."""
     member = state.member_at(ordinal)
     return (
         member is not None

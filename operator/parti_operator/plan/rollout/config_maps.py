@@ -1,8 +1,8 @@
-"""Which ConfigMap the pods read, and which ones nobody reads any more. Pure.
+"""Choose the settings ConfigMap for the pods, and delete the unused ones. Pure.
 
-What a pod reads belongs to its own revision, see `children.config_map`: a roll may take hours, or
-stall for days, and any sidecar may restart meanwhile. So a ConfigMap stays as long as a pod or the
-template names its settings. The first one, whose name never changes, stays for good.
+Each revision has its own ConfigMap (see `children.config_map`), because a roll may take days and
+any sidecar may restart meanwhile. A ConfigMap is kept while a pod or the template refers to it. The
+first one, which has no hash in its name, is never deleted.
 """
 
 from __future__ import annotations
@@ -17,14 +17,15 @@ from parti_operator.observed import ChildKey, KubeObject
 from parti_operator.plan.model.cluster_state import ClusterState
 
 KIND = "ConfigMap"
-# While the StatefulSet's controller is behind, pods of an earlier template may still appear. So
-# many unread ConfigMaps wait for that; the oldest go first.
+# While the StatefulSet controller lags, it may still create pods from an earlier template. This
+# many unused ConfigMaps are kept for that case; the oldest are deleted first.
 UNREAD_MAX = 10
 
 
 def config_name(state: ClusterState) -> str:
-    """The ConfigMap for the present settings. Pods that read these already keep theirs: another
-    name alone would replace them.
+    """Return the name of the ConfigMap for the current settings.
+
+    If the template already mounts these settings, keep that name: a rename would replace the pods.
     """
     first = names.config_map(state.ref.name)
     wanted = config_hash(state.rendered)
@@ -39,7 +40,7 @@ def config_name(state: ClusterState) -> str:
 
 
 def plan_unread(state: ClusterState) -> tuple[DeleteChild, ...]:
-    """Take away what no pod reads."""
+    """Return the deletions of ConfigMaps that neither a pod nor the template uses."""
     read = {pod.config_hash for pod in state.observed.pods} | {_hash_of(_template(state))}
     kept = {config_name(state), *(names.config_map(state.ref.name, each) for each in ("", *read))}
     kept.add(names.tls_mode(state.ref.name))  # pods of any earlier template may mount it
@@ -54,7 +55,7 @@ def plan_unread(state: ClusterState) -> tuple[DeleteChild, ...]:
 
 
 def _is_settled(state: ClusterState) -> bool:
-    """All pods are there, and the controller makes new ones by the newest template only."""
+    """Return whether all pods exist and the controller has processed the newest template."""
     stateful_set = state.observed.stateful_set
     if stateful_set is None or not stateful_set.update_revision:
         return False
@@ -62,7 +63,7 @@ def _is_settled(state: ClusterState) -> bool:
 
 
 def _template(state: ClusterState) -> Mapping[str, Any]:
-    """The pod template as it stands in the API; empty without a StatefulSet."""
+    """Return the StatefulSet's live pod template, or {} if there is no StatefulSet."""
     key = ChildKey("StatefulSet", names.stateful_set(state.ref.name))
     live = state.observed.children.get(key)
     template: Mapping[str, Any] = live["spec"]["template"] if live is not None else {}

@@ -1,12 +1,12 @@
-"""How far members encrypt what they say to each other, and what their Secrets hold. Pure.
+"""Plan the members' TLS mode and the content of their certificate Secrets. Pure.
 
-A running cluster goes up by steps, and down by the same: `accept` takes both kinds and dials plain,
-`prefer` takes both and dials with TLS, `require` is TLS alone. Members of neighbouring steps reach
-each other, so the next one comes when every pod says that it has taken the last. A new cluster
-begins at the top. Which step it is stands in a ConfigMap that pods read while they run.
+A running cluster moves one mode at a time, in either direction. `accept` accepts TLS and plaintext
+and dials in plaintext, `prefer` accepts both and dials with TLS, and `require` allows only TLS.
+Adjacent modes can communicate, so the next mode is written once every pod reports the current one.
+A new cluster starts at `require`. Pods read the mode from a ConfigMap at run time.
 
-Pods get other certificates, or none, only while all of them dial plain: until then they stay as
-they are. Another CA needs no such way down, see `plan_certificates`.
+Pods switch to another Secret, or to none, only while all of them dial in plaintext. A CA rotation
+does not need that (see `plan_certificates`).
 """
 
 from __future__ import annotations
@@ -28,32 +28,32 @@ from parti_operator.observed import (
 from parti_operator.plan.model.cluster_state import ClusterState
 
 _CHANGING: Final = "Changing"
-# The first one that no program can follow which knows nothing of encryption.
+# The first cluster level that excludes sidecars without TLS support.
 _LEVEL_MIN: Final = 2
-_NAMED_MAX: Final = 3  # pods in one sentence
+_NAMED_MAX: Final = 3  # pods to name in one message
 _STEPS: Final = tuple(TlsMode)
 
 
 @dataclass(frozen=True, slots=True)
 class Encryption:
-    """What is to be done for it, and how it stands."""
+    """The TLS settings to apply, and the state to report in the Encrypted condition."""
 
-    secret: str = ""  # that the pods mount; "": none
-    mode: str = ""  # what the members are told; "" without a Secret
-    pods_stay: bool = False  # until all dial plain
+    secret: str = ""  # the Secret that pods should mount; "" for none
+    mode: str = ""  # the TLS mode to write; "" without a Secret
+    pods_stay: bool = False  # keep the pod template until all members dial in plaintext
     certificates: tuple[WriteCertificate, ...] = ()
-    reason: str = "NotOffered"  # of the condition
+    reason: str = "NotOffered"  # of the Encrypted condition
     message: str = ""
     complete: bool = False
-    waits: bool = False  # for members to read what was written for them
-    behind_spec: bool = False  # members are on their way to what people have asked for
+    waits: bool = False  # members have yet to load the mode or certificates last written
+    behind_spec: bool = False  # members have not yet reached the TLS state in the spec
 
 
 NOTHING: Final = Encryption()
 
 
 def plan_encryption(state: ClusterState) -> Encryption:
-    """One look at Secrets, pods and what members say of their certificates."""
+    """Return the Secret to mount, the next TLS mode, certificate writes and the condition."""
     tls = state.observed.tls
     if tls is None:
         return NOTHING
@@ -65,9 +65,9 @@ def plan_encryption(state: ClusterState) -> Encryption:
         return Encryption(reason=_why_not(state, tls), message=_WHY_NOT[_why_not(state, tls)])
     changing = mounted not in ("", wanted) and state.exists
     goal = TlsMode.ACCEPT if changing else _goal(state, tls, secret)
-    # Nobody speaks with anybody yet, unless pods without certificates are there already.
+    # A new cluster can start in the goal mode, unless pods without certificates already exist.
     begins = not state.exists and (bool(mounted) or state.observed.stateful_set is None)
-    # What members were told before they had certificates does not count.
+    # A mode written before the members had certificates does not count.
     written = _next_mode(state, goal) if mounted else TlsMode.ACCEPT
     mode = goal if begins else written
     complete = mode == TlsMode.REQUIRE and state.exists and _all_are_at(state, mode)
@@ -84,7 +84,7 @@ def plan_encryption(state: ClusterState) -> Encryption:
         pods_stay=pods_stay,
         certificates=plan_certificates(state, tls) if secret == tls.member.name else (),
         reason="Encrypted" if complete else reason,
-        message="members speak TLS alone, and know every caller" if complete else message,
+        message="members require mutual TLS" if complete else message,
         complete=complete,
         waits=reason == _CHANGING or changes_ca,
         behind_spec=pods_stay or (reason == _CHANGING and _is_behind_spec(state, goal)),
@@ -95,8 +95,10 @@ def plan_encryption(state: ClusterState) -> Encryption:
 
 
 def plan_certificates(state: ClusterState, tls: TlsSeen) -> tuple[WriteCertificate, ...]:
-    """The next write, if any. What the members need to go on is written without asking them; they
-    are asked before a CA signs that they may not trust yet, and before one is not trusted any more.
+    """Return the next write of a certificate Secret, if any.
+
+    Missing and expiring certificates are written at once. Before a new CA signs, or an old one is
+    distrusted, all members must have loaded the current files.
     """
     if not tls.authorities:
         return ()
@@ -114,7 +116,7 @@ def plan_certificates(state: ClusterState, tls: TlsSeen) -> tuple[WriteCertifica
 
 
 def plan_renewals(state: ClusterState) -> tuple[WriteCertificate, ...]:
-    """Only what keeps certificates from running out: the same CA signs, the same are trusted."""
+    """Return only the renewals of expiring certificates, with the same issuer and trusted CAs."""
     tls = state.observed.tls
     if tls is None or tls.mounted != tls.member.name:
         return ()
@@ -130,7 +132,7 @@ def _member_certificate(state: ClusterState, tls: TlsSeen) -> WriteCertificate |
     seen, newest = tls.member, tls.authorities[0]
     role = CertificateRole.MEMBER
     if seen.problem:
-        # Whoever runs trusts the former CA, unless the admin's Secret shows that it was retired.
+        # Running pods trust the previous CA, unless the admin Secret shows that it was retired.
         running = bool(state.observed.pods) or tls.has_orphans
         if running and tls.admin.authorities != (newest,):
             return _write(seen, role, tls.authorities[-1], tls.authorities)
@@ -154,7 +156,7 @@ def _write(
 
 
 def _all_have_loaded(state: ClusterState, seen: SecretSeen) -> bool:
-    """Whether every pod that has a certificate has read these files. Who is silent has not."""
+    """Return whether every pod answers, and those with TLS have loaded this Secret's files."""
     for pod in state.observed.pods:
         sidecar = state.sidecar(pod)
         if sidecar is None:
@@ -170,17 +172,17 @@ def _sees_all_pods(state: ClusterState) -> bool:
     return state.observed.tls is None or not state.observed.tls.has_orphans
 
 
-# --- steps
+# --- modes
 
 
 def _written(state: ClusterState) -> str:
-    """The mode that members were last told; "" without its ConfigMap."""
+    """Return the TLS mode last written to the ConfigMap, or "" if the ConfigMap is missing."""
     held = state.observed.children.get(ChildKey("ConfigMap", names.tls_mode(state.ref.name)))
     return written_mode(held) if held is not None else ""
 
 
 def _next_mode(state: ClusterState, goal: str) -> str:
-    """One step towards the goal, if every pod has taken the last one."""
+    """Return the mode to write: one step towards `goal` if it is safe, else the current one."""
     written = _written(state)
     if written not in _STEPS:
         return _mode_of_members(state)
@@ -195,13 +197,13 @@ def _next_mode(state: ClusterState, goal: str) -> str:
 
 
 def _senders_behind(state: ClusterState, mode: str) -> bool:
-    """They read the same ConfigMap, each when its kubelet brings it."""
+    """Return whether a sender has not yet loaded `mode` from the shared ConfigMap."""
     reported = state.view.senders_tls.values() if state.view is not None else ()
     return any(each is not None and each.mode != mode for each in reported)
 
 
 def _senders_without_certificate(state: ClusterState) -> list[str]:
-    """Their pods were made before the members had this Secret: TLS would shut them out."""
+    """Return the senders that lack the members' current CAs, which TLS would lock out."""
     trusted = {each.tls.trusted for each in state.observed.sidecars.values() if each.tls}
     reported = state.view.senders_tls if state.view is not None else {}
     return sorted(
@@ -210,7 +212,7 @@ def _senders_without_certificate(state: ClusterState) -> list[str]:
 
 
 def _mode_of_members(state: ClusterState) -> str:
-    """The step of a cluster whose ConfigMap was taken away; one without certificates is below."""
+    """Infer the mode after its ConfigMap was deleted: the lowest that a member reports."""
     reported = [each.tls.mode for each in state.observed.sidecars.values() if each.tls is not None]
     if reported:
         return min(reported, key=_STEPS.index)
@@ -220,7 +222,7 @@ def _mode_of_members(state: ClusterState) -> str:
 
 
 def _all_are_at(state: ClusterState, mode: str, *, ready: bool = False) -> bool:
-    """Whether every pod says so; `ready`: every one that serves or whose sidecar answers."""
+    """Return whether all pods report `mode`; with `ready`, skip unready pods without TLS state."""
     pods = state.observed.pods
     reported = [
         state.sidecar(pod) for pod in pods if not ready or pod.ready or _has_tls(state, pod)
@@ -229,7 +231,7 @@ def _all_are_at(state: ClusterState, mode: str, *, ready: bool = False) -> bool:
 
 
 def _is_behind_spec(state: ClusterState, goal: str) -> bool:
-    """Only by what members say: one answer that comes too late is no change."""
+    """Return whether the spec sets TLS and an answering member is not in the goal mode."""
     reported = (each.tls for each in state.observed.sidecars.values() if each.tls is not None)
     return state.spec.tls.is_asked_for and any(each.mode != goal for each in reported)
 
@@ -240,16 +242,18 @@ def _has_tls(state: ClusterState, pod: PodSeen) -> bool:
 
 
 def _dial_plain(state: ClusterState) -> bool:
-    """Whether pods can change their certificates. Those that do not serve are not waited for: it
-    may be a certificate that keeps them from it.
+    """Return whether all members dial in plaintext, so that pods can change their Secret.
+
+    Unready pods are not waited for, since a bad certificate may be what keeps them unready.
     """
     is_written = _written(state) == TlsMode.ACCEPT
     return not state.exists or (is_written and _all_are_at(state, TlsMode.ACCEPT, ready=True))
 
 
 def _may_roll_back(state: ClusterState) -> bool:
-    """Whether people may still roll back to sidecars that know nothing of encryption, and could not
-    if it had begun. Who asks for encryption does not want to.
+    """Return whether a rollback to sidecars without TLS support must stay possible.
+
+    It must until the cluster's level has risen, unless the spec asks for TLS explicitly.
     """
     if state.spec.tls.is_asked_for:
         return False
@@ -257,8 +261,9 @@ def _may_roll_back(state: ClusterState) -> bool:
 
 
 def _members_agree(state: ClusterState) -> bool:
-    """All have read the same files, and no connection is left from before they had: at `accept`
-    they are plain, from `prefer` on none is. While pods are replaced, there may be two sorts.
+    """Return whether all pods are updated, have the same TLS files and no stale connections.
+
+    A connection is stale if it predates the last reload, or is plaintext from `prefer` on.
     """
     stateful_set = state.observed.stateful_set
     newest = stateful_set.update_revision if stateful_set is not None else ""
@@ -273,26 +278,33 @@ def _members_agree(state: ClusterState) -> bool:
 
 
 def _goal(state: ClusterState, tls: TlsSeen, secret: str) -> str:
-    """Who may not read a person's Secret cannot show who he is: members go on taking plain."""
+    """Return the target TLS mode: `require`, or `prefer` if the user's Secret is unreadable.
+
+    Without that Secret the operator has no client certificate, so it needs plaintext access.
+    """
     given = tls.given
     is_closed = given is not None and given.name == secret and not given.readable
-    is_required = state.exists and _written(state) == TlsMode.REQUIRE  # a refusal may pass
+    is_required = state.exists and _written(state) == TlsMode.REQUIRE  # a 403 may be temporary
     return TlsMode.PREFER if is_closed and not is_required else TlsMode.REQUIRE
 
 
-# --- which Secret
+# --- choice of the Secret
 
 
 def _presumed(state: ClusterState, tls: TlsSeen) -> str:
-    """The Secret of a cluster without pods. One that has encrypted waits for it rather than begin
-    again without.
+    """Return the Secret that a cluster without pods is presumed to have used, or "".
+
+    A cluster that has used TLS waits for its Secret instead of restarting in plaintext.
     """
     has_encrypted = state.exists and _written(state) in (TlsMode.PREFER, TlsMode.REQUIRE)
     return (state.spec.tls.secret or tls.member.name) if has_encrypted else ""
 
 
 def _wanted(state: ClusterState, tls: TlsSeen, mounted: str) -> str:
-    """The Secret that the pods shall mount; pods that mount one which is missing do not start."""
+    """Return the Secret that pods should mount, or "" for no TLS.
+
+    Keep `mounted` while the desired Secret is unusable, since pods cannot start without it.
+    """
     asked = state.spec.tls
     if asked.enabled is False:
         return ""
@@ -305,19 +317,19 @@ def _wanted(state: ClusterState, tls: TlsSeen, mounted: str) -> str:
     return tls.member.name if tls.authorities else mounted
 
 
-# --- words
+# --- messages
 
 _NO_RIGHTS: Final = (
-    "the operator may not keep Secrets, or not in this namespace: give it the rights, or name a"
-    " Secret of yours by spec.tls.secretName"
+    "the operator may not manage Secrets in this namespace: grant it the permissions, or set"
+    " spec.tls.secretName to your own Secret"
 )
 _WHY_NOT: Final = {
     "Disabled": "spec.tls.enabled is false",
     "ImageNamed": (
-        "spec.sidecar.image names an image, which may be too old for it: if it is of 0.2 or later,"
+        "spec.sidecar.image is set and may be too old for TLS: if it is 0.2 or later,"
         " set spec.tls.enabled to true"
     ),
-    "SecretMissing": "the Secret that spec.tls.secretName names cannot serve",
+    "SecretMissing": "the Secret in spec.tls.secretName is missing or invalid",
     "NoRights": _NO_RIGHTS,
 }
 
@@ -332,12 +344,12 @@ def _why_not(state: ClusterState, tls: TlsSeen) -> str:
 
 
 def _progress_reason(state: ClusterState, mode: str, goal: str) -> tuple[str, str]:
-    """Where a cluster is on its way."""
+    """Return the reason and message of the Encrypted condition while TLS is incomplete."""
     if not state.exists:
         return "Beginning", "members are encrypted from the start"
     bare = [p.name for p in state.observed.pods if (s := state.sidecar(p)) and s.tls is None]
     if bare:
-        text = "pods get certificates when they are replaced next, not yet"
+        text = "pods get certificates when they are next replaced; pending"
         return "PodsWithoutCertificate", f"{text}: {', '.join(sorted(bare)[:_NAMED_MAX])}"
     behind = [
         pod.name
@@ -348,10 +360,10 @@ def _progress_reason(state: ClusterState, mode: str, goal: str) -> tuple[str, st
     ]
     if behind:
         listed = ", ".join(sorted(behind)[:_NAMED_MAX])
-        return _CHANGING, f"members go over to mode {mode}, not yet: {listed}"
+        return _CHANGING, f"members are switching to mode {mode}; pending: {listed}"
     if mode == TlsMode.ACCEPT and goal != mode and _may_roll_back(state):
         text = (
-            "members can encrypt, and begin when the cluster's level has risen: until then its"
+            "TLS starts when the cluster's level has risen: until then its"
             " sidecars can be rolled back to 0.1; spec.tls.enabled: true does not wait"
         )
         return "WaitsForLevel", text
@@ -360,7 +372,7 @@ def _progress_reason(state: ClusterState, mode: str, goal: str) -> tuple[str, st
         return "SendersWithoutCertificate", f"{text}: {', '.join(bare[:_NAMED_MAX])}"
     if mode == goal == TlsMode.PREFER:
         text = (
-            "members encrypt, and take plain calls of the operator, which may not read the Secret"
+            "members use TLS but also accept plaintext, since the operator may not read the Secret"
         )
         return "OperatorWithoutCertificate", text
     return _CHANGING, f"all members are at mode {mode}, on their way to {goal}"

@@ -1,8 +1,8 @@
-"""The children: made where they are missing, written where they differ. Pure.
+"""Plan the creation, update and deletion of child objects and claims. Pure.
 
-An idle cluster writes nothing. Only two writes need a live look: the first one of the StatefulSet,
-which brings pods to life, and one that lowers its replicas. The latter names the version it was
-planned for, so it fails if anybody has changed the StatefulSet meanwhile.
+An idle cluster causes no writes. Two applies count as destructive: creating the StatefulSet, which
+starts pods, and lowering its replicas. The latter has the observed version as a precondition, so it
+fails if the StatefulSet has changed.
 """
 
 from __future__ import annotations
@@ -27,7 +27,9 @@ _STATEFUL_SET = "StatefulSet"
 def plan_children(
     state: ClusterState, replicas: int, release: Release, tls_mode: str = ""
 ) -> tuple[tuple[ApplyChild | DeleteChild, ...], tuple[Event, ...]]:
-    """What to write and to delete, and what to say about it; `release` has the pods to make."""
+    """Return the applies and deletions of children, and their Events; `release` has the
+    template.
+    """
     seen = state.observed.stateful_set
     *wanted, pods = children(
         state.rendered,
@@ -57,7 +59,7 @@ def plan_children(
 
 
 def needed_children(state: ClusterState, tls_mode: str = "") -> frozenset[ChildKey]:
-    """The names that the children of this spec have."""
+    """Return the kinds and names of the children that this spec requires."""
     wanted = children(
         state.rendered,
         replicas=state.want,
@@ -69,8 +71,9 @@ def needed_children(state: ClusterState, tls_mode: str = "") -> frozenset[ChildK
 
 
 def plan_claims(state: ClusterState) -> tuple[GrowClaim, ...]:
-    """Disks that are smaller than asked for; they never shrink. New ones begin with the size of the
-    claim template, and grow when they are there.
+    """Return a resize for each bound claim that is smaller than the spec; claims never shrink.
+
+    A new claim starts with the size in the claim template and is resized once it is bound.
     """
     wanted = amount(state.spec.storage.size)
     if state.spec.storage.ephemeral or wanted is None:
@@ -87,8 +90,9 @@ def plan_claims(state: ClusterState) -> tuple[GrowClaim, ...]:
 
 
 def plan_unused_claims(state: ClusterState) -> tuple[DeleteClaim, ...]:
-    """Disks of members that are gone, where the StatefulSet keeps all claims for the sake of the
-    application's own ones.
+    """Return the deletions of removed members' claims that the StatefulSet retains.
+
+    It retains all claims when the application has its own volumes.
     """
     storage = state.spec.storage
     if (
@@ -124,9 +128,9 @@ def _apply(state: ClusterState, child: dict[str, Any], replicas: int) -> ApplyCh
 
 
 def _event(key: ChildKey, live: KubeObject | None, child: Mapping[str, Any]) -> Event | None:
-    """Of changes that were not asked for; those that were are told by who asked."""
+    """Return the Event for creating or repairing a child, or None for a change of the spec."""
     if live is None:
         return Event(EventReason.CHILD_CREATED, f"{key.kind} {key.name}")
     if spec_hash(live) != spec_hash(child):
         return None
-    return Event(EventReason.CHILD_REPAIRED, f"{key.kind} {key.name} was changed by others")
+    return Event(EventReason.CHILD_REPAIRED, f"{key.kind} {key.name} was edited and is restored")

@@ -1,13 +1,13 @@
-"""Which pods a cluster shall have while a release of the operator goes round the clusters. Pure.
+"""Choose a cluster's pod template while an operator upgrade rolls out across clusters. Pure.
 
-People change a cluster by its spec; that goes at once. A release changes all clusters that name no
-image of their own: those take turns, see `turns`. Until its turn a cluster keeps the pods that it
-has: made of its spec with the sidecar's former image, or, where the release would make even those
-otherwise, by the very template that stands in the API.
+A change of the spec applies at once. An operator upgrade affects all clusters that use the default
+image, so each waits for a rollout slot (see `rollout_order`). Until then, a cluster keeps its pods:
+their template is built from the spec with the previous sidecar image or, if this version would
+build even that differently, is copied from the live StatefulSet.
 
-Whose turn has begun is marked on the StatefulSet, in the same write that changes its pods. So an
-operator that starts anew finds turns as they were. The mark also says whether the cluster was well
-then: of one that was not, nobody waits until it is.
+The slot is marked on the StatefulSet in the same write that changes the template, so it survives an
+operator restart. The marker also records whether the cluster was ready. If it was not, the slot
+ends without waiting for it to become ready.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from parti_operator.spec import ClusterSpec
 from parti_operator.spec.sidecar_resources import exceeds_limits, filled
 
 BEGUN: Final = "begun"
-BEGUN_UNREADY: Final = "begun-ill"  # when it was not ready
+BEGUN_UNREADY: Final = "begun-ill"  # the cluster was not ready when it got its slot
 _MARKS = (
     names.ASKED_HASH_ANNOTATION,
     names.TEMPLATE_HASH_ANNOTATION,
@@ -44,12 +44,12 @@ _MARKS = (
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """How far the operator's release has come to a cluster."""
+    """The pod template that a cluster should have now, and its state in the operator upgrade."""
 
-    template: Mapping[str, Any]  # of the pods that the cluster shall have now
-    waits: bool = False  # for its turn
-    slot: str = ""  # as it is marked, until it is over
-    marks: Mapping[str, str] | None = None  # of a template that stays although others are asked for
+    template: Mapping[str, Any]
+    waits: bool = False  # it is waiting for a rollout slot
+    slot: str = ""  # the slot marker to write; "" if it holds no slot
+    marks: Mapping[str, str] | None = None  # annotations of a template that is kept for now
 
     @property
     def begun(self) -> bool:
@@ -57,9 +57,7 @@ class Release:
 
 
 def plan_release(state: ClusterState, encryption: Encryption = NOTHING) -> Release:
-    """One look at the pod template. A cluster that has not begun has nothing to lose: it gets the
-    newest one at once.
-    """
+    """Return the pod template to apply. A cluster not yet bootstrapped always gets the newest."""
     live = _stateful_set(state)
     if live is not None and encryption.pods_stay and tls_secret_of(live) == encryption.secret:
         marks = {key: text for key, text in _annotations(live).items() if key in _MARKS}
@@ -87,8 +85,9 @@ def plan_release(state: ClusterState, encryption: Encryption = NOTHING) -> Relea
 
 
 def template_record(state: ClusterState, release: Release) -> Mapping[str, str] | None:
-    """What the status keeps of the StatefulSet, in case somebody deletes it. Pods cannot tell: they
-    may go with it, and an admission webhook may have changed their images.
+    """Return `status.template`, from which a deleted StatefulSet can be recreated unchanged.
+
+    The pods are no substitute: they may be deleted too, and a webhook may have rewritten images.
     """
     live = _stateful_set(state)
     if live is None:
@@ -101,7 +100,7 @@ def template_record(state: ClusterState, release: Release) -> Mapping[str, str] 
 
 
 def _as_recorded(state: ClusterState, secret: str) -> Release | None:
-    """The pods of a deleted StatefulSet whose turn had not come; None if no other image waits."""
+    """Rebuild a deleted StatefulSet's template with its previous image; None if that is current."""
     record = state.status.get("template") or {}
     former = _with_former_image(state.rendered, record.get("sidecarImage", ""))
     if former is None:
@@ -112,11 +111,12 @@ def _as_recorded(state: ClusterState, secret: str) -> Release | None:
 
 
 def _templates(state: ClusterState, cluster: ClusterSpec, secret: str) -> list[dict[str, Any]]:
-    """The pods of this release, then those that are not replaced for what they lack alone.
+    """Return the newest pod template, followed by older variants that need no replacement.
 
-    Who names an image keeps the pods of parti 0.1. All that was added since comes here, and only
-    to the others: the amounts that `sidecar.resources` leaves out, and the `secret` of members,
-    unless people ask for that. Pods that a default made impossible need not be kept.
+    A cluster with a pinned image keeps the pods of parti 0.1. Later additions are made here, for
+    the other clusters only: defaults for omitted `sidecar.resources`, and the members' TLS `secret`
+    unless the spec asks for it. Defaults are also filled in if a request exceeds its limit, because
+    such pods cannot exist.
     """
     specs, name = [cluster], config_name(state)
     resources = filled(cluster.sidecar.resources)
@@ -129,19 +129,19 @@ def _templates(state: ClusterState, cluster: ClusterSpec, secret: str) -> list[d
 
 
 def slot_marker(state: ClusterState) -> str:
-    """The mark of a turn that was not seen to be over; "" without one."""
+    """Return the rollout slot marker on the StatefulSet, or "" if there is none."""
     live = _stateful_set(state)
     return "" if live is None else _annotations(live).get(names.TURN_ANNOTATION, "")
 
 
 def _new_slot_marker(state: ClusterState) -> str:
-    """Who wants a cluster to be the first wants to see it well, too."""
+    """Return the marker for a new slot. A canary must become ready even if it is unready now."""
     is_canary = is_set(state.observed.labels, names.CANARY_LABEL)
     return BEGUN if is_canary or holds(state.status, ConditionType.READY) else BEGUN_UNREADY
 
 
 def holds(status: Mapping[str, Any], kind: ConditionType) -> bool:
-    """Whether a status says that a condition is true."""
+    """Return whether a condition is True in the status."""
     rows = (row for row in status.get("conditions", ()) if row.get("type") == kind)
     return any(row.get("status") == "True" for row in rows)
 
@@ -155,8 +155,9 @@ def _annotations(live: KubeObject) -> Mapping[str, str]:
 
 
 def _was_written_with(live: KubeObject, template: Mapping[str, Any]) -> bool:
-    """Whether the StatefulSet was written with this template, whatever others made of it since.
-    One that parti 0.1 wrote does not say so.
+    """Return whether the operator last wrote this template, ignoring later edits by others.
+
+    parti 0.1 wrote no template hash, so in that case the fields are compared.
     """
     written_hash = _annotations(live).get(names.TEMPLATE_HASH_ANNOTATION)
     if written_hash is not None:
@@ -165,7 +166,7 @@ def _was_written_with(live: KubeObject, template: Mapping[str, Any]) -> bool:
 
 
 def _has_spec_changed(state: ClusterState, live: KubeObject) -> bool:
-    """Whether people have changed what pods are made of since the template was written."""
+    """Return whether spec fields that affect pods have changed since the template was written."""
     asked = _annotations(live).get(names.ASKED_HASH_ANNOTATION)
     if asked is not None:
         return asked != pod_spec_hash(state.rendered)
@@ -178,14 +179,16 @@ def _image_of(live: KubeObject) -> str:
 
 
 def _with_former_image(cluster: ClusterSpec, image: str) -> ClusterSpec | None:
-    """The cluster with the sidecar that it has; None if that is not for the release to change."""
+    """Return the spec with the sidecar `image`; None if it is pinned, unknown or already
+    current.
+    """
     if cluster.sidecar.names_image or image in ("", cluster.sidecar.image):
         return None
     return replace(cluster, sidecar=replace(cluster.sidecar, image=image))
 
 
 def _is_over(state: ClusterState, slot: str) -> bool:
-    """All pods are of the newest revision, and the cluster is as well with them as it was."""
+    """Return whether the slot can end: all pods are updated, and ready if they were before."""
     stateful_set = state.observed.stateful_set
     if stateful_set is None or not stateful_set.update_revision:
         return False

@@ -1,21 +1,20 @@
-"""Every pod to the newest revision, the leader last. Pure.
+"""Plan the rolling update of all pods to the newest revision, the leader last. Pure.
 
-The StatefulSet's strategy is OnDelete: it replaces a pod when that is gone, and only this module
-decides which pod goes. (Stepping the controller's `partition` fixes the order to ordinals, waits
-for ever behind a broken pod, and deletes a pod without the agreement of its disruption budget.)
+The StatefulSet uses OnDelete, so this module decides which pod is replaced. (The controller's own
+rolling update follows the ordinals, waits forever behind a broken pod, and ignores the disruption
+budget.)
 
-A step: the pod's member is drained, leadership transferred, the pod evicted, and then awaited: the
-new pod ready, its member alive and caught up. Only then its drain ends and the next step begins.
-Voters take it one at a time; pods without a vote may take it together, see `together`. Also these
-are evicted one in a look, so that each is judged by what is seen after the one before.
-Whoever is outdated once somebody is updated is cordoned, so that a partition goes to a pod that
-stays. A newer revision midway changes only who is outdated.
+Each step drains the pod's member, transfers leadership, evicts the pod, and waits until the new pod
+is ready and its member has caught up. Only then is the drain lifted and the next step started.
+Voters are replaced one at a time, learners possibly in batches (see `batches`). Even a batch is
+evicted one pod per pass, so each eviction is based on a fresh observation. Once a pod is updated,
+all outdated ones are cordoned, so partitions move to pods that stay. A newer revision during the
+roll only changes which pods are outdated.
 
-A pod that serves is touched only while all others serve. An outdated pod that is ill never waits
-behind those, whoever's turn it was: the new revision may be its cure. If it serves nothing (it
-never started, its worker is not attached) it is replaced without a drain as soon as the quorum can
-do without it. If it still owns partitions or leads, it is the next to take the steps above, unless
-an updated pod is ill, too: then the new revision is no cure.
+A serving pod is replaced only while all others are healthy. An unhealthy outdated pod goes first,
+because the new revision may fix it. If it serves nothing (it never started, or has no worker), it
+is replaced without a drain as soon as the quorum allows. If it owns partitions or leads, it takes
+the steps above next, unless an updated pod is unhealthy too: then the new revision is no fix.
 """
 
 from __future__ import annotations
@@ -52,7 +51,7 @@ _PROGRESS_KEYS = ("phase", "revision", "pod", "pods", "updated", "remaining")
 
 @dataclass(frozen=True, slots=True)
 class Rolling:
-    """What the roll wants."""
+    """The intents, actions and status for the current step of a rolling update."""
 
     wanted: Mapping[int, Intent]
     transfer: TransferLeader | None = None
@@ -60,7 +59,7 @@ class Rolling:
     status: Mapping[str, Any] | None = None
     events: tuple[Event, ...] = ()
     stalled: str = ""
-    finished: bool = False  # in this look
+    finished: bool = False  # the roll completed in this pass
 
     @property
     def active(self) -> bool:
@@ -69,15 +68,15 @@ class Rolling:
 
 @dataclass(frozen=True, slots=True)
 class _Step:
-    """Where the roll stands: the pods whose turn it is, and what it waits for."""
+    """The roll's current phase, the pods that it is replacing, and what it waits for."""
 
     phase: str
-    ordinals: tuple[int, ...]  # several only without a vote
+    ordinals: tuple[int, ...]  # more than one only for a batch of learners
     reason: str
 
 
 def plan_rolling(state: ClusterState, *, scaling_down: bool) -> Rolling:
-    """One look at the revisions of the pods."""
+    """Return the next step of the rolling update; an empty one if all pods are up to date."""
     before = state.status.get("roll")
     if not state.exists:
         return Rolling({}, replace=_before_bootstrap(state))
@@ -99,9 +98,9 @@ def is_outdated(state: ClusterState, pod: PodSeen) -> bool:
 
 
 def _before_bootstrap(state: ClusterState) -> DeletePod | None:
-    """Without a cluster there is nothing to be careful with, unless one may just begin.
+    """Return the deletion of an outdated pod of a cluster that is not bootstrapped yet.
 
-    Then a sidecar that does not answer may still need the newer revision. Its disk has to stay.
+    Once a bootstrap is recorded, only a silent pod is deleted, and only if its disk survives that.
     """
     record = state.status.get("bootstrap")
     if record is not None and not record.get("claimUID"):
@@ -114,7 +113,7 @@ def _before_bootstrap(state: ClusterState) -> DeletePod | None:
 
 
 def _held(state: ClusterState, before: Mapping[str, Any] | None) -> Rolling:
-    """Nothing is known: what was drained or cordoned stays so."""
+    """Keep the roll's status and intents while the leader or the newest revision is unknown."""
     replace = _replace_broken_sidecar(state)
     if before is None:
         return Rolling({}, replace=replace)
@@ -123,8 +122,9 @@ def _held(state: ClusterState, before: Mapping[str, Any] | None) -> Rolling:
 
 
 def _replace_broken_sidecar(state: ClusterState) -> DeletePod | None:
-    """A sidecar that cannot run gives nothing up, and may be what the others need for a majority:
-    its pod gets the newest revision, on the disk that it has.
+    """Return the deletion of an outdated pod whose sidecar cannot start, keeping its disk.
+
+    Such a pod serves nothing, and the others may need it for a majority.
     """
     if state.spec.storage.ephemeral:
         return None
@@ -142,11 +142,11 @@ def _ended(before: Mapping[str, Any] | None) -> Rolling:
     return Rolling({}, events=(Event(EventReason.ROLL_COMPLETED, text),), finished=True)
 
 
-# --- whose turn it is
+# --- choosing the next pod
 
 
 def _next_step(state: ClusterState, outdated: list[PodSeen], *, scaling_down: bool) -> _Step | None:
-    """The step to take; None if the roll is over or there is none."""
+    """Return the roll's next step, or None if no pod is outdated or being replaced."""
     current = recorded_ordinals(state.status)
     queue = sorted(outdated, key=lambda pod: _sort_key(state, pod, current))
     awaited = _awaited(state, current, scaling_down=scaling_down)
@@ -164,9 +164,9 @@ def _next_step(state: ClusterState, outdated: list[PodSeen], *, scaling_down: bo
 def _sort_key(
     state: ClusterState, pod: PodSeen, current: tuple[int, ...]
 ) -> tuple[bool, bool, bool, bool, int]:
-    """Orders the turns: who ails, who has begun, then from the highest ordinal, the leader last.
+    """Sort key: unhealthy pods, pods in progress, then descending ordinal, leader last.
 
-    Of those that ail first who is not ready: while it is not, the budget lets nobody else go.
+    Among unhealthy pods, unready ones come first, because they use up the disruption budget.
     """
     member = state.member_at(pod.ordinal)
     leads = member is not None and member.leader
@@ -175,7 +175,7 @@ def _sort_key(
 
 
 def _awaited(state: ClusterState, current: tuple[int, ...], *, scaling_down: bool) -> _Step | None:
-    """Pods whose turn it was are being replaced, or are new and not well yet."""
+    """Return a waiting step if pods in progress are terminating or not yet healthy, else None."""
     wanted = [ordinal for ordinal in current if ordinal < state.want]
     rest = [ordinal for ordinal in wanted if _needs_replacing(state, ordinal)]
     away = [o for o in wanted if o not in rest and not _is_healthy(state, o)]
@@ -187,7 +187,7 @@ def _awaited(state: ClusterState, current: tuple[int, ...], *, scaling_down: boo
 
 
 def _rest_of_batch(state: ClusterState, away: list[int], rest: list[int]) -> tuple[int, ...]:
-    """Who still goes with those that are away. Nobody, once anything is not as it should be."""
+    """Return the batch's remaining pods to evict while `away` restart; () after any failure."""
     pods = [state.pods.get(ordinal) for ordinal in away]
     failing = any(pod is not None and pod.problem for pod in pods)
     if failing or not all(has_no_vote(state, ordinal) for ordinal in away):
@@ -200,7 +200,7 @@ def _rest_of_batch(state: ClusterState, away: list[int], rest: list[int]) -> tup
 
 
 def _needs_replacing(state: ClusterState, ordinal: int) -> bool:
-    """The pod is there, of an older revision, and nobody has told it to end."""
+    """Return whether the pod exists, is outdated and is not already terminating."""
     pod = state.pods.get(ordinal)
     return pod is not None and not pod.deleting and is_outdated(state, pod)
 
@@ -210,8 +210,8 @@ def _step_of_serving(state: ClusterState, queue: list[PodSeen], current: tuple[i
     begun = pod.ordinal in current
     blocker = _first_unhealthy(state, except_for=pod)
     going: tuple[int, ...] = (pod.ordinal,)
-    if not _is_app_unhealthy(state, pod):  # then nobody in the queue does
-        # Once a drain has begun nobody joins it: it would never end.
+    if not _is_app_unhealthy(state, pod):  # unhealthy pods sort first, so the queue has none
+        # A batch that is draining takes no more pods, or its drain might never finish.
         others = [p for p in queue if not begun or p.ordinal in current]
         going = next_batch(state, others, _updated(state))
     if blocker is not None:
@@ -239,8 +239,9 @@ def _updated(state: ClusterState) -> list[MemberSeen]:
 
 
 def _quorum_allows(state: ClusterState, member: MemberSeen | None) -> bool:
-    """A cluster of a single vote, if that is what was asked for, is led again after its restart.
-    If its disk goes with the pod, however, that is its end.
+    """Return whether the member can restart without losing the quorum.
+
+    A cluster configured with a single voter may restart it, unless its storage is ephemeral.
     """
     if member is None or member.role is Role.LEARNER or state.keeps_quorum_without(member):
         return True
@@ -255,24 +256,24 @@ def _has_single_vote(state: ClusterState) -> bool:
 def _why_quorum_forbids(state: ClusterState) -> str:
     if _has_single_vote(state):
         return (
-            "the whole state would go with the pod of the only voter, since storage is ephemeral:"
+            "storage is ephemeral, so replacing the only voter would lose the whole state:"
             " it can be replaced once there are 3 replicas and 3 voters"
         )
-    return "the other voters are no majority"
+    return "the other voters are not a majority"
 
 
 def _has_receiver(state: ClusterState, besides: tuple[int, ...]) -> bool:
-    """Whether somebody can take partitions; our own cordons end when that is needed."""
+    """Return whether a member outside `besides` can take partitions, ignoring our own cordons."""
     going = _members(state, besides)
     return any(state.may_receive(m) for m in state.staying if m not in going)
 
 
-# --- pods that a newer revision may cure
+# --- unhealthy pods, which a newer revision may fix
 
 
 def _step_of_unserving(state: ClusterState, queue: list[PodSeen]) -> _Step | None:
-    """Replace an outdated pod that serves nothing, if the quorum can do without it."""
-    # Of a node that is silent a pod may be deleted for ever; the quorum does not count on it.
+    """Return a step that replaces an outdated pod that serves nothing, if the quorum allows."""
+    # A pod on an unreachable node may terminate forever, so wait only for those that answer.
     going = [pod for pod in state.observed.pods if pod.deleting]
     if len(state.desired_pods) < state.want or any(state.sidecar(pod) is not None for pod in going):
         return None
@@ -291,7 +292,7 @@ def _serves_nothing(state: ClusterState, pod: PodSeen) -> bool:
 
 
 def _is_app_unhealthy(state: ClusterState, pod: PodSeen) -> bool:
-    """Its member lives, but its application does not do what it should."""
+    """Return whether the pod's member is alive, but the pod is unready or has no worker."""
     member = state.member_at(pod.ordinal)
     if member is None or not state.is_alive(member):
         return False
@@ -302,18 +303,24 @@ def _is_dispensable(state: ClusterState, member: MemberSeen | None) -> bool:
     return member is None or state.keeps_quorum_without(member)
 
 
-# --- who is well
+# --- pod health
 
 
 def _first_unhealthy(state: ClusterState, except_for: PodSeen) -> int | None:
-    """Whom a step waits for: not for one that needs a turn itself, or both would wait for ever."""
+    """Return the first other unhealthy ordinal, which the step must wait for, or None.
+
+    Pods that need the update to recover are skipped, or they would wait for each other forever.
+    """
     others = (ordinal for ordinal in range(state.want) if ordinal != except_for.ordinal)
     blocker = (ordinal for ordinal in others if not _is_healthy(state, ordinal))
     return next((ordinal for ordinal in blocker if not _needs_update_first(state, ordinal)), None)
 
 
 def _needs_update_first(state: ClusterState, ordinal: int) -> bool:
-    """Not while it catches up: without another voter a majority might have to wait for it."""
+    """Return whether the pod is outdated and has joined, but its application is unhealthy.
+
+    A member that is still catching up does not count, since a majority might have to wait for it.
+    """
     pod = state.pods.get(ordinal)
     if pod is None or not is_outdated(state, pod) or pod.deleting:
         return False
@@ -325,7 +332,7 @@ def _is_healthy(state: ClusterState, ordinal: int) -> bool:
 
 
 def _health_problem(state: ClusterState, ordinal: int) -> str:
-    """Why a pod is not well, for people; "" if it is."""
+    """Return why the pod is unhealthy, as a message, or "" if it is healthy."""
     pod, member = state.pods.get(ordinal), state.member_at(ordinal)
     if pod is None or pod.deleting:
         return "its pod is being replaced"
@@ -345,11 +352,11 @@ def _health_problem(state: ClusterState, ordinal: int) -> str:
 
 
 def _workers_exist(state: ClusterState) -> bool:
-    """An application that never attaches a worker is not waited for."""
+    """Return whether any member has a worker. If none has, the roll does not wait for workers."""
     return any(member.ready for member in state.staying)
 
 
-# --- the plan of a step
+# --- actions and status of a step
 
 
 def _rolling(state: ClusterState, revision: str, outdated: list[PodSeen], step: _Step) -> Rolling:
@@ -370,7 +377,7 @@ def _rolling(state: ClusterState, revision: str, outdated: list[PodSeen], step: 
 
 
 def _replacement(state: ClusterState, step: _Step, *, skip: bool) -> EvictPod | DeletePod | None:
-    """The next pod to go, if its turn is recorded; `skip`: though it owns partitions."""
+    """Return the eviction of the next pod recorded in the status; `skip` ignores its drain."""
     forced = skip and step.phase == DRAINING
     if step.phase != RESTARTING and not forced:
         return None
@@ -382,15 +389,16 @@ def _replacement(state: ClusterState, step: _Step, *, skip: bool) -> EvictPod | 
             if not forced and _may_be_restarting(state, pod):
                 continue
             if state.spec.max_unavailable == 0:
-                return DeletePod(pod.name, pod.uid)  # such a budget refuses every eviction
+                return DeletePod(pod.name, pod.uid)  # a budget of 0 rejects every eviction
             return EvictPod(pod.name, pod.uid)
     return None
 
 
 def _may_be_restarting(state: ClusterState, pod: PodSeen) -> bool:
-    """Whether its application may hold messages for a sidecar that is back in a moment.
+    """Return whether to delay the eviction because the sidecar may just be restarting.
 
-    The kubelet restarts nothing in a pod that ends, so an eviction now would lose them.
+    The application may hold messages for it. The kubelet restarts no container in a terminating
+    pod, so an eviction now would lose them.
     """
     if not pod.application_runs or (state.sidecar(pod) and _is_healthy(state, pod.ordinal)):
         return False
@@ -401,7 +409,7 @@ def _may_be_restarting(state: ClusterState, pod: PodSeen) -> bool:
 def _wanted(
     state: ClusterState, outdated: list[PodSeen], step: _Step, members: list[MemberSeen]
 ) -> dict[int, Intent]:
-    """Drain those whose turn it is; cordon the outdated while an updated one can receive."""
+    """Return the intents: drain the step's pods; cordon outdated ones if an updated one is free."""
     wanted: dict[int, Intent] = {}
     if step.phase != WAITING or step.ordinals:
         old = [state.member_at(pod.ordinal) for pod in outdated]
@@ -415,7 +423,7 @@ def _wanted(
 
 
 def _transferee(state: ClusterState, member: MemberSeen) -> MemberSeen | None:
-    """An updated member if there is one, so that leadership moves once."""
+    """Return the voter to take over leadership, preferring updated ones so that it moves once."""
     others = [m for m in state.staying if m.member_id != member.member_id]
     fresh = [m for m in others if not _is_outdated_member(state, m)]
     return state.transferee(fresh) or state.transferee(others)
@@ -461,7 +469,7 @@ def _events(
 ) -> tuple[Event, ...]:
     before = state.status.get("roll")
     if not before:
-        text = f"{status['total'] - status['updated']} pods go to revision {status['revision']}"
+        text = f"{status['total'] - status['updated']} pods move to revision {status['revision']}"
         return (Event(EventReason.ROLL_STARTED, text),)
     events = []
     former = [state.pods.get(o) for o in recorded_ordinals(state.status) if o not in step.ordinals]

@@ -1,7 +1,7 @@
-"""What the cluster is told besides its members: the policy, and facts about each of them. Pure.
+"""Plan updates to the replicated policy and to each member's zone and weight. Pure.
 
-A sidecar cannot see its node, so its zone and its weight come from here. What is not known (nodes
-that may not be read, a pod that is not scheduled) is left as it is.
+A sidecar cannot see its node, so the operator supplies its zone and weight. A value that cannot be
+determined (no access to nodes, an unscheduled pod) is left unchanged.
 """
 
 from __future__ import annotations
@@ -18,9 +18,10 @@ _CAPACITY_MAX = 1_000
 
 
 def plan_policy(state: ClusterState) -> SetPolicy | None:
-    """The policy of the spec. While members leave, it is that of those that are still there: fewer
-    votes come with fewer members, not before. More votes wait while pods without one are replaced
-    together: these would get them, and be away.
+    """Return the action that sets the spec's policy, or None if the cluster already has it.
+
+    During a scale-down, the voter count drops only as members actually leave. While a batch of
+    learners is being replaced, it does not rise, because pods that are down could get the votes.
     """
     if state.view is None:
         return None
@@ -33,7 +34,7 @@ def plan_policy(state: ClusterState) -> SetPolicy | None:
 
 
 def plan_descriptions(state: ClusterState) -> tuple[DescribeMember, ...]:
-    """Of every member that its pod can be told of."""
+    """Return an action for each member whose zone or capacity needs an update."""
     described = (_describe(state, ordinal) for ordinal in range(state.want))
     return tuple(action for action in described if action is not None)
 

@@ -1,11 +1,11 @@
-"""More partitions: the leader is told to split when `spec.partitions` has been multiplied. Pure.
+"""Ask the leader to split partitions when `spec.partitions` has been multiplied. Pure.
 
-A split cannot be undone, so it begins only in a cluster at rest. A spec that brings a new
-application together with more partitions is thus rolled out first, and its workers are the ones
-that the leader asks. Once begun, the split is the leader's work; no pod is replaced for it.
+A split is irreversible, so it starts only when no other change is in progress. If the spec also has
+a new application version, that is rolled out first, so the leader checks the new workers for split
+support. The leader then completes the split by itself; no pod is replaced.
 
-A PartiCluster that takes over kept disks may name another number by mistake, or by the default. It
-is split only after its number has been that of the cluster.
+A PartiCluster that adopts retained disks may have another partition count by mistake or by default.
+It is split only after its count has matched the cluster's once.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ _LEVEL_MIN: Final = 2
 
 @dataclass(frozen=True, slots=True)
 class Splitting:
-    """How the number of partitions stands."""
+    """The status and next action of a split."""
 
-    status: Mapping[str, Any] | None = None  # of a split that is wanted or under way
+    status: Mapping[str, Any] | None = None  # of a pending or running split
     actions: tuple[RaiseLevel | Split, ...] = ()
     events: tuple[Event, ...] = ()
-    differs: str = ""  # why the cluster cannot get the number of the spec
-    confirmed: bool = False  # the disks were kept, and the spec has named their number
+    differs: str = ""  # why the cluster cannot reach the spec's partition count
+    confirmed: bool = False  # the spec has matched the partition count of retained disks
 
 
 def plan_splitting(state: ClusterState) -> Splitting:
-    """One look at both numbers."""
+    """Compare the cluster's partition count with the spec, and return the next step of a split."""
     confirmed = bool(state.status.get("partitionsConfirmed"))
     if state.view is None:
         return Splitting(state.status.get("split"), confirmed=confirmed)
@@ -63,7 +63,7 @@ def _compare(state: ClusterState, view: ClusterView, *, may_split: bool) -> Spli
         return Splitting(_status(total, wanted, total, f"the split waits for {waits}"))
     force = state.observed.annotations.get(names.FORCE_SPLIT_ANNOTATION, "").strip() == str(wanted)
     action = RaiseLevel() if view.level < _LEVEL_MIN else Split(wanted, force=force)
-    return Splitting(_status(total, wanted, total, "the split has not begun yet"), (action,))
+    return Splitting(_status(total, wanted, total, "the split has not started yet"), (action,))
 
 
 def _waits_for(state: ClusterState) -> str:

@@ -1,7 +1,7 @@
-"""The conditions of a PartiCluster. Pure.
+"""Compute the status conditions of a PartiCluster. Pure.
 
-Each has the generation it was judged by, and keeps the moment of its last flip: a new reason or
-message alone is none.
+Each condition records the generation that it was computed for. `lastTransitionTime` changes only
+with the status value, not with the reason or the message.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods, lis
 from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.status.findings import Findings
 
-MESSAGE_LENGTH_MAX = 4_096  # the CRD takes eight times as much; nobody reads so far
+MESSAGE_LENGTH_MAX = 4_096  # the CRD allows eight times as much, but that is unreadable
 _TRUE, _FALSE, _UNKNOWN = "True", "False", "Unknown"
 
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """A condition without its moments."""
+    """A status condition without its generation and transition time."""
 
     type: ConditionType
     status: str
@@ -33,7 +33,7 @@ class Condition:
 
 
 def evaluate_conditions(state: ClusterState, found: Findings) -> list[Condition]:
-    """All of them, in the order of their names' importance."""
+    """Return all conditions of the cluster, the most important first."""
     return [
         _ready(state, found),
         _progressing(state, found),
@@ -54,7 +54,7 @@ def evaluate_conditions(state: ClusterState, found: Findings) -> list[Condition]
 def as_conditions(
     conditions: list[Condition], before: Mapping[str, Any], generation: int, now_ms: int
 ) -> list[dict[str, Any]]:
-    """As they stand in the status; `before` is the status they follow."""
+    """Convert conditions to status entries, keeping transition times from the status `before`."""
     known = {row.get("type"): row for row in before.get("conditions", ())}
     return [_as_condition(each, known.get(each.type), generation, now_ms) for each in conditions]
 
@@ -75,19 +75,19 @@ def _as_condition(
 
 
 def shorten(message: str) -> str:
-    """As much as a person reads: there may be a sentence for each of many members."""
+    """Truncate a message, which may have a sentence per member, to `MESSAGE_LENGTH_MAX`."""
     if len(message) <= MESSAGE_LENGTH_MAX:
         return message
     return f"{message[: MESSAGE_LENGTH_MAX - 4]} ..."
 
 
 def message_of(status: Mapping[str, Any], kind: ConditionType) -> str:
-    """What a status says under a condition; "" without it."""
+    """Return the message of a condition in a status, or "" if the condition is absent."""
     return str((_row(status, kind) or {}).get("message", ""))
 
 
 def was_paused(status: Mapping[str, Any]) -> bool:
-    """Whether the status was written by a pass that kept its hands off."""
+    """Return whether the status has the condition Paused set to True."""
     return (_row(status, ConditionType.PAUSED) or {}).get("status") == _TRUE
 
 
@@ -96,13 +96,13 @@ def _row(status: Mapping[str, Any], kind: ConditionType) -> Mapping[str, Any] | 
     return next((row for row in rows if row.get("type") == kind), None)
 
 
-# --- each of them
+# --- individual conditions
 
 
 def is_silence_short(state: ClusterState) -> bool:
-    """Nobody has said for a moment what the cluster does: an election, or one answer too late.
+    """Return whether the leader has been unknown only briefly: an election or one late reply.
 
-    Traffic goes on meanwhile, and so does what was told last.
+    Traffic continues meanwhile, so the previous conditions are kept.
     """
     if state.view is not None or not state.exists:
         return False
@@ -120,7 +120,7 @@ def _previous(state: ClusterState, kind: ConditionType) -> Condition | None:
 
 
 def _ready(state: ClusterState, found: Findings) -> Condition:
-    """The cluster serves: it is led, its pods are ready, every partition has an owner."""
+    """Compute Ready: there is a leader, the pods are ready, and every partition has an owner."""
     kind = ConditionType.READY
     if found.refused is not None:
         return Condition(kind, _FALSE, *found.refused)
@@ -160,23 +160,23 @@ def _why_unowned(state: ClusterState, free: int) -> str:
 
 
 def _progressing(state: ClusterState, found: Findings) -> Condition:
-    """Something is not as it is wanted yet."""
+    """Compute Progressing: the cluster does not match its spec yet and is being changed."""
     kind = ConditionType.PROGRESSING
     if state.spec.paused or found.refused is not None:
-        return Condition(kind, _FALSE, "Held", "nothing is changed")
+        return Condition(kind, _FALSE, "Held", "changes are on hold")
     if state.observed.deleting:
-        return Condition(kind, _TRUE, "Deleting", "what belongs to the cluster is being deleted")
+        return Condition(kind, _TRUE, "Deleting", "the cluster's objects are being deleted")
     if not state.exists:
         return Condition(kind, _TRUE, "Bootstrapping", found.bootstrapping.waits_for)
     if state.view is None:
-        text = "only a leader knows what is to be done"
+        text = "progress is unknown without a leader"
         return _previous(state, kind) or Condition(kind, _UNKNOWN, found.quorum.reason, text)
     if found.scaling.status is not None:
         return Condition(kind, _TRUE, "Scaling", str(found.scaling.status["reason"]))
     if found.rolling.status is not None:
         return Condition(kind, _TRUE, "RollingUpdate", str(found.rolling.status["reason"]))
     if found.writing or _is_unread(state):
-        text = "the children follow the spec; what the pods have to do is not known yet"
+        text = "applying the spec to the child objects; pods may need an update"
         return Condition(kind, _TRUE, "Applying", text)
     return _waiting(state) or _with_all_pods(found)
 
@@ -189,11 +189,11 @@ def _with_all_pods(found: Findings) -> Condition:
         return Condition(kind, _TRUE, "DeclaringItems", found.declaring.pending)
     if found.encryption.behind_spec:
         return Condition(kind, _TRUE, "ChangingEncryption", found.encryption.message)
-    return Condition(kind, _FALSE, "Stable", "nothing is to be done")
+    return Condition(kind, _FALSE, "Stable", "the cluster matches its spec")
 
 
 def _waiting(state: ClusterState) -> Condition | None:
-    """For pods that are wanted; None if all are as they should be."""
+    """Return Progressing for desired pods that are not joined or ready; None if all are."""
     for reason, is_there in (
         ("MembersMissing", state.has_joined),
         ("PodsNotReady", state.is_ready),
@@ -206,7 +206,7 @@ def _waiting(state: ClusterState) -> Condition | None:
 
 
 def _is_unread(state: ClusterState) -> bool:
-    """Its controller has not looked at the newest template: a roll may be due."""
+    """Return whether the StatefulSet controller has yet to process the newest template."""
     stateful_set = state.observed.stateful_set
     return stateful_set is not None and not stateful_set.update_revision
 
@@ -221,7 +221,7 @@ def _degraded(state: ClusterState, found: Findings) -> Condition:
 
 
 def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]:
-    """Everything that a person may have to look at, the gravest first."""
+    """Return the reason and message of each problem that degrades the cluster, worst first."""
     reasons: list[tuple[str, str]] = []
     if found.refused is not None:
         reasons.append(found.refused)
@@ -243,7 +243,7 @@ def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]
 def _rebalancing(state: ClusterState) -> Condition:
     kind = ConditionType.REBALANCING
     if state.view is None:
-        return Condition(kind, _UNKNOWN, "NoLeader", "only a leader knows")
+        return Condition(kind, _UNKNOWN, "NoLeader", "unknown without a leader")
     moving = state.view.partitions.moving
     if moving:
         return Condition(kind, _TRUE, "PartitionsMove", f"{moving} partitions are moving")
@@ -256,9 +256,9 @@ def _waiting_moves(state: ClusterState, moves: tuple[MoveSeen, ...]) -> str:
     listed = [f"{m.partition} from {m.source} to {m.target}" for m in moves[:LISTED_MAX]]
     more = ["..."] if len(moves) > LISTED_MAX else []
     return (
-        f"rebalance.mode is Manual, and {len(moves)} partitions wait for a person to move them:"
+        f"rebalance.mode is Manual, and {len(moves)} partitions wait to be moved by hand:"
         f" {', '.join([*listed, *more])}. `kubectl parti plan {state.ref.name}` shows all,"
-        f" `kubectl parti move {state.ref.name} PARTITION POD` moves one, mode Auto all of them"
+        f" `kubectl parti move {state.ref.name} PARTITION POD` moves one, and mode Auto moves all"
     )
 
 
@@ -270,32 +270,32 @@ def _paused(state: ClusterState, found: Findings) -> Condition:
 
 
 def pause_text(found: Findings) -> str:
-    """What a pause does."""
+    """Return the message that describes the pause and the changes that it holds back."""
     text = "only the status is written"
     return f"{text}; held back: {found.held}" if found.held else f"{text}; nothing is held back"
 
 
 def _up_to_date(state: ClusterState, found: Findings) -> Condition:
-    """Whether the pods are as this release of the operator makes them."""
+    """Compute UpToDate: the pods match what this operator version generates."""
     kind = ConditionType.UP_TO_DATE
     if found.release.waits:
-        text = "the pods wait for their turn to get what came with the operator"
+        text = "the pods wait for their turn in the operator upgrade"
         held_up = _turn_waits_for(state, found)
         return Condition(kind, _FALSE, "WaitsForTurn", f"{text}: {held_up}" if held_up else text)
     if found.release.begun:
-        return Condition(kind, _FALSE, "TurnBegun", "the pods get what came with the operator")
+        return Condition(kind, _FALSE, "TurnBegun", "the operator upgrade is updating the pods")
     return Condition(kind, _TRUE, "AsReleased")
 
 
 def _turn_waits_for(state: ClusterState, found: Findings) -> str:
-    """A cluster that may not be changed asks for no turn, so the others are not the cause."""
+    """Return what blocks the rollout slot. A paused or refused cluster requests none."""
     if state.spec.paused:
         return "held up by spec.paused"
     return f"held up by {found.refused[0]}" if found.refused else state.observed.slot.waits_for
 
 
 def _encrypted(found: Findings) -> Condition:
-    """Whether nobody can listen, or speak as a member."""
+    """Compute Encrypted: all members require mutual TLS."""
     seen = found.encryption
     status = _TRUE if seen.complete else _FALSE
     return Condition(ConditionType.ENCRYPTED, status, seen.reason, seen.message)

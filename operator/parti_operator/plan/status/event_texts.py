@@ -1,7 +1,7 @@
-"""What people are told by Events of one plan. Pure.
+"""Collect the Events of one plan. Pure.
 
-The concerns tell what they began and ended; here stands what shows only in the actions as a whole,
-or in the spec. An Event says what is asked for: whether it was done, the next look says.
+Each planning module reports what it started and finished. This module adds the Events that follow
+from the spec and the final actions. An Event reports a request, not its success.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from parti_operator.spec import warnings
 def events_of(
     state: ClusterState, found: Findings, actions: tuple[Action, ...]
 ) -> tuple[Event, ...]:
-    """Everything but what is said of the children."""
+    """Return all Events of a plan, except those about child objects."""
     events = list(warning_events(state))
     if was_paused(state.status):
-        events.append(Event(EventReason.RESUMED, "the spec is followed again"))
+        events.append(Event(EventReason.RESUMED, "reconciliation has resumed"))
     of_actions = (event for action in actions if (event := _of_action(state, action)) is not None)
     lost = (Event(EventReason.MEMBER_LOST, t, warning=True) for t in found.replacing.lost)
     parts = (
@@ -41,7 +41,7 @@ def events_of(
 
 
 def warning_events(state: ClusterState) -> Iterator[Event]:
-    """What is unwise in the spec, and pods that do not run, if the status does not say it yet."""
+    """Yield Events for spec warnings and failing pods that the status does not report yet."""
     known = state.status.get("warnings", ())
     for text in warnings(state.spec):
         if text not in known:
@@ -70,6 +70,6 @@ def _of_action(state: ClusterState, action: Action) -> Event | None:
 def _of_policy(state: ClusterState, action: SetPolicy) -> Event:
     voters = action.policy.voters_max
     if voters < state.spec.voters:
-        text = f"{state.want} replicas allow {voters} voters, {state.spec.voters} are asked for"
+        text = f"{state.want} replicas allow {voters} voters, {state.spec.voters} are requested"
         return Event(EventReason.VOTERS_LOWERED, text)
-    return Event(EventReason.POLICY_CHANGED, "the policy follows the spec")
+    return Event(EventReason.POLICY_CHANGED, "the policy is updated to match the spec")

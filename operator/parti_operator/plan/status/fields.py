@@ -1,7 +1,7 @@
-"""The status of a PartiCluster, whole, from one look. Pure.
+"""Build the whole status of a PartiCluster from one observation. Pure.
 
-What is not known now (without a leader) is kept as it was known last, except for who leads. An idle
-cluster's status does not change: nothing in it counts or ticks by itself.
+Without a leader, fields keep their last known values, except that no member is shown as leader. The
+status of an idle cluster never changes, because it has no counters or running clocks.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ IDLE, REBALANCING, MANUAL = "Idle", "Rebalancing", "Manual"
 
 
 def status_of(state: ClusterState, found: Findings) -> dict[str, Any]:
-    """Everything that the status shall say; fields without a value are left out."""
+    """Return the status to write, omitting empty fields."""
     conditions = evaluate_conditions(state, found)
     ready = sum(1 for pod in state.desired_pods if pod.ready and not pod.deleting)
     status: dict[str, Any] = {
@@ -76,7 +76,7 @@ def _phase(state: ClusterState, found: Findings, conditions: list[Condition]) ->
 
 
 def _is_forming(state: ClusterState) -> bool:
-    """It exists, and not all of its first members have been ready."""
+    """Return whether the cluster is newly bootstrapped and has never been fully ready."""
     return "clusterID" not in state.status or state.status.get("phase") == "Bootstrapping"
 
 
@@ -110,7 +110,7 @@ def _without_leader(state: ClusterState) -> list[dict[str, Any]]:
 
 
 def _members(state: ClusterState) -> list[dict[str, Any]]:
-    """One row per name: of a member and its former self the one whose disk is there."""
+    """Return one status row per pod name; of two members, the one on the pod's current disk."""
     ordinals = sorted({state.ordinal(member) for member in state.members.values()} - {-1})
     found = (state.member_at(o) or state.newest_named(o) for o in ordinals)
     return [_member(state, member) for member in found if member is not None]
@@ -134,7 +134,7 @@ def _member(state: ClusterState, member: MemberSeen) -> dict[str, Any]:
 
 
 def _rebalance(state: ClusterState, moving: int) -> dict[str, Any]:
-    """How far the moves that began with the last time of rest are."""
+    """Return `status.rebalance`: the progress of the moves since the cluster was last idle."""
     if not moving:
         if state.view is None or state.view.policy.rebalance:
             return {"state": IDLE}
@@ -148,5 +148,5 @@ def _rebalance(state: ClusterState, moving: int) -> dict[str, Any]:
 
 
 def _age(version: str) -> tuple[int, ...]:
-    """Orders versions; what is no number counts as the oldest."""
+    """Sort key for versions, in which a non-numeric part sorts first."""
     return tuple(int(part) if part.isdigit() else -1 for part in version.split("."))

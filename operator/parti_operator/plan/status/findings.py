@@ -1,4 +1,4 @@
-"""What all concerns found in one look, for the status and its conditions. Pure values."""
+"""The combined results of all planning modules, from which the status is built. Pure."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from parti_operator.plan.settings.splitting import Splitting
 
 @dataclass(frozen=True, slots=True)
 class Findings:
-    """One of each."""
+    """The result of each planning module for one observation."""
 
-    conflicts: str  # objects of others that have a child's name; "" without
+    conflicts: str  # describes foreign objects that have a child's name; "" if none
     bootstrapping: Bootstrapping
     quorum: Quorum
     scaling: Scaling
@@ -32,13 +32,13 @@ class Findings:
     splitting: Splitting
     declaring: Declaring
     asked: tuple[IntentRecord, ...]
-    writing: bool = False  # children differ from what the spec asks for
-    held: str = ""  # what a pause holds back
+    writing: bool = False  # this plan writes children
+    held: str = ""  # describes the changes that a pause holds back
     encryption: Encryption = NOTHING
 
     @property
     def refused(self) -> tuple[str, str] | None:
-        """Why nothing may be done: a reason and a message."""
+        """The reason and message of a conflict that blocks all changes, or None."""
         if self.conflicts:
             return "NameConflict", self.conflicts
         if self.bootstrapping.refused:
@@ -47,5 +47,5 @@ class Findings:
 
     @property
     def progressing(self) -> Mapping[str, Any] | None:
-        """The change of members or revisions that is under way."""
+        """The status of the scaling or rolling update in progress, or None."""
         return self.scaling.status or self.rolling.status

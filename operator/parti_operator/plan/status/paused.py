@@ -1,4 +1,4 @@
-"""What the operator would do if it were not paused, in words for a person. Pure."""
+"""Describe the changes that a pause holds back, for the Paused condition. Pure."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from parti_operator.plan.status.findings import Findings
 
 
 def held_back(state: ClusterState, found: Findings) -> str:
-    """Everything that waits for the end of the pause; "" if nothing does."""
+    """Return the pending changes as one message, or "" if there are none."""
     return "; ".join((*_of_pods(state, found), *_of_cluster(state, found)))
 
 
 def _of_pods(state: ClusterState, found: Findings) -> Iterator[str]:
     if found.quorum.actions:
-        yield "the order for a new quorum"
+        yield "the request for a new quorum"
     if not state.exists:
-        yield "the cluster has not begun"
+        yield "the bootstrap"
     if state.have != state.want:
-        yield f"{state.have} pods are to become {state.want}"
+        yield f"scaling from {state.have} to {state.want} pods"
     children = _changed_children(state, found)
     if children:
         yield f"changes of {children}"
@@ -32,7 +32,7 @@ def _of_pods(state: ClusterState, found: Findings) -> Iterator[str]:
         yield f"{roll['total'] - roll['updated']} of {roll['total']} pods have an older revision"
     yield from (event.message for event in found.replacing.events)
     if found.release.waits:
-        yield "the upgrade that came with the operator"
+        yield "the operator upgrade"
 
 
 def _of_cluster(state: ClusterState, found: Findings) -> Iterator[str]:
@@ -43,7 +43,7 @@ def _of_cluster(state: ClusterState, found: Findings) -> Iterator[str]:
         yield "new weights or zones of members"
     if plan_policy(state) is not None:
         yield "a new policy"
-    # A split that has begun is the leader's work, and goes on.
+    # The leader continues a split that has started, so only a new one is held back.
     if (
         found.splitting.status
         and state.view
@@ -53,11 +53,11 @@ def _of_cluster(state: ClusterState, found: Findings) -> Iterator[str]:
     if found.declaring.pending:
         yield "a change of items"
     if plan_claims(state):
-        yield "volumes are to grow"
+        yield "resizing volumes"
 
 
 def _changed_children(state: ClusterState, found: Findings) -> str:
-    """Besides the number of pods, which is told by itself."""
+    """List the children that would be written or deleted, ignoring the replica count."""
     replicas, mode = state.have or state.want, found.encryption.mode
     actions, _ = plan_children(state, replicas, found.release, mode)
     named = [

@@ -1,8 +1,7 @@
-"""What the status says of an action that the API server refuses for good. Pure.
+"""Report a permanently rejected action in the status. Pure.
 
-The plan was made before anybody knew. Such a refusal (rights, quotas, fields of the pod template
-that are not valid) lasts until a person does something, so it stands in the status and not only in
-an Event.
+The plan's status was computed before the action failed. Such a rejection (RBAC, a quota, an invalid
+pod template) lasts until a user fixes it, so an Event alone is not enough.
 """
 
 from __future__ import annotations
@@ -20,9 +19,7 @@ _TEXT_CHARS_MAX = 2_000
 def with_refused_action(
     status: Mapping[str, Any], before: Mapping[str, Any], text: str, now_ms: int
 ) -> dict[str, Any]:
-    """The status that a plan wanted, with `Degraded` for the refusal; `before`: the one it
-    follows.
-    """
+    """Return the planned `status` with Degraded set to the error; `before` is the stored status."""
     rows: list[Mapping[str, Any]] = list(status.get("conditions", ()))
     degraded = [_degraded(row, before, text, now_ms) for row in rows]
     phase = status.get("phase")
