@@ -1,8 +1,7 @@
-"""PartiClusters as the API server hands them out: defaults of the CRD filled in.
+"""Build PartiClusters as the API server returns them, with the CRD's defaults filled in.
 
-The CRD is the one place where defaults stand, so tests take them from there. The filling is the
-structural defaulting of API servers: a missing field, or one that is null, gets its default, and
-what was filled in is looked at again.
+Defaults are defined only in the CRD, so tests read them from there. As in structural defaulting, a
+missing or null field gets its default, and defaulting then recurses into that value.
 """
 
 from __future__ import annotations
@@ -24,14 +23,14 @@ TEMPLATE = {"spec": {"containers": [{"name": "app", "image": "example/orders:1"}
 
 @cache
 def crd_schema() -> Mapping[str, Any]:
-    """The schema of the served version."""
+    """Return the OpenAPI schema of the CRD's served version."""
     crd = yaml.load(_CRD.read_text(encoding="utf-8"), Loader=yaml.CSafeLoader)
     schema: Mapping[str, Any] = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     return schema
 
 
 def with_defaults(resource: Mapping[str, Any]) -> dict[str, Any]:
-    """`resource` as the API server stores it."""
+    """Return a copy of `resource` with the CRD's defaults filled in."""
     filled: dict[str, Any] = deepcopy(dict(resource))
     _fill(filled, crd_schema())
     return filled
@@ -40,7 +39,7 @@ def with_defaults(resource: Mapping[str, Any]) -> dict[str, Any]:
 def particluster(
     *, name: str = "orders", namespace: str = "shop", uid: str = "", **spec: Any
 ) -> dict[str, Any]:
-    """A PartiCluster with these fields of the spec, and defaults for all others."""
+    """Return a PartiCluster with these spec fields, and defaults for all others."""
     return with_defaults(
         {
             "apiVersion": "parti.dev/v1alpha1",
@@ -57,7 +56,7 @@ def particluster(
 
 
 def cluster_spec(**fields: Any) -> ClusterSpec:
-    """The parsed spec of `particluster`."""
+    """Return the parsed `ClusterSpec` of `particluster(**fields)`."""
     return parse(particluster(**fields), SIDECAR_IMAGE)
 
 

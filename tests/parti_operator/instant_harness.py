@@ -1,6 +1,7 @@
-"""A world where all goes well at once: pods run when their StatefulSet is written, members join
-when their cluster is bootstrapped. It takes no steps, so hundreds of clusters cost what the
-operator costs.
+"""A harness in which everything succeeds at once, for tests with hundreds of clusters.
+
+Pods run as soon as their StatefulSet is written, and members join as soon as their cluster is
+bootstrapped. Nothing is simulated step by step, so only the operator uses CPU time.
 """
 
 from __future__ import annotations
@@ -38,11 +39,11 @@ class _Cluster:
 
 
 class InstantSidecars:
-    """Sidecars whose pods have addresses that say their names."""
+    """Fake sidecars that answer at once. Each pod's address is its name."""
 
     def __init__(self) -> None:
         self.observations = 0
-        self._clusters: dict[str, _Cluster] = {}  # by the name of its pods without the ordinal
+        self._clusters: dict[str, _Cluster] = {}  # by pod name without the ordinal
 
     async def observe(self, addresses: Mapping[str, str]) -> SidecarsSeen:
         self.observations += 1
@@ -71,7 +72,7 @@ class InstantSidecars:
 
 
 def run_pods(kube: MemoryKube) -> None:
-    """Let every StatefulSet that is written have its pods, ready, from then on."""
+    """From now on, create ready pods for every StatefulSet as soon as it is created."""
 
     def see(kind: Kind, object_: Object, event: str) -> None:
         if kind == STATEFUL_SET and event == "ADDED":

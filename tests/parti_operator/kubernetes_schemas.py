@@ -1,4 +1,4 @@
-"""Whether Kubernetes would take an object, by the schemas of its kinds."""
+"""Validate objects against the Kubernetes schemas of their kinds."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from kubernetes_validate import utils
 
 KUBERNETES = "1.34"
 
-# It reads the definitions of all kinds, more than a megabyte, for each object that it validates.
+# Without a cache, the library rereads over a megabyte of definitions for every object.
 utils.schema_contents = cache(utils.schema_contents)
 
 
 def validate(document: Mapping[str, Any]) -> None:
-    """Raises utils.ValidationError; unknown fields are wrong, too."""
+    """Raise utils.ValidationError if the object is invalid or has unknown fields."""
     utils.validate(dict(document), KUBERNETES, strict=True)

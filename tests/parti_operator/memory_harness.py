@@ -1,8 +1,8 @@
-"""What Kubernetes does by itself, in memory: the StatefulSet controller, kubelets, nodes.
+"""An in-memory simulation of the StatefulSet controller, kubelets and nodes.
 
-`step` lets a fifth of a second pass. A pod that is deleted drains, as its preStop does, and ends;
-one on a lost node never ends by itself. Names of pods are taken anew only when they are free, and a
-disk lives as long as its claim: the rules by which members keep or lose their identity.
+Each `step` simulates 0.2 s. A deleted pod drains, like its preStop hook, and then terminates; a pod
+on a lost node never does. A pod's name is reused only once it is free, and a disk lives as long as
+its claim. These rules decide whether a member keeps its identity.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ _GRACE_STEPS = 100
 
 
 class MemoryHarness:
-    """Everything around the operator."""
+    """Runs the simulated controllers and kubelets on a `MemoryKube` and `MemorySidecars`."""
 
     def __init__(self, kube: MemoryKube, sidecars: MemorySidecars) -> None:
         self.kube = kube
         self.sidecars = sidecars
-        self.partitions_lost = 0  # owned by members whose pods ended gracefully
+        self.partitions_lost = 0  # partitions still owned by members when their pods terminated
         self.dead_nodes: set[str] = set()
-        self._disks: dict[str, Disk] = {}  # by uid of the claim, or of the pod without one
-        self._ending: dict[str, int] = {}  # steps since a pod began to end, by uid
+        self._disks: dict[str, Disk] = {}  # by UID of the claim, or of the pod if ephemeral
+        self._ending: dict[str, int] = {}  # steps since each pod began terminating, by UID
         self._addresses = 0
         self._revisions: dict[tuple[str, int], str] = {}  # by uid and generation
         for name in NODES:
@@ -44,10 +44,10 @@ class MemoryHarness:
         self._forget_ended()
         self.sidecars.step()
 
-    # --- what tests do
+    # --- faults that tests inject
 
     def kill_node(self, name: str) -> None:
-        """The machine is gone; Kubernetes notices and can do nothing."""
+        """Kill a node: its sidecars stop, and Kubernetes marks it and its pods as not ready."""
         self.dead_nodes.add(name)
         self.kube.set_status(NODE, "", name, {"conditions": [_condition("Ready", "Unknown")]})
         for pod in list(self.kube.all(POD)):
@@ -56,7 +56,7 @@ class MemoryHarness:
                 self.sidecars.processes.pop(pod["status"]["podIP"] + f":{names.ADMIN_PORT}", None)
 
     def lose_disk(self, namespace: str, pod: str, claim: str) -> None:
-        """The claim and its pod are deleted by hand."""
+        """Delete a claim and its pod, as a user would."""
         self.kube.begin_removal(CLAIM, namespace, claim, force=False)
         self.kube.begin_removal(POD, namespace, pod, force=False)
 
@@ -186,7 +186,7 @@ class MemoryHarness:
         return self._disks.setdefault(key, Disk())
 
     def _end(self, pod: Object) -> None:
-        """Drain, then end; after the grace period end as it is."""
+        """Drain a terminating pod, and remove it once it is drained or its grace period is over."""
         uid, address = pod["metadata"]["uid"], _address(pod)
         process = self.sidecars.processes.get(address)
         steps = self._ending[uid] = self._ending.get(uid, 0) + 1
@@ -211,7 +211,7 @@ class MemoryHarness:
         self.kube.set_status(POD, metadata["namespace"], metadata["name"], status)
 
     def _free_claims(self) -> None:
-        """Claims that are being deleted go when no pod uses them; so do those of scaled pods."""
+        """Remove claims that no pod uses, if they are being deleted or were scaled away."""
         for claim in list(self.kube.all(CLAIM)):
             metadata = claim["metadata"]
             ordinal = names.ordinal(metadata["name"])
@@ -231,7 +231,7 @@ class MemoryHarness:
         return beyond and policy.get("whenScaled") == "Delete"
 
     def _forget_ended(self) -> None:
-        """Processes of pods that were deleted by force have ended, too."""
+        """Stop the sidecars of pods that were force-deleted."""
         alive = {_address(pod) for pod in self.kube.all(POD)}
         for address in set(self.sidecars.processes) - alive:
             self.sidecars.stop(address)

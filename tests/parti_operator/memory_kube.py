@@ -1,12 +1,12 @@
-"""The Kubernetes API in memory: versions, uids, conflicts, server-side apply, watches, faults.
+"""An in-memory Kubernetes API with versions, UIDs, conflicts, server-side apply and watches.
 
-As far as the operator can tell it behaves as the real one, which `tests/kube/test_operator_api.py`
-holds it to. Server-side apply is a subset: per manager the last configuration is remembered, what
-is missing in the next one is taken away; lists belong to their manager as a whole.
+`tests/kube/test_operator_api.py` checks that it behaves like a real API server. Server-side apply
+is simplified: the last applied configuration is stored, and fields missing from the next one are
+removed. Lists are owned as a whole.
 
-Faults are rules: a rule sees every call before it is carried out and may raise, and again after it,
-when its effect is there and only the answer is lost. Watchers are told at once, or only when the
-test says so (`hold`), which makes caches stale.
+Tests inject faults through rules. A rule sees every call before it runs, and again afterwards,
+where raising simulates a lost response. Watch events are delivered at once, unless `hold` delays
+them to make caches stale.
 """
 
 from __future__ import annotations
@@ -32,21 +32,21 @@ from parti_operator.kube.api import (
 )
 from parti_operator.kube.cache import Cache
 
-RolloutState = tuple[str, str, str]  # plural, namespace, name
+ObjectKey = tuple[str, str, str]  # plural, namespace, name
 Label = tuple[str, str, str]  # plural, key, value
-# What the API server sets, whoever writes.
+# Metadata that only the API server sets.
 _SYSTEM = ("uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp")
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One request, as rules and tests see it."""
+    """One API request, as passed to rules."""
 
     verb: str
     kind: Kind
     namespace: str
     name: str
-    moment: str  # before, after
+    moment: str  # "before" or "after" the request takes effect
     subresource: str = ""
 
 
@@ -54,23 +54,23 @@ Rule = Callable[[Call], None]
 
 
 class MemoryKube:
-    """The API server."""
+    """A fake API server that implements `KubeApi`."""
 
     def __init__(self, latency_ms: int = 0) -> None:
-        self._objects: dict[str, dict[RolloutState, Object]] = defaultdict(dict)  # by plural
-        self._labelled: dict[Label, set[RolloutState]] = defaultdict(set)
+        self._objects: dict[str, dict[ObjectKey, Object]] = defaultdict(dict)  # by plural
+        self._labelled: dict[Label, set[ObjectKey]] = defaultdict(set)
         self.calls: Counter[tuple[str, str]] = Counter()  # verb, plural
         self.rules: list[Rule] = []
         self.unknown_kinds: set[str] = {"podmonitors"}
         self.admission: Callable[[Kind, Object], None] = lambda _kind, _object: (
             None
-        )  # may change it
-        self.on_write: list[Callable[[Kind, Object, str], None]] = []  # event type
+        )  # may mutate the object
+        self.on_write: list[Callable[[Kind, Object, str], None]] = []  # gets the watch event type
         self.evictions_allowed = True
         self._latency_ms = latency_ms
         self._version = itertools.count(1)
         self._uid = itertools.count(1)
-        self._applied: dict[RolloutState, Object] = {}
+        self._applied: dict[ObjectKey, Object] = {}
         self._caches: list[Cache] = []
         self._held: list[Callable[[], None]] | None = None
 
@@ -146,10 +146,10 @@ class MemoryKube:
                 raise KubeError(429, "TooManyRequests", "the disruption budget is used up")
             self.begin_removal(POD, namespace, pod, force=False)
 
-    # --- what tests do behind the operator's back
+    # --- direct access for tests, bypassing rules and counters
 
     def put(self, object_: Object) -> Object:
-        """Create; fails if it exists."""
+        """Create an object; raise a 409 if it exists."""
         kind, namespace, name = _address(object_)
         self._check_kind(kind)
         if self.find(kind, namespace, name) is not None:
@@ -163,7 +163,7 @@ class MemoryKube:
         return self._write(kind, created, "ADDED")
 
     def edit(self, kind: Kind, namespace: str, name: str, patch: Mapping[str, Any]) -> Object:
-        """A merge patch by somebody else, who owns from then on what it sets."""
+        """Apply a merge patch as the manager `kubectl-edit`, which then owns the patched fields."""
         found = self._found(kind, namespace, name)
         edited = _merged(found, patch)
         entry = {"manager": "kubectl-edit", "operation": "Update", "fieldsV1": _fields(patch)}
@@ -171,7 +171,7 @@ class MemoryKube:
         return self._store(kind, edited, found)
 
     def begin_removal(self, kind: Kind, namespace: str, name: str, *, force: bool) -> None:
-        """Pods and claims go when the world lets them (`MemoryWorld`), all others at once."""
+        """Delete an object. Unless forced, pods and claims are only marked for `MemoryHarness`."""
         if kind not in (POD, CLAIM) or force:
             self.remove(kind, namespace, name)
             return
@@ -182,18 +182,18 @@ class MemoryKube:
             self._write(kind, marked, "MODIFIED")
 
     def set_status(self, kind: Kind, namespace: str, name: str, status: Object) -> None:
-        """The whole status, by a controller or a kubelet."""
+        """Replace an object's status, as a controller or kubelet would."""
         found = self._found(kind, namespace, name)
         if found.get("status") != status:
             self._store(kind, {**found, "status": status}, found)
 
     def remove(self, kind: Kind, namespace: str, name: str) -> None:
-        """Delete at once; whatever it owns goes too."""
-        place = (kind.plural, namespace, name)
-        gone = self._objects[kind.plural].pop(place)
-        self._unlabel(kind, place, gone)
-        self._applied.pop(place, None)
-        self._tell(kind, gone, "DELETED")
+        """Delete an object at once, together with all objects that it owns."""
+        object_key = (kind.plural, namespace, name)
+        gone = self._objects[kind.plural].pop(object_key)
+        self._unlabel(kind, object_key, gone)
+        self._applied.pop(object_key, None)
+        self._notify(kind, gone, "DELETED")
         for other in [each for kind in self._objects.values() for each in kind.values()]:
             owners = other["metadata"].get("ownerReferences") or ()
             if any(owner["uid"] == gone["metadata"]["uid"] for owner in owners):
@@ -204,14 +204,14 @@ class MemoryKube:
         return self._objects[kind.plural].get((kind.plural, namespace, name))
 
     def all(self, kind: Kind, namespace: str | None = None) -> Iterator[Object]:
-        """By name; what is removed meanwhile is left out."""
+        """Yield the objects of a kind in name order, skipping those removed during iteration."""
         objects = self._objects[kind.plural]
-        for place in sorted(objects):
-            if namespace in (None, place[1]) and place in objects:
-                yield objects[place]
+        for object_key in sorted(objects):
+            if namespace in (None, object_key[1]) and object_key in objects:
+                yield objects[object_key]
 
     def feed(self, cache: Cache) -> None:
-        """Let the cache watch from now on."""
+        """Deliver all future watch events to the cache."""
         self._caches.append(cache)
 
     def unfeed(self, cache: Cache) -> None:
@@ -219,20 +219,20 @@ class MemoryKube:
 
     @contextmanager
     def hold(self) -> Iterator[None]:
-        """Watches tell nothing inside, and all of it afterwards."""
+        """Delay all watch events until the end of the block."""
         assert self._held is None
         self._held = []
         try:
             yield
         finally:
             held, self._held = self._held, None
-            for tell in held:
-                tell()
+            for deliver in held:
+                deliver()
 
     def fail(
         self, verb: str, plural: str, status: int, *, times: int = 1, moment: str = "before"
     ) -> None:
-        """The next calls of this sort fail; with `after` they have their effect nevertheless."""
+        """Fail the next `times` matching calls; with `moment="after"` they still take effect."""
         left = itertools.count(times, -1)
 
         def rule(call: Call) -> None:
@@ -243,17 +243,17 @@ class MemoryKube:
         self.rules.append(rule)
 
     def requests(self) -> int:
-        """All so far, leases aside."""
+        """Return the number of requests so far, excluding those for Leases."""
         return sum(number for (_, plural), number in self.calls.items() if plural != LEASE.plural)
 
-    # --- inside
+    # --- internals
 
     def _call(
         self, verb: str, kind: Kind, namespace: str, name: str, subresource: str = ""
-    ) -> _Passage:
+    ) -> _Request:
         self.calls[verb, kind.plural] += 1
         call = Call(verb, kind, namespace, name, "before", subresource)
-        return _Passage(self.rules, call, self._latency_ms)
+        return _Request(self.rules, call, self._latency_ms)
 
     def _found(self, kind: Kind, namespace: str, name: str) -> Object:
         self._check_kind(kind)
@@ -273,7 +273,7 @@ class MemoryKube:
 
     def _apply(self, kind: Kind, object_: Object, *, force: bool) -> Object:
         _, namespace, name = _address(object_)
-        place = (kind.plural, namespace, name)
+        object_key = (kind.plural, namespace, name)
         wanted = {key: value for key, value in object_.items() if key != "status"}
         found = self.find(kind, namespace, name)
         if found is None:
@@ -282,16 +282,16 @@ class MemoryKube:
             stored = self.put(wanted)
         else:
             self._check_identity(found, object_["metadata"])
-            before = self._applied.get(place)
+            before = self._applied.get(object_key)
             if before is None and not force and _clash(found, wanted):
                 raise KubeError(409, "Conflict", f"{name} is managed by others")
             merged = _without(_copied(found), _dropped(before or {}, wanted))
             stored = self._store(kind, _overlaid(merged, wanted), found)
-        self._applied[place] = _own(wanted)
+        self._applied[object_key] = _own(wanted)
         return _copied(stored)
 
     def _store(self, kind: Kind, object_: Object, found: Object) -> Object:
-        """Write over `found`; a write that changes nothing is none."""
+        """Replace `found` with the object, unless that would change nothing."""
         stored = _copied(object_)
         for key in _SYSTEM:
             stored["metadata"].pop(key, None)
@@ -307,50 +307,56 @@ class MemoryKube:
     def _write(self, kind: Kind, object_: Object, event: str) -> Object:
         object_["metadata"]["resourceVersion"] = str(next(self._version))
         _, namespace, name = _address(object_)
-        place = (kind.plural, namespace, name)
-        known = self._objects[kind.plural].get(place)
+        object_key = (kind.plural, namespace, name)
+        known = self._objects[kind.plural].get(object_key)
         if known is not None:
-            self._unlabel(kind, place, known)
-        self._objects[kind.plural][place] = object_
+            self._unlabel(kind, object_key, known)
+        self._objects[kind.plural][object_key] = object_
         for key, value in _labels(object_).items():
-            self._labelled[kind.plural, key, value].add(place)
-        self._tell(kind, object_, event)
+            self._labelled[kind.plural, key, value].add(object_key)
+        self._notify(kind, object_, event)
         return object_
 
-    def _unlabel(self, kind: Kind, place: RolloutState, object_: Object) -> None:
+    def _unlabel(self, kind: Kind, object_key: ObjectKey, object_: Object) -> None:
         for key, value in _labels(object_).items():
-            self._labelled[kind.plural, key, value].discard(place)
+            self._labelled[kind.plural, key, value].discard(object_key)
 
     def _selected(self, kind: Kind, namespace: str | None, labels: str) -> Iterator[Object]:
-        """By name; `labels` is nothing, a key, or a key and its value."""
+        """Return the matching objects in name order; `labels` is "", "key" or "key=value"."""
         key, equals, value = labels.partition("=")
         objects = self._objects[kind.plural]
-        places: Iterable[RolloutState] = objects
-        if equals:  # hundreds of clusters ask for their own few objects
-            places = self._labelled[kind.plural, key, value]
+        object_keys: Iterable[ObjectKey] = objects
+        if equals:  # use the index, since hundreds of clusters each list a few objects
+            object_keys = self._labelled[kind.plural, key, value]
         elif key:
-            places = [place for place, each in objects.items() if key in _labels(each)]
-        return (objects[place] for place in sorted(places) if namespace in (None, place[1]))
+            object_keys = [
+                object_key for object_key, each in objects.items() if key in _labels(each)
+            ]
+        return (
+            objects[object_key]
+            for object_key in sorted(object_keys)
+            if namespace in (None, object_key[1])
+        )
 
-    def _tell(self, kind: Kind, object_: Object, event: str) -> None:
+    def _notify(self, kind: Kind, object_: Object, event: str) -> None:
         for listener in self.on_write:
             listener(kind, object_, event)
         if kind in (LEASE, EVENT):
             return
         copy = _copied(object_)
 
-        def tell() -> None:
+        def deliver() -> None:
             for cache in self._caches:
                 (cache.remove if event == "DELETED" else cache.put)(kind, copy)
 
         if self._held is None:
-            tell()
+            deliver()
         else:
-            self._held.append(tell)
+            self._held.append(deliver)
 
 
-class _Passage:
-    """The way of a request to the server and of its answer back."""
+class _Request:
+    """A context manager that adds latency and runs the rules before and after a request."""
 
     def __init__(self, rules: list[Rule], call: Call, latency_ms: int) -> None:
         self._rules = rules
@@ -371,7 +377,7 @@ class _Passage:
 
 
 def _copied(object_: Object) -> Object:
-    """About twice as fast as `copy.deepcopy`, for JSON."""
+    """Deep-copy a JSON object, about twice as fast as `copy.deepcopy`."""
     copy: Object = pickle.loads(pickle.dumps(object_, pickle.HIGHEST_PROTOCOL))
     return copy
 
@@ -383,7 +389,7 @@ def _address(object_: Mapping[str, Any]) -> tuple[Kind, str, str]:
 
 
 def _has_field(object_: Object, selector: str) -> bool:
-    """`selector` is nothing, or a path and its value."""
+    """Return whether the object matches a field selector, which is "" or "path=value"."""
     path, _, value = selector.partition("=")
     found: Any = object_
     for name in path.split(".") if path else ():
@@ -396,7 +402,7 @@ def _labels(object_: Object) -> Mapping[str, str]:
 
 
 def _own(wanted: Object) -> Object:
-    """What a manager can own of an object."""
+    """Return the part of an object that a field manager can own."""
     metadata = wanted["metadata"]
     kept = {key: metadata[key] for key in ("labels", "annotations") if key in metadata}
     body = {k: v for k, v in wanted.items() if k not in ("metadata", "apiVersion", "kind")}
@@ -404,7 +410,7 @@ def _own(wanted: Object) -> Object:
 
 
 def _merged(found: Object, patch: Mapping[str, Any]) -> Object:
-    """RFC 7386."""
+    """Return `found` with a JSON merge patch (RFC 7386) applied."""
     merged = _copied(found)
     for key, value in patch.items():
         if value is None:
@@ -417,7 +423,7 @@ def _merged(found: Object, patch: Mapping[str, Any]) -> Object:
 
 
 def _fields(patch: Mapping[str, Any]) -> Object:
-    """The fields that a patch sets; lists as a whole."""
+    """Return the managedFields set of the fields that a patch sets; lists count as a whole."""
     return {
         f"f:{key}": _fields(value) if isinstance(value, Mapping) else {}
         for key, value in patch.items()
@@ -435,7 +441,7 @@ def _overlaid(found: Object, wanted: Mapping[str, Any]) -> Object:
 
 
 def _dropped(before: Mapping[str, Any], wanted: Mapping[str, Any]) -> Object:
-    """The part of `before` that is not wanted any more."""
+    """Return the fields of `before` that are missing from `wanted`, with None as leaves."""
     dropped: Object = {}
     for key, value in before.items():
         if key not in wanted:
@@ -457,7 +463,7 @@ def _without(found: Object, dropped: Mapping[str, Any]) -> Object:
 
 
 def _clash(found: Object, wanted: Object) -> bool:
-    """Whether others have set a wanted field to something else."""
+    """Return whether `found` has a different value in any field of `wanted`."""
     return bool(_differing(found, _own(wanted)))
 
 

@@ -1,13 +1,12 @@
-"""The sidecars of all clusters in memory: disks, members, sessions, leaders, partitions, drains.
+"""An in-memory model of all sidecars: disks, members, sessions, leaders and partitions.
 
-A coarse model that goes forward by `step` (a fifth of a second): nothing of consensus, but all that
-the admin API shows of it and all that an operator can break. It watches over what must never
-happen, whoever asks for it:
+Each `step` simulates 0.2 s. It does not model consensus, only what the admin API shows and what an
+operator can break. It detects these violations:
 
-- a second cluster of one name (`bootstraps`), or one from a disk that has been in a cluster;
-- a pod that ends while its member owns partitions though it had all the time it needs
-  (`partitions_lost`, where the world ends pods gracefully);
-- a change of members while the one before is not done, or without a majority.
+- a second bootstrap of a cluster (`bootstraps`), or one on a disk that has state;
+- a pod that terminates gracefully while its member still owns partitions
+  (`MemoryHarness.partitions_lost`);
+- a removal of a member while another removal is in progress.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ _DRAINED = (Intent.DRAIN, Intent.REMOVE)
 
 @dataclass(slots=True)
 class Disk:
-    """What a data directory holds."""
+    """The identity stored in a sidecar's data directory."""
 
     member_id: int = 0
     cluster_id: str = ""
@@ -56,7 +55,7 @@ class Disk:
 
 @dataclass(slots=True)
 class Process:
-    """A sidecar that runs."""
+    """A running sidecar."""
 
     group: str  # namespace/name of the cluster it was configured for
     pod: str
@@ -70,7 +69,7 @@ class Process:
 
 @dataclass(slots=True)
 class Member:
-    """A member in the table."""
+    """A row of the cluster's member table."""
 
     member_id: int
     name: str
@@ -84,7 +83,7 @@ class Member:
 
 @dataclass(slots=True)
 class Cluster:
-    """One cluster: its table and who leads it."""
+    """The replicated state of one cluster, and its current leader."""
 
     cluster_id: str
     group: str
@@ -105,13 +104,13 @@ class Cluster:
 
 
 class MemorySidecars:
-    """All sidecars; the twin of `GrpcSidecars`."""
+    """A fake of `GrpcSidecars` that simulates the sidecars of all clusters."""
 
     def __init__(self) -> None:
         self.processes: dict[str, Process] = {}  # by address
         self.clusters: dict[str, Cluster] = {}
-        self.bootstraps: list[str] = []  # groups
-        self.told: list[SidecarAction] = []
+        self.bootstraps: list[str] = []  # the group of each bootstrap
+        self.received: list[SidecarAction] = []
         self.fail: Callable[[str, str], None] = lambda _method, _moment: None
         self.observations = 0
         self._ids = itertools.count(101)
@@ -133,9 +132,9 @@ class MemorySidecars:
         self.fail(action.name, "before")
         process = self._running(address)
         if process is None:
-            raise SidecarError(action.name, "CONNECTION_LOST", "nobody answers")
+            raise SidecarError(action.name, "CONNECTION_LOST", "the sidecar does not answer")
         self._carry_out(process, action)
-        self.told.append(action)
+        self.received.append(action)
         self.fail(action.name, "after")
 
     def _carry_out(self, process: Process, action: SidecarAction) -> None:
@@ -185,7 +184,7 @@ class MemorySidecars:
 
     def _bootstrap(self, process: Process, action: Bootstrap) -> None:
         if process.disk.cluster_id == action.cluster_id:
-            return  # asked again
+            return  # a repeated call
         if process.disk.cluster_id:
             raise SidecarError("Bootstrap", "CONFLICT", "has state of another cluster")
         assert action.cluster_id not in self.clusters, "a second history of one cluster"
@@ -218,13 +217,13 @@ class MemorySidecars:
         cluster.leader = survivor.member_id
         cluster.config_index += 1
 
-    # --- what goes on by itself
+    # --- simulation
 
     def start(self, process: Process) -> None:
         self.processes[process.address] = process
 
     def stop(self, address: str) -> int:
-        """The process ends; gives how many partitions its member still owned."""
+        """Stop a sidecar, and return how many partitions its member still owned."""
         process = self.processes.pop(address)
         cluster = self.clusters.get(process.disk.cluster_id)
         return cluster.owned(process.disk.member_id) if cluster is not None else 0
@@ -239,7 +238,7 @@ class MemorySidecars:
                 self._tend(cluster)
 
     def is_removed(self, process: Process) -> bool:
-        """Whether the process has ended because its member was removed."""
+        """Return whether the sidecar's member has been removed from its cluster."""
         cluster = self.clusters.get(process.disk.cluster_id)
         return cluster is not None and process.disk.member_id not in cluster.members
 
@@ -337,7 +336,7 @@ class MemorySidecars:
             owned.update([receiver])
 
     def _is_stuck(self, cluster: Cluster, owner: int) -> bool:
-        """The owner does not answer, and its session has not expired yet; or it just stays."""
+        """Return whether the owner keeps its partitions: it is silent, or only cordoned."""
         member = cluster.members.get(owner)
         if member is None:
             return False

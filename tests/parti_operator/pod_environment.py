@@ -1,4 +1,4 @@
-"""The variables that the sidecar of a pod gets, as the kubelet resolves them."""
+"""Resolve the environment variables of a pod's sidecar as the kubelet would."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from parti_operator.spec import ClusterSpec
 
 
 def environment(cluster: ClusterSpec, pod: str) -> dict[str, str]:
-    """Fields of the pod first, then references to earlier variables."""
+    """Return the sidecar's variables with field references and `$(NAME)` expanded."""
     template = stateful_set(cluster, 3)["spec"]["template"]
     values: dict[str, str] = {}
     for row in template["spec"]["initContainers"][0]["env"]:

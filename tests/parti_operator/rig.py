@@ -1,7 +1,7 @@
-"""A whole operator on a world in memory and on virtual time, without kopf and without gRPC.
+"""Run a whole operator against the in-memory harness, on virtual time, without kopf or gRPC.
 
-`Rig.play(script)` runs the world and an operator beside a script. The operator can be crashed
-before or after any action and started anew; all it remembers is then gone.
+`Rig.play(script)` runs the harness alongside a test script. The script can crash the operator
+before or after any action and start a new one, which has none of the old one's memory.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ from tests.parti_operator.memory_sidecars import Cluster, MemorySidecars
 from tests.parti_operator.virtual_time import now_ms, run_virtual
 
 STEP_S = 0.2
-WALL_MS = 1_790_000_000_000  # of the moment when virtual time is 0
+WALL_MS = 1_790_000_000_000  # the wall clock at virtual time 0
 KINDS = (
     PARTI_CLUSTER,
     STATEFUL_SET,
@@ -63,17 +63,17 @@ def wall_ms() -> int:
 
 
 class Crash(BaseException):
-    """The operator's process ends here."""
+    """Raised by a failpoint to simulate the death of the operator process."""
 
 
 class Forever:
-    """The lease is held for ever."""
+    """A Lease that never expires."""
 
     remaining_ms = 1_000_000
 
 
 class OperatorRun:
-    """One process of the operator."""
+    """One simulated operator process."""
 
     def __init__(
         self, rig: Rig, failpoint: str = "", *, name: str = "parti/operator", image: str = ""
@@ -142,7 +142,7 @@ class OperatorRun:
         ]
 
     async def end(self) -> None:
-        """At once, as by a kill."""
+        """Stop the operator at once, as if it were killed."""
         self._rig.kube.unfeed(self.cache)
         for task in self._tasks:
             task.cancel()
@@ -158,7 +158,7 @@ class OperatorRun:
         raise Crash
 
     async def _reconcile(self, key: ClusterKey) -> int | None:
-        """A process that has crashed does nothing more, also not what follows an exception."""
+        """Run a pass, unless the process has crashed: then no cleanup or retry may run."""
         if self.crashed.is_set():
             return None
         try:
@@ -168,31 +168,31 @@ class OperatorRun:
 
 
 class Rig:
-    """The world, the API and whatever operators run."""
+    """The fake API server, sidecars and harness on which tests start operators."""
 
-    new_world = MemoryHarness
+    new_harness = MemoryHarness
 
     def __init__(
-        self, seed: int = 1, latency_ms: int = 1, dependencies: Sidecars | None = None
+        self, seed: int = 1, latency_ms: int = 1, sidecars: Sidecars | None = None
     ) -> None:
-        """With sidecars from `outside`, the world stands still but for what they do."""
+        """If `sidecars` are given, they replace the simulated ones and the harness is idle."""
         self.chance = random.Random(seed)
         self.kube = MemoryKube(latency_ms)
         self.sidecars = MemorySidecars()
-        self.asked: Sidecars = dependencies or self.sidecars
-        self.harness = self.new_world(self.kube, self.sidecars)
-        self.rolls_max = 1  # of operators that are started from now on
-        self._stands_still = dependencies is not None
+        self.asked: Sidecars = sidecars or self.sidecars
+        self.harness = self.new_harness(self.kube, self.sidecars)
+        self.rolls_max = 1  # for operators started from now on
+        self._stands_still = sidecars is not None
 
     def encryption(self) -> tuple[Encryption | None, Sidecars]:
-        """What a new operator has to encrypt clusters with, and how it reaches sidecars."""
+        """Return a new operator's TLS support (none here) and its sidecar client."""
         return None, self.asked
 
     def play(self, script: Callable[[], Awaitable[None]]) -> None:
-        """Run the script on virtual time, with the world going on around it."""
+        """Run the script on virtual time while the harness advances in the background."""
 
         async def main() -> None:
-            harness = asyncio.create_task(self._turn())
+            harness = asyncio.create_task(self._run_harness())
             try:
                 await script()
             finally:
@@ -202,13 +202,13 @@ class Rig:
         run_virtual(main())
 
     async def operator(self, failpoint: str = "", **how: str) -> OperatorRun:
-        """`how`: another `name` of the installation, another `image` of its sidecars."""
+        """Start an operator; `how` may set its installation `name` and default sidecar `image`."""
         run = OperatorRun(self, failpoint, **how)
         await run.start()
         return run
 
     def create(self, name: str = "orders", **spec: Any) -> Object:
-        """A PartiCluster, with the defaults of the CRD."""
+        """Create a PartiCluster with these spec fields and the CRD's defaults."""
         return self.kube.put(particluster(name=name, **spec))
 
     def change(self, name: str = "orders", **spec: Any) -> None:
@@ -225,7 +225,7 @@ class Rig:
         return dict(self.cluster(name).get("status") or {})
 
     def raft(self, name: str = "orders") -> Cluster:
-        """The cluster as its sidecars have it."""
+        """Return the cluster's replicated state in the simulated sidecars."""
         [found] = [c for c in self.sidecars.clusters.values() if c.group == f"shop/{name}"]
         return found
 
@@ -233,7 +233,7 @@ class Rig:
         return [pod["metadata"]["name"] for pod in self.kube.all(POD)]
 
     def is_settled(self, replicas: int, name: str = "orders") -> bool:
-        """So many pods, all ready, all partitions owned, and the status says so."""
+        """Return whether the status reports `replicas` ready pods and all partitions owned."""
         status = self.status(name)
         partitions = status.get("partitions") or {}
         return (
@@ -247,7 +247,7 @@ class Rig:
     async def until(
         self, condition: Callable[[], bool], what: str, within_s: float = 300.0
     ) -> float:
-        """Wait for it; gives how long it took."""
+        """Wait until the condition holds, and return how many seconds that took."""
         began_s = asyncio.get_running_loop().time()
         while not condition():
             waited_s = asyncio.get_running_loop().time() - began_s
@@ -259,7 +259,7 @@ class Rig:
         clusters = self.kube.all(PARTI_CLUSTER)
         return {each["metadata"]["name"]: each.get("status") for each in clusters}
 
-    async def _turn(self) -> None:
+    async def _run_harness(self) -> None:
         while not self._stands_still:
             self.harness.step()
             await asyncio.sleep(STEP_S)

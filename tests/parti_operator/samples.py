@@ -1,4 +1,4 @@
-"""Two PartiClusters for tests of what is made of them: six lines, and everything at once."""
+"""Sample PartiClusters for tests of the children: minimal, full and ephemeral."""
 
 from __future__ import annotations
 
@@ -98,12 +98,12 @@ FULL: dict[str, Any] = {
 
 
 def minimal() -> ClusterSpec:
-    """What six lines ask for."""
+    """Return the spec of the smallest PartiCluster, with only a pod template."""
     return cluster_spec()
 
 
 def full() -> ClusterSpec:
-    """Every field set to something else than its default, but for those that exclude others."""
+    """Return a spec with non-default values in all fields that can be combined."""
     return cluster_spec(**FULL)
 
 
@@ -112,5 +112,5 @@ def full_resource() -> dict[str, Any]:
 
 
 def ephemeral() -> ClusterSpec:
-    """Without disks."""
+    """Return a spec with ephemeral storage and no PodMonitor."""
     return cluster_spec(storage={"ephemeral": True}, monitoring={"podMonitor": False})

@@ -1,4 +1,4 @@
-"""The admin API as the operator uses it, against a real gRPC server on loopback."""
+"""The operator's admin API client, against a real gRPC server on loopback."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from tests.parti_operator.defaults import cluster_spec
 
 
 class _Admin(AdminServicer):
-    """Answers with what the test put in, and notes what it is asked."""
+    """A fake admin service that records requests and returns the replies that the test set."""
 
     def __init__(self, status: admin_pb2.Status) -> None:
         self.status = status
@@ -37,7 +37,7 @@ class _Admin(AdminServicer):
         self.plan = admin_pb2.PlanReply()
         self.asked: list[Any] = []
         self.failure: Failure | None = None
-        self.lost: Failure | None = None  # leadership, after it said that it leads
+        self.lost: Failure | None = None  # fails ListMembers, as after losing leadership
         self.silent = False
 
     async def GetStatus(self, request: Any, context: Any) -> Any:  # noqa: N802
@@ -79,7 +79,7 @@ class _Admin(AdminServicer):
 
 @asynccontextmanager
 async def _serving(*admins: _Admin) -> AsyncIterator[dict[str, str]]:
-    """Addresses by pod: orders-0, orders-1, ..."""
+    """Serve each fake, and yield the addresses by pod name: orders-0, orders-1, ..."""
     servers = []
     addresses = {}
     for number, admin in enumerate(admins):
@@ -94,8 +94,8 @@ async def _serving(*admins: _Admin) -> AsyncIterator[dict[str, str]]:
         await asyncio.gather(*(server.stop(None) for server in servers))
 
 
-class _Desk:
-    """The adapter, and the failures that it counted."""
+class _Fixture:
+    """A `GrpcSidecars` client and the failures that it has counted."""
 
     def __init__(self) -> None:
         self.failures: list[tuple[str, str]] = []
@@ -142,12 +142,12 @@ def _members() -> admin_pb2.ListMembersReply:
     return admin_pb2.ListMembersReply(members=[leader, other], config_index=55)
 
 
-async def test_a_look_gives_everybodys_own_word_and_the_leaders() -> None:
+async def test_an_observation_has_every_sidecars_status_and_the_leaders_view() -> None:
     leader = _Admin(_status(7, "leader", incarnation=2))
     leader.members = _members()
     joining = _Admin(admin_pb2.Status(state="joining"))
     async with _serving(leader, joining) as addresses:
-        seen = await _Desk().sidecars.observe(addresses)
+        seen = await _Fixture().sidecars.observe(addresses)
     assert seen.sidecars["orders-0"].state is SidecarState.READY
     assert seen.sidecars["orders-0"].incarnation == 2
     assert seen.sidecars["orders-1"].state is SidecarState.JOINING
@@ -165,7 +165,7 @@ async def test_a_look_gives_everybodys_own_word_and_the_leaders() -> None:
 
 
 @pytest.mark.parametrize("rebalance", [True, False])
-async def test_moves_that_wait_for_a_person_are_asked_for(*, rebalance: bool) -> None:
+async def test_waiting_moves_are_fetched_only_with_manual_rebalancing(*, rebalance: bool) -> None:
     status = _status(7, "leader")
     status.policy.rebalance = rebalance
     status.partitions_free = status.partitions_revoking = 0
@@ -174,46 +174,46 @@ async def test_moves_that_wait_for_a_person_are_asked_for(*, rebalance: bool) ->
     names = {7: "orders-0", 8: "orders-1"}
     leader.plan = admin_pb2.PlanReply(waiting=[move], member_names=names)
     async with _serving(leader) as addresses:
-        seen = await _Desk().sidecars.observe(addresses)
+        seen = await _Fixture().sidecars.observe(addresses)
     assert seen.view is not None
     assert seen.view.waiting == (() if rebalance else (MoveSeen(3, "orders-0", "orders-1"),))
 
 
 async def test_without_a_leader_there_is_no_view() -> None:
     async with _serving(_Admin(_status(8)), _Admin(_status(9))) as addresses:
-        seen = await _Desk().sidecars.observe(addresses)
+        seen = await _Fixture().sidecars.observe(addresses)
     assert len(seen.sidecars) == 2
     assert seen.view is None
 
 
-async def test_of_two_leaders_the_newer_one_is_believed() -> None:
+async def test_the_leader_with_the_higher_term_wins() -> None:
     old, new = _Admin(_status(7, "leader", 4)), _Admin(_status(8, "leader", 5))
     async with _serving(old, new) as addresses:
-        seen = await _Desk().sidecars.observe(addresses)
+        seen = await _Fixture().sidecars.observe(addresses)
     assert seen.view is not None
     assert (seen.view.leader, seen.view.term) == (8, 5)
-    assert len(old.asked) == 1  # for its own state only
+    assert len(old.asked) == 1  # only GetStatus
 
 
 async def test_a_forced_quorum_is_newer_than_all_terms_before_it() -> None:
-    """The former majority was only cut off, and had elections of its own meanwhile."""
+    """The old majority was only partitioned away, and held elections meanwhile."""
     former, forced = _Admin(_status(7, "leader", 9)), _Admin(_status(8, "leader", 5, incarnation=1))
     async with _serving(former, forced) as addresses:
-        seen = await _Desk().sidecars.observe(addresses)
+        seen = await _Fixture().sidecars.observe(addresses)
     assert seen.view is not None
     assert (seen.view.leader, seen.view.incarnation) == (8, 1)
 
 
-async def test_who_does_not_answer_is_missing_and_delays_nobody() -> None:
+async def test_silent_sidecars_are_omitted_after_the_timeout() -> None:
     silent = _Admin(_status(8))
     silent.silent = True
-    desk = _Desk()
+    fixture = _Fixture()
     async with _serving(_Admin(_status(7)), silent) as addresses:
-        addresses["orders-2"] = "127.0.0.1:1"  # nobody listens there
+        addresses["orders-2"] = "127.0.0.1:1"  # a closed port
         async with asyncio.timeout(5):
-            seen = await desk.sidecars.observe(addresses)
+            seen = await fixture.sidecars.observe(addresses)
     assert set(seen.sidecars) == {"orders-0"}
-    assert sorted(desk.failures) == [
+    assert sorted(fixture.failures) == [
         ("GetStatus", "DEADLINE_EXCEEDED"),
         ("GetStatus", "UNAVAILABLE"),
     ]
@@ -223,14 +223,14 @@ async def test_a_leader_that_stops_answering_gives_no_view() -> None:
     leader = _Admin(_status(7, "leader"))
     leader.lost = Failure(Reason.NO_LEADER, message="not any more")
     async with _serving(leader) as addresses:
-        seen = await _Desk().sidecars.observe(addresses)
+        seen = await _Fixture().sidecars.observe(addresses)
     assert "orders-0" in seen.sidecars
     assert seen.view is None
 
 
-async def test_a_word_that_is_not_known_is_taken_as_such() -> None:
+async def test_an_unknown_sidecar_state_becomes_other() -> None:
     async with _serving(_Admin(admin_pb2.Status(state="dreaming"))) as addresses:
-        seen = await _Desk().sidecars.observe(addresses)
+        seen = await _Fixture().sidecars.observe(addresses)
     assert seen.sidecars["orders-0"].state is SidecarState.OTHER
 
 
@@ -258,17 +258,17 @@ def _policy() -> Policy:
         ),
     ],
 )
-async def test_orders_arrive_as_they_were_meant(action: SidecarAction, request_: Any) -> None:
+async def test_actions_become_the_matching_requests(action: SidecarAction, request_: Any) -> None:
     admin = _Admin(_status(7))
     async with _serving(admin) as addresses:
-        await _Desk().sidecars.carry_out(addresses["orders-0"], action)
+        await _Fixture().sidecars.carry_out(addresses["orders-0"], action)
     assert admin.asked == [request_]
 
 
 async def test_a_policy_arrives_field_by_field() -> None:
     admin = _Admin(_status(7))
     async with _serving(admin) as addresses:
-        sidecars = _Desk().sidecars
+        sidecars = _Fixture().sidecars
         await sidecars.carry_out(addresses["orders-0"], SetPolicy(_policy()))
         bootstrap = Bootstrap("orders-0", "uid", "abc", 64, _policy(), 2_000)
         await sidecars.carry_out(addresses["orders-0"], bootstrap)
@@ -283,20 +283,20 @@ async def test_a_policy_arrives_field_by_field() -> None:
 async def test_a_refusal_names_its_reason() -> None:
     admin = _Admin(_status(7))
     admin.failure = Failure(Reason.CONFLICT, message="the cluster has moved on")
-    desk = _Desk()
+    fixture = _Fixture()
     async with _serving(admin) as addresses:
         with pytest.raises(SidecarError, match="moved on") as failure:
-            await desk.sidecars.carry_out(addresses["orders-0"], TransferLeader(8))
+            await fixture.sidecars.carry_out(addresses["orders-0"], TransferLeader(8))
     assert failure.value.reason == "CONFLICT"
-    assert [method for method, _ in desk.failures] == ["TransferLeader"]
+    assert [method for method, _ in fixture.failures] == ["TransferLeader"]
 
 
-def test_the_policy_of_the_api_has_the_fields_of_the_value() -> None:
+def test_the_protobuf_policy_has_the_fields_of_the_dataclass() -> None:
     fields = {field.name for field in admin_pb2.Policy.DESCRIPTOR.fields}
     assert fields == set(Policy.__dataclass_fields__)
 
 
-async def test_senders_are_no_members_and_are_asked_only_on_the_way_to_tls(
+async def test_senders_are_not_members_and_are_queried_only_below_require(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     leader, sender = _Admin(_status(7, "leader")), _Admin(_status(9))
@@ -308,6 +308,6 @@ async def test_senders_are_no_members_and_are_asked_only_on_the_way_to_tls(
         monkeypatch.setattr("parti_operator.admin_client.ADMIN_PORT", port)
         for mode, known in (("require", {}), ("accept", {"web": None})):
             leader.status.tls.mode = mode
-            view = (await _Desk().sidecars.observe(addresses)).view
+            view = (await _Fixture().sidecars.observe(addresses)).view
             assert view is not None
             assert (view.members, view.senders_tls) == ((), known)

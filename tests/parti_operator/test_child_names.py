@@ -1,4 +1,4 @@
-"""Objects of a cluster are called otherwise where its name is taken."""
+"""`spec.names` renames a child whose default name is already in use."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from parti_operator.kube.api import EVENT, SERVICE
 from tests.parti_operator.rig import Rig
 
 
-def test_a_service_of_the_application_s_name_is_there_already() -> None:
+def test_renaming_the_service_resolves_a_name_conflict() -> None:
     rig = Rig()
     service = {
         "apiVersion": "v1",

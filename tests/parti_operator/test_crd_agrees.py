@@ -1,7 +1,7 @@
-"""The CRD and the parser know the same fields, the same words and the same bounds.
+"""The CRD and the spec parser agree on fields, enum values and bounds.
 
-The schema is what users see and the API server enforces; the parser is what the operator obeys. A
-field that only one of them knows is a field that does nothing, or a default nobody can see.
+Users see the schema and the API server enforces it, but the operator follows the parser. A field
+that only one of them knows either has no effect or has a hidden default.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from parti_operator.spec.rules import RESERVED_VARIABLES
 from tests.parti_operator.defaults import SIDECAR_IMAGE, crd_schema, particluster
 from tests.parti_operator.samples import FULL
 
-# Passed on as they are: what is inside is for Kubernetes.
+# Fields that are passed through to Kubernetes without being parsed.
 OPAQUE = {
     "template",
     "sidecar.resources",
@@ -42,7 +42,7 @@ EVERYTHING = {
 
 
 def fields(schema: Mapping[str, Any], at: str = "") -> Iterator[tuple[str, Mapping[str, Any]]]:
-    """The path and schema of every field below `schema`, except inside of what is passed on."""
+    """Yield the path and schema of every field below `schema`, except inside `OPAQUE` ones."""
     for name, field in schema.get("properties", {}).items():
         path = f"{at}.{name}" if at else name
         yield path, field
@@ -56,7 +56,7 @@ FIELDS = dict(fields(SPEC))
 
 
 class Recorder(dict[str, Any]):
-    """A mapping that notes which keys are asked for, by their paths."""
+    """A mapping that records the path of every key that is read."""
 
     def __init__(self, content: Mapping[str, Any], at: str, seen: set[str]) -> None:
         self._at = at
@@ -87,7 +87,7 @@ class Recorder(dict[str, Any]):
 
 
 def with_field(path: str, value: Any) -> dict[str, Any]:
-    """A PartiCluster with one field set."""
+    """Return a PartiCluster with the field at `path` set to `value`."""
     resource = particluster(http={"port": 8080})
     *parents, last = path.replace("[]", "").split(".")
     section = resource["spec"]
@@ -98,7 +98,7 @@ def with_field(path: str, value: Any) -> dict[str, Any]:
 
 
 def refused(path: str, value: Any) -> bool:
-    """Whether the parser refuses the field itself, not what it contradicts."""
+    """Return whether the parser reports a problem at this very field."""
     try:
         parse(with_field(path, value), SIDECAR_IMAGE)
     except InvalidSpecError as error:
@@ -123,7 +123,7 @@ def enumerations() -> list[tuple[str, Any]]:
 
 
 @pytest.mark.parametrize(("path", "word"), enumerations())
-def test_every_word_of_the_schema_is_understood(path: str, word: Any) -> None:
+def test_every_enum_value_of_the_schema_is_accepted(path: str, word: Any) -> None:
     assert not refused(path, word)
 
 
@@ -148,21 +148,21 @@ def durations() -> list[tuple[str, Mapping[str, Any]]]:
     ]
 
 
-def test_there_are_durations_to_look_at() -> None:
+def test_the_schema_has_duration_fields() -> None:
     assert len(durations()) == 10
 
 
 @pytest.mark.parametrize(
     "text", ["0s", "1ms", "1h30m", "90s", "2s", "", "5", "1.5s", "-1s", "1 s", "s", "1d", "1us"]
 )
-def test_the_schema_takes_the_durations_that_the_parser_takes(text: str) -> None:
+def test_the_schema_and_the_parser_accept_the_same_durations(text: str) -> None:
     for path, field in durations():
         taken = re.search(field["pattern"], text) is not None
         assert taken == (duration_ms(text) is not None), path
 
 
 def duration_bounds() -> list[tuple[str, str]]:
-    """The durations named in the CEL rules of each field: its least and its greatest value."""
+    """Return the minimum and maximum durations in each field's CEL rules, with its path."""
     return [
         (path, text)
         for path, field in durations()
@@ -187,7 +187,7 @@ def test_the_length_of_names_is_the_same() -> None:
     assert f"self.metadata.name.size() <= {names.NAME_LENGTH_MAX}" in rules
 
 
-def test_ports_and_names_that_are_taken_are_the_same() -> None:
+def test_reserved_ports_and_names_are_the_same() -> None:
     pod = SPEC["properties"]["template"]["properties"]["spec"]
     rules = " ".join(row["rule"] for row in pod["x-kubernetes-validations"])
     assert f"containerPort < {min(names.SIDECAR_PORTS)}" in rules

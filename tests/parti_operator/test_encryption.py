@@ -1,6 +1,6 @@
-"""Members are encrypted without a word in the spec, and go over to it, or to another CA, by steps.
+"""TLS is on by default, and changes of the mode or the CA happen step by step.
 
-In each of these worlds members must reach each other all the time, see `tls_world`.
+Members must be able to reach each other throughout every test; `tls_harness` checks that.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def test_a_new_cluster_is_encrypted_from_the_start() -> None:
 
 
 async def released(rig: TlsRig) -> OperatorRun:
-    """A cluster that an operator made whose sidecars know nothing of certificates."""
+    """Create a cluster whose sidecars have no TLS support, and stop its operator."""
     run = await rig.operator(image=RELEASED_IMAGE)
     rig.create(tls={"enabled": False})
     await rig.until(lambda: rig.is_settled(3), "made")
@@ -85,7 +85,7 @@ ACTIONS = ("WriteCertificate", "ApplyChild", "EvictPod")
 
 
 @pytest.mark.parametrize("moment", ["before", "after"])
-def test_a_running_cluster_goes_over_and_back_with_the_operator_killed_in_each_step(
+def test_tls_is_enabled_and_disabled_with_the_operator_killed_in_each_step(
     moment: str,
 ) -> None:
     rig = TlsRig()
@@ -104,7 +104,7 @@ def test_a_running_cluster_goes_over_and_back_with_the_operator_killed_in_each_s
         run = await rig.operator()
         await rig.until(lambda: rig.condition()[1] == "WaitsForLevel", "ready for it")
         await asyncio.sleep(200)
-        assert rig.harness.modes == ["", "accept"]  # released sidecars may come back
+        assert rig.harness.modes == ["", "accept"]  # a rollback to 0.1 is still possible
         await run.end()
         rig.raft().level = 2
         for times in (1, 1):
@@ -146,7 +146,7 @@ def test_certificates_are_renewed_with_no_pod_replaced() -> None:
     rig.play(script)
 
 
-def test_a_cluster_that_is_held_up_keeps_a_certificate() -> None:
+def test_a_cluster_with_a_name_conflict_still_renews_its_certificate() -> None:
     rig = TlsRig()
 
     async def script() -> None:
@@ -187,9 +187,9 @@ def ask_for_another_ca(rig: TlsRig) -> None:
 
 
 @pytest.mark.parametrize("moment", ["before", "after"])
-def test_another_ca_takes_three_steps_with_the_operator_killed_in_each(moment: str) -> None:
+def test_a_ca_rotation_takes_three_steps_with_the_operator_killed_in_each(moment: str) -> None:
     rig = TlsRig()
-    steps: list[tuple[int, str]] = []  # CAs that are trusted, and which one has signed
+    steps: list[tuple[int, str]] = []  # number of trusted CAs, and the signing CA
 
     async def script() -> None:
         run = await begun(rig)
@@ -216,12 +216,12 @@ def test_another_ca_takes_three_steps_with_the_operator_killed_in_each(moment: s
         newest = file_of(rig.secret(CA, "parti"), "tls.crt")
         assert newest != first
         admin = lambda: file_of(rig.secret("orders-admin"), "tls.crt")  # noqa: E731
-        await rig.until(lambda: is_signed_by(admin(), newest), "over for people")
+        await rig.until(lambda: is_signed_by(admin(), newest), "admin certificate rotated")
 
     rig.play(script)
 
 
-def test_a_ca_that_was_lost_with_its_key_is_followed_by_another() -> None:
+def test_a_lost_ca_is_replaced() -> None:
     rig = TlsRig()
 
     async def script() -> None:
@@ -251,17 +251,17 @@ def test_replicas_that_start_together_make_one_ca() -> None:
     rig.play(script)
 
 
-@pytest.mark.parametrize("harm", ["deleted", "emptied", "another key"])
-def test_a_secret_that_cannot_serve_is_made_anew(harm: str) -> None:
-    """Members go on by what they have read."""
+@pytest.mark.parametrize("damage", ["deleted", "emptied", "another key"])
+def test_an_unusable_secret_is_reissued(damage: str) -> None:
+    """Members keep using the files that they have loaded."""
     rig = TlsRig()
 
     async def script() -> None:
         run = await begun(rig)
         await run.end()
-        if harm == "deleted":
+        if damage == "deleted":
             rig.kube.remove(SECRET, "shop", "orders-tls")
-        elif harm == "emptied":
+        elif damage == "emptied":
             files = {"tls.crt": "", "tls.key": "", "ca.crt": ""}
             rig.kube.edit(SECRET, "shop", "orders-tls", {"data": files})
         else:
@@ -278,23 +278,23 @@ def test_a_secret_that_cannot_serve_is_made_anew(harm: str) -> None:
     rig.play(script)
 
 
-@pytest.mark.parametrize("harm", ["deleted", "edited"])
-def test_the_mode_is_put_back_as_it_was(harm: str) -> None:
+@pytest.mark.parametrize("damage", ["deleted", "edited"])
+def test_a_deleted_or_edited_mode_is_restored(damage: str) -> None:
     rig = TlsRig()
 
     async def script() -> None:
         await begun(rig)
-        if harm == "deleted":
+        if damage == "deleted":
             rig.kube.remove(CONFIG_MAP, "shop", "orders-tls-mode")
         else:
             edit = {"data": {"mode": "accept"}}
             rig.kube.edit(CONFIG_MAP, "shop", "orders-tls-mode", edit)
 
-        def told() -> str:
+        def mode() -> str:
             found = rig.kube.find(CONFIG_MAP, "shop", "orders-tls-mode")
             return "" if found is None else str(found["data"]["mode"])
 
-        await rig.until(lambda: told() == "require", "put back", 5)
+        await rig.until(lambda: mode() == "require", "put back", 5)
         await asyncio.sleep(100)
         assert (rig.harness.modes, rig.harness.apart) == (["require"], [])
 
@@ -302,7 +302,7 @@ def test_the_mode_is_put_back_as_it_was(harm: str) -> None:
 
 
 def test_a_certificate_that_never_served_can_be_replaced() -> None:
-    """Its pods do not start, so nobody can say that he dials plain."""
+    """The pods do not start, so none of them can report that it dials in plaintext."""
     rig = TlsRig()
 
     async def script() -> None:
@@ -316,16 +316,16 @@ def test_a_certificate_that_never_served_can_be_replaced() -> None:
     rig.play(script)
 
 
-def test_what_members_were_told_before_they_had_certificates_does_not_count() -> None:
+def test_a_mode_written_before_members_had_certificates_does_not_count() -> None:
     rig = TlsRig()
 
     async def script() -> None:
         await rig.operator()
         rig.create()
         await rig.until(lambda: rig.kube.find(STATEFUL_SET, "shop", "orders") is not None, "begun")
-        rig.change(tls={"enabled": False})  # before there is a cluster
+        rig.change(tls={"enabled": False})  # before the bootstrap
         await rig.until(lambda: rig.is_settled(3) and rig.harness.modes[-1:] == [""], "plain")
-        rig.harness.apart.clear()  # of pods that were not members yet
+        rig.harness.apart.clear()  # ignore pods that were not members yet
         rig.change(tls={"enabled": True})
         await settled(rig)
         assert rig.harness.modes[-4:] == ["", "accept", "prefer", "require"]
@@ -334,8 +334,8 @@ def test_what_members_were_told_before_they_had_certificates_does_not_count() ->
     rig.play(script)
 
 
-def test_a_secret_of_somebody_else_keeps_its_name() -> None:
-    """`NAME-tls` is what many call the certificate of an Ingress."""
+def test_a_foreign_secret_keeps_its_name() -> None:
+    """`NAME-tls` is a common name for the certificate of an Ingress."""
     rig = TlsRig()
 
     async def script() -> None:
@@ -352,24 +352,24 @@ def secret(name: str, files: dict[str, bytes]) -> Object:
     return {"apiVersion": "v1", "kind": "Secret", "metadata": about, "data": as_data(files)}
 
 
-def of_a_person(dns: str = "orders.example.com") -> Object:
+def user_secret(dns: str = "orders.example.com") -> Object:
     now = datetime.fromtimestamp(wall_ms() / 1000, UTC)
-    ca = make_authority("a person's", now)
+    ca = make_authority("user CA", now)
     made = issue(ca, now, dns=[dns])
     files = {"tls.crt": made.certificate, "tls.key": made.key, "ca.crt": ca.certificate}
     return secret("mine", files)
 
 
-def test_a_running_cluster_goes_over_to_a_persons_secret() -> None:
-    """Members of both kinds do not believe each other: so they dial plain while pods change."""
+def test_a_running_cluster_switches_to_a_users_secret() -> None:
+    """The two CAs do not trust each other, so members dial in plaintext during the roll."""
     rig = TlsRig()
 
     async def script() -> None:
         await begun(rig)
         rig.change(tls={"secretName": "mine"})
         await asyncio.sleep(100)
-        assert rig.harness.modes == ["require"]  # it is not there
-        rig.kube.put(of_a_person())
+        assert rig.harness.modes == ["require"]  # the Secret does not exist yet
+        rig.kube.put(user_secret())
         await rig.until(lambda: rig.harness.modes[1:] == TO_OTHERS, "over", 1_500)
         await settled(rig)
         assert mounted(rig) == {"mine"}
@@ -393,14 +393,14 @@ def without_rights(rig: TlsRig) -> None:
     rig.kube.rules.append(refuse)
 
 
-def test_without_rights_on_secrets_members_encrypt_by_a_persons_secret() -> None:
-    """The operator cannot show who it is: members go on taking plain calls, and say so."""
+def test_without_access_to_secrets_members_encrypt_with_a_users_secret() -> None:
+    """The operator has no client certificate, so members keep accepting plaintext."""
     rig = TlsRig()
 
     async def script() -> None:
         without_rights(rig)
         await rig.operator()
-        rig.kube.put(of_a_person())
+        rig.kube.put(user_secret())
         rig.create(tls={"secretName": "mine"})
         await rig.until(lambda: rig.is_settled(3), "made")
         assert rig.harness.modes == ["prefer"]
@@ -409,7 +409,7 @@ def test_without_rights_on_secrets_members_encrypt_by_a_persons_secret() -> None
     rig.play(script)
 
 
-def test_without_rights_on_secrets_a_cluster_is_made_as_ever() -> None:
+def test_without_access_to_secrets_a_cluster_runs_in_plaintext() -> None:
     rig = TlsRig()
 
     async def script() -> None:
@@ -423,7 +423,7 @@ def test_without_rights_on_secrets_a_cluster_is_made_as_ever() -> None:
     rig.play(script)
 
 
-def test_who_names_an_image_asks_for_encryption() -> None:
+def test_a_pinned_image_needs_tls_enabled_explicitly() -> None:
     rig = TlsRig()
 
     async def script() -> None:

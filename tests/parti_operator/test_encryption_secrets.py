@@ -1,4 +1,4 @@
-"""Secrets are exchanged, lost or refused for a moment: members stay encrypted and together."""
+"""Members stay encrypted and connected when Secrets are switched, lost or briefly forbidden."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ from tests.parti_operator.test_encryption import (
     TO_OTHERS,
     ask_for_another_ca,
     begun,
-    of_a_person,
     secret,
     settled,
+    user_secret,
 )
-from tests.parti_operator.test_encryption_under_harm import delete, modes_written
+from tests.parti_operator.test_encryption_after_edits import delete, modes_written
 from tests.parti_operator.tls_harness import CA, TlsRig
 
 
-async def begun_with_a_persons_secret(rig: TlsRig) -> None:
+async def begun_with_a_user_secret(rig: TlsRig) -> None:
     await rig.operator()
-    rig.kube.put(of_a_person())
+    rig.kube.put(user_secret())
     rig.create(tls={"secretName": "mine"})
     await settled(rig)
 
 
 def refuse_once(rig: TlsRig, name: str) -> list[Call]:
-    """The call that was refused, once it has come."""
+    """Reject the next request for this Secret, and return a list that will hold that call."""
     refused: list[Call] = []
 
     def refuse(call: Call) -> None:
@@ -52,13 +52,13 @@ def refuse_once(rig: TlsRig, name: str) -> list[Call]:
         ({"secretName": None, "enabled": False}, ["prefer", "accept", ""]),
     ],
 )
-def test_a_running_cluster_leaves_a_persons_secret(tls: Any, modes: list[str]) -> None:
+def test_a_running_cluster_switches_away_from_a_users_secret(tls: Any, modes: list[str]) -> None:
     rig = TlsRig()
 
     async def script() -> None:
-        await begun_with_a_persons_secret(rig)
+        await begun_with_a_user_secret(rig)
         rig.raft().level = 2
-        rig.kube.put({**of_a_person(), "metadata": {"name": "other", "namespace": "shop"}})
+        rig.kube.put({**user_secret(), "metadata": {"name": "other", "namespace": "shop"}})
         rig.change(tls=tls)
         await rig.until(lambda: rig.harness.modes[1:] == modes and rig.is_settled(3), "over", 900)
         assert rig.harness.apart == []
@@ -66,17 +66,17 @@ def test_a_running_cluster_leaves_a_persons_secret(tls: Any, modes: list[str]) -
     rig.play(script)
 
 
-def test_a_secret_that_was_deleted_too_early_is_asked_for() -> None:
-    """Kubelets bring no new mode into a volume whose Secret is gone."""
+def test_a_secret_that_was_deleted_too_early_is_reported() -> None:
+    """A kubelet does not update the mode in a volume whose Secret is missing."""
     rig = TlsRig()
 
     async def script() -> None:
-        await begun_with_a_persons_secret(rig)
+        await begun_with_a_user_secret(rig)
         data = rig.secret("mine")["data"]
         rig.kube.remove(SECRET, "shop", "mine")
         rig.change(tls={"secretName": None, "enabled": False})
         await rig.until(lambda: rig.condition() == ("False", "SecretMissing"), "said")
-        rig.kube.put({**of_a_person(), "data": data})
+        rig.kube.put({**user_secret(), "data": data})
         await rig.until(lambda: rig.harness.modes[-1] == "prefer", "on its way")
 
     rig.play(script)
@@ -112,13 +112,13 @@ def test_a_lost_secret_does_not_bring_a_retired_ca_back() -> None:
         await run.end()
         rig.kube.remove(SECRET, "shop", "orders-tls")
         await rig.operator()
-        await rig.until(lambda: bool(rig.kube.find(SECRET, "shop", "orders-tls")), "made anew")
+        await rig.until(lambda: bool(rig.kube.find(SECRET, "shop", "orders-tls")), "reissued")
         assert retired not in trusted("orders-tls")
 
     rig.play(script)
 
 
-def test_a_ca_that_cannot_be_read_again_serves_on() -> None:
+def test_a_cached_ca_stays_in_use_when_rereading_it_fails() -> None:
     rig = TlsRig()
 
     async def script() -> None:
@@ -144,21 +144,21 @@ def test_rights_that_arrive_late_are_noticed_soon() -> None:
     rig.play(script)
 
 
-def test_a_persons_secret_that_is_refused_once_lowers_no_mode() -> None:
+def test_a_users_secret_that_is_forbidden_once_does_not_lower_the_mode() -> None:
     rig = TlsRig()
 
     async def script() -> None:
-        await begun_with_a_persons_secret(rig)
+        await begun_with_a_user_secret(rig)
         await asyncio.sleep(60)
         written, refused = modes_written(rig), refuse_once(rig, "mine")
-        rig.kube.remove(SERVICE, "shop", "orders")  # its repair reads everything anew
+        rig.kube.remove(SERVICE, "shop", "orders")  # the repair causes live reads
         await asyncio.sleep(100)
         assert (len(refused), written) == (1, [])
 
     rig.play(script)
 
 
-def test_pods_that_are_made_anew_while_the_named_secret_is_missing_are_not_plain() -> None:
+def test_pods_recreated_while_the_users_secret_is_missing_do_not_use_plaintext() -> None:
     rig = TlsRig()
 
     async def script() -> None:
@@ -166,7 +166,7 @@ def test_pods_that_are_made_anew_while_the_named_secret_is_missing_are_not_plain
         rig.change(tls={"secretName": "mine"})
         delete(rig)
         await asyncio.sleep(60)
-        rig.kube.put(of_a_person())
+        rig.kube.put(user_secret())
         await settled(rig)
         assert rig.harness.modes == ["require"]
 

@@ -1,4 +1,4 @@
-"""Clusters whose disks go with their pods."""
+"""Clusters with ephemeral storage, whose state is deleted with their pods."""
 
 from __future__ import annotations
 

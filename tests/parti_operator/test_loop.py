@@ -1,7 +1,7 @@
-"""The whole loop on a world in memory: from a PartiCluster to a cluster that serves, and back.
+"""The whole reconcile loop on the in-memory harness, from creating a cluster to deleting it.
 
-What the plan decides is tested beside the plan; here it is that looks, actions, statuses, crashes,
-errors of the API and old caches go together.
+The planner's decisions are tested in `plan/`. These tests check that observations, actions and
+status writes work together, also with crashes, API errors and stale caches.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ Script = Callable[[Rig], Awaitable[None]]
 
 
 def _play(rig: Rig, script: Callable[[OperatorRun], Awaitable[None]]) -> None:
-    """The script beside an operator that runs to the end."""
+    """Run the script alongside an operator that never crashes."""
 
     async def main() -> None:
         run = await rig.operator()
@@ -52,7 +52,7 @@ def _reasons(rig: Rig) -> list[str]:
 # --- the ordinary life of a cluster
 
 
-def test_a_cluster_is_made_bootstrapped_once_and_ready() -> None:
+def test_a_cluster_is_created_bootstrapped_once_and_ready() -> None:
     rig = Rig()
 
     async def script(_: OperatorRun) -> None:
@@ -139,7 +139,7 @@ def test_deleting_the_cluster_leaves_only_what_is_kept() -> None:
     _play(rig, script)
 
 
-def test_a_cluster_that_is_made_anew_over_kept_disks_goes_on() -> None:
+def test_a_cluster_recreated_on_retained_disks_continues() -> None:
     rig = Rig()
 
     async def script(_: OperatorRun) -> None:
@@ -201,7 +201,7 @@ def test_an_edited_child_is_repaired_within_five_seconds() -> None:
     _play(rig, script)
 
 
-def test_what_others_add_to_a_child_is_taken_away_within_five_seconds_and_once() -> None:
+def test_fields_added_to_a_child_are_removed_within_five_seconds_and_once() -> None:
     rig = Rig()
     place = (STATEFUL_SET, "shop", "orders")
     addition = {"spec": {"template": {"spec": {"nodeSelector": {"disk": "fast"}}}}}
@@ -226,7 +226,7 @@ def test_what_others_add_to_a_child_is_taken_away_within_five_seconds_and_once()
     _play(rig, script)
 
 
-def test_a_webhook_that_changes_what_is_wanted_is_not_contradicted() -> None:
+def test_changes_of_a_mutating_webhook_are_not_reverted() -> None:
     rig = Rig()
 
     def mirror(kind: Kind, object_: Object) -> None:
@@ -263,10 +263,10 @@ def test_a_template_that_the_api_server_refuses_degrades_until_it_is_corrected()
         await rig.until(lambda: rig.is_settled(3), "ready")
         rig.kube.fail("apply", "statefulsets", 422, times=1_000)
         rig.change(template={"spec": {"containers": [{"name": "app", "image": "app:2"}]}})
-        await rig.until(lambda: degraded() == ("True", "ActionFailed"), "told", within_s=10)
+        await rig.until(lambda: degraded() == ("True", "ActionFailed"), "reported", within_s=10)
         writes = rig.kube.calls["merge", "particlusters"]
         await asyncio.sleep(300)
-        assert rig.kube.calls["merge", "particlusters"] == writes, "it is told once"
+        assert rig.kube.calls["merge", "particlusters"] == writes, "the status is written once"
         rig.kube.rules.clear()
         rig.change(template={"spec": {"containers": [{"name": "app", "image": "app:3"}]}})
         await rig.until(lambda: rig.is_settled(3), "ready again")
@@ -275,7 +275,7 @@ def test_a_template_that_the_api_server_refuses_degrades_until_it_is_corrected()
     _play(rig, script)
 
 
-def test_a_disk_that_cannot_grow_is_told_and_holds_up_nothing_else() -> None:
+def test_a_rejected_resize_is_reported_and_blocks_nothing_else() -> None:
     rig = Rig()
 
     def degraded() -> str:
@@ -290,7 +290,7 @@ def test_a_disk_that_cannot_grow_is_told_and_holds_up_nothing_else() -> None:
         await rig.until(lambda: rig.is_settled(4), "ready")
         rig.kube.fail("merge", "persistentvolumeclaims", 403, times=1_000)
         rig.change(storage={"size": "2Gi"})
-        await rig.until(lambda: degraded() == "ActionFailed", "told", within_s=5)
+        await rig.until(lambda: degraded() == "ActionFailed", "reported", within_s=5)
         await asyncio.sleep(120)
         requests = rig.kube.requests()
         await asyncio.sleep(120)
@@ -300,12 +300,12 @@ def test_a_disk_that_cannot_grow_is_told_and_holds_up_nothing_else() -> None:
         assert degraded() == "ActionFailed"
         rig.kube.rules.clear()
         await rig.until(lambda: sizes() == {"2Gi"}, "grown", within_s=GROW_AGAIN_MS / 1000)
-        await rig.until(lambda: degraded() == "AsExpected", "told", within_s=5)
+        await rig.until(lambda: degraded() == "AsExpected", "reported", within_s=5)
 
     _play(rig, script)
 
 
-def test_an_object_of_somebody_else_is_never_taken_over() -> None:
+def test_a_foreign_object_is_never_taken_over() -> None:
     rig = Rig()
     foreign = {
         "apiVersion": "v1",
@@ -317,7 +317,7 @@ def test_an_object_of_somebody_else_is_never_taken_over() -> None:
     async def script(_: OperatorRun) -> None:
         rig.kube.put(foreign)
         rig.create()
-        await rig.until(lambda: "NameConflict" in _reasons(rig), "conflict told", within_s=30)
+        await rig.until(lambda: "NameConflict" in _reasons(rig), "conflict reported", within_s=30)
         await asyncio.sleep(30)
         found = rig.kube.find(SERVICE, "shop", "orders")
         assert found is not None
@@ -329,12 +329,12 @@ def test_an_object_of_somebody_else_is_never_taken_over() -> None:
     _play(rig, script)
 
 
-def test_a_bad_spec_is_told_and_a_repaired_one_followed() -> None:
+def test_an_invalid_spec_is_reported_and_a_corrected_one_applied() -> None:
     rig = Rig()
 
     async def script(_: OperatorRun) -> None:
         rig.create(template={"spec": {"containers": [{"name": "parti-sidecar", "image": "x"}]}})
-        await rig.until(lambda: "InvalidSpec" in _reasons(rig), "told", within_s=10)
+        await rig.until(lambda: "InvalidSpec" in _reasons(rig), "reported", within_s=10)
         assert rig.status()["observedGeneration"] == 1
         rig.change(template={"spec": {"containers": [{"name": "app", "image": "x"}]}})
         await rig.until(lambda: rig.is_settled(3), "ready", within_s=60)
@@ -349,7 +349,7 @@ def test_a_bad_spec_is_told_and_a_repaired_one_followed() -> None:
     ("status", "moment"),
     [(0, "after"), (409, "before"), (410, "before"), (429, "before"), (500, "after")],
 )
-def test_errors_of_the_api_are_overcome(status: int, moment: str) -> None:
+def test_the_loop_converges_despite_api_errors(status: int, moment: str) -> None:
     rig = Rig(seed=status)
 
     def fail_now_and_then(call: Call) -> None:
@@ -368,7 +368,7 @@ def test_errors_of_the_api_are_overcome(status: int, moment: str) -> None:
     _play(rig, script)
 
 
-def test_an_api_that_is_away_for_long_is_waited_for_without_haste() -> None:
+def test_a_long_api_outage_is_retried_with_backoff() -> None:
     rig = Rig()
 
     def away(_: Call) -> None:
@@ -388,8 +388,8 @@ def test_an_api_that_is_away_for_long_is_waited_for_without_haste() -> None:
     _play(rig, script)
 
 
-def test_an_old_cache_never_leads_to_a_wrong_deed() -> None:
-    """Watches tell nothing while the cluster is scaled down and up again behind them."""
+def test_a_stale_cache_never_causes_a_wrong_action() -> None:
+    """Watches deliver no events while the cluster is scaled down and up again."""
     rig = Rig()
 
     async def script(run: OperatorRun) -> None:
@@ -402,7 +402,7 @@ def test_an_old_cache_never_leads_to_a_wrong_deed() -> None:
             rig.change(replicas=5)
             run.queue.add(next(run.cache.clusters()))
             await asyncio.sleep(30)
-            assert len(rig.pods()) == 5  # the cache never said that fewer are wanted
+            assert len(rig.pods()) == 5  # the cache never saw the scale-down
         await rig.until(lambda: rig.is_settled(5), "settled")
         assert rig.harness.partitions_lost == 0
 
@@ -426,7 +426,7 @@ async def _make(rig: Rig) -> None:
 
 async def _shrink(rig: Rig) -> None:
     voters = rig.raft().voters()
-    rig.raft().leader = max(voter.member_id for voter in voters)  # leadership has to go, too
+    rig.raft().leader = max(voter.member_id for voter in voters)  # force a leadership transfer
     rig.change(replicas=2)
 
 
@@ -451,7 +451,7 @@ _SCENARIOS: dict[str, tuple[Script, int]] = {
     ("scenario", "action"),
     [(name, action) for name, actions in _ACTIONS_OF_SCENARIOS.items() for action in actions],
 )
-def test_a_crash_anywhere_changes_nothing_of_the_end(
+def test_a_crash_at_any_action_leads_to_the_same_result(
     scenario: str, action: str, moment: str
 ) -> None:
     rig = Rig()

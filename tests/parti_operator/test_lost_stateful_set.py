@@ -1,4 +1,4 @@
-"""A StatefulSet that was deleted comes back as it was: an upgrade still waits for its turn."""
+"""A deleted StatefulSet is recreated unchanged, so an upgrade still waits for a rollout slot."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from parti_operator.children import sidecar_image
 from parti_operator.kube.api import POD
 from tests.parti_operator.test_encryption import begun, uids
-from tests.parti_operator.test_encryption_under_harm import delete, orphan
+from tests.parti_operator.test_encryption_after_edits import delete, orphan
 from tests.parti_operator.test_rollout_slots import NEW_IMAGE, PINNED_IMAGE
 from tests.parti_operator.tls_harness import RELEASED_IMAGE, TlsRig
 
@@ -28,26 +28,26 @@ async def begun_as_released(rig: TlsRig) -> None:
     await run.end()
 
 
-@pytest.mark.parametrize("harm", [delete, orphan])
+@pytest.mark.parametrize("damage", [delete, orphan])
 @pytest.mark.parametrize("encrypted", [True, False])
-def test_the_sidecar_stays_until_its_turn(
-    harm: Callable[[TlsRig], None], *, encrypted: bool
+def test_the_sidecar_image_stays_until_the_cluster_gets_a_slot(
+    damage: Callable[[TlsRig], None], *, encrypted: bool
 ) -> None:
     rig = TlsRig()
 
     async def script() -> None:
         await ((await begun(rig)).end() if encrypted else begun_as_released(rig))
         pods, former, rig.rolls_max = uids(rig), images(rig), 0
-        harm(rig)
+        damage(rig)
         run = await rig.operator(image=NEW_IMAGE)
         await asyncio.sleep(100)
         assert (images(rig), rig.is_settled(3)) == (former, True)
-        assert harm is delete or uids(rig) == pods
+        assert damage is delete or uids(rig) == pods
         await run.end()
         rig.rolls_max = 1
         await rig.operator(image=NEW_IMAGE)
         await rig.until(lambda: images(rig) == {NEW_IMAGE} and rig.is_settled(3), "upgraded")
-        harm(rig)
+        damage(rig)
         await asyncio.sleep(5)
         assert (images(rig), rig.harness.apart) == ({NEW_IMAGE}, [])
 

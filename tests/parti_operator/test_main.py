@@ -1,4 +1,4 @@
-"""The console script: what it refuses, in one line and with its exit code."""
+"""The console script reports each startup failure in one line, with its exit code."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ROOT = Path(__file__).parents[2]
 _VARIABLES = {"PYTHONPATH": "operator:sidecar:proto", "PATH": "/usr/bin"}
 _NAMELESS = """
 import pwd
-pwd.getpwuid = {}.__getitem__  # knows nobody, as in a container that runs as any number
+pwd.getpwuid = {}.__getitem__  # no users, as in a container with an arbitrary UID
 from parti_operator.main import main
 main()
 """
@@ -28,7 +28,7 @@ main()
         ([], {"PARTI_OPERATOR_FAILPOINT": "sometimes"}, "PARTI_OPERATOR_FAILPOINT"),
     ],
 )
-def test_settings_that_cannot_be_used(
+def test_invalid_settings_exit_with_code_2(
     argv: list[str], environ: dict[str, str], words: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert start(argv, environ) == 2
@@ -52,14 +52,14 @@ def _run(
     )
 
 
-def test_without_access_to_kubernetes_it_cannot_start() -> None:
+def test_the_operator_cannot_start_without_credentials() -> None:
     ended = _run()
     assert ended.returncode == 2
     assert ended.stderr.startswith("parti-operator: cannot load Kubernetes credentials")
     assert ended.stderr.count("\n") == 1
 
 
-def test_a_user_without_a_home_is_told_the_same() -> None:
+def test_a_user_without_a_home_gets_the_same_error() -> None:
     ended = _run(program=("-c", _NAMELESS))
     assert ended.returncode == 2
     assert ended.stderr.startswith("parti-operator: cannot load Kubernetes credentials")
@@ -71,7 +71,7 @@ def test_optimised_python_is_refused() -> None:
     assert "-O" in ended.stderr
 
 
-def test_help_comes_without_kubernetes() -> None:
+def test_help_works_without_kubernetes() -> None:
     ended = subprocess.run(
         [sys.executable, "-m", "parti_operator", "--help"],
         cwd=ROOT,

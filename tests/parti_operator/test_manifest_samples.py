@@ -1,4 +1,4 @@
-"""The PartiClusters shown to users: the operator takes each, Kubernetes takes what it makes."""
+"""Every sample in manifests/samples is a valid spec and produces valid Kubernetes objects."""
 
 from __future__ import annotations
 

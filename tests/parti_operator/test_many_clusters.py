@@ -1,6 +1,6 @@
-"""Five hundred PartiClusters on one operator: what they cost, and that nothing runs hot.
+"""The requests, CPU time and memory that 500 PartiClusters cost one operator.
 
-Prints its figures; run with `-s` to see them.
+Run with `-s` to see the figures.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from tests.parti_operator.instant_harness import InstantSidecars, run_pods
 from tests.parti_operator.rig import OperatorRun, Rig
 
 CLUSTERS = 500
-IDLE_REQUESTS_MAX = 60  # of one idle cluster in an hour, watches aside
+IDLE_REQUESTS_MAX = 60  # per idle cluster and hour, excluding watches
 KIB_PER_CLUSTER_MAX = 150
-PASS_MS_MAX = 20  # of one core
-IDLE_S = 120  # each cluster is looked at once a minute
+PASS_MS_MAX = 20  # CPU time
+IDLE_S = 120  # each idle cluster gets one pass a minute
 
 
 def _phases(rig: Rig) -> Counter[str]:
@@ -27,19 +27,19 @@ def _phases(rig: Rig) -> Counter[str]:
     return Counter((cluster.get("status") or {}).get("phase", "") for cluster in clusters)
 
 
-def _say(text: str) -> None:
-    print(text)  # noqa: T201 - the figures are what this is for
+def _print(text: str) -> None:
+    print(text)  # noqa: T201  # the figures are this test's output
 
 
 async def _idle(rig: Rig, run: OperatorRun, seconds: int) -> tuple[int, int]:
-    """Requests and passes of some time in which nothing happens."""
+    """Wait for `seconds`, and return the number of requests and passes in that time."""
     requests, passes = rig.kube.requests(), run.queue.stats.runs
     await asyncio.sleep(seconds)
     return rig.kube.requests() - requests, run.queue.stats.runs - passes
 
 
 def test_one_idle_cluster_costs_few_requests() -> None:
-    rig = Rig(dependencies=InstantSidecars())
+    rig = Rig(sidecars=InstantSidecars())
     run_pods(rig.kube)
 
     async def main() -> None:
@@ -48,7 +48,7 @@ def test_one_idle_cluster_costs_few_requests() -> None:
         await rig.until(lambda: _phases(rig) == {"Ready": 1}, "ready")
         await asyncio.sleep(600)
         requests, passes = await _idle(rig, run, 3_600)
-        _say(f"one idle cluster: {requests} requests and {passes} passes in an hour")
+        _print(f"one idle cluster: {requests} requests and {passes} passes in an hour")
         assert requests <= IDLE_REQUESTS_MAX
         assert passes <= 60
         await run.end()
@@ -57,7 +57,7 @@ def test_one_idle_cluster_costs_few_requests() -> None:
 
 
 def test_five_hundred_clusters() -> None:
-    rig = Rig(dependencies=InstantSidecars())
+    rig = Rig(sidecars=InstantSidecars())
     run_pods(rig.kube)
     for number in range(CLUSTERS):
         rig.create(name=f"c{number}", uid=f"uid-{number}")
@@ -77,7 +77,7 @@ async def _make(rig: Rig) -> None:
     took_s = await rig.until(lambda: _phases(rig) == {"Ready": CLUSTERS}, "all ready")
     cpu_s = time.process_time() - cpu_s
     made = run.queue.stats.runs
-    _say(f"{CLUSTERS} made: {took_s:.1f} s (virtual), {made} passes, {cpu_s:.1f} s of a core")
+    _print(f"{CLUSTERS} made: {took_s:.1f} s (virtual), {made} passes, {cpu_s:.1f} s of a core")
     assert len(list(rig.kube.all(POD))) == 3 * CLUSTERS
     await run.end()
 
@@ -87,7 +87,7 @@ async def _rest(rig: Rig, run: OperatorRun) -> None:
     requests, passes = await _idle(rig, run, IDLE_S)
     cpu_s = time.process_time() - cpu_s
     per_hour = 3_600 / IDLE_S / CLUSTERS
-    _say(
+    _print(
         f"idle: {per_hour * requests:.2f} requests and {per_hour * passes:.0f} passes a "
         f"cluster and hour, {1_000 * cpu_s / passes:.2f} ms of a core a pass"
     )
@@ -97,9 +97,9 @@ async def _rest(rig: Rig, run: OperatorRun) -> None:
 
 
 async def _take_over(rig: Rig) -> OperatorRun:
-    """Another replica, which finds all as it is: the memory that it keeps.
+    """Start a second operator on the finished clusters, and check its memory per cluster.
 
-    It goes on to those that are idle at once. Who changed a cluster looks at it often for a while.
+    It is idle at once, whereas the first one would keep polling after its changes.
     """
     run = await rig.operator()
     for key in run.cache.clusters():
@@ -107,13 +107,13 @@ async def _take_over(rig: Rig) -> OperatorRun:
     await asyncio.sleep(30)
     assert run.queue.stats.runs >= CLUSTERS
     kib = (_size(run.cache) + _size(run.reconciler)) / CLUSTERS / 1_024
-    _say(f"memory: {kib:.0f} KiB a cluster of three pods")
+    _print(f"memory: {kib:.0f} KiB a cluster of three pods")
     assert kib < KIB_PER_CLUSTER_MAX
     return run
 
 
 def _size(root: object) -> int:
-    """Bytes of the containers and texts that `root` keeps, each counted once."""
+    """Return the bytes of the containers and strings reachable from `root`, each counted once."""
     seen: set[int] = set()
     waiting = list(vars(root).values())
     total = 0

@@ -1,4 +1,4 @@
-"""Names keep within the limits of Kubernetes for the longest cluster name and ordinal."""
+"""Names stay within the Kubernetes limits for the longest cluster name and ordinal."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_names_of_children_are_labels(of: Callable[[str], str]) -> None:
 
 
 def test_the_longest_name_leaves_room_for_revisions_and_ordinals() -> None:
-    # Label controller-revision-hash of a pod, and its host name.
+    # The pod's controller-revision-hash label, and its host name.
     assert len(f"{names.stateful_set(LONGEST)}-{'0' * REVISION_DIGITS}") == LABEL_LENGTH_MAX
     assert len(names.pod(LONGEST, ORDINAL_MAX)) <= LABEL_LENGTH_MAX
 
@@ -46,7 +46,7 @@ def test_ordinal_of_a_pod(pod: str, ordinal: int) -> None:
     assert names.ordinal(pod) == ordinal
 
 
-def test_ordinals_survive_the_way_through_a_name() -> None:
+def test_ordinals_round_trip_through_pod_names() -> None:
     for ordinal in range(ORDINAL_MAX + 1):
         assert names.ordinal(names.pod("orders-3", ordinal)) == ordinal
 
@@ -61,7 +61,7 @@ def test_selector_as_text_and_as_labels_are_the_same() -> None:
     assert names.selector("orders") == f"{key}={value}"
 
 
-def test_port_names_fit_and_ports_are_apart() -> None:
+def test_port_names_fit_and_ports_are_distinct() -> None:
     ports = (
         names.PEER_PORT_NAME,
         names.ADMIN_PORT_NAME,
@@ -69,7 +69,7 @@ def test_port_names_fit_and_ports_are_apart() -> None:
         names.PEER_STREAM_PORT_NAME,
     )
     assert len(set(ports)) == len(ports)
-    assert all(len(name) <= 15 for name in ports)  # of a container's port
+    assert all(len(name) <= 15 for name in ports)  # the limit for a container port's name
     assert sorted(names.SIDECAR_PORTS) == list(range(5100, 5105))
 
 

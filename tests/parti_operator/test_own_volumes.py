@@ -1,4 +1,4 @@
-"""Volumes that the application has for itself, beside those of the members."""
+"""The application's own volume claims, alongside the members' data claims."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def claim(name: str) -> dict[str, Any]:
     return {"metadata": {"name": name}, "spec": {"resources": {"requests": {"storage": "2Gi"}}}}
 
 
-def test_they_are_made_and_stay_while_the_members_disks_go() -> None:
+def test_a_scale_down_keeps_application_claims_and_deletes_data_claims() -> None:
     rig = Rig()
 
     def claims(name: str) -> set[str]:
@@ -27,12 +27,12 @@ def test_they_are_made_and_stay_while_the_members_disks_go() -> None:
         run = await rig.operator()
         rig.create(replicas=4, volumeClaimTemplates=[claim("cache")])
         await rig.until(lambda: rig.is_settled(4), "ready")
-        everybody = {f"cache-orders-{ordinal}" for ordinal in range(4)}
-        assert claims("cache") == everybody
+        all_claims = {f"cache-orders-{ordinal}" for ordinal in range(4)}
+        assert claims("cache") == all_claims
         rig.change(replicas=3)
         await rig.until(lambda: rig.is_settled(3), "scaled down")
         await rig.until(lambda: len(claims("parti-data")) == 3, "the disk of the member is gone")
-        assert claims("cache") == everybody
+        assert claims("cache") == all_claims
         rig.change(replicas=4)
         await rig.until(lambda: rig.is_settled(4), "scaled up")
         assert len(claims("parti-data")) == 4
@@ -48,6 +48,6 @@ def test_they_are_made_and_stay_while_the_members_disks_go() -> None:
         ([claim("a"), claim("a")], "a is listed twice"),
     ],
 )
-def test_names_are_free_and_distinct(claims: list[Any], why: str) -> None:
+def test_reserved_and_duplicate_claim_names_are_rejected(claims: list[Any], why: str) -> None:
     with pytest.raises(InvalidSpecError, match=why):
         cluster_spec(volumeClaimTemplates=claims)

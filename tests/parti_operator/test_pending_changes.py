@@ -1,4 +1,4 @@
-"""The status names what is still to be done: in a pause, and between the steps of encryption."""
+"""The status lists pending changes during a pause and between the steps of enabling TLS."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_a_pause_is_named_as_what_holds_an_upgrade_back() -> None:
 
 
 @pytest.mark.parametrize(("enabled", "mode"), [(True, "require"), (False, "")])
-def test_progress_ends_when_encryption_is_as_asked(mode: str, *, enabled: bool) -> None:
+def test_progressing_ends_when_tls_matches_the_spec(mode: str, *, enabled: bool) -> None:
     rig = TlsRig()
 
     def rests() -> bool:

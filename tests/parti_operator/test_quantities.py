@@ -1,4 +1,4 @@
-"""Amounts in every notation of Kubernetes."""
+"""Parsing quantities in every Kubernetes notation."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_equal_amounts(one: object, other: object) -> None:
     "text",
     ["", "Gi", "1gi", "1 Gi", "1ki", "one", "1Gi ", ".", "1e", "1e3Gi", True, None, [], "1K"],
 )
-def test_what_is_no_amount(text: object) -> None:
+def test_invalid_quantities_give_none(text: object) -> None:
     assert amount(text) is None
 
 

@@ -1,4 +1,4 @@
-"""The whole loop when the leader refuses what the spec asks for."""
+"""The whole reconcile loop when the leader rejects `spec.items`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_a_refusal_is_shown_and_the_items_are_declared_when_it_ends() -> None:
             assert (rig.status()["phase"], rig.status()["items"]) == ("Degraded", {"declared": 1})
             rig.sidecars.fail = lambda _method, _moment: None
             await rig.until(lambda: rig.is_settled(3), "ready", within_s=15)
-            assert sum(isinstance(each, DeclareItems) for each in rig.sidecars.told) == 1
+            assert sum(isinstance(each, DeclareItems) for each in rig.sidecars.received) == 1
         finally:
             await run.end()
 

@@ -1,4 +1,4 @@
-"""An upgrade of the operator reaches the clusters in turns, whatever happens in between."""
+"""An operator upgrade reaches the clusters one rollout slot at a time, despite faults."""
 
 from __future__ import annotations
 
@@ -32,20 +32,20 @@ from tests.parti_operator.rig import OperatorRun, Rig
 NEW_IMAGE = "example/parti-sidecar:2"
 PINNED_IMAGE = "example/parti-sidecar:pinned"
 PINNED, CANARY = ("c02", "c05", "c11"), "c03"
-QUICK = {"timeouts": {"failure": "20s"}}  # after which a roll that does not go on has stalled
+QUICK = {"timeouts": {"failure": "20s"}}  # a roll without progress stalls after this
 
 
 class Upgrade:
-    """Clusters that a released operator left, and a watch over who changes when."""
+    """Sets up clusters as parti 0.1 left them, and records the order in which they are rolled."""
 
     def __init__(self, clusters: int = 5) -> None:
         self.rig = Rig()
         self.names = [f"c{number:02}" for number in range(clusters)]
         others = (name for name in self.names if name not in (*PINNED, CANARY))
-        self.in_turn = [CANARY, *others]
-        self.order: list[str] = []  # clusters, as the first of their pods went
-        self.at_once = 0  # at most
-        self._former: dict[str, set[str]] = {}  # uids of pods
+        self.expected_order = [CANARY, *others]
+        self.order: list[str] = []  # clusters, in the order of their first pod change
+        self.at_once = 0  # the most clusters that were rolling at once
+        self._former: dict[str, set[str]] = {}  # original pod UIDs, by cluster
 
     def play(self, script: Callable[[], Awaitable[None]]) -> None:
         async def main() -> None:
@@ -69,7 +69,7 @@ class Upgrade:
             self._former[name] = self.uids(name)
 
     def lose_workers(self, *clusters: str) -> None:
-        """Their applications attach to no sidecar, now or later."""
+        """Detach the workers of these clusters from all current and future sidecars."""
         sidecars, groups = self.rig.sidecars, {f"shop/{name}" for name in clusters}
         start = sidecars.start
 
@@ -85,7 +85,7 @@ class Upgrade:
                 cluster.owners = [0] * len(cluster.owners)
 
     def _see(self, kind: Kind, object_: Object, event: str) -> None:
-        """A pod comes or goes: how many clusters are under way?"""
+        """On a pod's creation or deletion, record its cluster and how many are rolling."""
         name = object_["metadata"]["name"].partition("-")[0]
         if kind != POD or event == "MODIFIED" or name in self.order:
             return
@@ -101,7 +101,7 @@ class Upgrade:
         return {pod["metadata"]["uid"] for pod in self.pods(name)}
 
     def images(self, name: str) -> set[str]:
-        """Of the sidecars that run."""
+        """Return the sidecar images of a cluster's current pods."""
         return {sidecar_image(pod) for pod in self.pods(name)}
 
     def settled(self, *clusters: str) -> bool:
@@ -109,29 +109,29 @@ class Upgrade:
         return all(status(n).get("clusterID") and self.rig.is_settled(3, n) for n in clusters)
 
     def is_done(self, name: str) -> bool:
-        """No pod of before is left, and all is well."""
+        """Return whether all original pods of the cluster are replaced and it is ready."""
         return self._former[name].isdisjoint(self.uids(name)) and self.settled(name)
 
     def is_upgraded(self) -> bool:
-        if len(self.order) < len(self.in_turn):
+        if len(self.order) < len(self.expected_order):
             return False
-        upgraded = all(self.images(name) == {NEW_IMAGE} for name in self.in_turn)
+        upgraded = all(self.images(name) == {NEW_IMAGE} for name in self.expected_order)
         return upgraded and self.settled(*self.names)
 
-    def assert_done_in_turns(self) -> None:
-        assert self.order == self.in_turn
+    def assert_done_in_order(self) -> None:
+        assert self.order == self.expected_order
         assert self.at_once == 1
         for name in set(PINNED) & set(self.names):
-            assert self.uids(name) == self._former[name], "who names an image keeps the pods"
+            assert self.uids(name) == self._former[name], "a pinned image keeps its pods"
         assert self.rig.harness.partitions_lost == 0
 
-    def said(self, name: str, kind: str = "UpToDate") -> tuple[str, str, str]:
+    def condition(self, name: str, kind: str = "UpToDate") -> tuple[str, str, str]:
         rows = self.rig.status(name)["conditions"]
         return next((r["status"], r["reason"], r["message"]) for r in rows if r["type"] == kind)
 
 
 def _write_as_released(rig: Rig, name: str) -> None:
-    """The StatefulSet as parti 0.1 writes it, without marks."""
+    """Rewrite a StatefulSet's annotations as parti 0.1 wrote them, without the template hashes."""
     found = rig.kube.find(STATEFUL_SET, "shop", name)
     assert found is not None
     made = children(parse(rig.cluster(name), SIDECAR_IMAGE), replicas=3, claim_size="1Gi")[-1]
@@ -147,15 +147,15 @@ def test_a_release_reaches_one_cluster_after_the_other() -> None:
     async def script() -> None:
         run = await upgrade.rig.operator(image=NEW_IMAGE)
         await upgrade.rig.until(upgrade.is_upgraded, "upgraded", within_s=900)
-        upgrade.assert_done_in_turns()
+        upgrade.assert_done_in_order()
         await asyncio.sleep(10)
-        assert {upgrade.said(name) for name in upgrade.names} == {("True", "AsReleased", "")}
+        assert {upgrade.condition(name) for name in upgrade.names} == {("True", "AsReleased", "")}
         await run.end()
 
     upgrade.play(script)
 
 
-def test_as_many_at_a_time_as_are_allowed() -> None:
+def test_rolls_max_limits_concurrent_rollouts() -> None:
     upgrade = Upgrade()
 
     async def script() -> None:
@@ -168,32 +168,32 @@ def test_as_many_at_a_time_as_are_allowed() -> None:
     upgrade.play(script)
 
 
-def test_a_cluster_that_stalls_holds_up_all_others_and_both_say_so() -> None:
+def test_a_stalled_cluster_blocks_the_others_and_all_report_it() -> None:
     upgrade = Upgrade()
     kube = upgrade.rig.kube
 
     async def script() -> None:
         run = await upgrade.rig.operator(image=NEW_IMAGE)
-        await upgrade.rig.until(lambda: len(upgrade.order) == 2, "the second turn")
+        await upgrade.rig.until(lambda: len(upgrade.order) == 2, "the second slot")
         kube.evictions_allowed = False
         await asyncio.sleep(120)
-        assert upgrade.order == upgrade.in_turn[:2]
-        stalled, *others = upgrade.in_turn[1:]
-        assert "2 clusters wait for their turn behind" in upgrade.said(stalled, "Degraded")[2]
-        told = [e for e in kube.all(EVENT) if e["reason"] == "RollWaiting"]
-        assert {event["involvedObject"]["name"] for event in told} == {stalled}
+        assert upgrade.order == upgrade.expected_order[:2]
+        stalled, *others = upgrade.expected_order[1:]
+        assert "2 clusters wait for their turn behind" in upgrade.condition(stalled, "Degraded")[2]
+        events = [e for e in kube.all(EVENT) if e["reason"] == "RollWaiting"]
+        assert {event["involvedObject"]["name"] for event in events} == {stalled}
         for name in others:
-            assert upgrade.said(name)[2].endswith(f": held up by shop/{stalled}")
+            assert upgrade.condition(name)[2].endswith(f": held up by shop/{stalled}")
         kube.evictions_allowed = True
         await upgrade.rig.until(upgrade.is_upgraded, "upgraded", within_s=900)
-        upgrade.assert_done_in_turns()
+        upgrade.assert_done_in_order()
         await run.end()
 
     upgrade.play(script)
 
 
-def test_clusters_that_were_not_ready_before_hold_up_nobody() -> None:
-    """Neither each other nor, at the next release, the healthy ones."""
+def test_clusters_that_were_already_unready_block_no_other() -> None:
+    """They block neither each other nor, in the next upgrade, the healthy clusters."""
     upgrade = Upgrade()
     upgraded = [name for name in upgrade.names if name not in PINNED]
 
@@ -207,14 +207,14 @@ def test_clusters_that_were_not_ready_before_hold_up_nobody() -> None:
                 within_s=900,
             )
             await asyncio.sleep(10)
-            assert {upgrade.said(name)[1] for name in upgraded} == {"AsReleased"}
+            assert {upgrade.condition(name)[1] for name in upgraded} == {"AsReleased"}
             await run.end()
 
     upgrade.play(script)
 
 
-def test_a_cluster_whose_pods_somebody_refuses_is_named_to_all_others() -> None:
-    """A policy of its namespace, say, that does not know the new image."""
+def test_a_cluster_whose_template_is_rejected_is_named_as_the_blocker() -> None:
+    """For example, an admission policy in its namespace does not allow the new image."""
     upgrade = Upgrade()
 
     def refuse(call: Call) -> None:
@@ -226,37 +226,37 @@ def test_a_cluster_whose_pods_somebody_refuses_is_named_to_all_others() -> None:
         run = await upgrade.rig.operator(image=NEW_IMAGE)
         await asyncio.sleep(240)
         assert upgrade.order == []
-        assert "another registry" in upgrade.said(CANARY, "Degraded")[2]
-        for name in upgrade.in_turn[1:]:
-            assert upgrade.said(name)[2].endswith(f": held up by shop/{CANARY}")
+        assert "another registry" in upgrade.condition(CANARY, "Degraded")[2]
+        for name in upgrade.expected_order[1:]:
+            assert upgrade.condition(name)[2].endswith(f": held up by shop/{CANARY}")
         await run.end()
 
     upgrade.play(script)
 
 
 @pytest.mark.parametrize("how", ["paused", "without workers"])
-def test_whoever_waits_is_told_for_whom(how: str) -> None:
+def test_waiting_clusters_name_their_blocker(how: str) -> None:
     upgrade = Upgrade()
 
     async def script() -> None:
         run = await upgrade.rig.operator(image=NEW_IMAGE)
-        await upgrade.rig.until(lambda: len(upgrade.order) == 2, "the second turn")
-        begun, *others = upgrade.in_turn[1:]
+        await upgrade.rig.until(lambda: len(upgrade.order) == 2, "the second slot")
+        begun, *others = upgrade.expected_order[1:]
         if how == "paused":
             upgrade.rig.change(begun, paused=True)
         else:
             upgrade.lose_workers(begun)
         await asyncio.sleep(240)
-        assert upgrade.order == upgrade.in_turn[:2]
+        assert upgrade.order == upgrade.expected_order[:2]
         for name in others:
-            assert upgrade.said(name)[2].endswith(f": held up by shop/{begun}")
+            assert upgrade.condition(name)[2].endswith(f": held up by shop/{begun}")
         await run.end()
 
     upgrade.play(script)
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_operators_that_die_in_the_middle_do_not_break_the_turns(seed: int) -> None:
+def test_operator_crashes_do_not_break_the_rollout_order(seed: int) -> None:
     upgrade, chance = Upgrade(), random.Random(seed)
 
     async def script() -> None:
@@ -266,7 +266,7 @@ def test_operators_that_die_in_the_middle_do_not_break_the_turns(seed: int) -> N
             run = await upgrade.rig.operator(failpoint, image=NEW_IMAGE)
             await _first(run.crashed.wait(), asyncio.sleep(chance.uniform(1, 60)))
             await run.end()
-        upgrade.assert_done_in_turns()
+        upgrade.assert_done_in_order()
 
     upgrade.play(script)
 
@@ -278,29 +278,29 @@ async def _first(*waits: Any) -> None:
         task.cancel()
 
 
-async def _without_turns(upgrade: Upgrade) -> OperatorRun:
+async def _without_slots(upgrade: Upgrade) -> OperatorRun:
     upgrade.rig.rolls_max = 0
     run = await upgrade.rig.operator(image=NEW_IMAGE)
     await asyncio.sleep(20)
     return run
 
 
-def test_an_operator_that_gives_no_turns_changes_no_pod() -> None:
+def test_rolls_max_zero_changes_no_pod() -> None:
     upgrade = Upgrade()
 
     async def script() -> None:
-        run = await _without_turns(upgrade)
+        run = await _without_slots(upgrade)
         assert upgrade.order == []
-        status, reason, text = upgrade.said("c00")
+        status, reason, text = upgrade.condition("c00")
         assert (status, reason) == ("False", "WaitsForTurn")
         assert "rolls.max is 0" in text
-        assert upgrade.said("c02")[0] == "True"
+        assert upgrade.condition("c02")[0] == "True"
         await run.end()
 
     upgrade.play(script)
 
 
-def test_a_cluster_that_goes_before_it_was_looked_at_holds_up_nobody() -> None:
+def test_a_cluster_deleted_before_its_first_pass_blocks_no_slot() -> None:
     woken: list[ClusterKey] = []
     there = ["a", "b", "c"]
     fleet = Fleet(rolls_max=1, count=lambda: len(there), wake=woken.append)
@@ -314,12 +314,12 @@ def test_a_cluster_that_goes_before_it_was_looked_at_holds_up_nobody() -> None:
     assert fleet.slot(second).granted
 
 
-def test_what_people_change_goes_at_once_and_brings_no_release_along() -> None:
+def test_a_spec_change_applies_at_once_without_the_upgrade() -> None:
     upgrade = Upgrade()
     rig = upgrade.rig
 
     async def script() -> None:
-        run = await _without_turns(upgrade)
+        run = await _without_slots(upgrade)
         template = {"spec": {"containers": [{"name": "app", "image": "app:2"}]}}
         rig.change("c00", template=template)
         await rig.until(lambda: upgrade.is_done("c00"), "rolled")
@@ -327,7 +327,7 @@ def test_what_people_change_goes_at_once_and_brings_no_release_along() -> None:
         rig.change("c01", replicas=4)
         await rig.until(lambda: rig.is_settled(4, "c01"), "scaled")
         assert upgrade.images("c01") == {SIDECAR_IMAGE}
-        rig.change("c04", sidecar={"image": NEW_IMAGE})  # a canary by its spec
+        rig.change("c04", sidecar={"image": NEW_IMAGE})  # upgrade this one by pinning the image
         await rig.until(lambda: upgrade.images("c04") == {NEW_IMAGE}, "rolled")
         assert upgrade.order == ["c00", "c01", "c04"]
         await run.end()
@@ -338,13 +338,13 @@ def test_what_people_change_goes_at_once_and_brings_no_release_along() -> None:
 def test_a_release_that_changes_more_than_the_image_waits_as_well(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Not even a cluster that is scaled meanwhile gets other pods."""
+    """Even a cluster that is scaled meanwhile keeps its pod template."""
     upgrade = Upgrade()
     rig = upgrade.rig
 
     async def script() -> None:
         monkeypatch.setattr("parti_operator.children.sidecar_container._LIVENESS_PERIOD_S", 11)
-        run = await _without_turns(upgrade)
+        run = await _without_slots(upgrade)
         rig.change("c01", replicas=4)
         await rig.until(lambda: rig.is_settled(4, "c01"), "scaled")
         await asyncio.sleep(10)

@@ -1,4 +1,4 @@
-"""What a sidecar reads when it restarts is what it read at its start, at every moment of a roll."""
+"""At any point in a roll, a restarting sidecar reads the settings that it started with."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FIRST = "orders-sidecar"
 
 
 def _misled(rig: Rig) -> list[str]:
-    """Pods whose sidecar would now read something else than at its start, or nothing."""
+    """Return the pods whose ConfigMap is missing or no longer has their settings."""
     return [pod["metadata"]["name"] for pod in rig.kube.all(POD) if not _reads_its_own(rig, pod)]
 
 
@@ -33,7 +33,7 @@ def _config_maps(rig: Rig) -> list[str]:
 
 
 async def _drain(rig: Rig, seconds: int) -> None:
-    """Change a setting, and look at all pods all the time until they have rolled."""
+    """Change the drain timeout, and keep checking every pod's settings until all have rolled."""
     times: dict[str, Any] = {**rig.cluster()["spec"]["timeouts"], "drain": f"{seconds}s"}
     before = {pod["metadata"]["uid"] for pod in rig.kube.all(POD)}
     rig.change(timeouts=times)
@@ -46,7 +46,7 @@ async def _drain(rig: Rig, seconds: int) -> None:
 
 
 @pytest.mark.parametrize("spec", [{}, {"sidecar": {"image": "pinned:1"}}], ids=["", "pinned"])
-def test_other_settings_reach_no_pod_before_its_turn(spec: dict[str, Any]) -> None:
+def test_new_settings_reach_no_pod_before_it_is_replaced(spec: dict[str, Any]) -> None:
     rig = Rig()
 
     async def main() -> None:
@@ -67,7 +67,7 @@ def test_other_settings_reach_no_pod_before_its_turn(spec: dict[str, Any]) -> No
     "failpoint",
     ["before:ApplyChild", "after:ApplyChild", "after:ApplyChild#2", "after:EvictPod#2"],
 )
-def test_an_operator_that_dies_in_the_middle_leaves_every_pod_what_it_reads(failpoint: str) -> None:
+def test_an_operator_crash_leaves_every_pod_its_settings(failpoint: str) -> None:
     rig = Rig()
 
     async def main() -> None:

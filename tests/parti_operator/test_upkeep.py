@@ -1,4 +1,4 @@
-"""Whatever stops the operator's changes, all members serve and their certificates stay valid."""
+"""While changes are blocked, all members still serve and their certificates are renewed."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def assert_all_serve(rig: TlsRig, reason: str) -> None:
 
 
 @pytest.mark.parametrize("spec", [CONTRADICTORY, UNREADABLE])
-def test_an_invalid_spec_in_a_roll_leaves_nobody_drained(spec: dict[str, Any]) -> None:
+def test_an_invalid_spec_during_a_roll_leaves_no_member_drained(spec: dict[str, Any]) -> None:
     rig = TlsRig()
 
     async def script() -> None:
@@ -67,7 +67,7 @@ def test_an_invalid_spec_in_a_roll_leaves_nobody_drained(spec: dict[str, Any]) -
     rig.play(script)
 
 
-def test_a_template_that_kubernetes_refuses_in_a_roll_leaves_nobody_drained() -> None:
+def test_a_rejected_template_during_a_roll_leaves_no_member_drained() -> None:
     rig = TlsRig()
 
     def refuse(call: Call) -> None:
@@ -88,7 +88,7 @@ def test_a_template_that_kubernetes_refuses_in_a_roll_leaves_nobody_drained() ->
 @pytest.mark.parametrize(
     "spec", [{"paused": True}, {"paused": True, "tls": {"enabled": False}}, UNREADABLE], ids=str
 )
-def test_certificates_are_renewed_while_another_ca_waits(spec: dict[str, Any]) -> None:
+def test_certificates_are_renewed_while_a_ca_rotation_is_held(spec: dict[str, Any]) -> None:
     rig = TlsRig()
 
     async def script() -> None:

@@ -1,7 +1,7 @@
-"""A world whose sidecars have certificates: kubelets renew their files late, each at its own time.
+"""A harness whose sidecars have certificates, which each kubelet updates with a random delay.
 
-It watches over what must hold whatever happens to the operator: members of a cluster always reach
-each other, both ways, by the certificate, the CAs and the mode that each of them has read.
+It checks that the members of a cluster can always reach each other in both directions, given the
+certificate, CAs and mode that each has loaded.
 """
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ from tests.parti_operator.rig import Rig, wall_ms
 
 CA = "parti-operator-ca"
 KUBELET_STEPS_MAX = 300  # a minute
-RELEASED_IMAGE = "example/parti-sidecar:0.1"  # knows nothing of certificates
+RELEASED_IMAGE = "example/parti-sidecar:0.1"  # an image without TLS support
 Files = tuple[bytes, bytes, str]  # tls.crt, ca.crt, mode
 
 
 class TlsHarness(MemoryHarness):
-    """Sees to the files of the pods."""
+    """Delivers TLS files to the pods and records when members cannot reach each other."""
 
     def __init__(self, kube: MemoryKube, sidecars: MemorySidecars) -> None:
         super().__init__(kube, sidecars)
-        self.files: dict[str, Files] = {}  # as they serve, by address of the process
-        self.apart: list[str] = []  # members that did not reach each other
-        self.modes: list[str] = []  # as all members had them, one after the other
+        self.files: dict[str, Files] = {}  # the loaded files, by sidecar address
+        self.apart: list[str] = []  # connection failures between members
+        self.modes: list[str] = []  # the sequence of modes that all members shared
         self._steps = 0
         self._due: dict[str, int] = {}
         self._chance = random.Random(7)
@@ -52,7 +52,7 @@ class TlsHarness(MemoryHarness):
         self._watch()
 
     def _start(self, pod: Object) -> None:
-        """A pod whose Secret or ConfigMap is missing does not start."""
+        """Start a pod and load its TLS files, unless its Secret or ConfigMap is missing."""
         if sources_of(pod) and self._files_of(pod) is None:
             return
         super()._start(pod)
@@ -72,7 +72,7 @@ class TlsHarness(MemoryHarness):
             self._read(pod)
 
     def _read(self, pod: Object) -> None:
-        """What does not fit is left, as by the sidecar."""
+        """Load a pod's current TLS files; like the sidecar, ignore inconsistent ones."""
         files = self._files_of(pod)
         if files is None or not _signed(files[0], files[1]):
             return
@@ -86,10 +86,10 @@ class TlsHarness(MemoryHarness):
             return None
         secret_name, map_name = sources_of(pod)
         secret = self.kube.find(SECRET, namespace, secret_name)
-        told = self.kube.find(CONFIG_MAP, namespace, map_name)
-        if secret is None or told is None:
+        config_map = self.kube.find(CONFIG_MAP, namespace, map_name)
+        if secret is None or config_map is None:
             return None
-        return file_of(secret, "tls.crt"), file_of(secret, "ca.crt"), told["data"]["mode"]
+        return file_of(secret, "tls.crt"), file_of(secret, "ca.crt"), config_map["data"]["mode"]
 
     def _watch(self) -> None:
         running = list(self.sidecars.processes.values())
@@ -111,7 +111,7 @@ class TlsHarness(MemoryHarness):
         return theirs is not None and _signed(theirs[0], mine[1]) and _signed(mine[0], theirs[1])
 
     def answers(self, address: str, identities: Identities) -> bool:
-        """Whether a sidecar and an operator with these identities believe each other."""
+        """Return whether an operator with these identities can connect to the sidecar."""
         identity, theirs = identities.of(address), self.files.get(address)
         if identity is None:
             return theirs is None or theirs[2] != TlsMode.REQUIRE
@@ -121,7 +121,7 @@ class TlsHarness(MemoryHarness):
 
 
 class _Dialled:
-    """The sidecars as one operator reaches them."""
+    """A sidecar client that reaches only the sidecars whose TLS state admits the operator."""
 
     def __init__(self, sidecars: Sidecars, harness: TlsHarness, identities: Identities) -> None:
         self._sidecars = sidecars
@@ -138,11 +138,11 @@ class _Dialled:
 
 
 class TlsRig(Rig):
-    """Operators that encrypt what they find."""
+    """A `Rig` whose operators manage TLS."""
 
-    new_world = TlsHarness
+    new_harness = TlsHarness
     harness: TlsHarness
-    days = 0  # that certificates are older than the world: it takes too many steps for so long
+    days = 0  # added to the certificate clock, since simulating days would take too many steps
 
     def encryption(self) -> tuple[Encryption | None, Sidecars]:
         authority = Authority(self.kube, namespace="parti", name=CA, wall_ms=self.certificates_ms)
@@ -169,11 +169,11 @@ def _address(pod: Object) -> str:
 
 
 def sources_of(pod: Object) -> list[str]:
-    """The names of the Secret and of the ConfigMap; empty for a pod without certificates."""
+    """Return the names of a pod's TLS Secret and mode ConfigMap, or [] without TLS."""
     for volume in pod["spec"]["volumes"]:
         if volume["name"] == names.TLS_VOLUME:
-            secret, told = volume["projected"]["sources"]
-            return [secret["secret"]["name"], told["configMap"]["name"]]
+            secret, config_map = volume["projected"]["sources"]
+            return [secret["secret"]["name"], config_map["configMap"]["name"]]
     return []
 
 

@@ -1,7 +1,6 @@
-"""An event loop whose time passes only when everything waits: hours of waiting take no time.
+"""An event loop on virtual time, which jumps ahead whenever all tasks are waiting.
 
-`run_virtual(main())` runs a coroutine on it. A wait that nothing would ever end fails at once
-instead of hanging.
+`run_virtual(main())` runs a coroutine on it. A deadlock fails at once instead of hanging.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ Result = TypeVar("Result")
 
 
 class _JumpingSelector(selectors.SelectSelector):
-    """Never sleeps: moves the clock to where the sleep would have ended."""
+    """A selector that advances the virtual clock by the timeout instead of sleeping."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -31,7 +30,7 @@ class _JumpingSelector(selectors.SelectSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """The loop; `time` is the virtual clock in seconds."""
+    """An event loop whose `time` is the virtual clock, in seconds."""
 
     def __init__(self) -> None:
         self._jumping = _JumpingSelector()
@@ -42,11 +41,11 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
 
 def run_virtual(main: Coroutine[Any, Any, Result]) -> Result:
-    """Run to the end on virtual time."""
+    """Run a coroutine to completion on virtual time and return its result."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(main)
 
 
 def now_ms() -> int:
-    """The running loop's time."""
+    """Return the running loop's time in milliseconds."""
     return round(asyncio.get_running_loop().time() * 1000)

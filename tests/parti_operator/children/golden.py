@@ -1,6 +1,6 @@
-"""The children of the samples as YAML, checked in: what a change of the code does to clusters.
+"""Render the samples' children as golden YAML files, which show how a change affects clusters.
 
-`python -m tests.parti_operator.children.golden` writes them anew; the difference is for reviewers.
+Run `python -m tests.parti_operator.children.golden` to rewrite them, then review the diff.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ SAMPLES = {"minimal": samples.minimal, "full": samples.full, "ephemeral": sample
 
 
 class _Dumper(yaml.SafeDumper):
-    """For readers: no references between objects, and texts of several lines as they are."""
+    """Dumps readable YAML: no anchors, and multi-line strings in block style."""
 
     def ignore_aliases(self, data: object) -> bool:
         return True
@@ -33,7 +33,7 @@ _Dumper.add_representer(str, _text)
 
 
 def rendered(cluster: ClusterSpec) -> str:
-    """All children as one YAML file."""
+    """Return all children of a cluster as one multi-document YAML string."""
     wanted = children(cluster, replicas=cluster.replicas, optional_kinds={"PodMonitor"})
     return yaml.dump_all(wanted, Dumper=_Dumper, sort_keys=False, width=100)
 

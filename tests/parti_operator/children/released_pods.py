@@ -1,7 +1,7 @@
-"""What parti 0.1 makes of PartiClusters that name the sidecar's image: pods and settings.
+"""The pods and settings that parti 0.1 generates for PartiClusters with a pinned sidecar image.
 
-`python -m tests.parti_operator.children.released_pods` has the released operator write the file
-anew. There is no reason to, but for another sample: what it holds never changes.
+`python -m tests.parti_operator.children.released_pods` rewrites the golden file with the released
+operator. That is needed only to add a sample; existing content never changes.
 """
 
 from __future__ import annotations
@@ -42,12 +42,12 @@ json.dump(made, sys.stdout)
 
 
 def resources() -> dict[str, Object]:
-    """The PartiClusters, by the names of the samples."""
+    """Return the sample PartiClusters by name."""
     return {name: particluster(**spec) for name, spec in PINNED.items()}
 
 
 def made_by_released() -> dict[str, Any]:
-    """By the released operator itself, as it runs now."""
+    """Run the released operator's code and return its settings and pod template per sample."""
     command = [released().python, "-I", "-c", _PROGRAM]
     given = json.dumps(resources())
     done = subprocess.run(command, input=given, capture_output=True, text=True, check=True)

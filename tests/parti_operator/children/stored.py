@@ -1,7 +1,7 @@
-"""What an API server makes of an object that is applied: defaults, dropped fields, own additions.
+"""Simulate how the API server stores an applied object, as observed with Kubernetes 1.34.
 
-Only what matters for comparing is done, as seen with Kubernetes 1.34: fields that say nothing are
-dropped, quantities get their canonical form, defaults are filled in, status and bookkeeping added.
+Only what affects comparisons is modelled: empty fields are dropped, quantities are normalized,
+defaults are filled in, and the status and system metadata are added.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Any
 
 from parti_operator.quantities import amount
 
-# Dropped when they hold their zero value; as opposed to pointers, whose zero is kept.
+# Fields that are dropped when they have their zero value; pointer fields keep theirs.
 _OMITTED_ZEROS = {"value", "hostNetwork", "hostPID", "readOnly", "tty", "stdin", "subPath"}
 _OMITTED_EMPTY = {"annotations", "nodeSelector", "limits", "requests"}
 
@@ -31,7 +31,7 @@ _POD = {
 
 
 def stored(wanted: Mapping[str, Any]) -> dict[str, Any]:
-    """The live object after `wanted` was applied."""
+    """Return the live object that results from applying `wanted`."""
     live: dict[str, Any] = _shrunk(deepcopy(dict(wanted)))
     live["metadata"] |= {
         "uid": "0c7d9b53-6f0a-4d0c-8a51-0f0e0d0c0b0a",
@@ -104,7 +104,7 @@ def _default(value: dict[str, Any], defaults: Mapping[str, Any]) -> None:
 
 
 def _shrunk(value: Any, key: str = "") -> Any:
-    """Without fields that say nothing, and quantities as the API server writes them."""
+    """Return a copy with empty fields dropped and quantities normalized."""
     if isinstance(value, dict):
         kept = {
             name: _shrunk(field, key if key in {"limits", "requests"} else name)
@@ -129,7 +129,7 @@ def _says_nothing(name: str, field: Any) -> bool:
 
 
 def _canonical(quantity: Any) -> str:
-    """The same amount in other words than people take."""
+    """Return the same quantity in a different notation than users write."""
     value = amount(quantity)
     assert value is not None
     return str(int(value)) if value.denominator == 1 else f"{int(value * 1_000_000_000)}n"

@@ -1,4 +1,4 @@
-"""What admission makes of a child stays; what somebody has done to it does not."""
+"""Changes by admission webhooks are tolerated, and edits by other managers are repaired."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.parti_operator.children.test_comparing import (
 )
 
 WANTED = stateful_set(samples.full(), 3)
-# By what the API server knows the items of a list; all others have one owner as a whole.
+# The keys that identify the items of these lists; any other list has a single owner.
 _KEYS = {
     **dict.fromkeys(("containers", "initContainers", "env", "volumes"), ("name",)),
     "volumeMounts": ("mountPath",),
@@ -34,7 +34,7 @@ _KEYS = {
 
 
 def admitted() -> dict[str, Any]:
-    """After a webhook that knows a mirror, wants a variable and a volume, and chooses nodes."""
+    """Return the StatefulSet after a webhook rewrote images and added env, volume and selectors."""
     live: dict[str, Any] = deepcopy(stored(WANTED))
     pod = live["spec"]["template"]["spec"]
     for container in (*pod["containers"], *pod["initContainers"]):
@@ -47,8 +47,9 @@ def admitted() -> dict[str, Any]:
 
 
 def by_hand(live: dict[str, Any], path: Path, edit: Callable[[Any, Any], None]) -> dict[str, Any]:
-    """After somebody's edit, with what the API server then knows of owners: whoever takes a field
-    away owns nothing, but for lists that are owned as a whole.
+    """Return `live` after a manual edit, with the managedFields that the API server would record.
+
+    Removing a field gives no ownership, except of a list that is owned as a whole.
     """
     found = edited(live, path, edit)
     steps: list[str] = []
@@ -70,17 +71,17 @@ def by_hand(live: dict[str, Any], path: Path, edit: Callable[[Any, Any], None]) 
     return found
 
 
-def test_what_a_webhook_makes_of_a_child_is_left() -> None:
+def test_webhook_changes_are_tolerated() -> None:
     assert not must_be_written(WANTED, admitted())
 
 
-def test_it_is_left_only_as_long_as_the_same_is_wanted() -> None:
+def test_webhook_changes_are_tolerated_only_while_the_spec_hash_matches() -> None:
     assert must_be_written(stateful_set(samples.full(), 4), admitted())
 
 
 @pytest.mark.parametrize("edit", [change, remove])
 @pytest.mark.parametrize("wanted", OBJECTS, ids=IDS)
-def test_every_edit_is_noticed(wanted: dict[str, Any], edit: Callable[[Any, Any], None]) -> None:
+def test_every_edit_is_detected(wanted: dict[str, Any], edit: Callable[[Any, Any], None]) -> None:
     live = stored(wanted)
     for path in paths(wanted):
         if path[0] not in ("spec", "data") or len(path) == 1 or not reaches(live, path):
@@ -89,7 +90,7 @@ def test_every_edit_is_noticed(wanted: dict[str, Any], edit: Callable[[Any, Any]
             assert must_be_written(wanted, by_hand(live, path, edit)), path
 
 
-def test_edits_are_noticed_beside_what_a_webhook_has_made() -> None:
+def test_edits_are_detected_alongside_webhook_changes() -> None:
     pod: Path = ("spec", "template", "spec")
     first: Path = (*pod, "containers", 0)
     for path in ((*first, "image"), (*first, "env", 0, "value"), (*pod, "nodeSelector", "pool")):
@@ -98,6 +99,6 @@ def test_edits_are_noticed_beside_what_a_webhook_has_made() -> None:
         assert must_be_written(WANTED, by_hand(admitted(), path, remove)), path
 
 
-def test_the_scale_and_labels_have_no_owner_that_is_known_and_are_still_repaired() -> None:
+def test_replicas_and_labels_are_repaired_without_a_recorded_manager() -> None:
     for path in (("spec", "replicas"), ("metadata", "labels", "app.kubernetes.io/name")):
         assert must_be_written(WANTED, edited(admitted(), path, change)), path

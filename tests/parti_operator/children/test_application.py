@@ -1,4 +1,4 @@
-"""What `spec.http`, `spec.tracing` and `spec.service` make of pods and of the Service."""
+"""How `spec.http`, `spec.tracing` and `spec.service` affect the pods and the Service."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def test_the_kubelet_expands_nothing_in_a_path() -> None:
         {"http": HTTP, "template": two(ports=[{"containerPort": 8080}])},
     ],
 )
-def test_the_server_alone_gets_the_port_and_the_hook(spec: dict[str, Any]) -> None:
+def test_only_the_http_worker_gets_the_port_and_the_hook(spec: dict[str, Any]) -> None:
     *others, server = pod_template(cluster_spec(**spec))["spec"]["containers"]
     assert (variables(server)["PORT"], server["lifecycle"]) == ("8080", HOOK)
     assert not any("PORT" in variables(each) or "lifecycle" in each for each in others)
@@ -70,14 +70,14 @@ def test_the_server_alone_gets_the_port_and_the_hook(spec: dict[str, Any]) -> No
 
 
 @pytest.mark.parametrize(("command", "warned"), [("flush", 1), ("get /wait-for-drain; flush", 0)])
-def test_a_hook_of_ones_own_stays(command: str, warned: int) -> None:
+def test_a_users_prestop_hook_is_kept(command: str, warned: int) -> None:
     own = {"preStop": {"exec": {"command": ["sh", "-c", command]}}}
     cluster = cluster_spec(http={**HTTP, "container": "app"}, template=two(lifecycle=own))
     assert pod_template(cluster)["spec"]["containers"][1]["lifecycle"] == own
     assert len(warnings(cluster)) == warned
 
 
-def test_a_change_of_these_fields_waits_for_no_turn() -> None:
+def test_http_and_tracing_fields_change_the_pod_spec_hash() -> None:
     specs: list[dict[str, Any]] = [
         {},
         {"tracing": TRACING},
@@ -119,14 +119,14 @@ def test_the_sidecar_is_never_exposed_outside(kind: str, numbers: list[int]) -> 
         ),
     ],
 )
-def test_contradictions_are_refused(spec: dict[str, Any], path: str) -> None:
+def test_conflicting_http_and_service_fields_are_rejected(spec: dict[str, Any], path: str) -> None:
     with pytest.raises(InvalidSpecError) as caught:
         cluster_spec(**spec)
     assert [problem.path for problem in caught.value.problems] == [f"spec.{path}"]
 
 
 @pytest.mark.parametrize("rest", ["me:secret@otel", "otel/?key=secret", "otel:43180000", ":4318"])
-def test_a_collector_with_which_no_sidecar_would_start_is_refused(rest: str) -> None:
+def test_a_tracing_endpoint_that_the_sidecar_would_reject_is_invalid(rest: str) -> None:
     with pytest.raises(InvalidSpecError, match=r"spec\.tracing\.endpoint") as caught:
         cluster_spec(tracing={"endpoint": f"https://{rest}"})
     assert "secret" not in str(caught.value)

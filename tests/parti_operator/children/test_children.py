@@ -1,4 +1,4 @@
-"""All children: valid for Kubernetes, owned, marked, and as the checked-in YAML says."""
+"""All children are valid Kubernetes objects, owned, labelled, and equal to the golden files."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.parti_operator import kubernetes_schemas, samples
 from tests.parti_operator.children import golden
 from tests.parti_operator.defaults import cluster_spec
 
-FOREIGN_KINDS = {"PodMonitor"}  # of another project: Kubernetes has no schema of it
+FOREIGN_KINDS = {"PodMonitor"}  # third-party kinds, which have no schema in Kubernetes
 
 
 def all_children(cluster: ClusterSpec, replicas: int = 3) -> dict[str, dict[str, Any]]:
@@ -23,13 +23,13 @@ def all_children(cluster: ClusterSpec, replicas: int = 3) -> dict[str, dict[str,
 
 
 @pytest.mark.parametrize("sample", golden.SAMPLES)
-def test_children_are_as_checked_in(sample: str) -> None:
+def test_children_match_the_golden_files(sample: str) -> None:
     expected = golden.path(sample).read_text(encoding="utf-8")
     assert golden.rendered(golden.SAMPLES[sample]()) == expected, golden.__doc__
 
 
 @pytest.mark.parametrize("sample", golden.SAMPLES)
-def test_children_are_valid_objects_of_kubernetes(sample: str) -> None:
+def test_children_are_valid_kubernetes_objects(sample: str) -> None:
     for wanted in all_children(golden.SAMPLES[sample]()).values():
         if wanted["kind"] not in FOREIGN_KINDS:
             kubernetes_schemas.validate(wanted)
@@ -38,7 +38,7 @@ def test_children_are_valid_objects_of_kubernetes(sample: str) -> None:
 @pytest.mark.parametrize("sample", golden.SAMPLES)
 def test_children_are_plain_data(sample: str) -> None:
     for wanted in all_children(golden.SAMPLES[sample]()).values():
-        # Enumerations and tuples would not come back as they were.
+        # Enums and tuples would not survive the round trip.
         assert yaml.safe_load(yaml.safe_dump(wanted)) == wanted
 
 
@@ -57,7 +57,7 @@ def test_children_are_owned_and_labelled(sample: str) -> None:
         assert len(metadata["annotations"][names.SPEC_HASH_ANNOTATION]) == 16
 
 
-def test_which_children_there_are() -> None:
+def test_the_spec_determines_the_set_of_children() -> None:
     assert list(all_children(samples.minimal())) == [
         "ConfigMap/orders-sidecar",
         "Service/orders-peers",
@@ -70,24 +70,24 @@ def test_which_children_there_are() -> None:
     assert "PodMonitor/orders" not in all_children(samples.ephemeral())
 
 
-def test_a_pod_monitor_needs_its_kind() -> None:
+def test_a_pod_monitor_is_created_only_if_its_kind_is_installed() -> None:
     kinds = {one["kind"] for one in children(samples.minimal(), replicas=3)}
     assert "PodMonitor" not in kinds
 
 
-def test_rendering_twice_gives_the_same() -> None:
+def test_rendering_is_deterministic() -> None:
     assert all_children(samples.full()) == all_children(samples.full())
 
 
-def test_a_field_that_is_not_wanted_any_more_is_noticed() -> None:
+def test_a_dropped_field_is_detected_by_the_spec_hash() -> None:
     before = all_children(cluster_spec(service={"annotations": {"a": "b"}}))["Service/orders"]
     after = all_children(cluster_spec())["Service/orders"]
     assert differs(after, before)
     unmarked = {**after, "metadata": {**after["metadata"], "annotations": {}}}
-    assert not differs(unmarked, before), "only the hash tells"
+    assert not differs(unmarked, before), "only the hash differs"
 
 
-def test_scaling_changes_the_stateful_set_alone() -> None:
+def test_scaling_changes_only_the_stateful_set() -> None:
     before, after = all_children(samples.full(), 3), all_children(samples.full(), 5)
     changed = [key for key in before if before[key] != after[key]]
     assert changed == ["StatefulSet/orders"]
@@ -106,7 +106,7 @@ def test_scaling_changes_the_stateful_set_alone() -> None:
     ],
     ids=str,
 )
-def test_what_the_sidecar_reads_at_its_start_rolls_the_pods(spec: dict[str, Any]) -> None:
+def test_startup_settings_change_the_pod_template(spec: dict[str, Any]) -> None:
     assert template(cluster_spec(**spec)) != template(cluster_spec())
 
 
@@ -124,7 +124,7 @@ def test_what_the_sidecar_reads_at_its_start_rolls_the_pods(spec: dict[str, Any]
     ],
     ids=str,
 )
-def test_what_may_change_under_way_rolls_nothing(spec: dict[str, Any]) -> None:
+def test_runtime_settings_leave_the_pod_template_unchanged(spec: dict[str, Any]) -> None:
     assert template(cluster_spec(**spec)) == template(cluster_spec())
 
 

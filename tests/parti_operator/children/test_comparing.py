@@ -1,4 +1,4 @@
-"""A stored object is as wanted; after any edit of what the operator wants it is not."""
+"""A stored object matches the desired one, and any edit of a desired field is detected."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ OBJECTS = [wanted for _, wanted in CHILDREN]
 
 
 def paths(value: Any, at: Path = ()) -> Iterator[Path]:
-    """Every place inside `value`."""
+    """Yield the path of every nested field and list item in `value`."""
     steps: Any = value.items() if isinstance(value, dict) else enumerate(value)
     for step, inner in steps:
         yield (*at, step)
@@ -48,7 +48,7 @@ def look_up(value: Any, path: Path) -> Any:
 
 
 def edited(live: dict[str, Any], path: Path, edit: Callable[[Any, Any], None]) -> dict[str, Any]:
-    """A copy of `live` after `edit(parent, last step)`; only what lies on the path is copied."""
+    """Return a copy of `live` after `edit(parent, last step)`, copying only along the path."""
     changed = copy(live)
     parent: Any = changed
     for step in path[:-1]:
@@ -60,7 +60,7 @@ def edited(live: dict[str, Any], path: Path, edit: Callable[[Any, Any], None]) -
 
 
 def other(value: Any) -> Any:
-    """Something else of the same type."""
+    """Return a different value, of the same type for scalars."""
     match value:
         case bool():
             return not value
@@ -81,12 +81,12 @@ def change(parent: Any, step: Any) -> None:
 
 
 @pytest.mark.parametrize("wanted", OBJECTS, ids=IDS)
-def test_a_stored_object_is_as_wanted(wanted: dict[str, Any]) -> None:
+def test_a_stored_object_matches_the_desired_one(wanted: dict[str, Any]) -> None:
     assert not differs(wanted, stored(wanted))
 
 
 @pytest.mark.parametrize("wanted", OBJECTS, ids=IDS)
-def test_every_change_of_a_wanted_field_is_noticed(wanted: dict[str, Any]) -> None:
+def test_every_change_of_a_desired_field_is_detected(wanted: dict[str, Any]) -> None:
     live = stored(wanted)
     for path in paths(wanted):
         if reaches(live, path):
@@ -94,7 +94,7 @@ def test_every_change_of_a_wanted_field_is_noticed(wanted: dict[str, Any]) -> No
 
 
 @pytest.mark.parametrize("wanted", OBJECTS, ids=IDS)
-def test_every_loss_of_a_wanted_field_is_noticed(wanted: dict[str, Any]) -> None:
+def test_every_removal_of_a_desired_field_is_detected(wanted: dict[str, Any]) -> None:
     live = stored(wanted)
     for path in paths(wanted):
         if reaches(live, path):
@@ -102,7 +102,7 @@ def test_every_loss_of_a_wanted_field_is_noticed(wanted: dict[str, Any]) -> None
 
 
 @pytest.mark.parametrize("wanted", OBJECTS, ids=IDS)
-def test_every_addition_to_a_wanted_list_is_noticed(wanted: dict[str, Any]) -> None:
+def test_every_addition_to_a_desired_list_is_detected(wanted: dict[str, Any]) -> None:
     live = stored(wanted)
     for path in paths(wanted):
         if reaches(live, path) and isinstance(look_up(live, path), list):
@@ -111,7 +111,7 @@ def test_every_addition_to_a_wanted_list_is_noticed(wanted: dict[str, Any]) -> N
 
 
 def reaches(live: dict[str, Any], path: Path) -> bool:
-    """Whether the API server has kept the field."""
+    """Return whether the path exists in `live`, that is, the API server kept the field."""
     try:
         look_up(live, path)
     except (KeyError, IndexError):
@@ -129,13 +129,13 @@ def reaches(live: dict[str, Any], path: Path) -> bool:
         ("NetworkPolicy", ("spec", "podSelector")),
     ],
 )
-def test_an_addition_to_a_selector_is_noticed(kind: str, path: Path) -> None:
+def test_an_addition_to_a_selector_is_detected(kind: str, path: Path) -> None:
     wanted = next(one for one in children(samples.full(), replicas=3) if one["kind"] == kind)
     live = edited(stored(wanted), path, lambda parent, step: parent[step].update(more={"a": "b"}))
     assert differs(wanted, live)
 
 
-def test_an_addition_of_somebody_else_elsewhere_is_left_alone() -> None:
+def test_additions_without_a_manager_are_ignored_outside_selectors() -> None:
     wanted = children(samples.full(), replicas=3)[-1]
     live = stored(wanted)
     live["metadata"]["labels"]["theirs"] = "x"
@@ -160,7 +160,7 @@ ODD_FIELDS: list[dict[str, Any]] = [
 
 
 @pytest.mark.parametrize("fields", ODD_FIELDS, ids=str)
-def test_odd_ways_to_say_the_same_are_as_wanted(fields: dict[str, Any]) -> None:
+def test_values_that_the_api_server_normalizes_still_match(fields: dict[str, Any]) -> None:
     cluster = cluster_spec(template={"spec": {**TEMPLATE["spec"], **fields}})
     wanted = children(cluster, replicas=3)[-1]
     assert not differs(wanted, stored(wanted))
@@ -169,17 +169,17 @@ def test_odd_ways_to_say_the_same_are_as_wanted(fields: dict[str, Any]) -> None:
 @pytest.mark.parametrize(
     ("fields", "edit"),
     [
-        # A zero that was wanted and is not zero any more.
+        # A desired zero value that was changed.
         ({"hostNetwork": False}, {"hostNetwork": True}),
         ({"nodeSelector": {}}, {"nodeSelector": {"a": "b"}}),
         ({"volumes": [{"name": "v", "emptyDir": {}}]}, {"volumes": [{"name": "v"}]}),
         ({"tolerations": []}, {"tolerations": [{"operator": "Exists"}]}),
-        # A zero that means something, and is gone.
+        # A desired zero value that differs from absent, and was removed.
         ({"shareProcessNamespace": False}, {"shareProcessNamespace": None}),
     ],
     ids=str,
 )
-def test_a_zero_is_wanted_like_any_other_value(
+def test_a_desired_zero_value_is_compared_like_any_other(
     fields: dict[str, Any], edit: dict[str, Any]
 ) -> None:
     cluster = cluster_spec(template={"spec": {**TEMPLATE["spec"], **fields}})
@@ -203,12 +203,12 @@ def test_true_is_not_one_and_text_is_not_a_number() -> None:
     assert differs({"args": ["1000m"]}, {"args": ["1"]})
 
 
-def test_null_asks_for_nothing() -> None:
+def test_a_desired_null_matches_any_value() -> None:
     assert not differs({"a": None}, {})
     assert not differs({"a": None}, {"a": 1})
 
 
-def test_shapes_that_do_not_match_differ() -> None:
+def test_values_of_different_types_differ() -> None:
     for one, another in (({}, []), ([1], {"0": 1}), ("ab", ["a", "b"]), ([1], "1")):
         assert differs({"a": one}, {"a": another})
 
@@ -226,12 +226,12 @@ TREES = st.dictionaries(KEYS, VALUES, min_size=1, max_size=3)
 
 
 @given(TREES)
-def test_anything_is_as_itself(tree: dict[str, Any]) -> None:
+def test_any_object_matches_itself(tree: dict[str, Any]) -> None:
     assert not differs(tree, deepcopy(tree))
 
 
 @given(TREES, st.data())
-def test_any_tree_with_additions_is_as_wanted_and_with_changes_it_is_not(
+def test_any_object_tolerates_additions_but_not_changes(
     tree: dict[str, Any], data: st.DataObject
 ) -> None:
     path = data.draw(st.sampled_from(list(paths(tree))))

@@ -1,4 +1,4 @@
-"""The rendered settings, read by the sidecar itself as it does in a pod."""
+"""The rendered settings are loaded with the sidecar's own config parser, as in a pod."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.parti_operator.pod_environment import environment
 
 
 def started(cluster: ClusterSpec, pod: str, folder: Path) -> SidecarConfig:
-    """The settings of the sidecar in a pod: its file and its environment."""
+    """Load the config that a pod's sidecar would get from its file and its environment."""
     file = folder / names.CONFIG_FILE
     file.write_text(config_map(cluster)["data"][names.CONFIG_FILE], encoding="utf-8")
     environ = environment(cluster, pod)
@@ -28,7 +28,7 @@ def started(cluster: ClusterSpec, pod: str, folder: Path) -> SidecarConfig:
 
 
 @pytest.mark.parametrize("cluster", [samples.minimal(), samples.full(), samples.ephemeral()])
-def test_the_sidecar_starts_with_them(cluster: ClusterSpec, tmp_path: Path) -> None:
+def test_the_sidecar_accepts_the_rendered_settings(cluster: ClusterSpec, tmp_path: Path) -> None:
     config = started(cluster, "orders-1", tmp_path)
     assert config.name == "orders-1"
     assert config.advertise_address == "orders-1.orders-peers.shop.svc:5101"
@@ -41,7 +41,7 @@ def test_the_sidecar_starts_with_them(cluster: ClusterSpec, tmp_path: Path) -> N
     assert str(config.data_dir).startswith(names.DATA_MOUNT + "/")
 
 
-def test_addresses_are_reachable_but_for_the_applications(tmp_path: Path) -> None:
+def test_only_the_application_api_listens_on_loopback(tmp_path: Path) -> None:
     config = started(samples.minimal(), "orders-0", tmp_path)
     assert config.app_address == "127.0.0.1:5100"
     assert config.peer_address == "0.0.0.0:5101"
@@ -57,7 +57,7 @@ def test_members_are_found_by_name_and_by_the_service(tmp_path: Path) -> None:
     assert len(config.join) == 6
 
 
-def test_mode_and_further_variables_arrive(tmp_path: Path) -> None:
+def test_mode_and_extra_variables_reach_the_sidecar(tmp_path: Path) -> None:
     config = started(samples.full(), "orders-0", tmp_path)
     assert (config.mode, config.available_for_ms) == (Mode.AVAILABLE, 90_000)
     assert config.log_level == "debug"
@@ -73,7 +73,7 @@ def test_mode_and_further_variables_arrive(tmp_path: Path) -> None:
     ],
     ids=str,
 )
-def test_extreme_times_are_taken_by_the_sidecar(timeouts: dict[str, Any], tmp_path: Path) -> None:
+def test_the_sidecar_accepts_extreme_timeouts(timeouts: dict[str, Any], tmp_path: Path) -> None:
     cluster = cluster_spec(timeouts=timeouts)
     started(cluster, "orders-0", tmp_path)
     needed_ms = cluster.timeouts.drain_ms + cluster.timeouts.handover_ms

@@ -1,4 +1,4 @@
-"""StatefulSet, Services, budget, NetworkPolicy and PodMonitor: what each must say."""
+"""The required content of the StatefulSet, Services, budget, NetworkPolicy and PodMonitor."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ MINIMAL = samples.minimal()
 SELECTOR = {names.CLUSTER_LABEL: "orders"}
 
 
-def test_pods_start_together_and_are_replaced_by_the_operator_alone() -> None:
+def test_pods_start_in_parallel_and_are_replaced_only_by_the_operator() -> None:
     spec = stateful_set(MINIMAL, 3)["spec"]
     assert spec["podManagementPolicy"] == "Parallel"
     assert spec["updateStrategy"] == {"type": "OnDelete"}
     assert spec["serviceName"] == headless_service(MINIMAL)["metadata"]["name"]
 
 
-def test_the_pods_are_those_that_everything_selects() -> None:
+def test_all_children_select_the_same_pods() -> None:
     spec = stateful_set(MINIMAL, 3)["spec"]
     assert SELECTOR.items() <= spec["template"]["metadata"]["labels"].items()
     assert spec["selector"] == {"matchLabels": SELECTOR}
@@ -43,7 +43,7 @@ def test_the_pods_are_those_that_everything_selects() -> None:
     assert pod_monitor(MINIMAL)["spec"]["selector"] == {"matchLabels": SELECTOR}
 
 
-def test_claims_are_marked_with_the_cluster_and_kept_by_policy() -> None:
+def test_claims_have_the_cluster_id_label_and_the_retention_policy() -> None:
     spec = stateful_set(samples.full(), 3)["spec"]
     (claim,) = spec["volumeClaimTemplates"]
     assert claim["metadata"]["name"] == names.DATA_VOLUME
@@ -56,7 +56,7 @@ def test_claims_are_marked_with_the_cluster_and_kept_by_policy() -> None:
     }
 
 
-def test_a_cluster_whose_disks_were_kept_goes_on_under_its_id() -> None:
+def test_a_cluster_with_retained_disks_keeps_its_id() -> None:
     adopted = replace(MINIMAL, cluster_id="an-earlier-uid")
     made = stateful_set(adopted, 3)
     (claim,) = made["spec"]["volumeClaimTemplates"]
@@ -75,13 +75,13 @@ def test_no_class_and_the_empty_class_are_different(
     assert claim["spec"].get("storageClassName") == expected
 
 
-def test_a_claim_template_keeps_its_size_for_ever() -> None:
+def test_a_claim_template_keeps_its_original_size() -> None:
     grown = stateful_set(cluster_spec(storage={"size": "9Gi"}), 3, claim_size="1Gi")
     (claim,) = grown["spec"]["volumeClaimTemplates"]
     assert claim["spec"]["resources"]["requests"]["storage"] == "1Gi"
 
 
-def test_without_disks_there_are_no_claims() -> None:
+def test_ephemeral_storage_has_no_claims() -> None:
     spec = stateful_set(samples.ephemeral(), 3)["spec"]
     assert "volumeClaimTemplates" not in spec
     assert "persistentVolumeClaimRetentionPolicy" not in spec
@@ -113,7 +113,7 @@ def test_clients_reach_the_ports_of_the_application_and_two_of_the_sidecar() -> 
     ]
 
 
-def test_every_port_of_a_service_has_a_name_of_its_own() -> None:
+def test_every_service_port_has_a_unique_name() -> None:
     twins = [
         {"name": "a", "image": "a", "ports": [{"containerPort": 1, "name": "http"}]},
         {"name": "b", "image": "b", "ports": [{"containerPort": 2, "name": "http"}]},
@@ -128,20 +128,20 @@ def test_the_application_api_is_in_no_service() -> None:
         assert names.APP_PORT not in {port["port"] for port in service["spec"]["ports"]}
 
 
-def test_annotations_go_to_the_clients_service_alone() -> None:
+def test_annotations_go_only_to_the_client_service() -> None:
     cluster = samples.full()
     assert client_service(cluster)["metadata"]["annotations"]["example.com/exposed"] == "yes"
     assert "example.com/exposed" not in headless_service(cluster)["metadata"]["annotations"]
 
 
-def test_evictions_are_limited_but_a_broken_pod_holds_up_nobody() -> None:
+def test_evictions_are_limited_except_for_unhealthy_pods() -> None:
     spec = disruption_budget(samples.full())["spec"]
     assert spec["maxUnavailable"] == 2
     assert spec["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
 
 
 def allowed(port: int, protocol: str, source: str) -> bool:
-    """Whether the NetworkPolicy lets a pod in: of the same cluster, the operator or another."""
+    """Return whether the NetworkPolicy admits a "member", "operator" or "other" pod to a port."""
     peers = {
         "member": {names.CLUSTER_LABEL: "orders"},
         "operator": {names.NAME_LABEL: names.OPERATOR},
@@ -175,22 +175,24 @@ def allowed(port: int, protocol: str, source: str) -> bool:
         (65_535, "SCTP", ["member", "operator", "other"]),
     ],
 )
-def test_who_may_reach_what(port: int, protocol: str, sources: list[str]) -> None:
+def test_the_network_policy_restricts_only_the_sidecars_ports(
+    port: int, protocol: str, sources: list[str]
+) -> None:
     found = [who for who in ("member", "operator", "other") if allowed(port, protocol, who)]
     assert found == sources
 
 
-def test_declared_ports_are_open_where_ranges_are_not_known() -> None:
-    """Plugins without `endPort` take the first port of a range alone."""
+def test_declared_ports_are_listed_individually() -> None:
+    """Network plugins without `endPort` support open only the first port of a range."""
     ports = [{"containerPort": 8080}, {"containerPort": 53, "protocol": "UDP"}]
     template = {"spec": {"containers": [{"name": "a", "image": "a", "ports": ports}]}}
     policy = network_policy(cluster_spec(template=template))
-    *_, everybody = policy["spec"]["ingress"]
-    single = {(row["protocol"], row["port"]) for row in everybody["ports"] if "endPort" not in row}
+    *_, open_rule = policy["spec"]["ingress"]
+    single = {(row["protocol"], row["port"]) for row in open_rule["ports"] if "endPort" not in row}
     assert single == {("TCP", names.HTTP_PORT), ("TCP", 8080), ("UDP", 53)}
 
 
-def test_targets_of_the_service_are_open_where_ranges_are_not_known() -> None:
+def test_service_target_ports_are_listed_individually() -> None:
     ports = [
         {"name": "web", "port": 80, "targetPort": 9000},
         {"name": "same", "port": 9000},
@@ -199,8 +201,8 @@ def test_targets_of_the_service_are_open_where_ranges_are_not_known() -> None:
     ]
     template = {"spec": {"containers": [{"name": "a", "image": "a"}]}}
     policy = network_policy(cluster_spec(template=template, service={"ports": ports}))
-    *_, everybody = policy["spec"]["ingress"]
-    single = [(row["protocol"], row["port"]) for row in everybody["ports"] if "endPort" not in row]
+    *_, open_rule = policy["spec"]["ingress"]
+    single = [(row["protocol"], row["port"]) for row in open_rule["ports"] if "endPort" not in row]
     assert single == [("TCP", names.HTTP_PORT), ("TCP", 9000), ("UDP", 53)]
 
 
@@ -211,7 +213,7 @@ def test_the_operator_may_be_in_any_namespace() -> None:
     assert "namespaceSelector" not in members
 
 
-def test_prometheus_selects_the_pod_monitor_by_a_person_s_labels() -> None:
+def test_the_pod_monitor_has_the_users_labels() -> None:
     given = {"release": "prometheus", names.CLUSTER_LABEL: "mine"}
     made = pod_monitor(cluster_spec(monitoring={"podMonitorLabels": given}))
     found = made["metadata"]["labels"]

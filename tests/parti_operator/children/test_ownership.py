@@ -1,4 +1,4 @@
-"""What others have added to a child is seen by who owns it, and taken away; the rest is theirs."""
+"""Fields that other managers add to a child are found through managedFields and removed."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def in_app(**fields: Any) -> dict[str, Any]:
 
 
 def live(*entries: dict[str, Any]) -> dict[str, Any]:
-    """The object as it was stored, with what the API server knows of its managers."""
+    """Return the stored StatefulSet with our managedFields entry and these others."""
     made: dict[str, Any] = deepcopy(stored(WANTED))
     ours = {"manager": FIELD_MANAGER, "operation": "Apply", "fieldsV1": {"f:spec": {"f:x": {}}}}
     made["metadata"]["managedFields"] = [ours, *entries]
@@ -62,7 +62,7 @@ ADDITIONS = {
 
 
 @pytest.mark.parametrize("case", ADDITIONS.values(), ids=ADDITIONS.keys())
-def test_an_addition_is_an_edit_and_is_taken_away(case: tuple[Any, tuple[str, ...]]) -> None:
+def test_an_added_field_is_an_edit_and_is_removed(case: tuple[Any, tuple[str, ...]]) -> None:
     fields, place = case
     found = live(entry(fields))
     assert differs(WANTED, found)
@@ -80,13 +80,13 @@ LISTS = {
 
 
 @pytest.mark.parametrize("fields", LISTS.values(), ids=LISTS.keys())
-def test_an_addition_inside_a_list_brings_the_wanted_list_back(fields: dict[str, Any]) -> None:
+def test_an_addition_inside_a_list_restores_the_whole_list(fields: dict[str, Any]) -> None:
     found = live(entry(fields))
     assert differs(WANTED, found)
     assert repaired(WANTED, found)["spec"] == WANTED["spec"]
 
 
-NOBODYS = {
+ALLOWED = {
     "a default": {},
     "a value that is wanted": in_app(image={}, env={'k:{"name":"PARTI_ADDRESS"}': {".": {}}}),
     "the object's own metadata": {"f:metadata": {"f:labels": {"f:team": {}}}},
@@ -97,8 +97,8 @@ NOBODYS = {
 }
 
 
-@pytest.mark.parametrize("fields", NOBODYS.values(), ids=NOBODYS.keys())
-def test_what_others_may_write_stays(fields: dict[str, Any]) -> None:
+@pytest.mark.parametrize("fields", ALLOWED.values(), ids=ALLOWED.keys())
+def test_fields_that_other_managers_may_write_are_kept(fields: dict[str, Any]) -> None:
     found = live(entry(fields))
     assert not differs(WANTED, found)
     assert repaired(WANTED, found) == WANTED
@@ -112,12 +112,12 @@ def test_what_others_may_write_stays(fields: dict[str, Any]) -> None:
     ],
     ids=["admission at our own write", "a subresource"],
 )
-def test_whose_entry_does_not_count(theirs: dict[str, Any]) -> None:
+def test_entries_of_the_operator_and_of_subresources_are_ignored(theirs: dict[str, Any]) -> None:
     assert entries_of_others(live(theirs)["metadata"]) == []
     assert not differs(WANTED, live(theirs))
 
 
-def test_ports_are_known_by_the_keys_that_are_written() -> None:
+def test_ports_are_matched_by_their_explicit_keys() -> None:
     wanted = client_service(samples.full())
     key = 'k:{"port":8080,"protocol":"TCP"}'
     port: dict[str, Any] = {".": {}, "f:port": {}, "f:targetPort": {}}
@@ -129,10 +129,10 @@ def test_ports_are_known_by_the_keys_that_are_written() -> None:
     assert differs(wanted, found)
 
 
-def test_several_editors_are_repaired_at_once_and_none_is_left() -> None:
+def test_one_patch_removes_the_fields_and_entries_of_several_managers() -> None:
     status = entry({"f:status": {}}, manager="kube-controller-manager", subresource="status")
     found = live(
-        entry(in_pod(nodeSelector={})), entry(in_pod(hostNetwork={}), manager="somebody"), status
+        entry(in_pod(nodeSelector={})), entry(in_pod(hostNetwork={}), manager="other"), status
     )
     patch = repaired(WANTED, found)
     pod = patch["spec"]["template"]["spec"]
@@ -143,7 +143,7 @@ def test_several_editors_are_repaired_at_once_and_none_is_left() -> None:
     assert "nodeSelector" not in WANTED["spec"]["template"]["spec"]
 
 
-def test_of_others_only_what_counts_is_kept() -> None:
+def test_entries_of_other_managers_are_trimmed_to_relevant_fields() -> None:
     mixed = entry({"f:metadata": {"f:labels": {}}, **in_pod(nodeSelector={})}, time="12:00")
     assert entries_of_others(live(mixed)["metadata"]) == [
         {"manager": "kubectl-edit", "fieldsV1": in_pod(nodeSelector={})}

@@ -1,4 +1,4 @@
-"""The user's pod template comes out whole, with the sidecar and what it needs beside it."""
+"""The user's pod template is preserved, and the sidecar and its requirements are added."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def sidecar_of(cluster: ClusterSpec) -> dict[str, Any]:
     return container
 
 
-def test_everything_of_the_user_is_kept() -> None:
+def test_all_of_the_users_fields_are_kept() -> None:
     given = FULL_TEMPLATE["spec"]
     pod = pod_of(samples.full())
     untouched = set(given) - {"containers", "initContainers", "volumes", "securityContext"}
@@ -42,14 +42,14 @@ def test_everything_of_the_user_is_kept() -> None:
         assert {**container, "env": original.get("env")} == {**original, "env": original.get("env")}
 
 
-def test_building_leaves_the_spec_alone() -> None:
+def test_building_does_not_modify_the_spec() -> None:
     cluster = samples.full()
     before = deepcopy(cluster.template)
     pod_template(cluster)
     assert cluster.template == before
 
 
-def test_the_users_labels_win_but_for_the_selector() -> None:
+def test_the_users_labels_win_except_for_the_selector() -> None:
     metadata = pod_template(samples.full())["metadata"]
     assert metadata["labels"]["app.kubernetes.io/name"] == "orders"
     assert metadata["labels"]["tier"] == "back"
@@ -58,7 +58,7 @@ def test_the_users_labels_win_but_for_the_selector() -> None:
     assert metadata["annotations"]["example.com/team"] == "orders"
 
 
-def test_the_sidecar_is_a_native_one_and_comes_first() -> None:
+def test_the_sidecar_is_the_first_and_a_restartable_init_container() -> None:
     container = sidecar_of(samples.full())
     assert container["name"] == names.SIDECAR_CONTAINER
     assert container["restartPolicy"] == "Always"
@@ -73,13 +73,13 @@ def test_the_sidecar_is_a_native_one_and_comes_first() -> None:
 @pytest.mark.parametrize(
     ("drain", "wait"), [("20s", "20s"), ("1500ms", "2s"), ("1m", "60s")], ids=str
 )
-def test_the_sidecar_drains_when_the_pod_begins_to_end(drain: str, wait: str) -> None:
+def test_the_sidecar_drains_in_its_prestop_hook(drain: str, wait: str) -> None:
     cluster = cluster_spec(timeouts={"drain": drain, "handover": "500ms"})
     hook = sidecar_of(cluster)["lifecycle"]["preStop"]["exec"]["command"]
     assert hook == ["parti", "prepare-to-stop", "--wait", wait]
 
 
-def test_probes_ask_the_sidecar() -> None:
+def test_probes_use_the_sidecars_http_port() -> None:
     container = sidecar_of(samples.minimal())
     paths = {
         kind: container[kind]["httpGet"]["path"]
@@ -105,7 +105,7 @@ def test_the_sidecar_meets_the_restricted_profile(cluster: ClusterSpec) -> None:
     assert security["readOnlyRootFilesystem"] is True
 
 
-def test_rights_of_the_pod_are_filled_in_where_the_user_is_silent() -> None:
+def test_omitted_pod_security_fields_get_defaults() -> None:
     assert pod_of(samples.minimal())["securityContext"] == {
         "runAsNonRoot": True,
         "fsGroup": 65_532,
@@ -118,12 +118,12 @@ def test_rights_of_the_pod_are_filled_in_where_the_user_is_silent() -> None:
     assert rootful["securityContext"]["runAsNonRoot"] is False
 
 
-def test_no_rights_are_taken_from_the_users_containers() -> None:
+def test_the_users_containers_get_no_security_context() -> None:
     for container in pod_of(samples.minimal())["containers"]:
         assert "securityContext" not in container
 
 
-def test_no_token_of_the_api_unless_asked_for() -> None:
+def test_the_service_account_token_is_mounted_only_on_request() -> None:
     assert pod_of(samples.minimal())["automountServiceAccountToken"] is False
     assert pod_of(samples.full())["automountServiceAccountToken"] is True
     assert (
@@ -133,7 +133,7 @@ def test_no_token_of_the_api_unless_asked_for() -> None:
 
 
 @pytest.mark.parametrize(("given", "expected"), [(None, 40), (5, 40), (40, 40), (41, 41)])
-def test_the_time_to_end_is_raised_to_what_draining_takes(given: int | None, expected: int) -> None:
+def test_the_grace_period_is_raised_to_cover_the_drain(given: int | None, expected: int) -> None:
     cluster = with_pod(terminationGracePeriodSeconds=given)
     assert pod_of(cluster)["terminationGracePeriodSeconds"] == expected
 
@@ -146,7 +146,7 @@ def test_the_application_learns_where_its_sidecar_is() -> None:
     ]
 
 
-def test_variables_of_the_user_win_and_may_refer_to_ours() -> None:
+def test_the_users_variables_win_and_may_refer_to_ours() -> None:
     app, proxy = pod_of(samples.full())["containers"]
     assert [row["name"] for row in app["env"]] == ["PARTI_POD_NAME", "PARTI_ADDRESS", "WHO"]
     assert app["env"][1]["value"] == "localhost:5100"
@@ -167,13 +167,13 @@ def test_only_the_sidecar_mounts_its_volumes() -> None:
     ]
 
 
-def test_state_without_a_disk_is_in_the_pod() -> None:
+def test_ephemeral_state_is_in_an_empty_dir() -> None:
     assert {"name": names.DATA_VOLUME, "emptyDir": {}} in pod_of(samples.ephemeral())["volumes"]
     on_disk = [volume["name"] for volume in pod_of(samples.minimal())["volumes"]]
     assert on_disk == [names.CONFIG_VOLUME]
 
 
-def test_pods_are_spread_unless_the_user_says_how() -> None:
+def test_pods_are_spread_unless_the_user_sets_constraints() -> None:
     keys = [row["topologyKey"] for row in pod_of(samples.minimal())["topologySpreadConstraints"]]
     assert keys == ["topology.kubernetes.io/zone", "kubernetes.io/hostname"]
     assert "topologySpreadConstraints" not in pod_of(cluster_spec(topologySpread="disabled"))
@@ -182,13 +182,13 @@ def test_pods_are_spread_unless_the_user_says_how() -> None:
     assert kept == own
 
 
-def test_pods_in_the_nodes_network_use_the_clusters_dns() -> None:
+def test_host_network_pods_use_the_cluster_dns() -> None:
     assert pod_of(with_pod(hostNetwork=True))["dnsPolicy"] == "ClusterFirstWithHostNet"
     assert pod_of(with_pod(hostNetwork=True, dnsPolicy="None"))["dnsPolicy"] == "None"
     assert "dnsPolicy" not in pod_of(samples.minimal())
 
 
-def test_fields_that_are_null_are_as_absent() -> None:
+def test_null_fields_count_as_absent() -> None:
     nothing = with_pod(
         initContainers=None,
         volumes=None,
@@ -205,7 +205,7 @@ def test_fields_that_are_null_are_as_absent() -> None:
     assert None not in pod["containers"][0].values()
 
 
-def test_metadata_as_tools_write_it() -> None:
+def test_null_metadata_fields_are_dropped() -> None:
     given = {"metadata": {"creationTimestamp": None, "labels": None}, "spec": TEMPLATE["spec"]}
     metadata = pod_template(cluster_spec(template=given))["metadata"]
     assert set(metadata) == {"labels", "annotations"}

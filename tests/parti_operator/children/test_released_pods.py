@@ -1,7 +1,7 @@
-"""Who names the sidecar's image keeps the pods of parti 0.1, byte for byte.
+"""A cluster with a pinned sidecar image keeps the pods of parti 0.1, byte for byte.
 
-A difference here replaces pods of people who asked for none. What a pod shall have beyond that goes
-to clusters that name no image, see `parti_operator.plan.rollout.release`.
+Any difference would replace the pods of users who changed nothing. New pod features go only to
+clusters without a pinned image; see `parti_operator.plan.rollout.release`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from tests.parti_operator.children import released_pods
 from tests.parti_operator.plan.observations import NOW_MS, observed
 
 RELEASED: dict[str, Any] = yaml.safe_load(released_pods.FILE.read_text(encoding="utf-8"))
-# Of pods that people ask for: another value replaces the pods of all clusters at once.
+# The `pod_spec_hash` of each sample. If it changed, all clusters would be rolled at once.
 ASKED = {
     "minimal": "651d3a813c9971f6",
     "full": "1cc08b1657631c41",
@@ -56,15 +56,15 @@ def written(seen: ClusterState) -> dict[ChildKey, Any]:
 
 
 @samples
-def test_the_pod_is_the_released_one(sample: str) -> None:
+def test_the_pod_template_equals_the_released_one(sample: str) -> None:
     made = written(state(sample, stateful_set=None))
     assert as_text(made[PODS]["spec"]["template"]) == as_text(RELEASED[sample]["template"])
     assert made[ChildKey("ConfigMap", "orders-sidecar")]["data"] == RELEASED[sample]["data"]
 
 
 @samples
-def test_the_settings_hold_no_word_that_a_released_sidecar_does_not_know(sample: str) -> None:
-    """It refuses the whole file for one: new settings go as `PARTI_*` variables."""
+def test_the_config_file_has_no_key_unknown_to_a_released_sidecar(sample: str) -> None:
+    """A sidecar rejects a file with an unknown key, so new settings must be variables."""
     cluster = parse(released_pods.resources()[sample], "example/parti-sidecar:newest")
     unpinned = replace(cluster, sidecar=replace(cluster.sidecar, names_image=False))
     settings = yaml.safe_load(config_map(unpinned)["data"][names.CONFIG_FILE])
@@ -72,8 +72,8 @@ def test_the_settings_hold_no_word_that_a_released_sidecar_does_not_know(sample:
 
 
 @samples
-def test_a_released_cluster_is_taken_over_as_it_is(sample: str) -> None:
-    """Its StatefulSet gets marks; its pods stay, and what they mount."""
+def test_a_released_cluster_is_adopted_without_a_roll(sample: str) -> None:
+    """Its StatefulSet gets annotations, but its pods and their ConfigMap stay unchanged."""
     live = written(state(sample, stateful_set=None))
     live[PODS]["metadata"]["annotations"] = {}
     taken = state(sample, children=live)
@@ -85,11 +85,11 @@ def test_a_released_cluster_is_taken_over_as_it_is(sample: str) -> None:
 
 
 @samples
-def test_what_people_ask_for_is_known_again_by_every_later_release(sample: str) -> None:
+def test_the_pod_spec_hash_is_stable_across_releases(sample: str) -> None:
     cluster = parse(released_pods.resources()[sample], "example/parti-sidecar:newest")
     assert pod_spec_hash(cluster) == ASKED[sample]
 
 
 @pytest.mark.external
-def test_the_file_is_what_the_released_operator_makes() -> None:
+def test_the_golden_file_matches_the_released_operator() -> None:
     assert released_pods.made_by_released() == RELEASED

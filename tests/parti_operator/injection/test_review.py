@@ -1,4 +1,4 @@
-"""What becomes of a pod that asks for a sender."""
+"""How the webhook patches or rejects a pod that requests a sender."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def running(
 
 
 def pod(**spec: Any) -> Object:
-    """A pod of the Deployment on the page."""
+    """Return a pod of the example Deployment in docs/senders.md."""
     block = PAGE.read_text(encoding="utf-8").split("```yaml\n")[1].partition("```")[0]
     template = yaml.safe_load(block)["spec"]["template"]
     metadata = {"name": "web-1", **template["metadata"]}
@@ -85,14 +85,14 @@ def test_the_sidecar_joins_the_cluster_as_a_sender(ip: str, address: str) -> Non
     assert made["spec"]["initContainers"][0]["image"] == SIDECAR_IMAGE
 
 
-def test_it_shares_the_settings_of_members_but_not_those_of_their_application() -> None:
+def test_the_sender_gets_the_members_settings_but_not_their_worker_settings() -> None:
     env = [{"name": "PARTI_PAYLOAD_BYTES_MAX", "value": "99"}, {"name": "TOKEN", "value": "x"}]
     made = injected(running(http={"port": 80}, sidecar={"env": env}), pod())
     assert (settings(made).payload_bytes_max, settings(made).worker_url) == (99, "")
     assert "TOKEN" not in str(made)
 
 
-def test_only_the_sidecar_gets_the_certificate_and_what_the_pod_had_stays() -> None:
+def test_only_the_sidecar_mounts_the_certificate_and_the_pods_fields_are_kept() -> None:
     own = {
         "initContainers": [{"name": "migrate", "image": "a"}],
         "volumes": [{"name": "scratch", "emptyDir": {}}],
@@ -113,14 +113,14 @@ def test_only_the_sidecar_gets_the_certificate_and_what_the_pod_had_stays() -> N
     assert {row["name"] for row in application["env"]} >= {"PARTI_ADDRESS", "PARTI_URL"}
 
 
-def test_the_network_policy_lets_it_in_and_no_service_of_the_cluster_selects_it() -> None:
+def test_the_network_policy_admits_the_sender_and_no_service_selects_it() -> None:
     labels = injected(running(), pod())["metadata"]["labels"]
     assert labels == {"app": "web", names.SENDER_LABEL: "orders"}
     peers = network_policy(cluster_spec())["spec"]["ingress"][0]["from"]
     assert any(each["podSelector"]["matchLabels"].items() <= labels.items() for each in peers)
 
 
-def test_pods_that_ask_for_nothing_or_have_their_sidecar_are_left_alone() -> None:
+def test_pods_without_the_annotation_or_with_a_sidecar_are_not_patched() -> None:
     for asked in ({**pod(), "metadata": {}}, injected(running(), pod())):
         assert answer(running(), asked) == {"uid": "u", "allowed": True}
 

@@ -1,4 +1,4 @@
-"""The webhook as the API server meets it: over TLS, by the CA that its configuration names."""
+"""The webhook is called as the API server would: over TLS, trusting the configured CA."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ HOST = "operator.system.svc"
 
 
 class Installation:
-    """A configuration as the chart makes it, and a clock."""
+    """A fake API server with the chart's webhook configuration, and an adjustable clock."""
 
     def __init__(self) -> None:
         self.kube = MemoryKube()
@@ -63,12 +63,12 @@ def post(port: int, bundle: bytes, body: str) -> tuple[int, bytes]:
         connection.request("POST", PATH, body)
         with connection.getresponse() as response:
             answer = response.status, response.read()
-        # Until the server has closed its side: nothing of it is left when the loop ends.
+        # Wait for the server to close its side, so that no connection outlives the loop.
         assert secure.unwrap().recv(1) == b""
     return answer
 
 
-async def test_it_answers_over_tls_and_refuses_what_is_no_review() -> None:
+async def test_the_webhook_answers_over_tls_and_rejects_malformed_reviews() -> None:
     installation = Installation()
     certificate = installation.replica()
     webhook = Webhook(Cache(lambda _: None), certificate)
@@ -89,7 +89,7 @@ async def test_it_answers_over_tls_and_refuses_what_is_no_review() -> None:
         await asyncio.wait([serving])
 
 
-async def test_the_certificate_is_renewed_and_the_ca_put_back() -> None:
+async def test_the_certificate_is_renewed_and_the_ca_bundle_restored() -> None:
     installation = Installation()
     replica = installation.replica()
     await replica.refresh()
@@ -118,7 +118,7 @@ async def test_replicas_that_know_different_cas_are_both_trusted() -> None:
     assert is_signed_by(late.shown, newest)
 
 
-async def test_no_certificate_is_shown_that_the_api_server_would_refuse() -> None:
+async def test_no_certificate_is_served_before_its_ca_is_published() -> None:
     installation = Installation()
     replica = installation.replica()
     installation.kube.fail("merge", WEBHOOKS.plural, 403)

@@ -1,4 +1,4 @@
-"""The cache of the watches: versions, listings that race with watches, who has to be looked at."""
+"""The watch cache: version ordering, races between listings and watches, and notifications."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ ORDERS = ClusterKey("shop", "orders")
 
 
 class _Seen:
-    """A cache, and the clusters that it said have news."""
+    """A cache that records the clusters for which it reported a change."""
 
     def __init__(self) -> None:
-        self.news: list[ClusterKey] = []
-        self.cache = Cache(self.news.append)
+        self.changed: list[ClusterKey] = []
+        self.cache = Cache(self.changed.append)
 
-    def take_news(self) -> list[ClusterKey]:
-        news, self.news[:] = list(self.news), []
-        return news
+    def take_changed(self) -> list[ClusterKey]:
+        changed, self.changed[:] = list(self.changed), []
+        return changed
 
 
 def _object(
@@ -52,17 +52,17 @@ def test_objects_are_found_by_their_clusters_label() -> None:
     assert list(seen.cache.clusters()) == [ORDERS]
     assert seen.cache.cluster(ORDERS) is not None
     assert _versions(seen) == ["2"]
-    assert seen.take_news() == [ORDERS, ORDERS, ClusterKey("shop", "other")]
+    assert seen.take_changed() == [ORDERS, ORDERS, ClusterKey("shop", "other")]
 
 
 def test_an_older_version_does_not_replace_a_newer_one() -> None:
     seen = _Seen()
     seen.cache.put(SERVICE, _service(10))
-    seen.take_news()
+    seen.take_changed()
     seen.cache.put(SERVICE, _service(9))
     seen.cache.put(SERVICE, _service(10))
     assert _versions(seen) == ["10"]
-    assert seen.take_news() == []
+    assert seen.take_changed() == []
 
 
 def test_versions_are_compared_as_numbers() -> None:
@@ -72,14 +72,14 @@ def test_versions_are_compared_as_numbers() -> None:
     assert _versions(seen) == ["10"]
 
 
-def test_a_namesake_replaces_whatever_its_version_says() -> None:
+def test_an_object_with_another_uid_replaces_regardless_of_version() -> None:
     seen = _Seen()
     seen.cache.put(SERVICE, _service(10, uid="first"))
     seen.cache.put(SERVICE, _service(9, uid="second"))
     assert _versions(seen) == ["9"]
 
 
-def test_the_last_words_of_an_object_do_not_replace_its_successor() -> None:
+def test_late_events_of_a_deleted_object_do_not_replace_its_successor() -> None:
     seen = _Seen()
     former, successor = (_object(PARTI_CLUSTER, "orders", n, uid=f"{n}") for n in (8, 9))
     former["metadata"]["creationTimestamp"] = "2026-11-20T09:59:59Z"
@@ -93,22 +93,22 @@ def test_the_last_words_of_an_object_do_not_replace_its_successor() -> None:
     assert found["metadata"]["uid"] == "9"
 
 
-def test_the_end_of_an_object_does_not_remove_its_namesake() -> None:
+def test_a_late_deletion_does_not_remove_a_recreated_object() -> None:
     seen = _Seen()
     seen.cache.put(SERVICE, _service(10, uid="second"))
-    seen.take_news()
+    seen.take_changed()
     seen.cache.remove(SERVICE, _service(8, uid="first"))
     assert _versions(seen) == ["10"]
-    assert seen.take_news() == []
+    assert seen.take_changed() == []
 
 
-def test_an_object_that_ends_is_news_for_its_cluster() -> None:
+def test_a_deletion_notifies_the_cluster() -> None:
     seen = _Seen()
     seen.cache.put(SERVICE, _service(10))
-    seen.take_news()
+    seen.take_changed()
     seen.cache.remove(SERVICE, _service(11))
     assert _versions(seen) == []
-    assert seen.take_news() == [ORDERS]
+    assert seen.take_changed() == [ORDERS]
 
 
 def test_an_object_that_loses_its_label_leaves_its_cluster() -> None:
@@ -123,15 +123,15 @@ def test_a_listing_corrects_what_watches_missed() -> None:
     seen.cache.put(SERVICE, _service(1, "gone"))
     seen.cache.put(SERVICE, _service(2, "old"))
     seen.cache.put(SERVICE, _service(3, "same"))
-    seen.take_news()
+    seen.take_changed()
     listing = seen.cache.begin_listing(SERVICE)
     listed = [_service(5, "old", spec={}), _service(3, "same"), _service(4, "new")]
     assert seen.cache.end_listing(listing, listed) == 3
     assert _versions(seen) == ["4", "5", "3"]
-    assert seen.take_news() == [ORDERS] * 3
+    assert seen.take_changed() == [ORDERS] * 3
 
 
-def test_a_listing_does_not_undo_what_a_watch_told_meanwhile() -> None:
+def test_a_listing_does_not_undo_concurrent_watch_events() -> None:
     seen = _Seen()
     seen.cache.put(SERVICE, _service(1, "deleted"))
     listing = seen.cache.begin_listing(SERVICE)
@@ -141,7 +141,7 @@ def test_a_listing_does_not_undo_what_a_watch_told_meanwhile() -> None:
     assert _versions(seen) == ["7"]
 
 
-def test_after_a_listing_the_next_one_counts_again() -> None:
+def test_watch_events_of_an_earlier_listing_do_not_block_the_next() -> None:
     seen = _Seen()
     listing = seen.cache.begin_listing(SERVICE)
     seen.cache.put(SERVICE, _service(7))
@@ -158,7 +158,7 @@ def test_a_failed_listing_changes_nothing() -> None:
     assert _versions(seen) == ["1"]
 
 
-def test_what_watches_tell_is_counted_by_kind() -> None:
+def test_watch_events_are_counted_by_kind() -> None:
     seen = _Seen()
     seen.cache.put(SERVICE, _service(1))
     seen.cache.put(SERVICE, _service(1))
@@ -184,26 +184,26 @@ def _node(version: int, ready: str, beat: str) -> Object:
     return _object(NODE, "node-1", version, spec={}, status={"conditions": [row]})
 
 
-def test_a_node_that_changes_is_news_for_the_clusters_on_it() -> None:
+def test_a_node_change_notifies_the_clusters_on_that_node() -> None:
     seen = _Seen()
     seen.cache.put(POD, _pod(1, "node-1"))
-    seen.take_news()
+    seen.take_changed()
     seen.cache.put(NODE, _node(2, "True", "12:00"))
-    assert seen.take_news() == [ORDERS]
+    assert seen.take_changed() == [ORDERS]
     seen.cache.put(NODE, _node(3, "Unknown", "12:00"))
-    assert seen.take_news() == [ORDERS]
+    assert seen.take_changed() == [ORDERS]
 
 
-def test_a_nodes_heartbeat_is_no_news() -> None:
+def test_a_node_heartbeat_notifies_no_cluster() -> None:
     seen = _Seen()
     seen.cache.put(POD, _pod(1, "node-1"))
     seen.cache.put(NODE, _node(2, "True", "12:00"))
-    seen.take_news()
+    seen.take_changed()
     seen.cache.put(NODE, _node(3, "True", "12:05"))
-    assert seen.take_news() == []
+    assert seen.take_changed() == []
 
 
-def test_of_a_childs_managers_only_others_are_kept_and_their_edit_is_news() -> None:
+def test_only_other_managers_entries_are_kept_and_their_edits_notify() -> None:
     seen = _Seen()
     ours = {"manager": "parti-operator", "operation": "Apply", "fieldsV1": {"f:spec": {"f:a": {}}}}
     child = _service(1, spec={"a": "1", "b": ""})
@@ -211,17 +211,17 @@ def test_of_a_childs_managers_only_others_are_kept_and_their_edit_is_news() -> N
     seen.cache.put(SERVICE, child)
     [kept] = seen.cache.of_cluster(ORDERS, SERVICE)
     assert "managedFields" not in kept["metadata"]
-    seen.take_news()
+    seen.take_changed()
     theirs = {"manager": "kubectl", "operation": "Update", "fieldsV1": {"f:spec": {"f:b": {}}}}
     metadata = {**child["metadata"], "resourceVersion": "2", "managedFields": [ours, theirs]}
     seen.cache.put(SERVICE, {**child, "metadata": metadata})
-    assert seen.take_news() == [ORDERS]
+    assert seen.take_changed() == [ORDERS]
     [kept] = seen.cache.of_cluster(ORDERS, SERVICE)
     [entry] = kept["metadata"]["managedFields"]
     assert (entry["manager"], entry["fieldsV1"]) == ("kubectl", {"f:spec": {"f:b": {}}})
 
 
-def test_only_what_is_read_is_kept() -> None:
+def test_unused_fields_are_trimmed() -> None:
     seen = _Seen()
     pod = _pod(1, "node-1")
     pod["metadata"]["managedFields"] = [{"manager": "kubelet"}]
@@ -230,4 +230,4 @@ def test_only_what_is_read_is_kept() -> None:
     assert kept["spec"] == {"nodeName": "node-1"}
     assert kept["status"] == {"phase": "Running", "podIP": "10.0.0.1"}
     assert "managedFields" not in kept["metadata"]
-    assert "managedFields" in pod["metadata"]  # the watch's own object is left alone
+    assert "managedFields" in pod["metadata"]  # the original is not modified

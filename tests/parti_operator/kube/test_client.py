@@ -1,6 +1,6 @@
-"""The adapter to the Kubernetes API, against a small HTTP server on loopback.
+"""The Kubernetes client, against a small HTTP server on loopback.
 
-What the real API server makes of these requests is tested in `tests/kube/test_operator_api.py`.
+`tests/kube/test_operator_api.py` tests the same requests against a real API server.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ Answer = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class _Server:
-    """An API server that notes requests and answers as the test says."""
+    """A fake API server that records requests and returns the test's queued responses."""
 
     def __init__(self) -> None:
         self.requests: list[tuple[str, str, dict[str, str], Any]] = []
@@ -81,7 +81,7 @@ def _kubeconfig(folder: Path, port: int) -> str:
     return str(path)
 
 
-async def test_addresses_of_all_sorts(tmp_path: Path) -> None:
+async def test_urls_of_core_custom_and_cluster_scoped_kinds(tmp_path: Path) -> None:
     async with _connected(tmp_path) as (server, kube):
         await kube.get(POD, "shop", "orders-0")
         await kube.get(PARTI_CLUSTER, "shop", "orders")
@@ -155,7 +155,7 @@ async def test_merge_create_and_replace(tmp_path: Path) -> None:
     assert replace[:2] == ("PUT", f"{leases}/l")
 
 
-async def test_deletes_and_evictions_name_the_uid(tmp_path: Path) -> None:
+async def test_deletes_and_evictions_have_a_uid_precondition(tmp_path: Path) -> None:
     async with _connected(tmp_path) as (server, kube):
         await kube.delete(POD, "shop", "orders-0", uid="u1", grace_seconds=0)
         await kube.delete(CLAIM, "shop", "c", uid="u2")
@@ -169,7 +169,7 @@ async def test_deletes_and_evictions_name_the_uid(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("status", [404, 409])
-async def test_what_is_gone_need_not_be_deleted(tmp_path: Path, status: int) -> None:
+async def test_deleting_a_missing_or_replaced_object_succeeds(tmp_path: Path, status: int) -> None:
     async with _connected(tmp_path) as (server, kube):
         server.answers = [(status, {"reason": "x"})] * 2
         await kube.delete(POD, "shop", "orders-0", uid="u1")
@@ -190,7 +190,7 @@ async def test_what_is_gone_need_not_be_deleted(tmp_path: Path, status: int) -> 
         (503, False, False, True),
     ],
 )
-async def test_refusals_as_the_api_words_them(
+async def test_api_errors_are_classified_by_status(
     tmp_path: Path, status: int, *, missing: bool, conflict: bool, transient: bool
 ) -> None:
     words = {"kind": "Status", "reason": "SomeReason", "message": "pods are out"}
@@ -206,11 +206,11 @@ async def test_refusals_as_the_api_words_them(
         conflict,
         transient,
     )
-    assert len(server.requests) == 1  # the queue tries again, not the library
+    assert len(server.requests) == 1  # the work queue retries, not the library
     assert server.counted["get", "pods", status] == 1
 
 
-async def test_another_uid_is_a_conflict_however_it_is_worded(tmp_path: Path) -> None:
+async def test_a_uid_mismatch_reported_as_422_is_a_conflict(tmp_path: Path) -> None:
     message = 'ConfigMap "c" is invalid: metadata.uid: Invalid value: "x": field is immutable'
     async with _connected(tmp_path) as (server, kube):
         server.answers = [(422, {"reason": "Invalid", "message": message})]
@@ -219,7 +219,7 @@ async def test_another_uid_is_a_conflict_however_it_is_worded(tmp_path: Path) ->
     assert failure.value.is_conflict
 
 
-async def test_a_misspelt_field_is_refused_for_good_although_it_is_answered_with_500(
+async def test_a_500_for_a_misspelt_field_is_permanent(
     tmp_path: Path,
 ) -> None:
     message = (
@@ -233,7 +233,7 @@ async def test_a_misspelt_field_is_refused_for_good_although_it_is_answered_with
     assert (failure.value.status, failure.value.is_transient) == (422, False)
 
 
-async def test_a_pod_with_two_budgets_is_not_evicted_for_good_though_answered_with_500(
+async def test_a_500_for_a_pod_with_two_budgets_is_permanent(
     tmp_path: Path,
 ) -> None:
     message = (
@@ -247,10 +247,10 @@ async def test_a_pod_with_two_budgets_is_not_evicted_for_good_though_answered_wi
     assert (failure.value.status, failure.value.is_transient) == (422, False)
 
 
-async def test_a_webhook_whose_server_is_away_is_told_though_answered_with_500(
+async def test_a_500_for_an_unreachable_webhook_is_permanent(
     tmp_path: Path,
 ) -> None:
-    """It may stay away: nobody would learn why nothing changes any more."""
+    """The webhook may stay down, and only permanent errors are shown in the status."""
     message = 'Internal error occurred: failed calling webhook "validate.policy.example"'
     async with _connected(tmp_path) as (server, kube):
         server.answers = [(500, {"kind": "Status", "message": message, "code": 500})]
@@ -259,7 +259,7 @@ async def test_a_webhook_whose_server_is_away_is_told_though_answered_with_500(
     assert (failure.value.status, failure.value.is_transient) == (422, False)
 
 
-async def test_a_proxys_page_is_an_error_too(tmp_path: Path) -> None:
+async def test_an_html_page_from_a_proxy_is_an_error(tmp_path: Path) -> None:
     async with _connected(tmp_path) as (server, kube):
         server.answers = [(502, "<html>bad gateway</html>" * 100), (200, "<html>")]
         with pytest.raises(KubeError, match="bad gateway") as failure:
@@ -283,7 +283,7 @@ async def test_every_call_has_a_deadline(tmp_path: Path, monkeypatch: pytest.Mon
     assert server.counted["get", "pods", 0] == 1
 
 
-async def test_nobody_listens(tmp_path: Path) -> None:
+async def test_a_refused_connection_has_status_zero(tmp_path: Path) -> None:
     kube = await connect(lambda *_: None, {"KUBECONFIG": _kubeconfig(tmp_path, 1)})
     try:
         with pytest.raises(KubeError) as failure:
@@ -294,6 +294,6 @@ async def test_nobody_listens(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("environ", [{}, {"KUBECONFIG": "nowhere"}])
-async def test_without_access_it_says_what_was_tried(environ: dict[str, str]) -> None:
+async def test_missing_credentials_are_reported(environ: dict[str, str]) -> None:
     with pytest.raises(KubeConfigError, match="cannot load Kubernetes credentials"):
         await connect(lambda *_: None, environ)

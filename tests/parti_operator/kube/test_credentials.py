@@ -1,4 +1,4 @@
-"""Requests and watches reach the API server in the same way, the one that `kubectl` takes."""
+"""Requests and watches use the same server, credentials and proxy as `kubectl`."""
 
 from __future__ import annotations
 
@@ -66,11 +66,11 @@ def test_a_proxy_may_be_named_without_its_scheme() -> None:
 
 @pytest.fixture
 async def server() -> AsyncIterator[tuple[str, list[str]]]:
-    """An API server that notes the `Authorization` of each request."""
-    on_event: list[str] = []
+    """Run a fake API server; yield its URL and the `Authorization` header of each request."""
+    headers: list[str] = []
 
     async def handle(request: web.Request) -> web.Response:
-        on_event.append(request.headers.get("Authorization", ""))
+        headers.append(request.headers.get("Authorization", ""))
         return web.json_response({"metadata": {}})
 
     app = web.Application()
@@ -78,7 +78,7 @@ async def server() -> AsyncIterator[tuple[str, list[str]]]:
     runner = web.AppRunner(app, shutdown_timeout=0.1)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    yield f"http://127.0.0.1:{runner.addresses[0][1]}", on_event
+    yield f"http://127.0.0.1:{runner.addresses[0][1]}", headers
     await runner.cleanup()
 
 
@@ -115,11 +115,11 @@ def user_of(kind: str, folder: Path) -> dict[str, Any]:
     }
 
 
-async def test_an_excepted_server_is_not_asked_through_the_proxy(
+async def test_a_server_in_no_proxy_is_reached_directly(
     tmp_path: Path, server: tuple[str, list[str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The libraries read these variables too, and know no networks in NO_PROXY."""
-    url, on_event = server
+    """The libraries read these variables too, but do not support CIDR ranges in NO_PROXY."""
+    url, headers = server
     with socket.socket() as proxy:
         proxy.bind(("127.0.0.1", 0))  # it does not listen, so it refuses every request
         monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{proxy.getsockname()[1]}")
@@ -130,19 +130,19 @@ async def test_an_excepted_server_is_not_asked_through_the_proxy(
             await kube.get(POD, "shop", "orders-0")
         finally:
             await kube.close()
-    assert on_event == ["Bearer secret"]
+    assert headers == ["Bearer secret"]
 
 
 @pytest.mark.parametrize("kind", ["token", "tokenFile", "exec"])
 async def test_requests_and_watches_carry_the_same_token(
     kind: str, tmp_path: Path, server: tuple[str, list[str]]
 ) -> None:
-    url, on_event = server
+    url, headers = server
     environ = kubeconfig(tmp_path, url, user_of(kind, tmp_path))
     kube = await connect(lambda *_: None, environ)
     await kube.get(POD, "shop", "orders-0")
     await kube.close()
-    assert on_event == ["Bearer secret"]
+    assert headers == ["Bearer secret"]
     watches = Watches(
         Cache(lambda _: None), kinds=(), namespaces=(), on_event=lambda _: None, environ=environ
     )
@@ -155,13 +155,13 @@ async def test_requests_and_watches_carry_the_same_token(
 async def test_a_token_that_was_renewed_is_used(
     tmp_path: Path, server: tuple[str, list[str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    url, on_event = server
+    url, headers = server
     kube = await connect(lambda *_: None, kubeconfig(tmp_path, url, user_of("tokenFile", tmp_path)))
     monkeypatch.setattr(access, "TOKEN_AGE_S_MAX", 0)
     (tmp_path / "token").write_text("newer\r\n")
     await kube.get(POD, "shop", "orders-0")
     await kube.close()
-    assert on_event == ["Bearer newer"]
+    assert headers == ["Bearer newer"]
 
 
 @pytest.mark.parametrize(("host", "shown"), [("10.96.0.1", "10.96.0.1"), ("fd00::1", "[fd00::1]")])
@@ -186,7 +186,7 @@ async def test_in_a_pod_the_api_server_is_found_without_dns(
     )
 
 
-async def test_of_several_kubeconfigs_the_first_context_counts(tmp_path: Path) -> None:
+async def test_the_first_current_context_of_several_kubeconfigs_wins(tmp_path: Path) -> None:
     paths = []
     for port, name in enumerate(("none", "first", "second"), start=1):
         kubeconfig(tmp_path, f"http://127.0.0.1:{port}", {"token": name})
@@ -210,7 +210,7 @@ async def test_an_unreadable_kubeconfig_is_refused_with_the_cause(
 
 
 @pytest.mark.parametrize("place", ["config", "work"])
-async def test_a_relative_command_is_found_beside_its_kubeconfig_or_else_here(
+async def test_a_relative_command_is_found_beside_the_kubeconfig_or_in_the_cwd(
     place: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("config", "work"):
@@ -226,7 +226,7 @@ async def test_a_relative_command_is_found_beside_its_kubeconfig_or_else_here(
 
 @pytest.fixture
 async def named_server(tmp_path: Path) -> AsyncIterator[str]:
-    """A server on loopback whose certificate is for `api.example` alone, signed by `ca.crt`."""
+    """Run a TLS server with a certificate only for `api.example`, signed by `ca.crt`."""
     now = now_utc(time.time())
     authority = make_authority("test", now)
     pair = issue(authority, now, dns=["api.example"])

@@ -1,4 +1,4 @@
-"""Election by a Lease: two candidates, clocks that jump and drift, an API that is away."""
+"""Leader election with competing candidates, clock jumps and drift, and API outages."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _TIMES = ElectionTimes()
 
 
 class _Candidate:
-    """A candidate with a clock and a way to the API of its own."""
+    """A candidate with its own clock and its own connection to the API server."""
 
     def __init__(self, kube: MemoryKube, name: str) -> None:
         self.name = name
@@ -25,9 +25,9 @@ class _Candidate:
         self.jump_ms = 0
         self.away = False
         self.ended = False
-        self.returns_ms: list[int] = []  # when it heard again from the API
+        self.returns_ms: list[int] = []  # times at which it noticed the end of an outage
         self.election = Election(
-            _Way(self, kube),  # type: ignore[arg-type]  # the three calls that an election makes
+            _Connection(self, kube),  # type: ignore[arg-type]  # has the three calls that an election uses
             namespace="parti",
             name="operator",
             identity=name,
@@ -37,7 +37,7 @@ class _Candidate:
         )
 
     async def run(self) -> None:
-        """As the process does: win, keep, end."""
+        """Win and keep the Lease like the operator process; set `ended` when it is lost."""
         await self.election.win()
         try:
             await self.election.keep()
@@ -45,8 +45,8 @@ class _Candidate:
             self.ended = True
 
 
-class _Way:
-    """The API as one candidate reaches it."""
+class _Connection:
+    """One candidate's connection to the API server; calls hang while it is `away`."""
 
     def __init__(self, candidate: _Candidate, kube: MemoryKube) -> None:
         self._candidate = candidate
@@ -94,7 +94,7 @@ def test_one_of_two_is_elected_and_stays() -> None:
     run_virtual(main())
 
 
-def test_a_holder_that_dies_is_followed_after_the_lease() -> None:
+def test_a_dead_holder_is_replaced_after_the_lease_expires() -> None:
     async def main() -> None:
         kube = MemoryKube()
         first, second = _two(kube)
@@ -118,7 +118,7 @@ def test_a_holder_that_dies_is_followed_after_the_lease() -> None:
     run_virtual(main())
 
 
-def test_a_holder_that_leaves_is_followed_at_once() -> None:
+def test_a_holder_that_resigns_is_replaced_at_once() -> None:
     async def main() -> None:
         kube = MemoryKube()
         first, second = _two(kube)
@@ -158,7 +158,7 @@ def test_a_holder_that_cannot_reach_the_api_stops_before_another_begins() -> Non
 
 
 def test_a_renewal_counts_from_its_start() -> None:
-    """Others wait from when the API server wrote it, which may be long before the answer."""
+    """Other candidates count from the write, which may be long before its response arrives."""
 
     async def main() -> None:
         latency_ms = 1_000
@@ -175,7 +175,7 @@ def test_a_renewal_counts_from_its_start() -> None:
 
 
 def test_a_holder_that_slept_may_not_act_when_it_wakes() -> None:
-    """The clock counts on while a machine is suspended: the first look at it tells."""
+    """The clock keeps counting during suspend, so the first check after waking fails."""
 
     async def main() -> None:
         first, _ = _two(MemoryKube())
@@ -192,7 +192,7 @@ def test_a_holder_that_slept_may_not_act_when_it_wakes() -> None:
 
 @pytest.mark.parametrize("jump_ms", [-86_400_000, 86_400_000])
 def test_a_candidates_clock_may_jump_without_harm_to_the_holder(jump_ms: int) -> None:
-    """It looks at the Lease anew before it takes it, and a live holder has changed it."""
+    """A candidate rereads the Lease before taking it, and sees the live holder's renewal."""
 
     async def main() -> None:
         kube = MemoryKube()
@@ -209,8 +209,8 @@ def test_a_candidates_clock_may_jump_without_harm_to_the_holder(jump_ms: int) ->
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_never_two_at_a_time(seed: int) -> None:
-    """Cuts, errors, lost answers, deaths, clocks that run apart."""
+def test_two_candidates_never_act_at_the_same_time(seed: int) -> None:
+    """Inject network partitions, errors, lost responses, restarts and clock drift."""
     chance = random.Random(seed)
 
     def unreliable(call: Call) -> None:
@@ -231,18 +231,18 @@ def test_never_two_at_a_time(seed: int) -> None:
             for position, candidate in enumerate(candidates):
                 if chance.random() < 0.01:
                     candidate.away = not candidate.away
-                if candidate.ended:  # a new process
+                if candidate.ended:  # restart it as a new process
                     fresh = _Candidate(kube, f"{candidate.name}'")
                     fresh.rate = chance.choice([0.9, 1.0, 1.15])
                     candidates[position] = fresh
                     tasks.append(asyncio.create_task(fresh.run()))
-        assert len(acted) > 1, f"seed {seed}: nobody ever followed"
+        assert len(acted) > 1, f"seed {seed}: the holder never changed"
         await _cancel(*tasks)
 
     run_virtual(main())
 
 
-def test_a_lost_answer_of_a_renewal_does_not_end_the_holder() -> None:
+def test_the_holder_survives_a_lost_renewal_response() -> None:
     async def main() -> None:
         kube = MemoryKube()
         first, _ = _two(kube)
@@ -257,7 +257,7 @@ def test_a_lost_answer_of_a_renewal_does_not_end_the_holder() -> None:
     run_virtual(main())
 
 
-def test_a_deleted_lease_is_made_anew() -> None:
+def test_a_deleted_lease_is_recreated() -> None:
     async def main() -> None:
         kube = MemoryKube()
         first, _ = _two(kube)
@@ -272,23 +272,23 @@ def test_a_deleted_lease_is_made_anew() -> None:
     run_virtual(main())
 
 
-def test_a_holder_whose_lease_was_taken_ends_at_once() -> None:
+def test_a_holder_whose_lease_was_taken_stops_at_once() -> None:
     async def main() -> None:
         kube = MemoryKube()
         first, _ = _two(kube)
         task = asyncio.create_task(first.run())
         await asyncio.sleep(5)
-        kube.edit(LEASE, "parti", "operator", {"spec": {"holderIdentity": "somebody"}})
+        kube.edit(LEASE, "parti", "operator", {"spec": {"holderIdentity": "another"}})
         await asyncio.sleep(_TIMES.retry_ms / 1000 + 0.1)
         assert first.ended
         assert not first.election.may_act
-        assert _holder(kube) == "somebody"
+        assert _holder(kube) == "another"
         await task
 
     run_virtual(main())
 
 
-def test_whoever_leads_or_stands_by_tells_that_the_api_answers_again() -> None:
+def test_leader_and_standby_both_report_the_end_of_an_outage() -> None:
     async def main() -> None:
         kube = MemoryKube()
         first, second = _two(kube)
@@ -311,7 +311,7 @@ def test_whoever_leads_or_stands_by_tells_that_the_api_answers_again() -> None:
     run_virtual(main())
 
 
-def test_a_refusal_is_an_answer() -> None:
+def test_a_429_is_not_an_outage() -> None:
     async def main() -> None:
         kube = MemoryKube()
         first, _ = _two(kube)
@@ -326,6 +326,6 @@ def test_a_refusal_is_an_answer() -> None:
     run_virtual(main())
 
 
-def test_times_that_would_be_unsafe_are_refused() -> None:
+def test_unsafe_election_times_are_rejected() -> None:
     with pytest.raises(AssertionError):
         ElectionTimes(lease_ms=10_000, renew_ms=10_000)

@@ -1,4 +1,4 @@
-"""Objects of the API as values: what every field turns on, and what a missing one means."""
+"""Converting Kubernetes objects to planner values, including objects with missing fields."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ def _container(name: str, **fields: Any) -> Object:
     return {"name": name, **fields}
 
 
-def test_a_pod_that_was_just_created_is_not_ready_and_waits_for_nothing() -> None:
+def test_a_new_pod_is_unready_and_has_no_problem() -> None:
     seen = facts.pod_seen({"metadata": _metadata(), "spec": {}})
     assert (seen.name, seen.uid, seen.ordinal) == ("orders-1", "uid-orders-1", 1)
     assert (seen.node, seen.ready, seen.deleting) == ("", False, False)
     assert (seen.problem, seen.sidecar_exit_code) == (None, None)
 
 
-def test_a_pod_tells_readiness_revision_node_and_deletion() -> None:
+def test_a_pod_reports_readiness_revision_node_and_deletion() -> None:
     labels = {"controller-revision-hash": "orders-77", "x": "y"}
     seen = facts.pod_seen(
         _pod(
@@ -103,11 +103,11 @@ def test_a_pod_tells_readiness_revision_node_and_deletion() -> None:
         ({"phase": "Running", "containerStatuses": [_container("app", state={"running": {}})]}, ""),
     ],
 )
-def test_why_a_pod_does_not_run(status: Object, words: str) -> None:
+def test_a_pods_problem_is_read_from_its_status(status: Object, words: str) -> None:
     assert str(facts.pod_seen(_pod(status)).problem or "") == words
 
 
-def test_a_pod_waits_for_a_node_since_the_scheduler_first_said_so() -> None:
+def test_an_unschedulable_pod_has_the_conditions_transition_time() -> None:
     moment = "2026-01-01T00:00:00Z"
     row = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
     problem = facts.pod_seen(_pod({"conditions": [{**row, "lastTransitionTime": moment}]})).problem
@@ -122,8 +122,10 @@ def test_a_pod_waits_for_a_node_since_the_scheduler_first_said_so() -> None:
         ("True", True, ""),
     ],
 )
-def test_since_when_a_pod_that_runs_is_not_ready(ready: str, *, started: bool, since: str) -> None:
-    """Its condition is as old as the pod: what counts is when its last container began."""
+def test_unready_since_is_the_start_of_the_last_container(
+    ready: str, *, started: bool, since: str
+) -> None:
+    """The Ready condition is as old as the pod, so its transition time alone is too early."""
     running = {"running": {"startedAt": "2026-01-01T00:05:00Z"}}
     row = {"type": "Ready", "status": ready, "lastTransitionTime": "2026-01-01T00:00:00Z"}
     app = _container("app", state=running, started=started)
@@ -135,13 +137,15 @@ def test_since_when_a_pod_that_runs_is_not_ready(ready: str, *, started: bool, s
 @pytest.mark.parametrize(
     ("states", "runs"), [([], False), (["running"], True), (["running", "waiting"], False)]
 )
-def test_whether_the_application_runs(states: list[str], *, runs: bool) -> None:
+def test_the_application_runs_only_if_all_its_containers_do(
+    states: list[str], *, runs: bool
+) -> None:
     containers = [_container(state, state={state: {}}) for state in states]
     assert facts.pod_seen(_pod({"containerStatuses": containers})).application_runs == runs
 
 
-def test_a_container_that_crashes_says_how_it_ended() -> None:
-    """The kubelet's own words change with every attempt: back-off 10s, 20s, 40s."""
+def test_a_crash_loop_is_described_by_its_exit_code() -> None:
+    """The kubelet's message changes with every restart: back-off 10s, 20s, 40s."""
     waiting = {"reason": "CrashLoopBackOff", "message": "back-off 40s restarting failed container"}
     ended = {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}
     app = _container("app", state={"waiting": waiting}, lastState=ended)
@@ -158,8 +162,10 @@ def test_a_container_that_crashes_says_how_it_ended() -> None:
         ({"running": {}}, ""),
     ],
 )
-def test_since_when_containers_are_being_created(state: Object, since: str) -> None:
-    """As the kubelet tells it of a pod with an init container; behind one that runs others wait."""
+def test_creating_since_is_set_only_while_the_sidecar_is_being_created(
+    state: Object, since: str
+) -> None:
+    """Other containers wait with `PodInitializing` even when the sidecar already runs."""
     status = {
         "startTime": "2026-01-01T00:00:00Z",
         "initContainerStatuses": [_container(names.SIDECAR_CONTAINER, state=state)],
@@ -168,7 +174,7 @@ def test_since_when_containers_are_being_created(state: Object, since: str) -> N
     assert facts.pod_seen(_pod(status)).creating_since == since
 
 
-def test_containers_are_created_once_more_when_a_node_was_started_anew() -> None:
+def test_creating_since_restarts_after_a_node_reboot() -> None:
     state = {"waiting": {"reason": "PodInitializing"}}
     status = {
         "startTime": "2026-01-01T00:00:00Z",
@@ -202,7 +208,9 @@ def test_an_image_that_cannot_be_pulled_has_one_reason() -> None:
         ({"state": {"waiting": {}}, "lastState": {"terminated": {"exitCode": 3}}}, 3),
     ],
 )
-def test_the_exit_code_of_a_sidecar_that_has_ended(sidecar: Object, code: int | None) -> None:
+def test_the_exit_code_is_set_only_while_the_sidecar_is_down(
+    sidecar: Object, code: int | None
+) -> None:
     statuses = [_container("app"), _container(names.SIDECAR_CONTAINER, **sidecar)]
     assert facts.pod_seen(_pod({"initContainerStatuses": statuses})).sidecar_exit_code == code
 
@@ -216,7 +224,9 @@ def test_the_exit_code_of_a_sidecar_that_has_ended(sidecar: Object, code: int | 
         ({"podIP": "10.1.2.3", "phase": "Failed"}, ""),
     ],
 )
-def test_where_a_pod_listens(status: Object, address: str) -> None:
+def test_a_pod_has_an_address_only_while_it_has_an_ip_and_has_not_terminated(
+    status: Object, address: str
+) -> None:
     assert facts.pod_address(_pod(status), 5102) == address
 
 
@@ -232,7 +242,7 @@ def _stateful_set(**status: Any) -> Object:
     }
 
 
-def test_the_stateful_set() -> None:
+def test_a_stateful_set_is_converted() -> None:
     seen = facts.stateful_set_seen(_stateful_set(observedGeneration=4, updateRevision="orders-9"))
     assert (seen.uid, seen.resource_version, seen.replicas) == ("uid-orders", "7", 3)
     assert (seen.update_revision, seen.claim_size) == ("orders-9", "5Gi")
@@ -248,7 +258,7 @@ def test_a_stateful_set_without_disks_or_status() -> None:
     assert (seen.update_revision, seen.claim_size, seen.replicas) == ("", "", 1)
 
 
-def test_a_claim() -> None:
+def test_a_claim_is_converted() -> None:
     seen = facts.claim_seen(
         "orders",
         {
@@ -306,7 +316,9 @@ def test_other_claims_with_the_clusters_label_are_left_alone(name: str) -> None:
         ),
     ],
 )
-def test_what_is_known_of_a_node(node: Object, state: NodeState) -> None:
+def test_a_nodes_state_follows_its_ready_condition_and_taints(
+    node: Object, state: NodeState
+) -> None:
     labels = {"topology.kubernetes.io/zone": "west"}
     seen = facts.node_seen({"metadata": _metadata("node-1", labels=labels), **node})
     assert (seen.name, seen.zone, seen.state) == ("node-1", "west", state)
@@ -316,7 +328,7 @@ def _owned(name: str, *owners: Object) -> Object:
     return {"metadata": _metadata(name, ownerReferences=list(owners))}
 
 
-def test_children_are_those_that_this_very_cluster_controls() -> None:
+def test_children_are_the_objects_controlled_by_the_clusters_uid() -> None:
     mine = {"uid": "me", "controller": True}
     former = {"uid": "former-me", "controller": True}
     listed = {"uid": "me"}
@@ -335,7 +347,7 @@ def test_children_are_those_that_this_very_cluster_controls() -> None:
     )
 
 
-def test_every_child_that_is_made_is_looked_for() -> None:
+def test_possible_children_lists_every_child() -> None:
     spec = parse(particluster(networkPolicy={"enabled": True}), SIDECAR_IMAGE)
     made = children(spec, replicas=3, optional_kinds={"PodMonitor"}, tls_mode="require")
     looked_for = set(facts.possible_children("orders", spec.child_names))

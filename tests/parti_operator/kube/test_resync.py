@@ -1,4 +1,4 @@
-"""Comparisons with the API server: what they correct, and how they notice a dead watch."""
+"""Resyncs correct the cache and detect dead watches."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ from tests.parti_operator.virtual_time import now_ms, run_virtual
 ORDERS = ClusterKey("shop", "orders")
 
 
-class _Desk:
-    """An API server and a cache that no watch feeds, unless the test does."""
+class _Fixture:
+    """A fake API server, a `Resync`, and a cache that receives no watch events by itself."""
 
     def __init__(self, *namespaces: str) -> None:
         self.kube = MemoryKube()
@@ -71,82 +71,82 @@ def _service(name: str, namespace: str = "shop", **labels: str) -> Object:
     }
 
 
-def _play(desk: _Desk, script: Callable[[], Awaitable[None]]) -> None:
+def _play(fixture: _Fixture, script: Callable[[], Awaitable[None]]) -> None:
     async def main() -> None:
         await script()
 
     run_virtual(main())
 
 
-def test_the_first_one_fills_the_cache() -> None:
-    desk = _Desk()
-    desk.kube.put(particluster())
-    desk.kube.put(_service("a"))
-    desk.kube.put(_service("foreign", app="x"))
+def test_the_first_resync_fills_the_cache() -> None:
+    fixture = _Fixture()
+    fixture.kube.put(particluster())
+    fixture.kube.put(_service("a"))
+    fixture.kube.put(_service("foreign", app="x"))
 
     async def script() -> None:
-        assert desk.resync.last_s is None
-        await desk.resync.first()
-        assert list(desk.cache.clusters()) == [ORDERS]
-        assert desk.services() == ["a"]
-        assert desk.resync.last_s is not None
+        assert fixture.resync.last_s is None
+        await fixture.resync.first()
+        assert list(fixture.cache.clusters()) == [ORDERS]
+        assert fixture.services() == ["a"]
+        assert fixture.resync.last_s is not None
 
-    _play(desk, script)
+    _play(fixture, script)
 
 
-def test_the_first_one_waits_for_the_api() -> None:
-    desk = _Desk()
-    desk.kube.unknown_kinds.add(PARTI_CLUSTER.plural)  # the CRD is not there yet
+def test_the_first_resync_retries_until_the_api_answers() -> None:
+    fixture = _Fixture()
+    fixture.kube.unknown_kinds.add(PARTI_CLUSTER.plural)  # the CRD is not there yet
 
     async def script() -> None:
-        first = asyncio.create_task(desk.resync.first())
+        first = asyncio.create_task(fixture.resync.first())
         await asyncio.sleep(60)
         assert not first.done()
-        assert desk.kube.calls["list", PARTI_CLUSTER.plural] <= 60_000 // FIRST_RETRY_MS + 1
-        desk.kube.unknown_kinds.clear()
+        assert fixture.kube.calls["list", PARTI_CLUSTER.plural] <= 60_000 // FIRST_RETRY_MS + 1
+        fixture.kube.unknown_kinds.clear()
         await asyncio.wait_for(first, FIRST_RETRY_MS / 1000)
 
-    _play(desk, script)
+    _play(fixture, script)
 
 
-def test_later_ones_tell_what_vanished_and_count_it() -> None:
-    desk = _Desk()
+def test_later_resyncs_detect_and_count_missed_deletions() -> None:
+    fixture = _Fixture()
     for name in ("a", "b"):
-        desk.kube.put(_service(name))
+        fixture.kube.put(_service(name))
 
     async def script() -> None:
-        await desk.resync.once()
-        desk.news.clear()
-        assert desk.missed == {}
-        desk.kube.remove(SERVICE, "shop", "a")
-        await desk.resync.once()
-        assert desk.services() == ["b"]
-        assert desk.news == [ORDERS]
-        assert desk.missed == {"services": 1}
+        await fixture.resync.once()
+        fixture.news.clear()
+        assert fixture.missed == {}
+        fixture.kube.remove(SERVICE, "shop", "a")
+        await fixture.resync.once()
+        assert fixture.services() == ["b"]
+        assert fixture.news == [ORDERS]
+        assert fixture.missed == {"services": 1}
 
-    _play(desk, script)
+    _play(fixture, script)
 
 
-def test_only_the_namespaces_it_looks_after_are_listed() -> None:
-    desk = _Desk("shop", "bank")
+def test_only_watched_namespaces_are_listed() -> None:
+    fixture = _Fixture("shop", "bank")
     for namespace in ("shop", "bank", "zoo"):
-        desk.kube.put(_service("a", namespace))
+        fixture.kube.put(_service("a", namespace))
 
     async def script() -> None:
-        await desk.resync.once()
-        assert desk.cache.count(SERVICE) == 2
-        desk.kube.remove(SERVICE, "bank", "a")
-        await desk.resync.once()
-        assert desk.services() == ["a"]
-        assert desk.cache.count(SERVICE) == 1
+        await fixture.resync.once()
+        assert fixture.cache.count(SERVICE) == 2
+        fixture.kube.remove(SERVICE, "bank", "a")
+        await fixture.resync.once()
+        assert fixture.services() == ["a"]
+        assert fixture.cache.count(SERVICE) == 1
 
-    _play(desk, script)
+    _play(fixture, script)
 
 
 def test_a_namespace_that_was_deleted_does_not_stop_the_others() -> None:
-    """Its Role is gone with it, so the API server refuses to list there."""
-    desk = _Desk("bank", "shop")
-    desk.kube.put(particluster())
+    """The namespace's Role is deleted with it, so listing there is forbidden."""
+    fixture = _Fixture("bank", "shop")
+    fixture.kube.put(particluster())
     forbidden = {"bank", "shop"}
 
     def refuse(call: Call) -> None:
@@ -154,48 +154,48 @@ def test_a_namespace_that_was_deleted_does_not_stop_the_others() -> None:
             raise KubeError(403, "Forbidden", "cannot list")
 
     async def script() -> None:
-        desk.kube.rules.append(refuse)
-        first = asyncio.create_task(desk.resync.first())
+        fixture.kube.rules.append(refuse)
+        first = asyncio.create_task(fixture.resync.first())
         await asyncio.sleep(60)
         assert not first.done(), "nothing can be read: that is no deleted namespace"
         forbidden.remove("shop")
         await asyncio.wait_for(first, FIRST_RETRY_MS / 1000)
-        assert list(desk.cache.clusters()) == [ORDERS]
-        assert desk.resync.namespaces == ("shop",)
-        running = asyncio.create_task(desk.resync.run(600_000))
+        assert list(fixture.cache.clusters()) == [ORDERS]
+        assert fixture.resync.namespaces == ("shop",)
+        running = asyncio.create_task(fixture.resync.run(600_000))
         await asyncio.sleep(3_000)
         assert not running.done()
         forbidden.clear()
         with pytest.raises(NamespaceReturnedError, match="bank"):
             await asyncio.wait_for(running, 601)
 
-    _play(desk, script)
+    _play(fixture, script)
 
 
-def test_an_optional_kind_that_may_not_be_read_is_as_if_it_was_not_there() -> None:
-    """The admin of a namespace cannot give the operator a right to PodMonitors."""
-    desk = _Desk()
-    desk.kube.unknown_kinds.clear()
-    desk.kube.fail("list", "podmonitors", 403)
-    run_virtual(desk.resync.first())
-    assert desk.resync.known_optional == frozenset()
+def test_a_forbidden_optional_kind_counts_as_not_installed() -> None:
+    """A namespace admin cannot grant the operator access to PodMonitors."""
+    fixture = _Fixture()
+    fixture.kube.unknown_kinds.clear()
+    fixture.kube.fail("list", "podmonitors", 403)
+    run_virtual(fixture.resync.first())
+    assert fixture.resync.known_optional == frozenset()
 
 
-def test_an_optional_kind_may_be_missing_and_may_come() -> None:
-    desk = _Desk()
+def test_an_optional_kind_is_detected_when_it_is_installed_later() -> None:
+    fixture = _Fixture()
 
     async def script() -> None:
-        await desk.resync.once()
-        assert desk.resync.known_optional == frozenset()
-        desk.kube.unknown_kinds.clear()
-        await desk.resync.once()
-        assert desk.resync.known_optional == {"PodMonitor"}
+        await fixture.resync.once()
+        assert fixture.resync.known_optional == frozenset()
+        fixture.kube.unknown_kinds.clear()
+        await fixture.resync.once()
+        assert fixture.resync.known_optional == {"PodMonitor"}
 
-    _play(desk, script)
+    _play(fixture, script)
 
 
-def test_a_failed_comparison_is_tried_again_at_its_time() -> None:
-    desk = _Desk()
+def test_a_failed_resync_is_retried_at_the_next_interval() -> None:
+    fixture = _Fixture()
     failing = True
 
     def fail(call: Call) -> None:
@@ -204,83 +204,83 @@ def test_a_failed_comparison_is_tried_again_at_its_time() -> None:
 
     async def script() -> None:
         nonlocal failing
-        desk.kube.rules.append(fail)
-        running = asyncio.create_task(desk.resync.run(600_000))
+        fixture.kube.rules.append(fail)
+        running = asyncio.create_task(fixture.resync.run(600_000))
         await asyncio.sleep(700)
-        assert desk.resync.last_s is None
+        assert fixture.resync.last_s is None
         failing = False
         await asyncio.sleep(600)
-        assert desk.resync.last_s is not None
+        assert fixture.resync.last_s is not None
         running.cancel()
 
-    _play(desk, script)
+    _play(fixture, script)
 
 
-def test_a_watch_that_tells_nothing_while_its_kind_changes_is_dead() -> None:
-    desk = _Desk()
+def test_a_watch_without_events_while_its_kind_changes_is_dead() -> None:
+    fixture = _Fixture()
 
     async def script() -> None:
-        await desk.resync.once()
-        desk.kube.put(_service("a"))
-        await desk.resync.once()  # once may be bad luck: the watch was about to tell
-        desk.kube.put(_service("b"))
+        await fixture.resync.once()
+        fixture.kube.put(_service("a"))
+        await fixture.resync.once()  # a single miss may be a race with the watch
+        fixture.kube.put(_service("b"))
         with pytest.raises(SilentWatchError, match="services"):
-            await desk.resync.once()
+            await fixture.resync.once()
 
-    _play(desk, script)
+    _play(fixture, script)
 
 
 def test_after_an_outage_changes_are_found_although_watches_are_silent() -> None:
-    """For as long as kopf bears a watch that is open and silent; they are not judged for it."""
-    desk = _Desk()
+    """Resyncs are frequent until kopf's inactivity timeout, and declare no watch dead."""
+    fixture = _Fixture()
 
     async def script() -> None:
-        await desk.resync.first()
-        running = asyncio.create_task(desk.resync.run(600_000))
+        await fixture.resync.first()
+        running = asyncio.create_task(fixture.resync.run(600_000))
         await asyncio.sleep(100)
-        desk.kube.put(_service("unnoticed"))
-        desk.resync.api_returned()
+        fixture.kube.put(_service("unnoticed"))
+        fixture.resync.api_returned()
         await asyncio.sleep(0.1)
-        assert desk.services() == ["unnoticed"]
+        assert fixture.services() == ["unnoticed"]
         for number in range(RETURN_MS // RETURN_EVERY_MS):
             name = f"s{number}"
-            desk.kube.put(_service(name))
+            fixture.kube.put(_service(name))
             await asyncio.sleep(RETURN_EVERY_MS / 1000)
-            assert name in desk.services()
-        asked = desk.kube.requests()
+            assert name in fixture.services()
+        asked = fixture.kube.requests()
         await asyncio.sleep(500)
-        assert desk.kube.requests() - asked <= 4  # one more at most: 4 listings
+        assert fixture.kube.requests() - asked <= 4  # at most one more resync, of 4 listings
         running.cancel()
 
-    _play(desk, script)
+    _play(fixture, script)
 
 
-def test_a_watch_that_tells_something_is_alive() -> None:
-    desk = _Desk()
+def test_a_watch_with_some_events_is_alive() -> None:
+    fixture = _Fixture()
 
     async def script() -> None:
-        await desk.resync.once()
+        await fixture.resync.once()
         for number in range(6):
-            found = desk.kube.put(_service(f"a{number}"))
+            found = fixture.kube.put(_service(f"a{number}"))
             if number % 2:
-                desk.cache.put(SERVICE, found)
-            desk.kube.put(_service(f"b{number}"))
-            await desk.resync.once()
+                fixture.cache.put(SERVICE, found)
+            fixture.kube.put(_service(f"b{number}"))
+            await fixture.resync.once()
 
-    _play(desk, script)
+    _play(fixture, script)
 
 
-def test_comparisons_cost_the_same_for_any_number_of_clusters() -> None:
-    desk = _Desk()
+def test_resyncs_need_the_same_requests_for_any_number_of_clusters() -> None:
+    fixture = _Fixture()
     for number in range(50):
-        desk.kube.put(particluster(name=f"c{number}", uid=f"u{number}"))
+        fixture.kube.put(particluster(name=f"c{number}", uid=f"u{number}"))
 
     async def script() -> None:
         began_ms = now_ms()
-        running = asyncio.create_task(desk.resync.run(600_000))
+        running = asyncio.create_task(fixture.resync.run(600_000))
         await asyncio.sleep(3_601)
         running.cancel()
         assert now_ms() - began_ms > 3_600_000
-        assert desk.kube.requests() == 6 * 4
+        assert fixture.kube.requests() == 6 * 4
 
-    _play(desk, script)
+    _play(fixture, script)

@@ -1,4 +1,4 @@
-"""What kopf is told: to watch and nothing else. That it does is tested on a real API server."""
+"""kopf is configured only to watch. `tests/kube` tests the watches against a real API server."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ async def test_only_events_are_handled() -> None:
         assert list(others.get_all_handlers()) == []
 
 
-async def test_kopf_writes_no_events_and_asks_for_no_more_than_it_watches() -> None:
+async def test_kopf_posts_no_events_and_scans_no_resources() -> None:
     settings = _watches("shop")._settings()
     assert not settings.posting.enabled
     assert settings.scanning.disabled
-    assert settings.process.ultimate_exiting_timeout is None  # it would be a SIGKILL
+    assert settings.process.ultimate_exiting_timeout is None  # the timeout would send SIGKILL
 
 
 def _resource(kind: Kind) -> kopf.Resource:

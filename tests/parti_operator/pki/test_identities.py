@@ -1,4 +1,4 @@
-"""What the operator shows at which address, and what it hears there of certificates."""
+"""The TLS identity for each address, and the TLS state that sidecars report."""
 
 from __future__ import annotations
 
@@ -18,21 +18,21 @@ def identity(cluster: str) -> Identity:
 def test_an_address_belongs_to_the_cluster_that_had_it_last() -> None:
     identities, orders, stock = Identities(), identity("orders"), identity("stock")
     identities.update(ORDERS, ["10.0.0.1:5102", "10.0.0.2:5102"], orders)
-    identities.update(STOCK, ["10.0.0.2:5102"], stock)  # a pod ended, another one has its address
+    identities.update(STOCK, ["10.0.0.2:5102"], stock)  # a new pod reuses an old address
     identities.update(ORDERS, ["10.0.0.3:5102"], orders)
     assert identities.of("10.0.0.1:5102") is None
     assert identities.of("10.0.0.2:5102") is stock
     assert identities.of("10.0.0.3:5102") is orders
 
 
-def test_who_takes_plain_calls_is_shown_nothing() -> None:
+def test_an_address_without_an_identity_is_dialled_in_plaintext() -> None:
     identities = Identities()
     identities.update(ORDERS, ["10.0.0.1:5102"], identity("orders"))
     identities.update(ORDERS, ["10.0.0.1:5102"], None)
     assert identities.of("10.0.0.1:5102") is None
 
 
-def test_a_sidecar_says_which_files_it_serves_with() -> None:
+def test_a_sidecars_tls_state_is_converted() -> None:
     state = admin_pb2.TlsState(
         mode="prefer", certificate_sha256="a", trusted_sha256="b", plain_connections=2
     )

@@ -1,7 +1,7 @@
-"""A parti cluster as a model that goes forward by ticks: members, votes, leases, moves.
+"""A tick-based model of a parti cluster: members, votes, leases and partition moves.
 
-The leader's real voter controller (`parti_shard.leader.voter_rules`) decides who votes; consensus,
-leases and moves are coarse. A drain with nobody to drain to frees partitions, as the real one does.
+The leader's real voter controller (`parti_shard.leader.voter_rules`) assigns the votes; consensus,
+leases and moves are simplified. As in a real cluster, a drain without a target frees partitions.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _TABLE_INTENTS = {
 
 @dataclass(slots=True)
 class Disk:
-    """A data directory."""
+    """The identity stored in a sidecar's data directory."""
 
     member_id: int = 0
     cluster_id: str = ""
@@ -47,7 +47,7 @@ class Disk:
 
 @dataclass(slots=True)
 class Process:
-    """A sidecar that runs and can be reached by the others."""
+    """A running sidecar that the others can reach."""
 
     name: str
     disk: Disk
@@ -57,11 +57,11 @@ class Process:
 
 @dataclass(slots=True)
 class Member:
-    """A row of the table, and the member's place in the configuration."""
+    """A row of the member table, with the member's Raft role."""
 
     member_id: int
     name: str
-    role: Role | None = Role.LEARNER  # None: in no configuration any more
+    role: Role | None = Role.LEARNER  # None: no longer in the Raft configuration
     session: int = 0
     silent_ms: int = 0
     intent: Intent = Intent.NONE
@@ -69,17 +69,17 @@ class Member:
     capacity: int = 100
     worker: bool = False
     draining: bool = False
-    removed_ms: int = 0  # since only its session holds up its removal
-    fresh_ticks: int = 2  # until its log is caught up
+    removed_ms: int = 0  # time for which only its session has delayed its removal
+    fresh_ticks: int = 2  # ticks until its log has caught up
 
 
 class RefusedError(Exception):
-    """The cluster does not do what it was told."""
+    """The model rejected an action, as the real API server or cluster would."""
 
 
 @dataclass(slots=True)
 class ClusterModel:
-    """The state that a majority of the voters' disks holds."""
+    """The cluster's replicated state, as a majority of the voters stores it."""
 
     cluster_id: str
     policy: Policy
@@ -94,7 +94,7 @@ class ClusterModel:
     next_member: int = 1
     alive: set[int] = field(default_factory=set)
 
-    # --- questions
+    # --- queries
 
     def owned(self, member_id: int) -> int:
         return self.owners.count(member_id)
@@ -142,7 +142,7 @@ class ClusterModel:
             lag=member.fresh_ticks,
         )
 
-    # --- what the operator tells it
+    # --- admin calls
 
     def changed(self) -> None:
         self.config_index += 1
@@ -170,7 +170,7 @@ class ClusterModel:
     # --- time
 
     def tick(self, processes: list[Process]) -> None:
-        """A moment passes; `processes` run and reach each other."""
+        """Advance by one tick, in which `processes` are running and can reach each other."""
         own = [p for p in processes if p.disk.cluster_id == self.cluster_id]
         running = {p.disk.member_id: p for p in own if p.disk.incarnation == self.incarnation}
         self.alive = {m for m in running if m in self.members}
@@ -196,7 +196,7 @@ class ClusterModel:
         fit = [m.member_id for m in self.voters() if m.member_id in self.alive]
         self.leader, self.term, self.leaderless_ticks = min(fit), self.term + 1, 0
         for member in self.members.values():
-            member.silent_ms = 0  # a new leader gives everybody a lease
+            member.silent_ms = 0  # a new leader restarts every member's lease
 
     def _sessions(self, running: dict[int, Process]) -> None:
         for member in self.members.values():
@@ -236,7 +236,7 @@ class ClusterModel:
             self.admit(process)
 
     def admit(self, process: Process, role: Role = Role.LEARNER) -> Member:
-        """Take a process with a blank disk in."""
+        """Add a sidecar with a blank disk as a new member."""
         member = Member(self.next_member, process.name, role)
         self.next_member += 1
         process.disk.member_id = member.member_id
@@ -305,7 +305,7 @@ class ClusterModel:
             self.owners[partition] = self._least_loaded()
 
     def _next_partition(self) -> int | None:
-        """Orphans first, then drains, then the balance."""
+        """Return the next partition to move: unowned ones first, then drains, then balancing."""
         receivers = self._receivers()
         if receivers and 0 in self.owners:
             return self.owners.index(0)

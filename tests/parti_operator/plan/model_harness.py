@@ -1,7 +1,7 @@
-"""The operator's actions in the model, and what must never come of them.
+"""Apply the operator's actions to the model, and check the safety invariants.
 
-Each is carried out as an API server and the sidecars would, with its preconditions. What must never
-happen raises `ForbiddenError`, whoever planned it and from whatever look.
+Each action runs with its preconditions, as on a real API server or sidecar. An action that violates
+an invariant raises `ForbiddenError`.
 """
 
 from __future__ import annotations
@@ -41,18 +41,18 @@ __all__ = ["UID", "ForbiddenError", "Harness"]
 
 
 class ForbiddenError(AssertionError):
-    """The operator did what it never may."""
+    """An action of the operator violated a safety invariant."""
 
 
 class Harness(Kubernetes):
-    """A PartiCluster named orders, all that belongs to it, and the watch over it."""
+    """The model of the PartiCluster `orders`, which runs actions and checks their safety."""
 
     def carry_out(self, action: Action) -> None:
-        """Do it, refuse it, or object to it."""
+        """Run an action. Raises RefusedError if a precondition fails, ForbiddenError if unsafe."""
         self.log.append(f"{(self.now_ms - START_MS) / 1000:.1f} s: {action}"[:160])
         match action:
             case SetIntent() | DescribeMember() | SetPolicy() | TransferLeader():
-                self._tell(action)
+                self._call_leader(action)
             case Bootstrap():
                 self._bootstrap(action)
             case ForceNewQuorum():
@@ -89,7 +89,7 @@ class Harness(Kubernetes):
             raise RefusedError("the child has changed")
         if key == STATEFUL_SET:
             self._check_replicas(int(child["spec"]["replicas"]), guarded=bool(wanted))
-            self._check_turn(child, live)
+            self._check_slot(child, live)
             self.revision = digest(child["spec"]["template"])
         if live is not None and child.get("data") != live.get("data"):
             self._check_unread(key.kind, key.name, "changed")
@@ -97,18 +97,18 @@ class Harness(Kubernetes):
         metadata |= {"uid": uid, "resourceVersion": str(len(self.log))}
         self.children[key] = {**child, "metadata": metadata}
 
-    def _check_turn(self, wanted: dict[str, Any], live: dict[str, Any] | None) -> None:
-        """Until its turn a cluster keeps its sidecars, whatever people change."""
+    def _check_slot(self, wanted: dict[str, Any], live: dict[str, Any] | None) -> None:
+        """Fail if the sidecar image changes although the cluster has no rollout slot."""
         if self.slot or live is None or not self.status.get("clusterID"):
             return
         if names.TURN_ANNOTATION in live["metadata"]["annotations"]:
             return
         images = {sidecar_image(one["spec"]["template"]) for one in (wanted, live)}
         if len(images) > 1:
-            raise ForbiddenError(f"the sidecars change out of turn: {images}")
+            raise ForbiddenError(f"the sidecars change without a rollout slot: {images}")
 
     def _check_unread(self, kind: str, name: str, how: str) -> None:
-        """A sidecar may restart at any moment, and has to read what it read before."""
+        """Fail if a ConfigMap that a pod mounts is changed or deleted: sidecars may restart."""
         readers = [pod.name for pod in self.pods.values() if pod.config_map == name]
         if kind == "ConfigMap" and readers:
             raise ForbiddenError(f"{name} is {how} though {readers} read it")
@@ -122,7 +122,7 @@ class Harness(Kubernetes):
                 self._check_end(pod, "scaled away")
 
     def _check_end(self, pod: Pod, how: str) -> None:
-        """A pod is about to be ended by us."""
+        """Fail if the operator terminates a pod that owns partitions or that the quorum needs."""
         cluster, member_id = self.cluster, pod.disk.member_id
         if cluster is None or member_id not in cluster.alive & cluster.members.keys():
             return
@@ -144,7 +144,7 @@ class Harness(Kubernetes):
     def _pod(self, name: str, uid: str) -> Pod:
         pod = self.pods.get(names.ordinal(name))
         if pod is None or pod.uid != uid:
-            raise RefusedError(f"{name} is not the one that was meant")
+            raise RefusedError(f"{name} has another UID")
         return pod
 
     def _evict(self, action: EvictPod) -> None:
@@ -171,7 +171,7 @@ class Harness(Kubernetes):
         ordinal = names.ordinal(action.claim)
         claim = self.claims.get(ordinal)
         if claim is None or claim.uid != action.uid:
-            raise RefusedError("the claim is not the one that was meant")
+            raise RefusedError("the claim has another UID")
         cluster = self.cluster
         if cluster is not None and claim.disk.member_id in cluster.alive & cluster.members.keys():
             raise ForbiddenError(f"the disk of the living member {ordinal} is deleted")
@@ -204,10 +204,10 @@ class Harness(Kubernetes):
         pod.disk.incarnation = cluster.incarnation
         pod.down = 2
 
-    def _tell(self, action: SetIntent | DescribeMember | SetPolicy | TransferLeader) -> None:
+    def _call_leader(self, action: SetIntent | DescribeMember | SetPolicy | TransferLeader) -> None:
         cluster = self.cluster
         if cluster is None or not cluster.leader:
-            raise RefusedError("nobody leads")
+            raise RefusedError("there is no leader")
         match action:
             case SetIntent(member_id, intent, expected):
                 if intent is Intent.REMOVE:
@@ -227,7 +227,7 @@ class Harness(Kubernetes):
 
     def _check_removal(self, cluster: ClusterModel, member_id: int, expected: int) -> None:
         if expected != cluster.config_index:
-            return  # it will be refused
+            return  # the removal will be rejected
         others = [m for m in cluster.members.values() if m.intent is Intent.REMOVE]
         if any(m.member_id != member_id for m in others):
             raise ForbiddenError("two members are removed at once")

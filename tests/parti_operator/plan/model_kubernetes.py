@@ -1,7 +1,7 @@
-"""Kubernetes round a cluster as a model: the PartiCluster, its children, pods, disks and nodes.
+"""A tick-based model of Kubernetes: the PartiCluster, its children, pods, disks and nodes.
 
-Goes forward by ticks, as its controllers and kubelets do, and keeps what it held before, for looks
-from old caches.
+It simulates the controllers and kubelets, and keeps the history of its objects so that tests can
+plan from a stale cache.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ UID = "5ba1b1e2-3c1f-4c5e-9d59-0a3f1c2d4e5f"
 START_MS = 1_795_000_000_000
 GRACE_TICKS = 12
 NO_NODE = PodProblem("Unschedulable", "no node has its volume")
-EVICTION_TICKS = 3  # until a cut node's pods are told to go
+EVICTION_TICKS = 3  # until the pods of an unreachable node are evicted
 STATEFUL_SET = ChildKey("StatefulSet", "orders")
 SETTINGS: Mapping[str, Any] = {
     "partitions": 8,
@@ -56,13 +56,13 @@ class Pod:
     revision: str
     node: str
     disk: Disk
-    config_map: str = ""  # that it mounts
-    config_hash: str = ""  # of what it shall read there
+    config_map: str = ""  # name of the ConfigMap that it mounts
+    config_hash: str = ""  # hash of the settings that it expects there
     broken: bool = False  # its application never attaches a worker
     mute: bool = False  # its application works, but its readiness probe fails
     age: int = 0
-    down: int = 0  # ticks until the kubelet has started the containers again
-    ending: int | None = None  # ticks of grace that are left
+    down: int = 0  # ticks until the kubelet has restarted the containers
+    ending: int | None = None  # remaining ticks of the grace period, if terminating
 
     @property
     def name(self) -> str:
@@ -71,7 +71,7 @@ class Pod:
 
 @dataclass(slots=True)
 class Claim:
-    """A claim and what is on the disk."""
+    """A PersistentVolumeClaim and the content of its disk."""
 
     uid: str
     ordinal: int
@@ -83,7 +83,7 @@ class Claim:
 
 @dataclass(frozen=True, slots=True)
 class Objects:
-    """What the API server held at a moment."""
+    """A snapshot of the objects in the API server."""
 
     resource: Mapping[str, Any]
     spec: ClusterSpec
@@ -94,20 +94,20 @@ class Objects:
 
 
 @dataclass(frozen=True, slots=True)
-class Said:
-    """What the sidecars said at a moment."""
+class Replies:
+    """A snapshot of the sidecars' replies."""
 
     sidecars: Mapping[str, SidecarSeen]
     view: ClusterView | None
 
 
 class Kubernetes:
-    """One PartiCluster named orders."""
+    """Simulates the Kubernetes objects and controllers of one PartiCluster, `orders`."""
 
     def __init__(self, *, nodes: int = 4, uid: str = UID, **spec: Any) -> None:
         self.now_ms = START_MS
-        self.release = SIDECAR_IMAGE  # the sidecar's image that the operator comes with
-        self.slot = True  # whether the release may change the cluster now
+        self.release = SIDECAR_IMAGE  # the operator's default sidecar image
+        self.slot = True  # whether the cluster has a rollout slot
         self.version = 0
         self._write(particluster(uid=uid, **{**SETTINGS, **spec}))
         self.children: dict[ChildKey, dict[str, Any]] = {}
@@ -119,13 +119,13 @@ class Kubernetes:
         self.nodes = {f"node-{i}": NodeState.READY for i in range(nodes)}
         self.cut_ticks: dict[str, int] = {}
         self.cluster: ClusterModel | None = None
-        self.founded: list[str] = []  # disks of bootstraps, by pod uid
+        self.founded: list[str] = []  # pod UID of each bootstrap
         self.uids = 0
         self.log: list[str] = []
         self.objects_before = [self.objects()]
-        self.said_before = [self.said()]
+        self.replies_before = [self.replies()]
 
-    # --- what is seen
+    # --- observations
 
     @property
     def status(self) -> Mapping[str, Any]:
@@ -157,13 +157,13 @@ class Kubernetes:
             claims=tuple(self._claim_seen(claim) for claim in self.claims.values()),
         )
 
-    def said(self) -> Said:
+    def replies(self) -> Replies:
         processes = {p.name: p for p in self.processes()}
         sidecars = {name: self._sidecar_seen(p) for name, p in processes.items()}
         view = self.cluster.view() if self.cluster is not None else None
-        return Said(sidecars, view)
+        return Replies(sidecars, view)
 
-    def observe(self, objects: Objects, said: Said, *, live: bool) -> Observed:
+    def observe(self, objects: Objects, replies: Replies, *, live: bool) -> Observed:
         return Observed(
             cluster=objects.spec,
             status=objects.resource.get("status", {}),
@@ -179,8 +179,8 @@ class Kubernetes:
             nodes={
                 name: NodeSeen(name, state, f"zone-{name}") for name, state in self.nodes.items()
             },
-            sidecars=said.sidecars,
-            view=said.view,
+            sidecars=replies.sidecars,
+            view=replies.view,
             slot=RolloutSlot(granted=self.slot),
         )
 
@@ -231,7 +231,7 @@ class Kubernetes:
     # --- time
 
     def processes(self) -> list[Process]:
-        """The sidecars that run and can be reached."""
+        """Return the sidecars that are running and reachable."""
         return [
             Process(pod.name, pod.disk, not pod.broken, pod.ending is not None)
             for pod in self.pods.values()
@@ -259,7 +259,7 @@ class Kubernetes:
         if self.cluster is not None:
             self.cluster.tick(self.processes())
         self.objects_before.append(self.objects())
-        self.said_before.append(self.said())
+        self.replies_before.append(self.replies())
 
     def _age(self, pod: Pod) -> None:
         pod.age += bool(pod.node)
@@ -267,7 +267,7 @@ class Kubernetes:
         if pod.ending is None or self.nodes.get(pod.node, NodeState.READY) is not NodeState.READY:
             return
         if pod.node and pod.node not in self.nodes:
-            return  # nobody is left to confirm its end
+            return  # no kubelet is left to confirm the termination
         pod.ending -= 1
         cluster, member_id = self.cluster, pod.disk.member_id
         drained = cluster is None or not cluster.owned(member_id)
@@ -278,7 +278,7 @@ class Kubernetes:
         del self.pods[pod.ordinal]
 
     def _control_nodes(self) -> None:
-        """Kubernetes tells pods of a node to go that is silent for long, or gone."""
+        """Evict the pods of nodes that have not been ready for `EVICTION_TICKS`."""
         for name, state in self.nodes.items():
             self.cut_ticks[name] = self.cut_ticks.get(name, 0) + 1 if state != "ready" else 0
         for pod in self.pods.values():
@@ -326,7 +326,7 @@ class Kubernetes:
         )
 
     def _place(self, claim: Claim) -> str:
-        """A local disk binds its pod to its node."""
+        """Return the node for a claim's pod, or ""; a local disk binds the pod to its node."""
         if claim.node:
             return claim.node if self.nodes.get(claim.node) is NodeState.READY else ""
         up = [name for name, state in self.nodes.items() if state is NodeState.READY]
@@ -341,7 +341,7 @@ class Kubernetes:
     # --- the PartiCluster
 
     def edit(self, **spec: Any) -> None:
-        """A person changes the spec."""
+        """Change spec fields as a user would, which increments the generation."""
         metadata = {**self.resource["metadata"]}
         metadata["generation"] += 1
         self._write({**self.resource, "metadata": metadata, "spec": {**self._spec(), **spec}})
@@ -351,7 +351,7 @@ class Kubernetes:
         return spec
 
     def upgrade(self, sidecar: str) -> None:
-        """Another release of the operator."""
+        """Simulate an operator upgrade that brings another default sidecar image."""
         self.release = sidecar
         self._write(self.resource)
 

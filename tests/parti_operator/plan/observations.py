@@ -1,4 +1,4 @@
-"""Looks for tables: a healthy cluster of three, of which each case changes what it is about."""
+"""Builders for observations: a healthy cluster of three, which each test modifies."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def claim(ordinal: int, **changes: Any) -> ClaimSeen:
 
 
 def member(ordinal: int, **changes: Any) -> MemberSeen:
-    """The member of a pod: id 100 + ordinal; the first leads, the first three vote."""
+    """Return a healthy member with ID 100 + ordinal. Ordinal 0 leads, and 0 to 2 vote."""
     whole = MemberSeen(
         member_id=100 + ordinal,
         name=f"orders-{ordinal}",
@@ -109,7 +109,7 @@ def sidecar(ordinal: int, **changes: Any) -> SidecarSeen:
 
 
 def blank(ordinal: int, **changes: Any) -> SidecarSeen:
-    """A sidecar without state."""
+    """Return the status of a sidecar without stored state."""
     nothing: dict[str, Any] = {
         "member_id": 0,
         "state": SidecarState.JOINING,
@@ -129,7 +129,7 @@ def observed(
     have: int | None = None,
     **changes: Any,
 ) -> Observed:
-    """`count` pods with healthy members, or with these `members`."""
+    """Return an observation of `count` pods with healthy members, or with these `members`."""
     fields = spec or {}
     cluster = cluster_spec(**{"replicas": count, **fields})
     present = [member(ordinal) for ordinal in range(count)] if members is None else members
@@ -170,7 +170,7 @@ def state(**changes: Any) -> ClusterState:
 
 
 def record(member_id: int, intent: str, before: str = "none") -> dict[str, str]:
-    """A row of `status.intents`."""
+    """Return a row of `status.intents`."""
     return {"memberID": f"{member_id:016x}", "intent": intent, "before": before}
 
 
@@ -181,19 +181,19 @@ def planned_children(
 
 
 def with_marks(made: list[dict[str, Any]], cluster: ClusterSpec) -> list[dict[str, Any]]:
-    """The children as the operator writes them; without, parti 0.1 has written them."""
+    """Add the template annotations to the StatefulSet, which parti 0.1 did not write."""
     *others, pods = made
     return [*others, with_pods(pods, cluster, pods["spec"]["template"])]
 
 
 def live_children(seen: ClusterState, replicas: int = 3) -> dict[ChildKey, dict[str, Any]]:
-    """The children as they are wanted."""
+    """Return the desired children by key, to use as the live ones."""
     made = with_marks(children(seen.spec, replicas=replicas, claim_size="1Gi"), seen.spec)
     return {ChildKey(child["kind"], child["metadata"]["name"]): child for child in made}
 
 
 def quiet(**changes: Any) -> Observed:
-    """A look in which nothing is to be done."""
+    """Return an observation whose children are already up to date."""
     seen = observed(**changes)
     return replace(seen, children=live_children(ClusterState(seen, NOW_MS), len(seen.pods)))
 

@@ -1,6 +1,6 @@
-"""Pods without a vote that a roll replaces together: how many, when, and what stops it.
+"""Rolling updates of learners in batches: their size, their timing, and what stops them.
 
-Each pod of the model world here takes ten seconds to come back.
+In this model, each pod takes ten seconds to restart.
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ from tests.parti_operator.plan.observations import (
 )
 
 START_TICKS = 18
-# As many as there may be, by hand: ROLL_PODS=200.
+# To test the largest cluster, set ROLL_PODS=200.
 PODS = int(os.environ.get("ROLL_PODS", "40"))
 
 
 class Watched(Harness):
-    """Looks at every moment at who is away."""
+    """A harness that checks at every tick how many pods and voters are down."""
 
     slow = False
 
@@ -48,7 +48,7 @@ class Watched(Harness):
 
     def tick(self) -> None:
         super().tick()
-        del self.objects_before[:-2], self.said_before[:-2]
+        del self.objects_before[:-2], self.replies_before[:-2]
         if self.slow:
             self._check()
 
@@ -71,8 +71,8 @@ class Watched(Harness):
             self.pods[ordinal].down = START_TICKS
 
 
-def large(replicas: int, next_batch: int, **spec: Any) -> Watched:
-    spec = {"partitions": 2 * replicas, "disruption": {"maxUnavailable": next_batch}, **spec}
+def large(replicas: int, batch_size: int, **spec: Any) -> Watched:
+    spec = {"partitions": 2 * replicas, "disruption": {"maxUnavailable": batch_size}, **spec}
     harness = Watched(replicas=replicas, nodes=3, **spec)
     settle(harness, passes=2_000)
     harness.slow = True
@@ -80,7 +80,7 @@ def large(replicas: int, next_batch: int, **spec: Any) -> Watched:
 
 
 def step(harness: Watched, how: Pass = Pass()) -> None:  # noqa: B008 (frozen)
-    """The operator looks once a second."""
+    """Run one pass and advance the model by one second."""
     run(harness, how)
     harness.tick()
     harness.tick()
@@ -92,7 +92,7 @@ def is_done(harness: Watched) -> bool:
 
 
 def roll(harness: Watched, within_s: int) -> float:
-    """How many seconds it takes."""
+    """Roll out a new image and return how many seconds that took."""
     begun_ms = harness.now_ms
     harness.set_image("app:2")
     step(harness)
@@ -103,7 +103,7 @@ def roll(harness: Watched, within_s: int) -> float:
     return took_s
 
 
-# Of twelve pods the two that go first, alone, then have room for what five others own.
+# With these weights, the two of twelve pods that go first can take the partitions of five others.
 HEAVY = {"weights": [{"ordinals": "10-11", "weight": 1000}]}
 
 
@@ -113,7 +113,7 @@ def harness() -> Watched:
 
 
 def until_together(harness: Watched) -> None:
-    """Several are away, and others of their turn are to follow."""
+    """Start a roll and run it until two pods of a batch of four are down."""
     harness.set_image("app:2")
     for _ in range(300):
         step(harness)
@@ -123,21 +123,21 @@ def until_together(harness: Watched) -> None:
     raise AssertionError(harness.status)
 
 
-def test_a_large_cluster_takes_a_fraction_of_the_time() -> None:
-    """One after the other they take twelve seconds each."""
+def test_batches_shorten_the_roll_of_a_large_cluster() -> None:
+    """One at a time, each pod would take twelve seconds."""
     harness = large(PODS, PODS // 10, voters=5)
     took_s = roll(harness, within_s=12 * PODS)
     assert took_s < 8 * PODS, f"{took_s} s"
     assert 1 < harness.away_most <= PODS // 10
 
 
-def test_by_default_they_go_one_after_the_other() -> None:
+def test_pods_are_replaced_one_at_a_time_by_default() -> None:
     harness = large(12, 1, placement=HEAVY)
     assert roll(harness, within_s=400) > 120
     assert harness.away_most == 1
 
 
-def test_no_partition_moves_to_a_pod_that_goes_next(harness: Watched) -> None:
+def test_no_partition_moves_to_an_outdated_pod(harness: Watched) -> None:
     until_together(harness)
     assert harness.cluster is not None
     old = [pod.disk.member_id for pod in harness.pods.values() if pod.revision != harness.revision]
@@ -148,7 +148,9 @@ def test_no_partition_moves_to_a_pod_that_goes_next(harness: Watched) -> None:
 
 
 @pytest.mark.parametrize("crash_after", [0, 1, 2])
-def test_an_operator_that_is_killed_again_and_again(harness: Watched, crash_after: int) -> None:
+def test_a_batched_roll_survives_repeated_operator_crashes(
+    harness: Watched, crash_after: int
+) -> None:
     harness.set_image("app:2")
     for number in range(600):
         step(harness, Pass(crash_after=crash_after) if number % 3 else Pass())
@@ -158,8 +160,8 @@ def test_an_operator_that_is_killed_again_and_again(harness: Watched, crash_afte
     assert harness.away_most > 1
 
 
-def test_one_that_does_not_come_back_stops_the_roll(harness: Watched) -> None:
-    """Those of its turn may have gone already; nobody else does."""
+def test_a_pod_that_does_not_return_stops_the_roll(harness: Watched) -> None:
+    """The rest of its batch may already be evicted, but no other pod is."""
     until_together(harness)
     lost = next(pod.ordinal for pod in harness.pods.values() if not harness.is_ready(pod))
     for _ in range(90):
@@ -173,7 +175,7 @@ def test_one_that_does_not_come_back_stops_the_roll(harness: Watched) -> None:
         step(harness)
 
 
-def test_a_pause_lets_nobody_follow(harness: Watched) -> None:
+def test_a_pause_stops_the_rest_of_a_batch(harness: Watched) -> None:
     until_together(harness)
     harness.edit(paused=True)
     old = {pod.uid for pod in harness.pods.values() if pod.ending is None and harness.is_ready(pod)}
@@ -185,8 +187,8 @@ def test_a_pause_lets_nobody_follow(harness: Watched) -> None:
         step(harness)
 
 
-def test_more_votes_wait_for_those_that_are_away(harness: Watched) -> None:
-    """They would go to pods that are about to end: `Watched` sees that nobody leads."""
+def test_raising_voters_waits_for_the_batch(harness: Watched) -> None:
+    """Votes would go to pods about to terminate, and `Watched` would see the leader lost."""
     until_together(harness)
     harness.edit(voters=7)
     for _ in range(300):
@@ -196,7 +198,7 @@ def test_more_votes_wait_for_those_that_are_away(harness: Watched) -> None:
     assert len(harness.cluster.voters()) == 7
 
 
-# --- who may go with others
+# --- which pods join a batch
 
 OLD = "revision-1"
 FRESH = range(8, 16)
@@ -205,7 +207,7 @@ FRESH = range(8, 16)
 def going(
     count: int = 16, *, members: dict[int, dict[str, Any]] | None = None, **changes: Any
 ) -> tuple[int, ...]:
-    """Of sixteen pods the upper eight are updated, which have room for two."""
+    """Return the next batch of sixteen pods, whose eight updated ones have room for two."""
     changes = {"spec": {"disruption": {"maxUnavailable": 5}}, **changes}
     present = [member(o, **{"zone": "", **(members or {}).get(o, {})}) for o in range(count)]
     pods = tuple(pod(o, revision="revision-2" if o in FRESH else OLD) for o in range(count))
@@ -214,14 +216,14 @@ def going(
     return next_batch(seen, queue, [m for m in seen.staying if seen.ordinal(m) in FRESH])
 
 
-def test_as_many_as_the_updated_ones_have_room_for() -> None:
+def test_a_batch_is_limited_by_the_capacity_of_updated_pods() -> None:
     assert going() == (7, 6)
     assert going(members={15: {"capacity": 500}}) == (7, 6, 5)
     assert going(members={7: {"capacity": 200}}) == (7,)
     assert going(members={15: {"intent": Intent.CORDON}}) == (7,)
 
 
-def test_no_more_than_the_budget_lets_go() -> None:
+def test_a_batch_is_limited_by_the_disruption_budget() -> None:
     assert going(members={15: {"capacity": 1_000}}, spec={"disruption": {"maxUnavailable": 3}}) == (
         7,
         6,
@@ -231,34 +233,34 @@ def test_no_more_than_the_budget_lets_go() -> None:
         assert going(spec={"disruption": {"maxUnavailable": most}}) == (7,)
 
 
-def test_nobody_who_votes_or_may_soon() -> None:
+def test_a_batch_excludes_voters_and_learners_that_may_be_promoted() -> None:
     voting = {2: {"role": Role.LEARNER}, 6: {"role": Role.VOTER}}
     assert going(members=voting) == (7, 5)
     assert going(members={2: {"role": Role.LEARNER}, 7: {"role": Role.VOTER}}) == (7,)
-    assert going(members={2: {"role": Role.LEARNER}}) == (7,)  # a vote is free
+    assert going(members={2: {"role": Role.LEARNER}}) == (7,)  # a voter is missing
     assert going(members={6: {"zone": "without votes"}}) == (7, 5)
 
 
-def test_with_ephemeral_storage_they_go_alone() -> None:
+def test_ephemeral_pods_are_replaced_one_at_a_time() -> None:
     spec = {"disruption": {"maxUnavailable": 5}, "storage": {"ephemeral": True}}
     assert going(spec=spec) == (7,)
 
 
-# --- who follows those that are away
+# --- evicting the rest of a batch
 
 
 def follower(
     *, away: dict[str, Any] | None = None, follows: dict[str, Any] | None = None, **changes: Any
 ) -> EvictPod | DeletePod | None:
-    """Who is evicted while orders-7 is away, and orders-6 has its turn, too."""
+    """Return the next eviction while orders-7 is down and orders-6 is in the same batch."""
     present = [member(ordinal, zone="") for ordinal in range(16)]
     present[7] = dead(7, zone="", **(away or {}))
     drained = {"partitions_owned": 0, "intent": Intent.DRAIN}
     present[6] = member(6, zone="", **{**drained, **(follows or {})})
     pods = [pod(o, revision="revision-2" if o in FRESH else OLD) for o in range(16)]
     pods[7] = pod(7, ready=False, problem=changes.pop("problem", None))
-    if "ill" in changes:
-        pods[changes.pop("ill")] = pod(15, ready=False)
+    if "unready" in changes:
+        pods[changes.pop("unready")] = pod(15, ready=False)
     roll = {"phase": "Restarting", "pod": "orders-7", "pods": ["orders-7", "orders-6"]}
     seen = state(
         members=present,
@@ -270,7 +272,7 @@ def follower(
     return plan_rolling(seen, **{"scaling_down": False, **changes}).replace
 
 
-def test_the_next_of_the_turn_follows() -> None:
+def test_the_next_pod_of_the_batch_is_evicted() -> None:
     assert follower() == EvictPod("orders-6", "pod-6")
 
 
@@ -282,20 +284,20 @@ def test_the_next_of_the_turn_follows() -> None:
         {"follows": {"role": Role.VOTER}},
         {"follows": {"partitions_owned": 1}},
         {"follows": {"intent": Intent.NONE}},
-        {"ill": 15},
+        {"unready": 15},
         {"most": 1},
         {"scaling_down": True},
     ],
     ids=str,
 )
-def test_nobody_follows(why: dict[str, Any]) -> None:
+def test_the_rest_of_the_batch_waits_if_anything_is_wrong(why: dict[str, Any]) -> None:
     assert follower(**why) is None
 
 
 def current(
     recorded: list[int], *, of: dict[int, dict[str, Any]] | None = None, **changes: Any
 ) -> Rolling:
-    """The roll of sixteen pods while these have their turn and own partitions."""
+    """Plan the roll of sixteen pods while the `recorded` ones are being drained."""
     present = [member(o, **{"zone": "", **(of or {}).get(o, {})}) for o in range(16)]
     pods = tuple(pod(o, revision="revision-2" if o in FRESH else OLD) for o in range(16))
     named = [f"orders-{ordinal}" for ordinal in recorded]
@@ -323,24 +325,24 @@ def drained_by(made: Rolling) -> set[int]:
     return {member_id - 100 for member_id, how in made.wanted.items() if how is Intent.DRAIN}
 
 
-def test_nobody_joins_a_turn_that_has_begun() -> None:
-    assert drained_by(current([15])) == {7, 6}  # that turn is over
+def test_no_pod_joins_a_batch_in_progress() -> None:
+    assert drained_by(current([15])) == {7, 6}  # that batch is done
     assert drained_by(current([7])) == {7}
     assert drained_by(current([7, 6])) == {7, 6}
 
 
-def test_one_that_ails_goes_alone() -> None:
+def test_an_unhealthy_pod_is_replaced_alone() -> None:
     assert drained_by(current([15], of={5: {"ready": False}})) == {5}
 
 
-def test_only_one_at_a_time_goes_without_its_drain() -> None:
+def test_skipping_the_drain_evicts_one_pod_at_a_time() -> None:
     skip = {names.SKIP_DRAIN_CHECK_ANNOTATION: "true"}
     owning = current([7, 6], of={7: {"partitions_owned": 20}}, annotations=skip)
     assert owning.replace == EvictPod("orders-7", "pod-7")
     assert current([7, 6]).replace is None
 
 
-def test_more_votes_are_not_told_while_several_have_their_turn() -> None:
+def test_the_voter_count_is_not_raised_during_a_batch() -> None:
     roll = {"pod": "orders-7", "pods": ["orders-7", "orders-6"]}
     fewer = observed(count=16)
     assert fewer.view is not None

@@ -1,4 +1,4 @@
-"""Tables of the beginning: recorded, told, seen; and everything that contradicts."""
+"""The bootstrap's three steps, and the conflicts that stop it."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ def begin(status: dict[str, Any] | None = None, **changes: Any) -> Bootstrapping
     return plan_bootstrap(state(status=status or {}, **fields))
 
 
-def test_first_the_pod_is_recorded_and_nothing_done() -> None:
+def test_the_first_pass_only_records_the_pod() -> None:
     made = begin()
     assert made.record == RECORD
     assert not made.actions
 
 
-def test_the_recorded_pod_is_told() -> None:
+def test_the_recorded_pod_is_bootstrapped() -> None:
     made = begin({"bootstrap": RECORD})
     (action,) = made.actions
     assert isinstance(action, Bootstrap)
@@ -34,7 +34,7 @@ def test_the_recorded_pod_is_told() -> None:
     assert (action.partitions, action.lease_ttl_ms) == (64, 2_000)
 
 
-def test_everybody_has_to_answer_and_to_be_blank() -> None:
+def test_all_pods_must_answer_and_be_blank() -> None:
     incomplete = dict(list(BLANK.items())[:2])
     assert begin(sidecars=incomplete).record is None
     assert "orders-2" in begin(sidecars=incomplete).waits_for
@@ -47,18 +47,18 @@ HAVE_STATE = {
     "a cluster": blank(2, cluster_id=UID),
     "a member whose table has not arrived": blank(2, member_id=7),
     "a removed one": blank(2, state=SidecarState.REMOVED),
-    "a word from the future": blank(2, state=SidecarState.OTHER),
+    "an unknown state": blank(2, state=SidecarState.OTHER),
 }
 
 
 @pytest.mark.parametrize("said", HAVE_STATE.values(), ids=HAVE_STATE.keys())
-def test_who_may_have_state_is_not_blank(said: SidecarSeen) -> None:
+def test_a_sidecar_that_may_have_state_is_not_blank(said: SidecarSeen) -> None:
     made = begin({"bootstrap": RECORD}, sidecars=BLANK | {"orders-2": said})
     assert not made.actions
     assert begin(sidecars=BLANK | {"orders-2": said}).record is None
 
 
-def test_a_cluster_that_is_seen_is_recorded_and_never_begun_again() -> None:
+def test_an_observed_cluster_is_recorded_and_never_bootstrapped_again() -> None:
     made = begin(sidecars=BLANK | {"orders-1": sidecar(1)})
     assert made.cluster_id == UID
     assert not made.actions
@@ -67,20 +67,20 @@ def test_a_cluster_that_is_seen_is_recorded_and_never_begun_again() -> None:
     assert made.cluster_id == UID
 
 
-def test_a_pod_that_was_replaced_on_the_same_disk_is_told_as_well() -> None:
+def test_a_new_pod_on_the_recorded_disk_is_bootstrapped() -> None:
     pods = (pod(0, uid="later"), pod(1), pod(2))
     made = begin({"bootstrap": RECORD}, pods=pods)
     assert [action.pod_uid for action in made.actions] == ["later"]
 
 
-def test_a_disk_that_was_replaced_meanwhile_is_left_to_a_person() -> None:
+def test_a_replaced_disk_refuses_the_bootstrap() -> None:
     claims = (claim(0, uid="later"), claim(1), claim(2))
     made = begin({"bootstrap": RECORD}, claims=claims)
     assert made.refused
     assert not made.actions
 
 
-def test_an_ephemeral_disk_is_its_pod() -> None:
+def test_an_ephemeral_disk_is_identified_by_its_pod() -> None:
     record = {**RECORD, "claimUID": ""}
     spec = {"storage": {"ephemeral": True}}
     assert begin({"bootstrap": record}, spec=spec, claims=()).actions
@@ -90,32 +90,32 @@ def test_an_ephemeral_disk_is_its_pod() -> None:
     assert not made.actions
 
 
-def test_another_cluster_on_a_disk_is_left_to_a_person() -> None:
+def test_a_disk_of_another_cluster_refuses_the_bootstrap() -> None:
     made = begin(sidecars=BLANK | {"orders-1": sidecar(1, cluster_id="another")})
     assert "another" in made.refused
     assert made.record is None
 
 
-def test_disks_of_an_earlier_cluster_name_the_cluster() -> None:
+def test_retained_disks_determine_the_cluster_id() -> None:
     claims = tuple(claim(ordinal, cluster_id="earlier") for ordinal in range(3))
     made = begin(claims=claims, sidecars={"orders-1": sidecar(1, cluster_id="earlier")})
     assert made.cluster_id == "earlier"
 
 
-def test_every_disk_of_an_earlier_cluster_is_asked_before_it_begins_anew() -> None:
-    """Those that a smaller one does not use would be met when it grows."""
+def test_all_retained_disks_are_checked_before_a_bootstrap() -> None:
+    """Disks that the smaller cluster does not use would rejoin when it scales up."""
     made = begin(claims=tuple(claim(ordinal, cluster_id="earlier") for ordinal in range(5)))
     assert made.record is None
     assert "orders-3" in made.waits_for
 
 
-def test_disks_that_are_being_deleted_name_no_cluster() -> None:
+def test_disks_being_deleted_do_not_determine_the_cluster_id() -> None:
     former = tuple(claim(ordinal, cluster_id="former", deleting=True) for ordinal in range(3))
     assert state(status={}, claims=former).cluster_id == UID
     assert state(status={}, claims=(claim(0, cluster_id="kept"), *former[1:])).cluster_id == "kept"
 
 
-def test_disks_of_two_clusters_are_left_to_a_person() -> None:
+def test_disks_of_two_clusters_refuse_the_bootstrap() -> None:
     made = begin(claims=(claim(0), claim(1, cluster_id="earlier"), claim(2)))
     assert "earlier" in made.refused
 

@@ -1,4 +1,4 @@
-"""What a pod reads belongs to its revision: other settings get another ConfigMap, for a time."""
+"""Changed settings get a new ConfigMap, and the old one stays while pods use it."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def named(spec: ClusterSpec) -> str:
 
 
 def after(spec: dict[str, Any], before: ClusterState) -> ClusterState:
-    """The spec was changed; the objects are those of `before`."""
+    """Return the state with a changed spec and the children of `before`."""
     return state(spec=spec, children=live_children(before))
 
 
@@ -54,8 +54,8 @@ def test_the_first_settings_have_the_name_that_released_pods_mount() -> None:
     assert mounted(applied(state(stateful_set=None))["StatefulSet"]) == FIRST
 
 
-def test_other_settings_leave_what_running_pods_read() -> None:
-    """A sidecar that restarts before its pod's turn reads what it read before."""
+def test_new_settings_do_not_change_the_config_map_of_running_pods() -> None:
+    """A sidecar that restarts before its pod is replaced must read its old settings."""
     for pin in ({}, PINNED):
         made = applied(after({**pin, **OTHER}, state(spec=pin)))
         assert set(made) == {"ConfigMap", "StatefulSet"}
@@ -67,20 +67,20 @@ def test_other_settings_leave_what_running_pods_read() -> None:
         assert mounted(made["StatefulSet"]) == name
 
 
-def test_a_change_that_the_settings_do_not_hold_keeps_their_name() -> None:
+def test_a_change_outside_the_settings_keeps_the_config_map_name() -> None:
     made = applied(after(PINNED, state()))
     assert set(made) == {"StatefulSet"}
     assert mounted(made["StatefulSet"]) == FIRST
 
 
-def test_settings_that_come_back_have_their_former_name() -> None:
+def test_reverted_settings_get_their_previous_name() -> None:
     changed = with_later(state(), OTHER)
     assert config_name(ClusterState(replace(changed, cluster=cluster_spec()), NOW_MS)) == FIRST
     assert config_name(ClusterState(changed, NOW_MS)) == named(changed.cluster)
 
 
-def test_edits_by_others_do_not_look_like_other_settings() -> None:
-    """They are repaired; a new name would replace every pod."""
+def test_edits_by_others_do_not_cause_a_new_config_map() -> None:
+    """Edits are repaired in place, because a new name would replace every pod."""
     live = live_children(state())
     config, pods = ChildKey("ConfigMap", FIRST), ChildKey("StatefulSet", "orders")
     data = {names.CONFIG_FILE: "name: x"}
@@ -96,11 +96,11 @@ def test_edits_by_others_do_not_look_like_other_settings() -> None:
     assert config_name(state(children={**live, pods: strange})) == FIRST
 
 
-# --- what nobody reads any more
+# --- unused ConfigMaps
 
 
 def with_later(before: ClusterState, spec: dict[str, Any]) -> Observed:
-    """Rolled to other settings, whose ConfigMap stands beside the first one."""
+    """Return a cluster rolled to other settings, with both the new and the first ConfigMap."""
     seen = quiet(spec=spec)
     name = named(seen.cluster)
     made = children(seen.cluster, replicas=3, claim_size="1Gi", config_name=name)
@@ -125,7 +125,7 @@ def unread(seen: Observed) -> list[str]:
     return [action.uid for action in plan_unread(ClusterState(seen, NOW_MS))]
 
 
-def test_what_no_pod_reads_goes_but_for_the_first() -> None:
+def test_unused_config_maps_are_deleted_except_the_first() -> None:
     seen = with_unread(with_later(state(), OTHER), 1)
     assert unread(seen) == ["uid-0"]
     made = plan(seen, NOW_MS)
@@ -134,20 +134,20 @@ def test_what_no_pod_reads_goes_but_for_the_first() -> None:
     )
 
 
-def test_what_a_pod_reads_stays() -> None:
+def test_a_config_map_that_a_pod_uses_is_kept() -> None:
     seen = with_unread(with_later(state(), OTHER), 2)
     pods = (replace(seen.pods[0], config_hash=f"{1:016x}"), *seen.pods[1:])
     assert unread(replace(seen, pods=pods)) == ["uid-0"]
 
 
-def test_what_the_template_names_stays_until_it_is_written_anew() -> None:
+def test_the_config_map_of_the_live_template_is_kept() -> None:
     seen = with_later(state(), OTHER)
     waiting = replace(seen, cluster=cluster_spec(timeouts={"drain": "55s"}))
     waiting = replace(waiting, pods=tuple(replace(p, config_hash="") for p in seen.pods))
     assert unread(waiting) == []
 
 
-def test_pods_that_may_still_come_are_waited_for_but_not_without_limit() -> None:
+def test_a_limited_number_of_config_maps_is_kept_while_pods_may_still_appear() -> None:
     seen = with_unread(with_later(state(), OTHER), UNREAD_MAX + 2)
     assert seen.stateful_set is not None
     behind = replace(seen, stateful_set=replace(seen.stateful_set, update_revision=""))

@@ -1,4 +1,4 @@
-"""Wanted intents against those that are set: what is recorded, what is asked, what is left."""
+"""Desired intents against current ones: what is recorded, set, restored and left alone."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from tests.parti_operator.plan.observations import UID, member, record, state
 NONE, CORDON, DRAIN, REMOVE = Intent.NONE, Intent.CORDON, Intent.DRAIN, Intent.REMOVE
 
 CASES = {
-    # name: set now, recorded (intent, before), wanted -> recorded then, asked
+    # name: current intent, record (intent, before), desired intent -> new record, intent to set
     "first the record": (NONE, None, DRAIN, ("drain", "none"), None),
     "then the intent": (NONE, ("drain", "none"), DRAIN, ("drain", "none"), DRAIN),
     "it is set": (DRAIN, ("drain", "none"), DRAIN, ("drain", "none"), None),
     "taken back": (DRAIN, ("drain", "none"), NONE, ("drain", "none"), NONE),
     "taken back and seen": (NONE, ("drain", "none"), NONE, None, None),
-    "a person's stays": (DRAIN, None, NONE, None, None),
-    "a person's is enough": (DRAIN, None, DRAIN, None, None),
-    "a person's stronger one stays": (DRAIN, None, CORDON, None, None),
+    "a user's intent stays": (DRAIN, None, NONE, None, None),
+    "a user's intent is enough": (DRAIN, None, DRAIN, None, None),
+    "a user's stronger intent stays": (DRAIN, None, CORDON, None, None),
     "the leader's removal stays": (REMOVE, ("drain", "none"), NONE, None, None),
-    "back to a person's cordon": (DRAIN, ("drain", "cordon"), NONE, ("drain", "cordon"), CORDON),
-    "a person takes the cordon back": (NONE, ("drain", "cordon"), DRAIN, ("drain", "none"), None),
+    "back to a user's cordon": (DRAIN, ("drain", "cordon"), NONE, ("drain", "cordon"), CORDON),
+    "a user takes the cordon back": (NONE, ("drain", "cordon"), DRAIN, ("drain", "none"), None),
     "and it stays taken back": (NONE, ("drain", "cordon"), NONE, None, None),
-    "a cordon of a person is kept in mind": (CORDON, None, DRAIN, ("drain", "cordon"), None),
+    "a user's cordon is recorded": (CORDON, None, DRAIN, ("drain", "cordon"), None),
     "a stronger record first": (CORDON, ("cordon", "none"), DRAIN, ("drain", "none"), None),
     "and then it is asked": (CORDON, ("drain", "none"), DRAIN, ("drain", "none"), DRAIN),
     "given up before it was asked": (CORDON, ("drain", "none"), NONE, ("drain", "none"), NONE),
@@ -35,7 +35,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES.keys())
-def test_an_intent_is_recorded_then_asked_then_taken_back(
+def test_an_intent_is_recorded_then_set_then_withdrawn(
     case: tuple[Intent, tuple[str, str] | None, Intent, tuple[str, str] | None, Intent | None],
 ) -> None:
     now, known, wanted, recorded, asked = case
@@ -58,7 +58,7 @@ def removing(*members_removed: int) -> list[dict[str, str]]:
     return [record(member_id, "remove") for member_id in members_removed]
 
 
-def test_a_removal_names_the_state_it_was_judged_by() -> None:
+def test_a_removal_has_the_config_index_as_precondition() -> None:
     seen = state(status={"clusterID": UID, "intents": removing(102)})
     made = plan_intents(seen, {102: REMOVE}, may_remove=True)
     assert made.actions == (SetIntent(102, REMOVE, expected_config_index=7),)
@@ -85,7 +85,7 @@ def test_no_removal_in_a_pass_that_does_something_else() -> None:
     assert made.actions == (SetIntent(101, DRAIN),)
 
 
-def test_members_receive_again_before_others_are_drained() -> None:
+def test_members_are_undrained_before_others_are_drained() -> None:
     rows = [record(101, "drain"), record(102, "drain")]
     members = [member(0), member(1), member(2, intent=DRAIN)]
     seen = state(members=members, status={"clusterID": UID, "intents": rows})
@@ -101,6 +101,6 @@ def test_without_a_leader_all_records_are_kept() -> None:
     assert not made.actions
 
 
-def test_the_record_of_a_member_that_is_gone_goes() -> None:
+def test_the_record_of_a_removed_member_is_dropped() -> None:
     seen = state(status={"clusterID": UID, "intents": [record(999, "remove")]})
     assert not plan_intents(seen, {}, may_remove=True).records

@@ -1,10 +1,11 @@
-"""Whatever happens in whatever order, the plan does no harm, and ends where it shall.
+"""In any order of events, the planner stays safe and converges to the spec.
 
-`model_world` objects to harm by itself: a second bootstrap, a pod ended while its member owns
-partitions or while the quorum needs it, two removals at once, a living member's disk deleted,
-something destroyed on the word of a cache. Here moves of people, of fate and of an operator that
-crashes and looks late are mixed; then the faults stop, and everything must become as wanted.
-A failure prints the moves and what the operator did.
+`model_harness` fails on a second bootstrap, on terminating a pod that owns partitions or that the
+quorum needs, on two removals at once, on deleting a live member's disk, and on a destructive action
+planned from the cache. This test mixes user changes, faults, and operator passes that crash or use
+stale data. Then the faults stop, and the cluster must reach its spec.
+
+A failure prints the moves and the operator's actions.
 """
 
 from __future__ import annotations
@@ -22,14 +23,14 @@ from tests.parti_operator.plan.model_harness import Harness
 from tests.parti_operator.plan.model_kubernetes import STATEFUL_SET
 from tests.parti_operator.plan.model_operator import UNDISTURBED, Pass, run, settle
 
-# More of them by hand: PLAN_EXAMPLES=2000.
+# For a longer run, set PLAN_EXAMPLES=2000.
 EXAMPLES = int(os.environ.get("PLAN_EXAMPLES", "60"))
 MOVES_MAX = 40
 Move = Callable[[Harness], None]
 
 
 class Named:
-    """A move that can be printed."""
+    """A move with a readable name for failure reports."""
 
     def __init__(self, name: str, move: Move) -> None:
         self.name, self.move = name, move
@@ -39,14 +40,14 @@ class Named:
 
 
 def is_whole(harness: Harness) -> bool:
-    """One more loss for good can be borne."""
+    """Return whether the cluster can tolerate the permanent loss of one more member."""
     cluster = harness.cluster
     if cluster is None or not cluster.leader or len(cluster.voters()) < 3:
         return False
     return cluster.alive >= cluster.members.keys() and len(cluster.alive) >= 3
 
 
-# --- moves of people
+# --- user changes
 
 
 def scale(replicas: int) -> Named:
@@ -58,7 +59,7 @@ def image(tag: str) -> Named:
 
 
 def settings_of(drain_s: int) -> Named:
-    """What the sidecars read at their start."""
+    """Return a move that changes a startup setting, which needs a new ConfigMap."""
 
     def move(harness: Harness) -> None:
         harness.edit(timeouts={**harness.resource["spec"]["timeouts"], "drain": f"{drain_s}s"})
@@ -73,7 +74,7 @@ def upgrade(sidecar: int) -> Named:
 
 
 def slot(granted: bool) -> Named:  # noqa: FBT001 (drawn)
-    return Named(f"turn {granted}", lambda harness: setattr(harness, "slot", granted))
+    return Named(f"slot {granted}", lambda harness: setattr(harness, "slot", granted))
 
 
 def pause(paused: bool) -> Named:  # noqa: FBT001 (drawn)
@@ -81,7 +82,7 @@ def pause(paused: bool) -> Named:  # noqa: FBT001 (drawn)
 
 
 def cordon(ordinal: int) -> Named:
-    """A person cordons a member, or takes it back."""
+    """Return a move in which a user cordons a member that has no intent."""
 
     def move(harness: Harness) -> None:
         cluster = harness.cluster
@@ -89,7 +90,7 @@ def cordon(ordinal: int) -> Named:
             if member.name == f"orders-{ordinal}" and member.intent is Intent.NONE:
                 member.intent = Intent.CORDON
 
-    return Named(f"a person cordons {ordinal}", move)
+    return Named(f"a user cordons {ordinal}", move)
 
 
 def delete_child(which: int) -> Named:
@@ -101,7 +102,7 @@ def delete_child(which: int) -> Named:
     return Named(f"delete child {which}", move)
 
 
-# --- moves of fate
+# --- faults
 
 
 def wait(ticks: int) -> Named:
@@ -137,7 +138,7 @@ def heal(node: int) -> Named:
 
 
 def lose_node(node: int) -> Named:
-    """For good, with the disks on it."""
+    """Return a move that deletes a node with its disks, if the cluster can tolerate it."""
 
     def move(harness: Harness) -> None:
         on_it = [pod for pod in harness.pods.values() if pod.node == f"node-{node}"]
@@ -149,7 +150,7 @@ def lose_node(node: int) -> Named:
 
 
 def lose_disk(ordinal: int) -> Named:
-    """Somebody deletes a claim and its pod."""
+    """Return a move that deletes a claim and its pod, if the cluster can tolerate it."""
 
     def move(harness: Harness) -> None:
         if is_whole(harness) and ordinal in harness.pods and ordinal in harness.claims:
@@ -161,7 +162,7 @@ def lose_disk(ordinal: int) -> Named:
 
 
 def elect(ordinal: int) -> Named:
-    """An election that this one wins: any voter that is up to date may."""
+    """Return a move that makes this ordinal the leader, if it is an up-to-date voter."""
 
     def move(harness: Harness) -> None:
         cluster = harness.cluster
@@ -192,12 +193,12 @@ ORDINALS = st.integers(0, 4)
 PASSES = st.builds(
     Pass,
     objects_age=st.integers(0, 4),
-    said_age=st.integers(0, 2),
+    replies_age=st.integers(0, 2),
     ticks_between=st.integers(0, 3),
     crash_after=st.none() | st.integers(0, 4),
 )
 OPERATOR = PASSES.map(operate)
-PEOPLE = st.one_of(
+USER_CHANGES = st.one_of(
     st.integers(1, 5).map(scale),
     st.sampled_from(["bad", "mute", "app:2", "app:3"]).map(image),
     st.integers(6, 8).map(settings_of),
@@ -207,7 +208,7 @@ PEOPLE = st.one_of(
     ORDINALS.map(cordon),
     st.integers(0, 5).map(delete_child),
 )
-FATE = st.one_of(
+FAULTS = st.one_of(
     st.integers(1, 10).map(wait),
     st.builds(crash, ORDINALS, st.integers(1, 10)),
     st.integers(0, 3).map(cut),
@@ -216,23 +217,23 @@ FATE = st.one_of(
     ORDINALS.map(lose_disk),
     ORDINALS.map(elect),
 )
-MOVES = st.lists(st.one_of(OPERATOR, OPERATOR, FATE, PEOPLE), max_size=MOVES_MAX)
+MOVES = st.lists(st.one_of(OPERATOR, OPERATOR, FAULTS, USER_CHANGES), max_size=MOVES_MAX)
 
 
-# In a cluster of so many the last pod is updated first, and has room for what two others own.
+# In a cluster of this size, the last pod is updated first and has room for a batch of two.
 LARGE = 7
 TOGETHER = {
     "disruption": {"maxUnavailable": 3},
     "placement": {"weights": [{"ordinals": "6", "weight": 1000}]},
 }
 
-# An image that does not work comes to orders-0 with a new disk, and is then corrected.
+# orders-0 gets a new disk and a broken image, which is corrected later.
 BAD_AT_0 = [image("bad"), operate(), lose_disk(0)]
 MUTE_AT_0 = [image("mute"), operate(), lose_disk(0)]
 
 
-def peace(harness: Harness) -> None:
-    """People are content and nothing breaks any more."""
+def end_faults(harness: Harness) -> None:
+    """End all faults, pauses and user cordons, and set a working image."""
     for node, state in harness.nodes.items():
         if state is NodeState.UNREACHABLE:
             harness.nodes[node] = NodeState.READY
@@ -259,7 +260,7 @@ def assert_as_wanted(harness: Harness) -> None:
     assert len(cluster.voters()) == harness.spec.voters_for(len(wanted))
     assert len(harness.founded) == 1
     assert not harness.status.get("intents")
-    state = harness.observe(harness.objects(), harness.said(), live=True)
+    state = harness.observe(harness.objects(), harness.replies(), live=True)
     assert not plan(state, harness.now_ms).actions
 
 
@@ -269,7 +270,7 @@ def assert_as_wanted(harness: Harness) -> None:
     print_blob=True,
     suppress_health_check=[HealthCheck.too_slow],
 )
-# orders-3 has the turn because it was away for a moment; orders-0 needs it more.
+# orders-3 is being replaced because it was briefly down, but orders-0 is more urgent.
 @example(begun=True, replicas=4, moves=[*BAD_AT_0, wait(2), crash(3, 2)])
 # orders-0 is not ready and owns partitions.
 @example(begun=True, replicas=4, moves=[*MUTE_AT_0, wait(4)])
@@ -280,10 +281,10 @@ def assert_as_wanted(harness: Harness) -> None:
 @example(
     begun=True, replicas=3, moves=[image("bad"), operate(), lose_disk(2), wait(8), crash(1, 9)]
 )
-# The operator has begun to drain orders-0 when a person takes a cordon back.
+# A user lifts a cordon after the operator has started to drain orders-0.
 @example(begun=True, replicas=1, moves=[image("app:2"), operate(), cordon(0), operate()])
 @given(begun=st.booleans(), replicas=st.sampled_from([1, 3, 3, 4, 5, LARGE]), moves=MOVES)
-def test_no_order_of_events_does_harm_or_leaves_work_undone(
+def test_any_order_of_events_is_safe_and_converges(
     begun: bool,  # noqa: FBT001 (drawn)
     replicas: int,
     moves: list[Named],
@@ -295,8 +296,8 @@ def test_no_order_of_events_does_harm_or_leaves_work_undone(
         for move in moves:
             harness.log.append(f"-- {move}")
             move.move(harness)
-        harness.log.append("-- peace")
-        peace(harness)
+        harness.log.append("-- end_faults")
+        end_faults(harness)
         settle(harness)
         assert_as_wanted(harness)
     except BaseException:

@@ -1,4 +1,4 @@
-"""When the cluster is told of `spec.items`."""
+"""When `spec.items` is declared to the cluster."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ def test_items_are_declared_once_and_removed_with_the_field() -> None:
     assert "items" not in seen.status
 
 
-def test_a_change_that_may_have_begun_is_undone_when_the_spec_goes_back() -> None:
+def test_items_are_declared_again_when_a_started_change_is_reverted() -> None:
     seen, _ = passes(quiet(), **regions(EU, US))
     seen, actions = passes(seen, count=1, **regions(EU))
     assert actions == []
     assert passes(seen, **regions(EU, US))[1] == [BOTH]
 
 
-def test_they_are_declared_again_after_a_forced_quorum() -> None:
+def test_items_are_declared_again_after_a_forced_quorum() -> None:
     seen, _ = passes(quiet(), **regions(EU, US))
     assert seen.view is not None
     forced = replace(seen, view=replace(seen.view, incarnation=1))
@@ -63,7 +63,7 @@ def test_a_pause_records_nothing_as_done() -> None:
     assert passes(seen, **regions(EU, US))[1] == [BOTH]
 
 
-def test_released_sidecars_are_not_asked() -> None:
+def test_items_are_not_declared_to_sidecars_of_the_first_release() -> None:
     old = quiet(members=[member(ordinal, version="0.1.0") for ordinal in range(3)])
     seen, actions = passes(old, **regions(EU))
     assert actions == []
@@ -78,6 +78,8 @@ def test_released_sidecars_are_not_asked() -> None:
         ([{"name": str(number)} for number in range(1_001)], "holds 1001 items"),
     ],
 )
-def test_what_a_sidecar_would_refuse_is_an_invalid_spec(rows: list[Any], words: str) -> None:
+def test_items_that_a_sidecar_would_reject_make_the_spec_invalid(
+    rows: list[Any], words: str
+) -> None:
     with pytest.raises(InvalidSpecError, match=words):
         cluster_spec(**regions(*rows))

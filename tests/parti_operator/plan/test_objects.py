@@ -1,4 +1,4 @@
-"""Children: written where they are missing or differ, fenced where that can do harm."""
+"""Children are written when missing or different, with preconditions where that is risky."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from parti_operator.plan.rollout.objects import plan_claims
 from tests.parti_operator.plan.observations import claim, live_children, planned_children, state
 
 
-def test_what_is_missing_is_made_pods_last() -> None:
+def test_missing_children_are_created_with_the_stateful_set_last() -> None:
     actions, events = planned_children(state(stateful_set=None, claims=()), 3)
     kinds = [a.child["kind"] for a in actions if isinstance(a, ApplyChild)]
     assert kinds[-1] == "StatefulSet"
@@ -20,16 +20,16 @@ def test_what_is_missing_is_made_pods_last() -> None:
     assert {event.reason for event in events} == {EventReason.CHILD_CREATED}
 
 
-def test_only_the_stateful_set_needs_a_live_look_to_be_made() -> None:
+def test_only_creating_the_stateful_set_is_destructive() -> None:
     actions, _ = planned_children(state(stateful_set=None, claims=()), 3)
     assert [action.destructive for action in actions] == [False] * (len(actions) - 1) + [True]
 
 
-def test_children_as_wanted_are_left() -> None:
+def test_matching_children_are_not_written() -> None:
     assert planned_children(state(children=live_children(state())), 3) == ((), ())
 
 
-def test_one_that_others_changed_is_repaired_and_told() -> None:
+def test_an_edited_child_is_repaired_with_an_event() -> None:
     live = live_children(state())
     key = ChildKey("PodDisruptionBudget", "orders")
     live[key] = deepcopy(live[key])
@@ -43,7 +43,7 @@ def test_one_that_others_changed_is_repaired_and_told() -> None:
     assert [event.reason for event in events] == [EventReason.CHILD_REPAIRED]
 
 
-def test_more_replicas_are_written_without_a_fence() -> None:
+def test_raising_replicas_has_no_precondition() -> None:
     ((action,), events) = planned_children(state(children=live_children(state())), 5)
     assert isinstance(action, ApplyChild)
     assert not action.destructive
@@ -51,7 +51,7 @@ def test_more_replicas_are_written_without_a_fence() -> None:
     assert events == ()
 
 
-def test_fewer_replicas_name_what_they_are_planned_for() -> None:
+def test_lowering_replicas_has_uid_and_version_preconditions() -> None:
     ((action,), _) = planned_children(state(children=live_children(state())), 2)
     assert isinstance(action, ApplyChild)
     assert action.destructive
@@ -59,7 +59,7 @@ def test_fewer_replicas_name_what_they_are_planned_for() -> None:
     assert (metadata["uid"], metadata["resourceVersion"]) == ("set-uid", "9")
 
 
-def test_what_is_not_wanted_any_more_goes() -> None:
+def test_a_child_that_is_no_longer_needed_is_deleted() -> None:
     live = live_children(state(spec={"networkPolicy": {"enabled": True}}))
     key = ChildKey("NetworkPolicy", "orders")
     live[key] = {**live[key], "metadata": {**live[key]["metadata"], "uid": "policy-uid"}}
@@ -69,7 +69,7 @@ def test_what_is_not_wanted_any_more_goes() -> None:
     )
 
 
-def test_kept_disks_name_the_cluster_in_the_settings() -> None:
+def test_children_use_the_cluster_id_of_retained_disks() -> None:
     claims = tuple(claim(ordinal, cluster_id="earlier") for ordinal in range(3))
     actions, _ = planned_children(state(claims=claims, status={}, view=False), 3)
     texts = [
@@ -96,18 +96,18 @@ PARTLY: dict[str, Any] = {"sidecar": {"resources": {"requests": {"cpu": "250m"}}
 
 
 def requests(actions: tuple[ApplyChild | DeleteChild, ...]) -> dict[str, Any]:
-    """Of the sidecar, as the StatefulSet is written."""
+    """Return the sidecar's resource requests in the StatefulSet that the actions apply."""
     [pods] = [a.child for a in actions if isinstance(a, ApplyChild) and "replicas" in str(a.child)]
     found: dict[str, Any] = pods["spec"]["template"]["spec"]["initContainers"][0]["resources"]
     return dict(found["requests"])
 
 
-def test_new_pods_have_the_defaults_of_what_the_resources_leave_out() -> None:
+def test_new_pods_get_defaults_for_omitted_resources() -> None:
     actions, _ = planned_children(state(spec=PARTLY, stateful_set=None, claims=()), 3)
     assert requests(actions) == {"cpu": "250m", "memory": "128Mi"}
 
 
-def test_pods_without_them_are_not_replaced_for_that_alone() -> None:
+def test_pods_are_not_replaced_only_for_resource_defaults() -> None:
     seen = state(spec=PARTLY)
     made_before = live_children(seen)
     assert planned_children(state(spec=PARTLY, children=made_before), 3) == ((), ())

@@ -1,4 +1,4 @@
-"""The whole plan: one disruption, nothing destroyed on the word of a cache, when to look again."""
+"""The combined plan: one disruption, no destructive action from the cache, the requeue delay."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def made(**changes: Any) -> Plan:
 
 
 def leaving(**changes: Any) -> Observed:
-    """orders-2 may be removed at once."""
+    """Return an observation in which orders-2 is drained and can be removed at once."""
     members = [member(0), member(1), member(2, partitions_owned=0, intent=Intent.DRAIN)]
     status = {"clusterID": UID, "intents": [record(102, "remove")]}
     return quiet(**{"members": members, "status": status, "spec": {"replicas": 2}, **changes})
@@ -45,7 +45,7 @@ def names_of(plan_made: Plan) -> list[str]:
     return [action.name for action in plan_made.actions]
 
 
-def test_nothing_destructive_without_a_live_look() -> None:
+def test_destructive_actions_need_a_live_observation() -> None:
     assert names_of(plan(leaving(), NOW_MS)) == ["SetIntent"]
     cached = plan(leaving(live=False), NOW_MS)
     assert not cached.actions
@@ -54,7 +54,7 @@ def test_nothing_destructive_without_a_live_look() -> None:
     assert not idle.needs_live_read
 
 
-def test_what_comes_before_it_is_done_all_the_same() -> None:
+def test_actions_before_the_first_destructive_one_are_kept() -> None:
     seen = leaving(live=False)
     children = {key: child for key, child in seen.children.items() if key.kind != "ConfigMap"}
     cached = plan(replace(seen, children=children), NOW_MS)
@@ -67,7 +67,7 @@ def test_a_removal_waits_for_a_pass_of_its_own() -> None:
 
 
 def test_one_disruption_at_a_time() -> None:
-    """A disk is given up, a scale-down would remove, a roll would evict: the first alone."""
+    """A disk replacement and a removal are both due; only the replacement is planned."""
     removed = {"orders-0": sidecar(0), "orders-1": sidecar(1, state=SidecarState.REMOVED)}
     members = [member(0), member(2, partitions_owned=0, intent=Intent.DRAIN)]
     seen = leaving(members=members, count=3, sidecars=removed)
@@ -106,32 +106,32 @@ def test_a_cluster_that_is_deleted_is_left_as_it_is() -> None:
     assert held.status["scaling"]["phase"] == "Draining"
 
 
-HANDS_OFF: dict[str, dict[str, Any]] = {
+HELD: dict[str, dict[str, Any]] = {
     "paused": {"spec": {"paused": True, "replicas": 2}},
     "a name is taken": {"spec": {"replicas": 2}, "foreign": (ChildKey("Service", "orders"),)},
 }
 
 
-@pytest.mark.parametrize("why", HANDS_OFF)
-def test_who_is_drained_for_a_change_that_is_held_serves_again(why: str) -> None:
+@pytest.mark.parametrize("why", HELD)
+def test_a_member_drained_for_a_held_change_is_undrained(why: str) -> None:
     status = {"clusterID": UID, "intents": [record(102, "drain")], "scaling": {"phase": "Draining"}}
     members = [member(0), member(1), member(2, intent=Intent.DRAIN)]
-    held = made(status=status, members=members, **HANDS_OFF[why])
+    held = made(status=status, members=members, **HELD[why])
     assert held.actions == (SetIntent(102, Intent.NONE),)
     assert held.status["scaling"]["phase"] == "Draining"
-    then = made(status=held.status, **HANDS_OFF[why])
+    then = made(status=held.status, **HELD[why])
     assert not then.actions
     assert "intents" not in then.status
 
 
-def test_a_person_s_drain_outlives_a_pause() -> None:
+def test_a_users_intent_survives_a_pause() -> None:
     members = [member(0), member(1, intent=Intent.DRAIN), member(2, intent=Intent.DRAIN)]
     status = {"clusterID": UID, "intents": [record(102, "drain", "cordon")]}
     held = made(status=status, members=members, spec={"paused": True})
     assert held.actions == (SetIntent(102, Intent.CORDON),)
 
 
-def test_the_time_of_a_pause_is_not_counted_as_standing_still() -> None:
+def test_paused_time_does_not_count_towards_a_stall() -> None:
     long_ago = ago(86_400_000)
     roll = {
         "phase": "Draining",
@@ -151,7 +151,7 @@ def test_the_time_of_a_pause_is_not_counted_as_standing_still() -> None:
     assert resumed.status["roll"]["since"] == long_ago
 
 
-def test_pausing_and_resuming_are_told_once() -> None:
+def test_pausing_and_resuming_each_cause_one_event() -> None:
     first = made(spec={"paused": True})
     assert [event.reason for event in first.events] == [EventReason.PAUSED]
     assert not made(spec={"paused": True}, status=first.status).events
@@ -159,14 +159,14 @@ def test_pausing_and_resuming_are_told_once() -> None:
     assert [event.reason for event in resumed.events] == [EventReason.RESUMED]
 
 
-def test_an_override_goes_with_the_change_it_was_for() -> None:
+def test_skip_drain_check_is_removed_when_its_change_finishes() -> None:
     annotations = {SKIP: "true"}
     assert not made(annotations=annotations).actions
     scaling = {"phase": "ShrinkingStatefulSet", "ordinals": [3], "reason": "pods end"}
     ended: dict[str, Any] = {"clusterID": UID, "scaling": scaling}
     over = made(annotations=annotations, status=ended)
     assert over.actions == (ClearAnnotation(SKIP, "true"),)
-    assert over.status["scaling"] == scaling  # until it is certain that it is gone
+    assert over.status["scaling"] == scaling  # kept until the annotation is gone
     assert EventReason.SCALED not in {event.reason for event in over.events}
     gone = made(status=over.status)
     assert not gone.status.get("scaling")
@@ -177,9 +177,9 @@ def test_an_override_goes_with_the_change_it_was_for() -> None:
     assert not going_on.actions
 
 
-def test_when_to_look_again() -> None:
+def test_the_requeue_delay_depends_on_activity() -> None:
     fresh = made()
-    assert fresh.requeue_after_ms == UNSETTLED_MS  # something has just changed
+    assert fresh.requeue_after_ms == UNSETTLED_MS  # the status has just changed
     assert made(status=fresh.status).requeue_after_ms == IDLE_MS
     assert made(members=[member(0), member(1), dead(2)]).requeue_after_ms == UNSETTLED_MS
     assert plan(counts(quiet(), moving=3), NOW_MS).requeue_after_ms == UNSETTLED_MS
@@ -187,8 +187,8 @@ def test_when_to_look_again() -> None:
     assert made(view=False, sidecars={}).requeue_after_ms == STEP_MS
 
 
-def test_an_order_for_a_quorum_is_over_even_if_children_are_refused() -> None:
-    """Left behind, it would be obeyed without a person when the quorum is lost the next time."""
+def test_a_force_request_is_cleared_before_children_are_written() -> None:
+    """If a rejected child blocked that, the request would fire at the next quorum loss."""
     order = {names.FORCE_NEW_QUORUM_ANNOTATION: UID}
     made_anew = plan(observed(annotations=order), NOW_MS)
     assert names_of(made_anew)[:2] == ["ClearAnnotation", "ApplyChild"]
@@ -208,8 +208,8 @@ def test_a_name_that_no_child_needs_is_free_for_others(kind: str, wanted: dict[s
     assert not plan(observed(spec=wanted, **taken), NOW_MS).actions
 
 
-def test_the_leader_of_another_cluster_has_no_say() -> None:
-    """The address of a pod that has ended was given to one of another PartiCluster."""
+def test_the_view_of_another_clusters_leader_is_ignored() -> None:
+    """A terminated pod's address was reused by a pod of another PartiCluster."""
     seen = quiet(count=5, spec={"replicas": 3})
     assert seen.view is not None
     other = replace(seen.view, cluster_id="another", incarnation=1, members=())

@@ -1,4 +1,4 @@
-"""Pods that do not run: whose reason the conditions carry, and what a person is told to do."""
+"""Failing pods: which reason the conditions show, and which remedy they suggest."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def with_pods(*pods: PodSeen, **changes: Any) -> Observed:
         (EVICTED, "low on memory"),
     ],
 )
-def test_conditions_carry_the_reason_and_say_what_to_do(problem: PodProblem, says: str) -> None:
+def test_conditions_show_the_reason_and_a_remedy(problem: PodProblem, says: str) -> None:
     found = conditions(with_pods(pod(0), pod(1), failing(2, problem)))
     for kind, status in (("Ready", "False"), ("Degraded", "True")):
         assert found[kind][:2] == (status, problem.reason)
@@ -70,7 +70,7 @@ def test_the_worst_pod_gives_the_reason(number: int) -> None:
     assert found["Degraded"][2].index("orders-2") < found["Degraded"][2].index("orders-1")
 
 
-def test_before_the_beginning_the_reason_is_there_too() -> None:
+def test_pod_problems_are_reported_before_the_bootstrap() -> None:
     sidecars = {"orders-0": blank(0)}
     pods = (pod(0), failing(1, NO_NODE), failing(2, NO_IMAGE))
     found = conditions(with_pods(*pods, view=False, status={}, sidecars=sidecars))
@@ -87,8 +87,8 @@ def test_a_roll_to_a_bad_image_degrades_though_the_cluster_is_ready() -> None:
     assert "ImagePullBackOff" in found["Progressing"][2]
 
 
-def test_containers_that_are_being_created_for_long_are_trouble() -> None:
-    """The kubelet gives no reason while it waits for a volume; a large image takes its time."""
+def test_a_long_container_creation_is_a_problem() -> None:
+    """The kubelet gives no reason while it waits for a volume, and large images pull slowly."""
     young = pod(2, ready=False, creating_since=ago(CREATING_MS_MAX - 1_000))
     assert conditions(with_pods(pod(0), pod(1), young))["Ready"][1] == "PodsNotReady"
     old = pod(2, ready=False, creating_since=ago(CREATING_MS_MAX + 1_000))
@@ -97,18 +97,18 @@ def test_containers_that_are_being_created_for_long_are_trouble() -> None:
     assert "kubectl describe pod orders-2" in found["Degraded"][2]
 
 
-def test_a_pod_that_only_is_not_ready_is_no_trouble() -> None:
+def test_a_briefly_unready_pod_does_not_degrade_the_cluster() -> None:
     found = conditions(with_pods(pod(0), pod(1), pod(2, ready=False)))
     assert found["Ready"][:2] == ("False", "PodsNotReady")
     assert found["Degraded"][0] == "False"
 
 
-def test_pods_that_end_or_are_not_wanted_do_not_count() -> None:
+def test_terminating_and_surplus_pods_are_not_failing() -> None:
     ending = pod(1, deleting=True, problem=CRASH)
     assert failing_pods(state(pods=(pod(0), ending, failing(2, CRASH)), spec={"replicas": 2})) == []
 
 
-def test_many_are_counted_and_not_listed() -> None:
+def test_failing_pods_beyond_the_limit_are_only_counted() -> None:
     many = failing_pods(state(count=6, pods=tuple(failing(o, CRASH) for o in range(6))))
     text = listed(many)
     assert text.count("CrashLoopBackOff") == LISTED_MAX

@@ -1,4 +1,4 @@
-"""An action that the API server refuses for good stands in the status."""
+"""An action that the API server rejects permanently is shown in the status."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def degraded(status: Mapping[str, Any]) -> Any:
     return row
 
 
-def test_the_refusal_is_a_condition_with_its_words() -> None:
+def test_the_rejection_sets_degraded_with_its_message() -> None:
     wanted = plan(quiet(), NOW_MS).status
     status = with_refused_action(wanted, {}, TEXT, NOW_MS)
     row = degraded(status)
@@ -27,7 +27,7 @@ def test_the_refusal_is_a_condition_with_its_words() -> None:
     assert [row for row in status["conditions"] if row["type"] != "Degraded"] == others
 
 
-def test_while_it_lasts_nothing_in_the_status_changes() -> None:
+def test_the_status_is_stable_while_the_rejection_lasts() -> None:
     first = with_refused_action(plan(quiet(), NOW_MS).status, {}, TEXT, NOW_MS)
     later = NOW_MS + 60_000
     wanted = plan(quiet(status=first), later).status
@@ -36,7 +36,7 @@ def test_while_it_lasts_nothing_in_the_status_changes() -> None:
     assert degraded(first)["lastTransitionTime"] == ago(0)
 
 
-def test_what_else_is_wrong_is_said_too_and_a_change_keeps_its_phase() -> None:
+def test_other_problems_and_the_phase_of_a_change_are_kept() -> None:
     lost = {"memberID": f"{102:016x}", "lostSince": ago(3_600_000)}
     members = [member(0), member(1), dead(2)]
     before = {**plan(quiet(), NOW_MS).status, "members": [lost]}
@@ -48,6 +48,6 @@ def test_what_else_is_wrong_is_said_too_and_a_change_keeps_its_phase() -> None:
     assert with_refused_action(scaling, {}, TEXT, NOW_MS)["phase"] == "Scaling"
 
 
-def test_a_long_text_is_cut() -> None:
+def test_a_long_message_is_truncated() -> None:
     status = with_refused_action(plan(quiet(), NOW_MS).status, {}, "x" * 40_000, NOW_MS)
     assert len(degraded(status)["message"]) <= 2_000

@@ -1,4 +1,4 @@
-"""Tables of members that do not come back: whose disk is given up, and when not."""
+"""Members that do not recover: when their disks are discarded, and when not."""
 
 from __future__ import annotations
 
@@ -51,12 +51,12 @@ def lost_status(minutes: int) -> dict[str, Any]:
 
 
 def replacing(*members: MemberSeen, third: dict[str, Any], **changes: Any) -> Replacing:
-    """With these members, and `third` of the pod orders-2."""
+    """Plan replacements with these members; `third` overrides fields of the pod orders-2."""
     pods = (pod(0), pod(1), pod(2, **third))
     return plan_replacing(state(members=list(members), pods=pods, **changes))
 
 
-def test_a_healthy_cluster_replaces_nobody() -> None:
+def test_a_healthy_cluster_replaces_no_member() -> None:
     assert plan_replacing(state()) == Replacing()
 
 
@@ -66,12 +66,12 @@ def test_a_removed_member_that_is_wanted_gets_a_new_disk() -> None:
     assert made.actions == FRESH
 
 
-def test_a_pod_that_is_joining_is_left() -> None:
+def test_a_joining_pod_is_not_replaced() -> None:
     states = {"orders-2": blank(2)}
     assert not replacing(member(0), member(1), third={}, sidecars=states).actions
 
 
-def test_a_replacement_is_told_while_it_is_done() -> None:
+def test_a_replacement_has_an_event_only_while_it_has_actions() -> None:
     states = {"orders-2": sidecar(2, state=SidecarState.REMOVED)}
     made = replacing(member(0), member(1), third={}, sidecars=states)
     assert [event.reason for event in made.events] == [EventReason.MEMBER_REPLACED]
@@ -87,14 +87,14 @@ def test_a_deleting_claim_is_not_deleted_again() -> None:
     assert made.actions == FRESH[1:]
 
 
-def test_a_disk_of_something_else_is_never_deleted() -> None:
+def test_a_disk_of_another_cluster_is_never_deleted() -> None:
     states = {"orders-2": sidecar(2, state=SidecarState.REMOVED)}
     claims = (claim(0), claim(1), claim(2, cluster_id="another"))
     made = replacing(member(0), member(1), third={}, sidecars=states, claims=claims)
     assert made.actions == FRESH[1:]
 
 
-def test_one_that_says_removed_and_is_still_a_member_is_left() -> None:
+def test_a_sidecar_that_reports_removed_but_is_still_listed_is_kept() -> None:
     states = {"orders-2": sidecar(2, state=SidecarState.REMOVED)}
     made = replacing(member(0), member(1), member(2), third={}, sidecars=states)
     assert not made.actions
@@ -110,7 +110,7 @@ def test_damaged_state_is_replaced_while_the_rest_has_a_quorum() -> None:
     damaged = {"ready": False, "sidecar_exit_code": 3}
     assert replacing(member(0), member(1), dead(2), third=damaged).actions == FRESH
     assert not replacing(member(0), dead(1), dead(2), third=damaged).actions
-    alive = {"orders-0": sidecar(0), "orders-1": sidecar(1)}  # it did not answer us in time
+    alive = {"orders-0": sidecar(0), "orders-1": sidecar(1)}  # orders-2 did not answer in time
     members = [member(0), member(1), member(2)]
     assert not replacing(*members, third=damaged, sidecars=alive).actions
     other = {"ready": False, "sidecar_exit_code": 1}
@@ -138,7 +138,7 @@ LOST_DISKS = {
 
 
 @pytest.mark.parametrize("case", LOST_DISKS.values(), ids=LOST_DISKS.keys())
-def test_a_disk_is_given_up_only_with_its_node(
+def test_a_disk_is_discarded_only_when_its_node_is_gone(
     case: tuple[int, dict[str, Any], dict[str, NodeSeen] | None, bool],
 ) -> None:
     minutes, third, nodes, given_up = case
@@ -148,7 +148,7 @@ def test_a_disk_is_given_up_only_with_its_node(
 
 
 @pytest.mark.parametrize("live", [False, True])
-def test_where_a_disk_is_that_names_no_node_is_asked_of_a_live_look(*, live: bool) -> None:
+def test_a_claim_without_a_node_triggers_a_live_read(*, live: bool) -> None:
     claims = (claim(0), claim(1), claim(2, node="", volume="volume-2"))
     members = [member(0), member(1), dead(2)]
     over: dict[str, Any] = {"third": PENDING, "status": lost_status(9), "claims": claims}
@@ -158,14 +158,14 @@ def test_where_a_disk_is_that_names_no_node_is_asked_of_a_live_look(*, live: boo
     assert not replacing(*members[:2], nodes=NODES, live=live, **over).actions
 
 
-def test_a_lost_disk_of_no_member_is_given_up_at_once() -> None:
-    """It had not joined yet, or a person has removed the dead member."""
+def test_a_lost_disk_without_a_member_is_discarded_at_once() -> None:
+    """The pod had not joined yet, or a user has removed its dead member."""
     assert replacing(member(0), member(1), third=PENDING, nodes=NODES).actions == FRESH
     silent = NODES | {"node-2": SILENT}
     assert not replacing(member(0), member(1), third=PENDING, nodes=silent).actions
 
 
-def test_no_disk_is_given_up_that_the_quorum_needs() -> None:
+def test_a_disk_that_the_quorum_needs_is_not_discarded() -> None:
     members = [member(0), dead(1), dead(2)]
     made = replacing(*members, third=PENDING, nodes=NODES, status=lost_status(9))
     assert not made.actions
@@ -181,7 +181,7 @@ FORCED = {
 
 
 @pytest.mark.parametrize("case", FORCED.values(), ids=FORCED.keys())
-def test_a_pod_is_forced_off_only_where_nothing_can_run(
+def test_a_pod_is_force_deleted_only_when_its_node_is_gone(
     case: tuple[dict[str, NodeSeen] | None, int, bool],
 ) -> None:
     nodes, minutes, forced = case
@@ -197,12 +197,12 @@ def test_a_pod_is_forced_off_only_where_nothing_can_run(
     assert made.actions == wanted
 
 
-def test_a_pod_that_is_no_member_is_forced_off_at_once() -> None:
+def test_a_pod_without_a_member_is_force_deleted_at_once() -> None:
     made = replacing(member(0), member(1), third={"deleting": True}, nodes=NODES)
     assert made.actions == (DeletePod("orders-2", "pod-2", force=True),)
 
 
-def test_people_are_told_of_a_node_that_is_only_silent() -> None:
+def test_a_member_on_an_unreachable_node_is_reported() -> None:
     made = replacing(
         member(0),
         member(1),
@@ -215,7 +215,7 @@ def test_people_are_told_of_a_node_that_is_only_silent() -> None:
     assert "out-of-service" in made.lost[0]
 
 
-def test_people_are_told_what_became_of_the_pod() -> None:
+def test_the_lost_member_message_describes_its_pod() -> None:
     members = [member(0), member(1), dead(2)]
     pending = replacing(*members, third=PENDING, nodes=None, status=lost_status(9))
     assert "no node has its volume" in pending.lost[0]
@@ -223,15 +223,15 @@ def test_people_are_told_what_became_of_the_pod() -> None:
     assert "no pod" in plan_replacing(away).lost[0]
 
 
-# --- former selves
+# --- superseded members
 
 
 def former(**changes: Any) -> MemberSeen:
-    """What orders-2 was before it lost its disk."""
+    """Return the member that orders-2 was before it lost its disk."""
     return dead(2, member_id=55, role=Role.VOTER, **changes)
 
 
-def test_a_former_self_is_removed_once_the_new_one_lives() -> None:
+def test_a_superseded_member_is_removed_once_the_new_one_is_alive() -> None:
     states = {"orders-2": sidecar(2)}
     made = replacing(member(0), member(1), member(2), former(), third={}, sidecars=states)
     assert made.wanted == {55: Intent.REMOVE}
@@ -240,21 +240,21 @@ def test_a_former_self_is_removed_once_the_new_one_lives() -> None:
     assert not made.wanted
 
 
-def test_a_former_self_waits_for_another_removal() -> None:
+def test_a_superseded_member_waits_for_another_removal() -> None:
     states = {"orders-2": sidecar(2)}
     leaving = member(1, intent=Intent.REMOVE)
     made = replacing(member(0), leaving, member(2), former(), third={}, sidecars=states)
     assert not made.wanted
 
 
-def test_a_former_self_stays_while_the_rest_has_no_live_majority() -> None:
+def test_a_superseded_member_stays_while_the_rest_has_no_live_majority() -> None:
     states = {"orders-2": sidecar(2)}
     learns = member(2, role=Role.LEARNER)
     made = replacing(member(0), dead(1), learns, former(), third={}, sidecars=states)
     assert not made.wanted
 
 
-def test_nobody_is_replaced_without_a_leader() -> None:
+def test_no_member_is_replaced_without_a_leader() -> None:
     states = {"orders-2": sidecar(2, state=SidecarState.REMOVED)}
     made = plan_replacing(state(view=False, sidecars=states))
     assert made == Replacing()

@@ -1,4 +1,4 @@
-"""Tables of the roll: whose turn it is, what it waits for, who is drained, cordoned, evicted."""
+"""The rolling update: the order of pods, what it waits for, and its intents and evictions."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ def roll(
     old: list[int],
     members: list[MemberSeen] | None = None,
     *,
-    current: int | None = None,
+    at: int | None = None,
     pods: dict[int, PodSeen] | None = None,
     scaling_down: bool = False,
     **changes: Any,
 ) -> Rolling:
-    """Of three pods these are `old`; `turn` is whose turn it was before."""
+    """Plan a roll of three pods: `old` are outdated, `at` is recorded as in progress."""
     present = [pod(o, revision=OLD) if o in old else pod(o) for o in range(3)]
     for ordinal, other in (pods or {}).items():
         present[ordinal] = other
     status: dict[str, Any] = {"clusterID": UID}
-    if current is not None:
-        status["roll"] = {"phase": "Draining", "pod": f"orders-{current}", "lastProgress": ago(0)}
+    if at is not None:
+        status["roll"] = {"phase": "Draining", "pod": f"orders-{at}", "lastProgress": ago(0)}
     status |= changes.pop("status", {})
     seen = state(members=members, pods=tuple(present), status=status, **changes)
     return plan_rolling(seen, scaling_down=scaling_down)
@@ -58,7 +58,7 @@ def drained(ordinal: int, **changes: Any) -> MemberSeen:
     return member(ordinal, **{"partitions_owned": 0, "intent": DRAIN, **changes})
 
 
-def test_nothing_outdated_is_no_roll() -> None:
+def test_there_is_no_roll_without_outdated_pods() -> None:
     made = roll([])
     assert not made.active
     assert not made.wanted
@@ -75,33 +75,33 @@ def test_the_leader_is_last() -> None:
     assert phase(roll([0])) == ("Draining", "orders-0")
 
 
-def test_in_the_first_step_nobody_is_cordoned() -> None:
+def test_no_member_is_cordoned_in_the_first_step() -> None:
     assert roll([0, 1, 2]).wanted == {102: DRAIN}
 
 
-def test_the_outdated_are_cordoned_once_an_updated_one_can_receive() -> None:
-    assert roll([0, 1], current=1).wanted == {100: CORDON, 101: DRAIN}
-    cannot = [member(0), member(1), member(2, intent=CORDON)]  # a person's
-    assert roll([0, 1], cannot, current=1).wanted == {101: DRAIN}
+def test_outdated_pods_are_cordoned_once_an_updated_one_can_receive() -> None:
+    assert roll([0, 1], at=1).wanted == {100: CORDON, 101: DRAIN}
+    cannot = [member(0), member(1), member(2, intent=CORDON)]  # a user's cordon
+    assert roll([0, 1], cannot, at=1).wanted == {101: DRAIN}
 
 
-def test_a_drained_follower_is_evicted_when_its_turn_is_recorded() -> None:
+def test_a_drained_follower_is_evicted_once_it_is_recorded() -> None:
     members = [member(0), member(1), drained(2)]
     assert roll([0, 1, 2], members).replace is None
-    made = roll([0, 1, 2], members, current=2)
+    made = roll([0, 1, 2], members, at=2)
     assert made.replace == EvictPod("orders-2", "pod-2")
     assert phase(made) == ("Restarting", "orders-2")
 
 
 def test_a_member_that_owns_partitions_is_not_evicted() -> None:
-    made = roll([0, 1, 2], [member(0), member(1), drained(2, partitions_owned=1)], current=2)
+    made = roll([0, 1, 2], [member(0), member(1), drained(2, partitions_owned=1)], at=2)
     assert made.replace is None
     assert phase(made) == ("Draining", "orders-2")
 
 
-def test_a_leader_hands_over_to_an_updated_voter_before() -> None:
+def test_leadership_moves_to_an_updated_voter_before_the_eviction() -> None:
     members = [drained(0), member(1, lag=5), member(2)]
-    made = roll([0, 2], members, current=0)
+    made = roll([0, 2], members, at=0)
     assert made.transfer == TransferLeader(101)
     assert made.replace is None
     assert phase(made) == ("TransferringLeadership", "orders-0")
@@ -110,10 +110,10 @@ def test_a_leader_hands_over_to_an_updated_voter_before() -> None:
 def test_a_budget_of_zero_refuses_evictions_so_the_pod_is_deleted() -> None:
     members = [member(0), member(1), drained(2)]
     spec = {"disruption": {"maxUnavailable": 0}}
-    assert roll([0, 1, 2], members, current=2, spec=spec).replace == DeletePod("orders-2", "pod-2")
+    assert roll([0, 1, 2], members, at=2, spec=spec).replace == DeletePod("orders-2", "pod-2")
 
 
-ILL = {
+UNHEALTHY = {
     "not ready": ({}, {"ready": False}),
     "gone": (None, {}),
     "ending": ({}, {"deleting": True}),
@@ -124,8 +124,8 @@ ILL = {
 }
 
 
-@pytest.mark.parametrize("case", ILL.values(), ids=ILL.keys())
-def test_no_step_while_another_pod_is_not_well(
+@pytest.mark.parametrize("case", UNHEALTHY.values(), ids=UNHEALTHY.keys())
+def test_no_step_while_another_pod_is_unhealthy(
     case: tuple[dict[str, Any] | None, dict[str, Any]],
 ) -> None:
     of_member, of_pod = case
@@ -133,34 +133,32 @@ def test_no_step_while_another_pod_is_not_well(
     if of_member is not None:
         present.insert(1, member(1, **of_member))
     pods = {1: pod(1, **of_pod)}
-    made = roll([0, 2], present, current=2, pods=pods)
+    made = roll([0, 2], present, at=2, pods=pods)
     assert made.replace is None
     assert phase(made) == ("Waiting", "orders-2")
-    assert made.wanted.get(102) is DRAIN  # it stays drained, nothing moves back and forth
+    assert made.wanted.get(102) is DRAIN  # stays drained, so no partition moves back
     made = roll([0, 2], present, pods=pods)
     assert phase(made) == ("Waiting", None)
     assert made.wanted == {}
 
 
-def test_an_updated_pod_is_awaited_with_its_drain_on() -> None:
+def test_an_updated_pod_stays_drained_until_it_is_healthy() -> None:
     for change in ({"deleting": True, "revision": OLD}, {"ready": False}):
-        made = roll(
-            [0, 1], [member(0), member(1), drained(2)], current=2, pods={2: pod(2, **change)}
-        )
+        made = roll([0, 1], [member(0), member(1), drained(2)], at=2, pods={2: pod(2, **change)})
         assert phase(made) == ("Restarting", "orders-2"), change
         assert made.wanted.get(102) is DRAIN
         assert made.replace is None
 
 
-def test_an_updated_member_that_is_well_gives_the_turn_away() -> None:
+def test_a_healthy_updated_pod_ends_its_step() -> None:
     status = {"intents": [record(102, "drain")]}
-    made = roll([0, 1], [member(0), member(1), drained(2)], current=2, status=status)
+    made = roll([0, 1], [member(0), member(1), drained(2)], at=2, status=status)
     assert 102 not in made.wanted
     assert EventReason.POD_REPLACED in [event.reason for event in made.events]
 
 
-def test_the_last_one_that_is_well_ends_the_roll() -> None:
-    made = roll([], current=0)
+def test_the_last_healthy_pod_ends_the_roll() -> None:
+    made = roll([], at=0)
     assert not made.active
     assert made.finished
     assert [event.reason for event in made.events] == [EventReason.ROLL_COMPLETED]
@@ -171,7 +169,7 @@ def test_the_last_one_that_is_well_ends_the_roll() -> None:
 
 def test_an_outdated_pod_that_serves_nothing_is_replaced_without_a_drain() -> None:
     members = [member(0), member(1), dead(2)]
-    made = roll([0, 1, 2], members, current=2, pods={2: pod(2, revision=OLD, ready=False)})
+    made = roll([0, 1, 2], members, at=2, pods={2: pod(2, revision=OLD, ready=False)})
     assert made.replace == EvictPod("orders-2", "pod-2")
 
 
@@ -179,7 +177,7 @@ def test_an_outdated_pod_that_serves_nothing_is_replaced_without_a_drain() -> No
 def test_a_pod_whose_sidecar_restarts_is_evicted_when_it_is_back_or_late(
     restarting: MemberSeen,
 ) -> None:
-    """Its application holds messages that no sidecar would take any more."""
+    """Its application holds messages that an eviction would lose."""
 
     def evicted(own: MemberSeen, waited_ms: int = 0, **seen: Any) -> bool:
         pods = {2: pod(2, revision=OLD, application_runs=True, **seen)}
@@ -193,66 +191,66 @@ def test_a_pod_whose_sidecar_restarts_is_evicted_when_it_is_back_or_late(
     assert evicted(restarting, ready=False, unready_since=ago(RESTART_GRACE_MS))
 
 
-def test_its_vote_must_be_dispensable() -> None:
+def test_an_unhealthy_pod_is_not_replaced_if_the_quorum_needs_it() -> None:
     useless = member(2, ready=False, partitions_owned=0)
     made = roll(
-        [2], [member(0), dead(1), useless], current=2, pods={2: pod(2, revision=OLD, ready=False)}
+        [2], [member(0), dead(1), useless], at=2, pods={2: pod(2, revision=OLD, ready=False)}
     )
     assert made.replace is None
     assert phase(made) == ("Waiting", "orders-2")
 
 
 def test_half_of_the_voters_is_no_quorum() -> None:
-    """What orders-1 was before it lost its disk still has a vote."""
+    """The member that orders-1 was before it lost its disk still has a vote."""
     former = dead(1, member_id=55)
     useless = member(2, ready=False, partitions_owned=0)
     pods = {2: pod(2, revision=OLD, ready=False)}
-    assert roll([2], [member(0), member(1), useless, former], current=2, pods=pods).replace is None
+    assert roll([2], [member(0), member(1), useless, former], at=2, pods=pods).replace is None
 
 
 def test_a_voter_whose_sidecar_is_silent_does_not_count() -> None:
     """orders-1 has just died; the leader does not know it yet."""
     members = [member(0), member(1), member(2, ready=False, partitions_owned=0)]
     pods = {2: pod(2, revision=OLD, ready=False)}
-    assert roll([2], members, current=2, pods=pods).replace == EvictPod("orders-2", "pod-2")
+    assert roll([2], members, at=2, pods=pods).replace == EvictPod("orders-2", "pod-2")
     answers = {f"orders-{ordinal}": sidecar(ordinal) for ordinal in (0, 2)}
-    assert roll([2], members, current=2, pods=pods, sidecars=answers).replace is None
+    assert roll([2], members, at=2, pods=pods, sidecars=answers).replace is None
 
 
-def test_a_newer_revision_cures_what_the_former_broke() -> None:
-    """orders-2 has a revision that does not work; a newer one is there."""
+def test_a_newer_revision_replaces_a_pod_that_the_previous_one_broke() -> None:
+    """orders-2 runs a broken revision, and a newer one is available."""
     members = [member(0), member(1), member(2, ready=False, partitions_owned=0, intent=DRAIN)]
     broken = pod(2, revision="revision-0", ready=False)
-    made = roll([0, 1], members, current=2, pods={2: broken})
+    made = roll([0, 1], members, at=2, pods={2: broken})
     assert made.replace == EvictPod("orders-2", "pod-2")
 
 
-def test_a_broken_one_does_not_wait_for_another_broken_one() -> None:
-    """orders-2 is updated and not well; orders-1 may need the same cure."""
+def test_a_broken_pod_does_not_wait_for_another_broken_pod() -> None:
+    """orders-2 is updated and unhealthy; orders-1 may still need the update."""
     broken = member(1, ready=False, partitions_owned=0)
     members = [member(0), broken, member(2, ready=False, partitions_owned=0)]
     pods = {1: pod(1, revision=OLD, ready=False), 2: pod(2, ready=False)}
-    made = roll([0, 1], members, current=2, pods=pods)
+    made = roll([0, 1], members, at=2, pods=pods)
     assert phase(made) == ("Restarting", "orders-1")
     learner = {"role": Role.LEARNER}
     silent = [member(0), replace(broken, role=Role.LEARNER), dead(2, **learner)]
-    assert phase(roll([0, 1], silent, current=2, pods=pods)) == ("Restarting", "orders-2")
+    assert phase(roll([0, 1], silent, at=2, pods=pods)) == ("Restarting", "orders-2")
 
 
-def test_a_broken_one_goes_first() -> None:
+def test_a_broken_pod_goes_first() -> None:
     members = [member(0), dead(1), member(2)]
     made = roll([0, 1, 2], members, pods={1: pod(1, revision=OLD, ready=False)})
     assert phase(made) == ("Restarting", "orders-1")
 
 
-def test_no_other_pod_is_ending_meanwhile() -> None:
+def test_a_broken_pod_waits_while_another_is_terminating() -> None:
     members = [member(0), member(1), dead(2)]
     pods = {1: pod(1, deleting=True), 2: pod(2, revision=OLD, ready=False)}
-    assert roll([0, 2], members, current=2, pods=pods).replace is None
+    assert roll([0, 2], members, at=2, pods=pods).replace is None
 
 
-def test_no_other_pod_is_away_meanwhile() -> None:
-    """The lease of orders-2 outlives its pod: it seems to be alive."""
+def test_a_broken_pod_waits_while_another_is_missing() -> None:
+    """The lease of orders-2 outlives its pod, so the member still appears alive."""
     seen = state(
         members=[member(0), member(1, ready=False, partitions_owned=0), member(2)],
         pods=(pod(0), pod(1, revision=OLD, ready=False)),
@@ -261,66 +259,64 @@ def test_no_other_pod_is_away_meanwhile() -> None:
     assert phase(plan_rolling(seen, scaling_down=False)) == ("Restarting", "orders-2")
 
 
-# --- pods that are ill and have something to hand over
+# --- unhealthy pods that own partitions or lead
 
 
 def not_ready(*ordinals: int) -> dict[int, PodSeen]:
     return {ordinal: pod(ordinal, revision=OLD, ready=False) for ordinal in ordinals}
 
 
-def test_a_broken_one_takes_the_turn_of_one_that_serves() -> None:
-    """orders-2 got the turn while it was away for a moment, and is back."""
+def test_a_broken_pod_preempts_a_serving_pod() -> None:
+    """orders-2 was chosen while it was briefly down, and has recovered."""
     members = [member(0), member(1, ready=False, partitions_owned=0), drained(2)]
-    made = roll([0, 1, 2], members, current=2, pods=not_ready(1))
+    made = roll([0, 1, 2], members, at=2, pods=not_ready(1))
     assert phase(made) == ("Restarting", "orders-1")
-    assert made.replace is None  # the turn is recorded first
+    assert made.replace is None  # the pod is recorded first
     assert made.wanted == {101: DRAIN}  # orders-2 serves again
     assert EventReason.POD_REPLACED not in [event.reason for event in made.events]
 
 
-def test_of_the_ill_the_one_that_is_not_ready_goes_first() -> None:
-    """The budget lets nobody else go while it is not ready."""
+def test_the_unready_pod_goes_first_among_unhealthy_pods() -> None:
+    """While it is unready, the disruption budget blocks all other evictions."""
     idle = {"ready": False, "partitions_owned": 0}
     members = [member(0), member(1, **idle), member(2, **idle)]
     made = roll([0, 1, 2], members, pods={1: pod(1, revision=OLD, ready=False)})
     assert phase(made) == ("Restarting", "orders-1")
 
 
-def test_one_that_is_silent_for_a_moment_takes_no_turn_away() -> None:
+def test_a_briefly_silent_pod_does_not_preempt_the_current_one() -> None:
     members = [member(0), member(1, last_heard_ms=3_000), drained(2)]
     away = {1: pod(1, revision=OLD, ready=False)}
-    assert phase(roll([0, 1, 2], members, current=2, pods=away)) == ("Waiting", "orders-2")
+    assert phase(roll([0, 1, 2], members, at=2, pods=away)) == ("Waiting", "orders-2")
 
 
-def test_an_ill_one_that_owns_partitions_is_drained_before_others() -> None:
-    made = roll([0, 1, 2], [member(0), member(1), drained(2)], current=2, pods=not_ready(1))
+def test_an_unhealthy_owner_is_drained_first() -> None:
+    made = roll([0, 1, 2], [member(0), member(1), drained(2)], at=2, pods=not_ready(1))
     assert phase(made) == ("Draining", "orders-1")
     assert made.wanted == {101: DRAIN}
     assert made.replace is None
     done = [member(0), drained(1), member(2)]
-    assert roll([0, 1, 2], done, current=1, pods=not_ready(1)).replace == EvictPod(
-        "orders-1", "pod-1"
-    )
+    assert roll([0, 1, 2], done, at=1, pods=not_ready(1)).replace == EvictPod("orders-1", "pod-1")
 
 
-def test_an_ill_one_that_leads_hands_over_before_others() -> None:
+def test_an_unhealthy_leader_transfers_leadership_first() -> None:
     members = [drained(0, ready=False), member(1), member(2)]
-    made = roll([0, 1, 2], members, current=2, pods=not_ready(0))
+    made = roll([0, 1, 2], members, at=2, pods=not_ready(0))
     assert phase(made) == ("TransferringLeadership", "orders-0")
-    made = roll([0, 1, 2], members, current=0, pods=not_ready(0))
+    made = roll([0, 1, 2], members, at=0, pods=not_ready(0))
     assert made.transfer == TransferLeader(101)
     assert made.replace is None
 
 
-def test_ill_ones_do_not_wait_for_each_other() -> None:
+def test_unhealthy_pods_do_not_wait_for_each_other() -> None:
     assert phase(roll([0, 1, 2], pods=not_ready(1, 2))) == ("Draining", "orders-2")
     behind = [member(0), member(1, caught_up=False), member(2)]
     assert phase(roll([0, 1, 2], behind, pods=not_ready(1, 2))) == ("Waiting", None)
 
 
-def test_an_ill_one_waits_for_one_that_is_being_replaced() -> None:
+def test_an_unhealthy_pod_waits_for_one_that_is_being_replaced() -> None:
     ending = {"revision": OLD, "ready": False, "deleting": True}
-    made = roll([0, 1, 2], current=2, pods={**not_ready(1), 2: pod(2, **ending)})
+    made = roll([0, 1, 2], at=2, pods={**not_ready(1), 2: pod(2, **ending)})
     assert phase(made) == ("Restarting", "orders-2")
     made = roll([0, 1, 2], pods={**not_ready(2), 1: pod(1, **ending)})
     assert phase(made) == ("Waiting", None)
@@ -328,14 +324,14 @@ def test_an_ill_one_waits_for_one_that_is_being_replaced() -> None:
     assert phase(plan_rolling(gone, scaling_down=False)) == ("Waiting", None)
 
 
-def test_an_ill_one_that_owns_partitions_waits_while_the_new_revision_is_no_cure() -> None:
+def test_an_unhealthy_owner_waits_while_an_updated_pod_is_unhealthy() -> None:
     made = roll([0, 1], pods={**not_ready(1), 2: pod(2, ready=False)})
     assert phase(made) == ("Waiting", None)
     assert made.wanted == {}
 
 
-def test_an_ill_one_does_not_wait_for_a_scale_down() -> None:
-    """Which may wait for it to take partitions."""
+def test_an_unhealthy_pod_does_not_wait_for_a_scale_down() -> None:
+    """The scale-down may be waiting for this pod to take partitions."""
     members = [member(0, ready=False, partitions_owned=0), member(1), member(2)]
     made = roll([0, 1, 2], members, pods=not_ready(0), scaling_down=True)
     assert phase(made) == ("TransferringLeadership", "orders-0")
@@ -354,28 +350,28 @@ def alone(**changes: Any) -> Rolling:
     return plan_rolling(seen, scaling_down=False)
 
 
-def test_the_only_member_has_nobody_to_drain_to() -> None:
+def test_the_only_member_is_evicted_without_a_drain() -> None:
     assert alone().replace == EvictPod("orders-0", "pod-0")
 
 
-def test_the_only_vote_of_a_cluster_that_asks_for_more_is_not_taken() -> None:
+def test_the_only_voter_is_kept_if_the_spec_wants_more_voters() -> None:
     members = [
         member(0, partitions_owned=0),
         member(1, role=Role.LEARNER),
         member(2, role=Role.LEARNER),
     ]
-    made = roll([0], members, current=0)
+    made = roll([0], members, at=0)
     assert made.replace is None
     assert phase(made)[0] == "Waiting"
-    assert roll([0], members, current=0, spec={"voters": 1}).replace is not None
+    assert roll([0], members, at=0, spec={"voters": 1}).replace is not None
 
 
-# --- others first
+# --- waiting for other changes
 
 
 def test_a_scale_down_goes_before_the_next_step() -> None:
     members = [member(0), member(1), drained(2)]
-    made = roll([0, 1, 2], members, current=2, scaling_down=True)
+    made = roll([0, 1, 2], members, at=2, scaling_down=True)
     assert made.replace is None
     assert made.wanted == {}
     made = roll([0, 1, 2], scaling_down=True)
@@ -383,7 +379,7 @@ def test_a_scale_down_goes_before_the_next_step() -> None:
     assert made.wanted == {}
 
 
-def test_nobody_is_drained_when_nobody_else_can_receive() -> None:
+def test_no_member_is_drained_without_a_target() -> None:
     cordoned = [member(0, intent=CORDON), member(1, intent=CORDON), member(2)]
     made = roll([0, 1, 2], cordoned)
     assert phase(made) == ("Waiting", None)
@@ -394,7 +390,7 @@ def test_nobody_is_drained_when_nobody_else_can_receive() -> None:
     assert phase(roll([0, 1, 2], cordoned, status=theirs)) == ("Waiting", None)
 
 
-def test_it_says_what_kubernetes_says() -> None:
+def test_the_status_shows_the_kubernetes_reason() -> None:
     pods = {1: pod(1, ready=False, problem=PodProblem("CrashLoopBackOff", container="app"))}
     made = roll([0, 2], pods=pods)
     assert made.status is not None
@@ -407,8 +403,8 @@ def test_before_there_is_a_cluster_outdated_pods_are_deleted() -> None:
     assert roll([2], view=False, status=begun).replace is None
 
 
-def test_a_beginning_on_a_disk_that_stays_may_need_a_newer_revision() -> None:
-    """The sidecar that was told to begin has not answered since: it may lack memory."""
+def test_a_silent_pod_is_updated_during_the_bootstrap_if_its_disk_stays() -> None:
+    """The sidecar has not answered since the Bootstrap call; it may lack memory."""
     begun = {"bootstrap": {"pod": "orders-0", "podUID": "pod-0", "claimUID": "claim-0"}}
     old = tuple(pod(ordinal, revision=OLD) for ordinal in range(3))
 
@@ -424,43 +420,43 @@ def test_a_beginning_on_a_disk_that_stays_may_need_a_newer_revision() -> None:
 
 
 def test_without_a_leader_everything_is_held() -> None:
-    made = roll([0, 1, 2], view=False, current=2)
+    made = roll([0, 1, 2], view=False, at=2)
     assert made.replace is None
     assert made.status == {"phase": "Draining", "pod": "orders-2", "lastProgress": ago(0)}
 
 
 def test_without_a_leader_a_sidecar_that_cannot_run_gets_the_newest_revision() -> None:
-    """Else whoever mends the image or the setting that took the majority away waits for ever."""
+    """Otherwise fixing the image or setting that broke the majority would have no effect."""
     broken = PodProblem("CrashLoopBackOff", container=names.SIDECAR_CONTAINER)
     application = PodProblem("CrashLoopBackOff", container="app")
 
-    def mended(*, sidecars: dict[str, Any], spec: Any = None, **changes: Any) -> Any:
-        ill = pod(2, **{"revision": OLD, "ready": False, "problem": broken, **changes})
-        return roll([0, 1], view=False, pods={2: ill}, sidecars=sidecars, spec=spec).replace
+    def deletion(*, sidecars: dict[str, Any], spec: Any = None, **changes: Any) -> Any:
+        down = pod(2, **{"revision": OLD, "ready": False, "problem": broken, **changes})
+        return roll([0, 1], view=False, pods={2: down}, sidecars=sidecars, spec=spec).replace
 
     alone = {"orders-0": sidecar(0)}
-    assert mended(sidecars=alone) == DeletePod("orders-2", "pod-2")
-    assert mended(sidecars={**alone, "orders-2": sidecar(2)}) is None
-    assert mended(sidecars=alone, problem=application) is None
-    assert mended(sidecars=alone, problem=None, creating_since=ago(1_000)) is None
-    assert mended(sidecars=alone, problem=None, creating_since=ago(3_600_000)) is not None
-    assert mended(sidecars=alone, revision=NEWEST) is None
-    assert mended(sidecars=alone, deleting=True) is None
-    assert mended(sidecars=alone, spec={"storage": {"ephemeral": True}}) is None
+    assert deletion(sidecars=alone) == DeletePod("orders-2", "pod-2")
+    assert deletion(sidecars={**alone, "orders-2": sidecar(2)}) is None
+    assert deletion(sidecars=alone, problem=application) is None
+    assert deletion(sidecars=alone, problem=None, creating_since=ago(1_000)) is None
+    assert deletion(sidecars=alone, problem=None, creating_since=ago(3_600_000)) is not None
+    assert deletion(sidecars=alone, revision=NEWEST) is None
+    assert deletion(sidecars=alone, deleting=True) is None
+    assert deletion(sidecars=alone, spec={"storage": {"ephemeral": True}}) is None
 
 
 def test_while_the_newest_revision_is_not_known_everything_is_held() -> None:
     unknown = StatefulSetSeen("set-uid", "9", 3, "", "1Gi")
     members = [member(0), member(1, intent=CORDON), drained(2)]
     for stateful_set in (unknown, None):
-        made = roll([0, 1, 2], members, current=2, stateful_set=stateful_set)
+        made = roll([0, 1, 2], members, at=2, stateful_set=stateful_set)
         assert made.replace is None
         assert made.wanted == {101: CORDON, 102: DRAIN}
         assert made.active
     assert not roll([0, 1, 2], stateful_set=unknown).active
 
 
-def test_a_pod_that_is_away_keeps_its_turn() -> None:
+def test_a_missing_pod_stays_the_current_one() -> None:
     members = [member(0), member(1), dead(2)]
     seen = state(
         members=members,
@@ -478,7 +474,7 @@ def test_a_pod_is_not_deleted_twice_before_there_is_a_cluster() -> None:
 
 
 def stalled(minutes: int, **changes: Any) -> Rolling:
-    """The turn of orders-2, which owns a partition that does not move."""
+    """Plan a roll in which the drain of orders-2 has made no progress for `minutes`."""
     before = {
         "phase": "Draining",
         "revision": "revision-2",
@@ -492,7 +488,7 @@ def stalled(minutes: int, **changes: Any) -> Rolling:
     return roll([0, 1, 2], members, status={"roll": before}, **changes)
 
 
-def test_a_stalled_drain_waits_for_a_person() -> None:
+def test_a_stalled_drain_waits_for_skip_drain_check() -> None:
     skip = {names.SKIP_DRAIN_CHECK_ANNOTATION: "true"}
     assert not stalled(0).stalled
     assert stalled(0, annotations=skip).replace is None

@@ -1,4 +1,4 @@
-"""Tables of the turns: who is next, who waits for whom."""
+"""The order in which clusters get rollout slots, and what waiting clusters report."""
 
 from __future__ import annotations
 
@@ -17,29 +17,29 @@ BEGUN = RolloutState(begun=True)
 A, B, C, D = (("shop", name) for name in "abcd")
 
 
-def test_turns_go_by_name_and_one_at_a_time() -> None:
+def test_slots_are_granted_by_name_up_to_the_limit() -> None:
     assert next_slots({C: WAITS, B: WAITS, A: NOT_IN_ROLLOUT}, 1) == [B]
     assert next_slots({C: WAITS, B: BEGUN}, 1) == []
     assert next_slots({D: WAITS, C: WAITS, B: BEGUN}, 2) == [C]
     assert next_slots({A: WAITS}, 0) == []
 
 
-def test_canaries_are_first_and_who_is_not_ready_is_last() -> None:
-    ill, canary = RolloutState(waits=True, ready=False), RolloutState(waits=True, canary=True)
-    assert next_slots({A: ill, B: WAITS, C: canary}, 3) == [C, B, A]
-    ill_canary = RolloutState(waits=True, canary=True, ready=False)
-    assert next_slots({A: WAITS, D: ill_canary}, 1) == [D], "nobody passes a canary"
+def test_canaries_are_first_and_unready_clusters_last() -> None:
+    unready, canary = RolloutState(waits=True, ready=False), RolloutState(waits=True, canary=True)
+    assert next_slots({A: unready, B: WAITS, C: canary}, 3) == [C, B, A]
+    unready_canary = RolloutState(waits=True, canary=True, ready=False)
+    assert next_slots({A: WAITS, D: unready_canary}, 1) == [D], "a canary always goes first"
 
 
-def test_who_has_begun_goes_on_and_knows_who_waits() -> None:
+def test_a_slot_holder_keeps_it_and_knows_how_many_wait() -> None:
     rollouts = {A: BEGUN, B: WAITS, C: WAITS}
     made = slot_of(A, rollouts, [])
     assert (made.granted, made.behind) == (True, 2)
     assert not slot_of(B, rollouts, []).granted
 
 
-def test_a_cluster_is_told_only_what_holds_it_up() -> None:
-    """Whose turn it is changes all the time, and each change would be written to every cluster."""
+def test_a_waiting_cluster_reports_only_stalled_holders() -> None:
+    """The holder changes often, and each change would be written to every cluster."""
     assert slot_of(B, {A: BEGUN, B: WAITS}, []).waits_for == ""
     stalled = RolloutState(begun=True, stalled=True)
     rollouts = dict.fromkeys((A, B, C, D), stalled) | {("shop", "e"): WAITS}
@@ -51,7 +51,7 @@ def test_a_cluster_is_told_only_what_holds_it_up() -> None:
 
 
 class Woken(list[Cluster]):
-    """A fleet of so many clusters, and whom it wakes."""
+    """A fleet of `count` clusters, and the list of clusters that it has woken."""
 
     def __init__(self, count: int) -> None:
         super().__init__()
@@ -65,8 +65,8 @@ class Woken(list[Cluster]):
         return self.fleet.slot(ClusterKey(*cluster)).granted
 
 
-def test_no_turn_is_given_before_every_cluster_was_looked_at() -> None:
-    """One of them may be in the middle of its turn, which the operator before had given."""
+def test_no_slot_is_granted_before_every_cluster_was_observed() -> None:
+    """Any of them may hold a slot that the previous operator process granted."""
     woken = Woken(3)
     woken.update(B, WAITS)
     woken.update(C, WAITS)
@@ -77,7 +77,7 @@ def test_no_turn_is_given_before_every_cluster_was_looked_at() -> None:
     assert (woken, woken.granted(B), woken.granted(C)) == ([B], True, False)
 
 
-def test_a_cluster_that_cannot_be_looked_at_is_not_waited_for() -> None:
+def test_a_cluster_whose_first_pass_fails_is_not_waited_for() -> None:
     woken = Woken(2)
     woken.update(B, WAITS)
     woken.fleet.report_failure(ClusterKey(*A))
@@ -85,10 +85,10 @@ def test_a_cluster_that_cannot_be_looked_at_is_not_waited_for() -> None:
     woken.update(B, BEGUN)
     woken.fleet.report_failure(ClusterKey(*B))
     woken.update(A, WAITS)
-    assert not woken.granted(A), "a pass that failed does not end a turn"
+    assert not woken.granted(A), "a failed pass does not free the slot"
 
 
-def test_the_next_turn_comes_when_the_cluster_before_is_deleted() -> None:
+def test_deleting_the_holder_frees_its_slot() -> None:
     woken = Woken(2)
     woken.update(A, BEGUN)
     woken.update(B, WAITS)

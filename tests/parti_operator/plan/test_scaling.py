@@ -1,4 +1,4 @@
-"""Tables of scaling: what is wanted of whom, how many replicas, and what is told."""
+"""Scaling: the intents, the StatefulSet's replica count, and the Events."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ DRAIN, REMOVE, CORDON = Intent.DRAIN, Intent.REMOVE, Intent.CORDON
 
 
 def down(members: list[Any], replicas: int, **changes: Any) -> Scaling:
-    """From as many pods as there are members to fewer."""
+    """Plan a scale-down from one pod per member to `replicas`."""
     spec = {"replicas": replicas, **changes.pop("spec", {})}
     count = changes.pop("count", len(members))
     return plan_scaling(state(members=members, count=count, spec=spec, **changes))
@@ -43,7 +43,7 @@ def test_only_a_drained_member_is_removed_the_highest_first() -> None:
     assert made.replicas == 5
 
 
-def test_the_next_one_waits_until_the_former_is_out() -> None:
+def test_the_next_removal_waits_until_the_previous_member_is_gone() -> None:
     members = [member(0), member(1), drained(2), drained(3), drained(4, intent=REMOVE)]
     made = down(members, 2)
     assert made.wanted == {102: DRAIN, 103: DRAIN, 104: REMOVE}
@@ -52,7 +52,7 @@ def test_the_next_one_waits_until_the_former_is_out() -> None:
     assert down(members, 2).wanted == {102: DRAIN}
 
 
-def test_a_leaving_leader_hands_over_before_anybody_goes() -> None:
+def test_a_leaving_leader_transfers_leadership_before_any_removal() -> None:
     made = down([member(0, leader=False), drained(1), drained(2, leader=True)], 1)
     assert made.transfer is not None
     assert made.transfer.to_member_id == 100
@@ -61,14 +61,14 @@ def test_a_leaving_leader_hands_over_before_anybody_goes() -> None:
     assert made.status["phase"] == "TransferringLeadership"
 
 
-def test_a_removal_that_has_begun_goes_on_while_a_leader_hands_over() -> None:
+def test_a_started_removal_continues_during_a_leadership_transfer() -> None:
     members = [member(0, leader=False), drained(1, intent=REMOVE), drained(2, leader=True)]
     made = down(members, 1)
     assert made.transfer is not None
     assert made.wanted == {101: REMOVE, 102: DRAIN}
 
 
-def test_a_leader_without_an_heir_goes_last() -> None:
+def test_a_leader_without_a_transferee_goes_last() -> None:
     stays = member(0, leader=False, role=Role.LEARNER)
     made = down([stays, drained(1), drained(2, leader=True)], 1)
     assert made.transfer is None
@@ -82,14 +82,14 @@ def test_leadership_does_not_go_to_a_member_that_lags() -> None:
     assert made.transfer.to_member_id == 101
 
 
-def test_a_leader_without_an_heir_is_removed_and_the_cluster_finds_one() -> None:
+def test_a_leader_without_a_transferee_is_removed_anyway() -> None:
     members = [member(0, leader=False, role=Role.LEARNER), drained(2, leader=True)]
     made = down(members, 1, count=3)
     assert made.transfer is None
     assert made.wanted == {102: REMOVE}
 
 
-def test_no_vote_is_taken_while_the_rest_has_no_live_majority() -> None:
+def test_no_voter_is_removed_while_the_rest_has_no_live_majority() -> None:
     made = down([member(0), dead(1), drained(2)], 2)
     assert made.wanted == {102: DRAIN}
 
@@ -130,7 +130,7 @@ def test_a_removed_members_pod_ends_before_its_session(
     assert down([member(0), member(1), drained(2, **change)], 2).replicas == replicas
 
 
-def test_a_member_without_a_place_in_the_set_is_removed_as_well() -> None:
+def test_a_member_beyond_the_stateful_set_is_removed_as_well() -> None:
     made = plan_scaling(state(members=[member(0), member(1), dead(2)], count=2))
     assert made.wanted == {102: REMOVE}
 
@@ -142,7 +142,7 @@ def test_the_last_pods_end_after_their_members() -> None:
     assert made.replicas == 2
 
 
-def test_nobody_is_drained_when_nobody_can_receive() -> None:
+def test_no_member_is_drained_without_a_target() -> None:
     for change in ({"ready": False}, {"draining": True}, {"intent": CORDON}, {"caught_up": False}):
         made = down([member(0, **change), member(1)], 1)
         assert made.wanted == {101: CORDON}, change
@@ -184,7 +184,7 @@ def test_a_drain_is_stalled_when_nothing_moved_for_a_while() -> None:
     assert made.replicas == 2
 
 
-def test_progress_starts_the_clock_anew() -> None:
+def test_progress_resets_the_stall_timer() -> None:
     members = [member(0), member(1, intent=DRAIN, partitions_owned=19)]
     made = down(members, 1, status=stalled_status(10))
     assert not made.stalled
@@ -193,7 +193,7 @@ def test_progress_starts_the_clock_anew() -> None:
     assert made.status["since"] == ago(600_000)
 
 
-def test_an_overridden_pod_ends_only_without_a_vote() -> None:
+def test_skip_drain_check_stops_a_pod_only_without_a_vote() -> None:
     skip = {names.SKIP_DRAIN_CHECK_ANNOTATION: "true"}
     status = stalled_status(10)
     status["scaling"]["ordinals"] = [2]
@@ -205,7 +205,7 @@ def test_an_overridden_pod_ends_only_without_a_vote() -> None:
     assert down(struck, 2, status=status, annotations=skip).replicas == 2
 
 
-def test_an_overridden_drain_is_a_drain_even_to_nobody() -> None:
+def test_skip_drain_check_drains_even_without_a_target() -> None:
     skip = {names.SKIP_DRAIN_CHECK_ANNOTATION: "true"}
     status = stalled_status(10)
     status["scaling"] |= {"ordinals": [1, 2], "remaining": 40}
@@ -213,11 +213,11 @@ def test_an_overridden_drain_is_a_drain_even_to_nobody() -> None:
     assert made.wanted == {101: DRAIN, 102: REMOVE}
 
 
-def test_a_set_that_somebody_deleted_comes_back_for_all_its_members() -> None:
+def test_a_deleted_stateful_set_is_recreated_for_all_members() -> None:
     assert down([member(ordinal) for ordinal in range(5)], 2, stateful_set=None).replicas == 5
 
 
-def test_the_end_and_a_new_beginning_are_told() -> None:
+def test_the_start_and_end_of_scaling_cause_events() -> None:
     ended = {"clusterID": UID, "scaling": {"phase": "ShrinkingStatefulSet", "ordinals": [3]}}
     made = plan_scaling(state(status=ended))
     assert [event.reason for event in made.events] == [EventReason.SCALED]
@@ -231,7 +231,7 @@ def test_the_end_and_a_new_beginning_are_told() -> None:
 # --- up
 
 
-def test_up_raises_the_set_and_tells_who_is_missing() -> None:
+def test_a_scale_up_raises_replicas_and_lists_the_joining_pods() -> None:
     made = plan_scaling(state(have=3, spec={"replicas": 5}))
     assert made.replicas == 5
     assert made.status is not None
@@ -239,7 +239,7 @@ def test_up_raises_the_set_and_tells_who_is_missing() -> None:
     assert [event.reason for event in made.events] == [EventReason.SCALING_UP]
 
 
-def test_a_member_that_is_lost_later_is_no_scaling() -> None:
+def test_a_lost_member_does_not_count_as_scaling() -> None:
     made = plan_scaling(state(members=[member(0), member(1), dead(2)]))
     assert made.status is None
     assert not made.events
@@ -255,7 +255,7 @@ def test_joining_lasts_until_all_have_caught_up() -> None:
     assert [event.reason for event in made.events] == [EventReason.SCALED]
 
 
-def test_a_target_that_went_back_up_cancels() -> None:
+def test_raising_replicas_again_cancels_a_scale_down() -> None:
     status = {"clusterID": UID, "scaling": {"phase": "Draining", "ordinals": [1, 2]}}
     made = plan_scaling(state(status=status))
     assert made.finished
@@ -269,14 +269,14 @@ def test_a_target_that_went_back_up_cancels() -> None:
 # --- without a cluster, without a leader
 
 
-def test_before_the_beginning_replicas_follow_until_it_is_recorded() -> None:
+def test_replicas_can_shrink_until_the_bootstrap_is_recorded() -> None:
     assert plan_scaling(state(status={}, spec={"replicas": 1}, view=False)).replicas == 1
     begun = {"bootstrap": {"pod": "orders-0"}}
     assert plan_scaling(state(status=begun, spec={"replicas": 1}, view=False)).replicas == 3
 
 
-def test_votes_on_kept_disks_of_a_larger_cluster_are_brought_back() -> None:
-    """A cluster of five was deleted and is wanted again with three."""
+def test_voters_on_retained_disks_of_a_larger_cluster_are_restarted() -> None:
+    """A cluster of five was deleted and is recreated with three replicas."""
     claims = (*(claim(ordinal) for ordinal in range(5)), claim(6, cluster_id="another"))
     seen = {"view": False, "claims": claims}
     assert plan_scaling(state(status={"clusterID": UID}, **seen)).replicas == 3

@@ -1,4 +1,4 @@
-"""A cluster takes no step towards TLS, or back, that would shut its senders out."""
+"""A cluster makes no change of TLS mode that would lock out its senders."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_senders_without_the_certificate_are_named_and_waited_for(
     assert "web-1" in held.message
 
 
-def test_each_step_waits_until_senders_have_taken_the_last_one() -> None:
+def test_each_mode_change_waits_until_senders_have_loaded_the_last_one() -> None:
     assert step("accept", said("accept")).mode == "prefer"
     assert step("prefer", said("accept")).mode == "prefer"
     assert step("prefer", said("require"), enabled=False).mode == "prefer"

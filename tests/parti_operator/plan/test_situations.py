@@ -1,4 +1,4 @@
-"""What the status says in each situation of ordinary work and of trouble: the page's table."""
+"""The phase and conditions in each situation match the table in docs/crd.md."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ LONG_MS, MOMENT_MS = 180_000, 5_000
 
 
 def unplaced(ordinal: int, since_ms: int) -> PodSeen:
-    """The scheduler waits for its disk, or for a node."""
+    """Return a pod that the scheduler cannot place yet, for lack of a disk or a node."""
     text = "pod has unbound immediate PersistentVolumeClaims"
     problem = PodProblem("Unschedulable", text, since=ago(since_ms))
     return pod(ordinal, ready=False, node="", problem=problem)
@@ -61,7 +61,7 @@ def manual() -> Observed:
 
 
 def growing(*new: PodSeen, joined: int = 3) -> Observed:
-    """From three pods to as many as there are."""
+    """Return a scale-up from three pods that adds the `new` ones."""
     scaling = {"phase": "Joining", "ordinals": [each.ordinal for each in new]}
     pods = (pod(0), pod(1), pod(2), *new)
     members = [member(ordinal) for ordinal in range(joined)]
@@ -93,7 +93,7 @@ def on_lost_node(since_ms: int) -> Observed:
 
 
 def silent(ms: int, **changes: Any) -> Observed:
-    """Nobody leads since this time; before that the cluster was at rest."""
+    """Return a previously idle cluster that has had no leader for `ms`."""
     before = dict(plan(quiet(), NOW_MS - ms).status)
     if ms > MOMENT_MS:
         before = dict(plan(quiet(view=False, status=before, **changes), NOW_MS - ms).status)
@@ -161,7 +161,7 @@ SITUATIONS: dict[str, Observed] = {
 
 
 def page() -> dict[str, list[str]]:
-    """The rows of the table, by situation."""
+    """Return the rows of the table in docs/crd.md, by situation."""
     section = PAGE.read_text(encoding="utf-8").partition("### What the conditions say\n")[2]
     rows = [line for line in section.partition("\n### ")[0].splitlines() if line[:2] == "| "]
     cells = [[cell.strip() for cell in row.strip("|").split(" | ")] for row in rows]
@@ -174,15 +174,15 @@ def test_the_page_and_the_situations_are_the_same() -> None:
 
 
 @pytest.mark.parametrize("situation", SITUATIONS)
-def test_the_status_is_as_the_page_says(situation: str) -> None:
+def test_the_status_matches_the_page(situation: str) -> None:
     status = plan(SITUATIONS[situation], NOW_MS).status
     rows = {row["type"]: f"{row['status']} `{row['reason']}`" for row in status["conditions"]}
     assert [status["phase"], *(rows[kind] for kind in COLUMNS)] == page()[situation]
 
 
 @pytest.mark.parametrize("situation", SITUATIONS)
-def test_a_second_look_says_the_same(situation: str) -> None:
-    """Nothing flips to and fro while nothing happens."""
+def test_a_second_pass_gives_the_same_conditions(situation: str) -> None:
+    """No condition flaps while the cluster is unchanged."""
     seen = SITUATIONS[situation]
     first = plan(seen, NOW_MS).status
     second = plan(replace(seen, status=first), NOW_MS + 1_000).status
@@ -191,7 +191,7 @@ def test_a_second_look_says_the_same(situation: str) -> None:
     assert second["phase"] == first["phase"]
 
 
-def test_moves_that_wait_for_a_person_are_named() -> None:
+def test_manual_moves_are_listed() -> None:
     status = plan(manual(), NOW_MS).status
     [said] = [row["message"] for row in status["conditions"] if row["type"] == "Rebalancing"]
     assert "5 partitions wait" in said

@@ -1,4 +1,4 @@
-"""When `spec.partitions` becomes a split, and what the status says of it."""
+"""When a change of `spec.partitions` starts a split, and how the status reports it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def with_view(seen: Observed, **changes: Any) -> Observed:
 
 
 def wanting(partitions: int, spec: dict[str, Any] | None = None, **changes: Any) -> Observed:
-    """A cluster of 64 partitions at level 2, whose children were made before the spec changed."""
+    """Return a cluster of 64 partitions at level 2 whose spec has just changed."""
     seen = quiet(spec={"partitions": partitions, **(spec or {})}, **changes)
     return with_view(replace(seen, children=quiet().children), level=2)
 
@@ -44,7 +44,7 @@ def test_a_young_cluster_does_not_wait_an_hour_for_its_level() -> None:
 
 
 @pytest.mark.parametrize(("value", "force"), [("256", True), ("128", False)])
-def test_force_counts_for_the_split_that_it_names(value: str, *, force: bool) -> None:
+def test_force_split_applies_only_to_the_count_that_it_names(value: str, *, force: bool) -> None:
     seen = wanting(256, annotations={names.FORCE_SPLIT_ANNOTATION: value})
     assert plan(seen, NOW_MS).actions == (Split(256, force=force),)
 
@@ -56,7 +56,7 @@ def unread() -> Observed:
 
 
 NOT_NOW = {
-    "a look from the cache": wanting(256, live=False),
+    "a cached observation": wanting(256, live=False),
     "paused": wanting(256, {"paused": True}),
     "other pods in the same edit": wanting(256, {"sidecar": {"logLevel": "debug"}}),
     "a template that its controller has not seen": unread(),
@@ -69,7 +69,7 @@ NOT_NOW = {
 
 
 @pytest.mark.parametrize("case", NOT_NOW)
-def test_no_split_begins(case: str) -> None:
+def test_no_split_starts_unless_the_cluster_is_at_rest(case: str) -> None:
     actions = plan(NOT_NOW[case], NOW_MS).actions
     assert not any(isinstance(action, Split | RaiseLevel) for action in actions)
 
@@ -86,13 +86,15 @@ def test_the_status_follows_a_split_and_the_next_one_waits() -> None:
 
 
 @pytest.mark.parametrize(("to", "told"), [(64, ["SplitCompleted"]), (128, [])])
-def test_the_end_is_told_unless_the_split_was_taken_back(to: int, told: list[str]) -> None:
+def test_split_completed_is_reported_unless_the_split_was_cancelled(
+    to: int, told: list[str]
+) -> None:
     made = plan(wanting(64, status={"clusterID": UID, "split": {"to": to}}), NOW_MS)
     assert "split" not in made.status
     assert [event.reason for event in made.events] == told
 
 
-def test_kept_disks_are_split_only_after_the_spec_has_named_their_number() -> None:
+def test_retained_disks_are_split_only_after_the_spec_has_matched_their_count() -> None:
     def kept(partitions: int, status: Any) -> Observed:
         return with_view(
             wanting(partitions, status=status, claims=(), sidecars={}), cluster_id="former"

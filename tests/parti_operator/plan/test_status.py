@@ -1,4 +1,4 @@
-"""The status and its conditions: true all the while, and quiet while nothing changes."""
+"""The status and its conditions are accurate, and stable while the cluster is unchanged."""
 
 from __future__ import annotations
 
@@ -56,14 +56,14 @@ def test_a_healthy_cluster() -> None:
     assert "roll" not in status
 
 
-def test_all_conditions_are_there_and_judged_by_this_generation() -> None:
+def test_all_conditions_are_present_with_the_current_generation() -> None:
     for seen in (quiet(), quiet(view=False), quiet(deleting=True), quiet(spec={"paused": True})):
         rows = status_of(seen)["conditions"]
         assert [row["type"] for row in rows] == [kind.value for kind in ConditionType]
         assert {row["observedGeneration"] for row in rows} == {1}
 
 
-def test_a_moment_changes_only_with_the_status() -> None:
+def test_a_transition_time_changes_only_with_the_status() -> None:
     before = status_of(quiet())
     later = NOW_MS + 60_000
     assert status_of(quiet(status=before), later) == before
@@ -83,19 +83,19 @@ NOT_READY = {
 
 
 @pytest.mark.parametrize("case", NOT_READY.values(), ids=NOT_READY.keys())
-def test_not_ready_says_why(case: tuple[Observed, str]) -> None:
+def test_not_ready_has_a_reason(case: tuple[Observed, str]) -> None:
     seen, reason = case
     assert conditions(status_of(seen))["Ready"] == ("False", reason)
 
 
-def test_who_hears_of_nobody_does_not_know_whether_it_serves() -> None:
+def test_ready_is_unknown_when_no_sidecar_answers() -> None:
     assert conditions(status_of(quiet(view=False, sidecars={})))["Ready"] == (
         "Unknown",
         "NobodyAnswers",
     )
 
 
-def test_a_change_of_the_spec_is_not_called_done_without_a_leader() -> None:
+def test_a_spec_change_is_not_reported_done_without_a_leader() -> None:
     """`kubectl wait --for=condition=Progressing=false` would end too early."""
     before = status_of(quiet())
     seen = quiet(view=False, sidecars={}, status=before)
@@ -128,7 +128,7 @@ def test_a_template_that_is_being_written_is_progress() -> None:
     assert conditions(status_of(replace(seen, stateful_set=unread)))["Progressing"][0] == "True"
 
 
-def test_the_members_are_kept_while_nobody_leads() -> None:
+def test_the_members_are_kept_while_there_is_no_leader() -> None:
     before = status_of(quiet())
     status = status_of(quiet(view=False, sidecars={}, status=before))
     assert "leader" not in status
@@ -137,7 +137,7 @@ def test_the_members_are_kept_while_nobody_leads() -> None:
     assert conditions(status)["Rebalancing"] == ("Unknown", "NoLeader")
 
 
-def test_a_lost_member_has_a_moment_that_stays() -> None:
+def test_lost_since_is_stable_while_a_member_is_lost() -> None:
     first = status_of(quiet(members=[member(0), member(1), dead(2)]))
     assert first["members"][2]["lostSince"] == ago(0)
     seen = quiet(members=[member(0), member(1), dead(2)], status=first)
@@ -145,7 +145,7 @@ def test_a_lost_member_has_a_moment_that_stays() -> None:
     assert "lostSince" not in status_of(quiet(status=first))["members"][2]
 
 
-def test_moves_are_counted_from_the_last_rest() -> None:
+def test_moves_are_counted_since_the_cluster_was_last_idle() -> None:
     first = status_of(counts(quiet(), moving=10))
     assert first["rebalance"] == {"state": "Rebalancing", "moved": 0, "total": 10}
     assert conditions(first)["Rebalancing"][0] == "True"
@@ -155,8 +155,8 @@ def test_moves_are_counted_from_the_last_rest() -> None:
     assert manual["rebalance"] == {"state": "Manual"}
 
 
-def test_a_message_about_very_many_members_is_cut() -> None:
-    """Else the CRD refuses the whole status."""
+def test_a_very_long_message_is_truncated() -> None:
+    """Otherwise the CRD's validation would reject the whole status."""
     assert shorten("short") == "short"
     long = shorten("x" * 40_000)
     assert len(long) == MESSAGE_LENGTH_MAX
@@ -186,16 +186,16 @@ PHASES = {
 
 
 @pytest.mark.parametrize("phase", PHASES)
-def test_a_phase_is_one_word_for_people(phase: str) -> None:
+def test_each_phase_is_reported(phase: str) -> None:
     assert status_of(PHASES[phase])["phase"] == phase
 
 
-def test_kept_disks_with_another_number_of_partitions_are_told() -> None:
+def test_a_different_partition_count_degrades_the_cluster() -> None:
     status = status_of(quiet(spec={"partitions": 8}))
     assert conditions(status)["Degraded"] == ("True", "PartitionsDiffer")
 
 
-def test_a_roll_that_stands_still_is_told() -> None:
+def test_a_stalled_roll_degrades_the_cluster() -> None:
     roll = {
         "phase": "Waiting",
         "revision": "revision-2",
@@ -208,10 +208,10 @@ def test_a_roll_that_stands_still_is_told() -> None:
     assert conditions(status)["Degraded"] == ("True", "RollStalled")
 
 
-# --- a spec that cannot be carried out
+# --- an invalid spec
 
 
-def test_a_refused_spec_is_told_and_the_rest_stays() -> None:
+def test_an_invalid_spec_is_reported_and_the_rest_of_the_status_kept() -> None:
     before = status_of(quiet())
     resource = {**particluster(), "status": before}
     resource["metadata"] = {**resource["metadata"], "generation": 4}
@@ -228,12 +228,12 @@ def test_a_refused_spec_is_told_and_the_rest_stays() -> None:
     assert "spec.voters" in made.events[0].message
 
 
-def test_a_spec_that_was_never_fine_has_all_conditions() -> None:
+def test_a_spec_that_was_never_valid_has_all_conditions() -> None:
     made = refuse(particluster(), InvalidSpecError([Problem("spec", "is bad")]), NOW_MS)
     assert conditions(dict(made.status))["Ready"] == ("Unknown", "InvalidSpec")
 
 
-def test_the_level_is_that_of_the_leader_and_stays_while_nobody_answers() -> None:
+def test_the_level_comes_from_the_leader_and_is_kept_without_one() -> None:
     seen = quiet()
     assert seen.view is not None
     assert status_of(seen)["level"] == 1

@@ -1,4 +1,4 @@
-"""Moments in the status, and progress counted by them."""
+"""Timestamps in the status, and the tracking of progress."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from tests.parti_operator.plan.observations import NOW_MS, ago
 
 
 @given(st.integers(0, 4_000_000_000))
-def test_a_moment_is_read_as_it_was_written(moment_s: int) -> None:
+def test_a_timestamp_round_trips(moment_s: int) -> None:
     assert read_ms(as_text(moment_s * 1_000), 0) == moment_s * 1_000
 
 
 @pytest.mark.parametrize("text", [None, "", "yesterday", 7, "2026-11-21"])
-def test_what_is_no_moment_is_now(text: object) -> None:
+def test_an_invalid_timestamp_counts_as_now(text: object) -> None:
     assert read_ms(text, NOW_MS) == NOW_MS
     assert elapsed_ms(text, NOW_MS) == 0
 
 
-def test_a_clock_that_was_set_back_waits_anew() -> None:
+def test_a_future_timestamp_has_no_elapsed_time() -> None:
     assert elapsed_ms(as_text(NOW_MS + 60_000), NOW_MS) == 0
     assert elapsed_ms(ago(60_000), NOW_MS) == 60_000
 
 
-def test_a_step_is_stalled_after_three_times_its_time_and_a_minute_at_least() -> None:
+def test_a_step_stalls_after_three_handover_timeouts_and_at_least_a_minute() -> None:
     assert stall_after_ms(1_000) == STALL_MS_MIN
     assert stall_after_ms(60_000) == 180_000
 
 
-def test_progress_keeps_its_moments_until_a_word_changes() -> None:
+def test_last_progress_advances_only_when_a_tracked_field_changes() -> None:
     before = {"phase": "a", "note": "x", "since": ago(9_000), "lastProgress": ago(5_000)}
     same = progress(before, {"phase": "a", "note": "y"}, ("phase",), NOW_MS)
     assert (same.since, same.last_progress) == (ago(9_000), ago(5_000))

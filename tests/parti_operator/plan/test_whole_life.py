@@ -1,4 +1,4 @@
-"""The plan in a model world: beginning, scaling, rolling, losses, in order and without faults."""
+"""The planner on the model harness: bootstrap, scaling and rolling, mostly without faults."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def names_of(harness: Harness) -> list[str]:
     return sorted(member.name for member in harness.cluster.members.values())
 
 
-def test_a_cluster_begins_once_and_becomes_ready(harness: Harness) -> None:
+def test_a_cluster_is_bootstrapped_once_and_becomes_ready(harness: Harness) -> None:
     assert harness.status["clusterID"] == UID
     assert len(harness.founded) == 1
     assert names_of(harness) == ["orders-0", "orders-1", "orders-2"]
@@ -51,7 +51,7 @@ def test_scaling_ends_at_the_wanted_number(harness: Harness, replicas: int) -> N
 
 
 def test_scaling_does_not_wait_for_a_leader_in_the_highest_pod(harness: Harness) -> None:
-    """Its pod ends first: until then nobody below it can go, and each would use up its grace."""
+    """Its pod must stop first. Until then no lower pod can, and each would use up its grace."""
     assert harness.cluster is not None
     highest = next(m for m in harness.cluster.members.values() if m.name == "orders-2")
     harness.cluster.transfer(highest.member_id)
@@ -76,17 +76,17 @@ def test_a_roll_replaces_every_pod_once_with_its_disk(harness: Harness) -> None:
     assert led_by in evicted[-1]
 
 
-def test_a_pod_that_a_silent_node_never_gives_back_keeps_no_cure_from_others() -> None:
+def test_a_pod_stuck_on_an_unreachable_node_does_not_block_the_fix_of_others() -> None:
     harness = Harness(nodes=6, replicas=6, voters=5)
     settle(harness)
-    sick = harness.revision
+    broken = harness.revision
     harness.nodes["node-5"] = NodeState.UNREACHABLE
     harness.edit(replicas=5)
     for step in range(300):
-        if harness.pods[1].revision == sick:
-            harness.pods[1].down = 3  # its sidecar ends again and again
+        if harness.pods[1].revision == broken:
+            harness.pods[1].down = 3  # its sidecar keeps crashing
         if step == 80:
-            harness.set_image("one that cures it")
+            harness.set_image("fixed")
         run(harness)
         harness.tick()
-    assert harness.pods[1].revision != sick
+    assert harness.pods[1].revision != broken

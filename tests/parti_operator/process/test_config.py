@@ -1,4 +1,4 @@
-"""Settings: flags over variables over defaults, and every refusal in one line."""
+"""Flags override variables, which override defaults; an invalid setting gives one error line."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from parti_common.logs import LogFormat, LogLevel
 from parti_operator.process.config import ConfigError, load_config
 
 
-def test_without_anything_it_looks_after_its_own_namespace() -> None:
+def test_the_operator_watches_its_own_namespace_by_default() -> None:
     config = load_config([], {"PARTI_OPERATOR_NAMESPACE": "parti-system"})
     assert config.namespaces == ("parti-system",)
     assert (config.http_host, config.http_port) == ("127.0.0.1", 8080)
@@ -54,12 +54,12 @@ def test_flags_win_over_variables_and_empty_variables_count_as_not_given() -> No
         (["--nonsense"], "unrecognized arguments"),
     ],
 )
-def test_what_is_refused_is_named(argv: list[str], words: str) -> None:
+def test_the_error_names_the_invalid_setting(argv: list[str], words: str) -> None:
     with pytest.raises(ConfigError, match=words):
         load_config(argv, {})
 
 
-def test_settings_are_read_as_people_and_their_files_write_them() -> None:
+def test_settings_tolerate_quotes_units_case_and_whitespace() -> None:
     environ = {
         "PARTI_OPERATOR_RESYNC_SECONDS": '"10 min"',
         "PARTI_OPERATOR_LOG_LEVEL": "Warning\r",

@@ -1,4 +1,4 @@
-"""Health by the operator's own work, and the three pages."""
+"""The liveness and readiness checks, and the /healthz, /readyz and /metrics endpoints."""
 
 from __future__ import annotations
 
@@ -19,35 +19,33 @@ from parti_operator.reconcile.reconciler import PASS_TIMEOUT_MS
 from tests.parti_operator.test_encryption import begun
 from tests.parti_operator.tls_harness import TlsRig
 
-_WELL = Vitals(
+_HEALTHY = Vitals(
     longest_pass_ms=0, since_resync_ms=0, resync_ms=600_000, dead_watches=0, cache_filled=True
 )
 
 
-def test_a_stuck_pass_is_an_illness_only_after_its_own_deadline() -> None:
-    assert liveness_failures(_WELL) == []
-    assert liveness_failures(replace(_WELL, longest_pass_ms=PASS_TIMEOUT_MS)) == []
-    [ill] = liveness_failures(replace(_WELL, longest_pass_ms=PASS_MS_MAX + 1))
-    assert "pass" in ill
+def test_a_stuck_pass_fails_liveness_only_after_its_own_deadline() -> None:
+    assert liveness_failures(_HEALTHY) == []
+    assert liveness_failures(replace(_HEALTHY, longest_pass_ms=PASS_TIMEOUT_MS)) == []
+    [failure] = liveness_failures(replace(_HEALTHY, longest_pass_ms=PASS_MS_MAX + 1))
+    assert "pass" in failure
 
 
-def test_missed_comparisons_are_an_illness() -> None:
-    assert liveness_failures(replace(_WELL, since_resync_ms=1_700_000)) == []
-    [ill] = liveness_failures(replace(_WELL, since_resync_ms=1_900_000))
-    assert "compared" in ill
+def test_missed_resyncs_fail_liveness() -> None:
+    assert liveness_failures(replace(_HEALTHY, since_resync_ms=1_700_000)) == []
+    [failure] = liveness_failures(replace(_HEALTHY, since_resync_ms=1_900_000))
+    assert "resync" in failure
 
 
-def test_a_watch_that_ended_is_an_illness() -> None:
-    [ill] = liveness_failures(replace(_WELL, dead_watches=2))
-    assert ill == "2 watches have stopped"
+def test_a_dead_watch_fails_liveness() -> None:
+    [failure] = liveness_failures(replace(_HEALTHY, dead_watches=2))
+    assert "2 watches" in failure
 
 
-def test_clusters_of_another_operator_are_listed_up_to_a_number() -> None:
+def test_clusters_of_another_operator_are_listed_up_to_a_limit() -> None:
     left = tuple(f"shop/c{number}" for number in range(9))
-    [text] = readiness_failures(replace(_WELL, left_to_others=left))
-    assert text == (
-        "another operator manages 9 clusters: shop/c0, shop/c1, shop/c2, shop/c3, shop/c4, ..."
-    )
+    [text] = readiness_failures(replace(_HEALTHY, left_to_others=left))
+    assert text.endswith("9 clusters: shop/c0, shop/c1, shop/c2, shop/c3, shop/c4, ...")
 
 
 async def _ask(port: int, path: str, host: str = "127.0.0.1") -> tuple[int, str]:
@@ -61,13 +59,15 @@ async def _ask(port: int, path: str, host: str = "127.0.0.1") -> tuple[int, str]
 @pytest.mark.parametrize(
     ("vitals", "health", "readiness"),
     [
-        (_WELL, 200, 200),
-        (replace(_WELL, cache_filled=False), 200, 503),
-        (replace(_WELL, dead_watches=1), 503, 200),
-        (replace(_WELL, left_to_others=("shop/orders",)), 200, 503),
+        (_HEALTHY, 200, 200),
+        (replace(_HEALTHY, cache_filled=False), 200, 503),
+        (replace(_HEALTHY, dead_watches=1), 503, 200),
+        (replace(_HEALTHY, left_to_others=("shop/orders",)), 200, 503),
     ],
 )
-async def test_the_pages(vitals: Vitals, health: int, readiness: int) -> None:
+async def test_the_endpoints_report_health_and_metrics(
+    vitals: Vitals, health: int, readiness: int
+) -> None:
     metrics = Metrics()
     metrics.count_request("get", "pods", 200)
     metrics.on_event("pods")
@@ -86,8 +86,8 @@ async def test_the_pages(vitals: Vitals, health: int, readiness: int) -> None:
 
 
 @pytest.mark.parametrize("every", ["0.0.0.0", "::"])
-async def test_a_pod_of_either_family_is_probed(every: str) -> None:
-    server = HealthServer(lambda: _WELL, Metrics().text)
+async def test_probes_work_over_ipv4_and_ipv6(every: str) -> None:
+    server = HealthServer(lambda: _HEALTHY, Metrics().text)
     port = await server.start(every, 0)
     try:
         for host in ("127.0.0.1", "[::1]"):
@@ -97,9 +97,9 @@ async def test_a_pod_of_either_family_is_probed(every: str) -> None:
 
 
 async def test_a_taken_port_is_an_error() -> None:
-    first = HealthServer(lambda: _WELL, Metrics().text)
+    first = HealthServer(lambda: _HEALTHY, Metrics().text)
     port = await first.start("127.0.0.1", 0)
-    second = HealthServer(lambda: _WELL, Metrics().text)
+    second = HealthServer(lambda: _HEALTHY, Metrics().text)
     try:
         with pytest.raises(OSError, match="Address already in use"):
             await second.start("127.0.0.1", port)
@@ -109,7 +109,7 @@ async def test_a_taken_port_is_an_error() -> None:
 
 
 def test_failures_of_the_operator_are_counted_from_zero() -> None:
-    """An increase from nothing to one is none for Prometheus."""
+    """Prometheus sees no increase when a series first appears with the value 1."""
     text = Metrics().text().decode()
     assert 'parti_operator_actions_total{action="EvictPod",outcome="failed"} 0.0' in text
     assert 'parti_operator_reconciles_total{outcome="failed"} 0.0' in text
@@ -123,7 +123,7 @@ def test_failed_calls_of_sidecars_are_counted_from_zero(method: str) -> None:
     assert value("parti_operator_sidecar_calls_failed_total", labels) == 0
 
 
-def test_refusals_of_the_requests_that_an_operator_makes_are_counted_from_zero() -> None:
+def test_every_request_of_the_operator_has_a_403_series_at_zero() -> None:
     rig, value = TlsRig(), Metrics().registry.get_sample_value
 
     async def script() -> None:

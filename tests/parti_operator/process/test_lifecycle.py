@@ -1,4 +1,4 @@
-"""The operator's parts know of each other what they must; the process runs in `tests/kube`."""
+"""The operator's components are wired together correctly. `tests/kube` runs the real process."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ def test_a_namespace_that_cannot_be_read_is_not_watched(monkeypatch: pytest.Monk
     assert watched == [("shop",)]
 
 
-def test_after_an_outage_everything_is_compared_closely() -> None:
-    """The renewals of the lease notice the outage, for the comparisons."""
+def test_resyncs_are_frequent_after_an_outage() -> None:
+    """The leader election notices the outage and notifies the resync."""
     kube = MemoryKube()
 
     async def main() -> None:
@@ -70,7 +70,7 @@ def test_after_an_outage_everything_is_compared_closely() -> None:
     run_virtual(main())
 
 
-def test_no_cluster_waits_in_the_queue_of_a_replica_that_stands_by() -> None:
+def test_a_standby_replica_queues_no_cluster() -> None:
     kube = MemoryKube()
 
     async def main() -> None:
@@ -93,8 +93,8 @@ def test_no_cluster_waits_in_the_queue_of_a_replica_that_stands_by() -> None:
     run_virtual(main())
 
 
-def test_a_replica_that_begins_to_lead_reads_the_ca_anew() -> None:
-    """Else it would lead clusters back to the CA that it read while it stood by."""
+def test_a_newly_elected_replica_reloads_the_ca() -> None:
+    """Otherwise it would rotate clusters back to the CA that it cached as a standby."""
     kube = MemoryKube()
 
     async def main() -> None:

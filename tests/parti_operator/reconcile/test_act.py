@@ -1,4 +1,4 @@
-"""Actions one by one: what they ask of the API and of sidecars, and how their failures are told."""
+"""The calls that each action makes to Kubernetes and sidecars, and how failures are reported."""
 
 from __future__ import annotations
 
@@ -45,11 +45,11 @@ from tests.parti_operator.memory_kube import Call, MemoryKube
 from tests.parti_operator.virtual_time import run_virtual
 
 
-class _Told:
-    """Sidecars that note what they are told, or fail, or never answer."""
+class _FakeSidecars:
+    """Fake sidecars that record the actions sent to them, or fail, or never answer."""
 
     def __init__(self) -> None:
-        self.told: list[tuple[str, SidecarAction]] = []
+        self.received: list[tuple[str, SidecarAction]] = []
         self.error: SidecarError | None = None
         self.frozen = False
 
@@ -61,19 +61,19 @@ class _Told:
             await asyncio.sleep(1_000_000)
         if self.error is not None:
             raise self.error
-        self.told.append((address, action))
+        self.received.append((address, action))
 
 
 class _Permission:
     remaining_ms = 10_000
 
 
-class _Desk:
-    """An actor with everything around it in reach of the test."""
+class _Fixture:
+    """An `Actor` with fakes for all its dependencies."""
 
     def __init__(self, failpoint: str = "") -> None:
         self.kube = MemoryKube()
-        self.sidecars = _Told()
+        self.sidecars = _FakeSidecars()
         self.permission = _Permission()
         self.crashes = 0
         self.counted: Counter[tuple[str, str]] = Counter()
@@ -117,7 +117,7 @@ def _observed(resource: Object, **changes: Any) -> Observed:
         foreign=(),
         optional_kinds=frozenset(),
         nodes=None,
-        sidecars={"orders-0": _said(7)},
+        sidecars={"orders-0": _sidecar(7)},
         view=ClusterView(
             cluster_id="c",
             incarnation=0,
@@ -132,7 +132,7 @@ def _observed(resource: Object, **changes: Any) -> Observed:
     return replace(observed, **changes)
 
 
-def _said(member_id: int) -> SidecarSeen:
+def _sidecar(member_id: int) -> SidecarSeen:
     return SidecarSeen(
         member_id=member_id,
         state=SidecarState.READY,
@@ -165,70 +165,70 @@ def _pod_object() -> Object:
     }
 
 
-def test_a_new_child_is_made_and_an_own_one_overwritten() -> None:
-    desk = _Desk()
-    desk.do(ApplyChild(_service(selector={"a": "1"})))
-    found = desk.kube.edit(SERVICE, "shop", "orders", {"spec": {"selector": {"a": "edited"}}})
+def test_a_new_child_is_created_and_an_owned_one_overwritten() -> None:
+    fixture = _Fixture()
+    fixture.do(ApplyChild(_service(selector={"a": "1"})))
+    found = fixture.kube.edit(SERVICE, "shop", "orders", {"spec": {"selector": {"a": "edited"}}})
     children = {ChildKey("Service", "orders"): found}
-    desk.observation = replace(
-        desk.observation, observed=replace(desk.observation.observed, children=children)
+    fixture.observation = replace(
+        fixture.observation, observed=replace(fixture.observation.observed, children=children)
     )
-    desk.do(ApplyChild(_service(selector={"a": "1"})))
-    again = desk.kube.find(SERVICE, "shop", "orders")
+    fixture.do(ApplyChild(_service(selector={"a": "1"})))
+    again = fixture.kube.find(SERVICE, "shop", "orders")
     assert again is not None
     assert again["spec"] == {"selector": {"a": "1"}}
 
 
-def test_a_child_that_somebody_made_a_moment_ago_is_not_taken_over() -> None:
-    """The look said that there is none: then it is made without force."""
-    desk = _Desk()
-    desk.kube.put(_service(selector={"theirs": "x"}, clusterIP="None"))
-    failure = desk.fails(ApplyChild(_service(selector={"a": "1"}, clusterIP="")))
+def test_a_child_that_another_client_just_created_is_not_taken_over() -> None:
+    """The observation had no such child, so it is applied without force."""
+    fixture = _Fixture()
+    fixture.kube.put(_service(selector={"theirs": "x"}, clusterIP="None"))
+    failure = fixture.fails(ApplyChild(_service(selector={"a": "1"}, clusterIP="")))
     assert not failure.is_permanent
-    found = desk.kube.find(SERVICE, "shop", "orders")
+    found = fixture.kube.find(SERVICE, "shop", "orders")
     assert found is not None
     assert found["spec"]["selector"] == {"theirs": "x"}
 
 
 @pytest.mark.parametrize("uid_of", ["same", "other"])
-def test_deletes_name_their_victim(uid_of: str) -> None:
-    desk = _Desk()
-    service = desk.kube.put(_service())
-    pod = desk.kube.put(_pod_object())
-    claim = desk.kube.put({**_pod_object(), "kind": "PersistentVolumeClaim", "apiVersion": "v1"})
+def test_deletes_affect_only_the_planned_uid(uid_of: str) -> None:
+    fixture = _Fixture()
+    service = fixture.kube.put(_service())
+    pod = fixture.kube.put(_pod_object())
+    claim = fixture.kube.put({**_pod_object(), "kind": "PersistentVolumeClaim", "apiVersion": "v1"})
 
     def uid(object_: Object) -> str:
         return str(object_["metadata"]["uid"]) if uid_of == "same" else "other"
 
-    desk.do(
+    fixture.do(
         DeleteChild("v1", "Service", "orders", uid(service)),
         DeletePod("orders-0", uid(pod), force=True),
         DeleteClaim("orders-0", uid(claim)),
     )
-    gone = desk.kube.find(SERVICE, "shop", "orders") is None
-    forced = desk.kube.find(POD, "shop", "orders-0") is None
-    begun = desk.kube.find(CLAIM, "shop", "orders-0")
+    gone = fixture.kube.find(SERVICE, "shop", "orders") is None
+    forced = fixture.kube.find(POD, "shop", "orders-0") is None
+    begun = fixture.kube.find(CLAIM, "shop", "orders-0")
     assert begun is not None
     assert gone == forced == ("deletionTimestamp" in begun["metadata"]) == (uid_of == "same")
 
 
-def test_a_pod_is_evicted_or_waited_for() -> None:
-    desk = _Desk()
-    pod = desk.kube.put(_pod_object())
-    desk.kube.evictions_allowed = False
-    failure = desk.fails(EvictPod("orders-0", pod["metadata"]["uid"]))
+def test_a_blocked_eviction_is_retried_after_a_fixed_delay() -> None:
+    fixture = _Fixture()
+    pod = fixture.kube.put(_pod_object())
+    fixture.kube.evictions_allowed = False
+    failure = fixture.fails(EvictPod("orders-0", pod["metadata"]["uid"]))
     assert failure.retry_after_ms == EVICTION_AGAIN_MS
     assert not failure.is_permanent
-    desk.kube.evictions_allowed = True
-    desk.do(EvictPod("orders-0", pod["metadata"]["uid"]))
-    found = desk.kube.find(POD, "shop", "orders-0")
+    fixture.kube.evictions_allowed = True
+    fixture.do(EvictPod("orders-0", pod["metadata"]["uid"]))
+    found = fixture.kube.find(POD, "shop", "orders-0")
     assert found is not None
     assert "deletionTimestamp" in found["metadata"]
 
 
-def test_a_claim_grows_if_it_is_the_one() -> None:
-    desk = _Desk()
-    claim = desk.kube.put(
+def test_a_claim_is_resized_only_if_its_uid_matches() -> None:
+    fixture = _Fixture()
+    claim = fixture.kube.put(
         {
             "apiVersion": "v1",
             "kind": "PersistentVolumeClaim",
@@ -236,118 +236,123 @@ def test_a_claim_grows_if_it_is_the_one() -> None:
             "spec": {"resources": {"requests": {"storage": "1Gi"}}},
         }
     )
-    desk.fails(GrowClaim("d", "other", "2Gi"))
-    desk.do(GrowClaim("d", claim["metadata"]["uid"], "2Gi"))
-    found = desk.kube.find(CLAIM, "shop", "d")
+    fixture.fails(GrowClaim("d", "other", "2Gi"))
+    fixture.do(GrowClaim("d", claim["metadata"]["uid"], "2Gi"))
+    found = fixture.kube.find(CLAIM, "shop", "d")
     assert found is not None
     assert found["spec"]["resources"]["requests"]["storage"] == "2Gi"
 
 
 @pytest.mark.parametrize(("value", "left"), [("yes", None), ("changed", "yes")])
-def test_an_order_is_taken_off_only_as_it_was_read(value: str, left: str | None) -> None:
-    desk = _Desk()
+def test_an_annotation_is_cleared_only_if_its_value_matches(value: str, left: str | None) -> None:
+    fixture = _Fixture()
     key = names.SKIP_DRAIN_CHECK_ANNOTATION
-    desk.kube.edit(PARTI_CLUSTER, "shop", "orders", {"metadata": {"annotations": {key: "yes"}}})
-    desk.do(ClearAnnotation(key, value))
-    found = desk.kube.find(PARTI_CLUSTER, "shop", "orders")
+    fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", {"metadata": {"annotations": {key: "yes"}}})
+    fixture.do(ClearAnnotation(key, value))
+    found = fixture.kube.find(PARTI_CLUSTER, "shop", "orders")
     assert found is not None
     assert found["metadata"]["annotations"].get(key) == left
 
 
-def test_the_leaders_sidecar_is_told() -> None:
-    desk = _Desk()
+def test_cluster_actions_go_to_the_leaders_sidecar() -> None:
+    fixture = _Fixture()
     action = SetIntent(9, Intent.DRAIN)
-    desk.do(action)
-    assert desk.sidecars.told == [("10.0.0.1:5102", action)]
-    assert desk.counted == {("SetIntent", "done"): 1}
+    fixture.do(action)
+    assert fixture.sidecars.received == [("10.0.0.1:5102", action)]
+    assert fixture.counted == {("SetIntent", "done"): 1}
 
 
-def test_without_a_leader_nobody_is_told() -> None:
-    desk = _Desk()
-    desk.observation = replace(desk.observation, observed=_observed(desk.resource, view=None))
-    failure = desk.fails(TransferLeader(9))
-    assert "no leader" in str(failure)
-    desk.observation = replace(
-        desk.observation, observed=_observed(desk.resource, sidecars={"orders-0": _said(8)})
+def test_cluster_actions_fail_without_a_leader() -> None:
+    fixture = _Fixture()
+    fixture.observation = replace(
+        fixture.observation, observed=_observed(fixture.resource, view=None)
     )
-    assert "leader's pod" in str(desk.fails(TransferLeader(9)))
+    failure = fixture.fails(TransferLeader(9))
+    assert "no leader" in str(failure)
+    fixture.observation = replace(
+        fixture.observation,
+        observed=_observed(fixture.resource, sidecars={"orders-0": _sidecar(8)}),
+    )
+    assert "leader's pod" in str(fixture.fails(TransferLeader(9)))
 
 
-def _bootstrap(desk: _Desk, pod_uid: str) -> Bootstrap:
-    policy = desk.observation.observed.cluster.policy(3)
+def _bootstrap(fixture: _Fixture, pod_uid: str) -> Bootstrap:
+    policy = fixture.observation.observed.cluster.policy(3)
     return Bootstrap("orders-0", pod_uid, "c", 64, policy, 2_000)
 
 
-def test_only_the_very_pod_that_was_meant_is_bootstrapped() -> None:
-    desk = _Desk()
-    desk.do(_bootstrap(desk, "pod-0"))
-    assert len(desk.sidecars.told) == 1
-    assert "was replaced" in str(desk.fails(_bootstrap(desk, "pod-0-earlier")))
-    desk.observation = replace(desk.observation, addresses={})
-    assert "no address" in str(desk.fails(_bootstrap(desk, "pod-0")))
-    assert len(desk.sidecars.told) == 1
+def test_bootstrap_goes_only_to_the_pod_with_the_planned_uid() -> None:
+    fixture = _Fixture()
+    fixture.do(_bootstrap(fixture, "pod-0"))
+    assert len(fixture.sidecars.received) == 1
+    assert "was replaced" in str(fixture.fails(_bootstrap(fixture, "pod-0-earlier")))
+    fixture.observation = replace(fixture.observation, addresses={})
+    assert "no address" in str(fixture.fails(_bootstrap(fixture, "pod-0")))
+    assert len(fixture.sidecars.received) == 1
 
 
 def test_the_first_failure_ends_the_plan() -> None:
-    desk = _Desk()
-    desk.sidecars.error = SidecarError("SetIntent", "CONFLICT", "moved on")
+    fixture = _Fixture()
+    fixture.sidecars.error = SidecarError("SetIntent", "CONFLICT", "moved on")
     with pytest.raises(ActionFailedError, match="CONFLICT"):
-        desk.do(ApplyChild(_service()), SetIntent(9, Intent.DRAIN), DeletePod("orders-0", "x"))
-    assert desk.counted == {("ApplyChild", "done"): 1, ("SetIntent", "failed"): 1}
-    assert desk.kube.calls["delete", "pods"] == 0
+        fixture.do(ApplyChild(_service()), SetIntent(9, Intent.DRAIN), DeletePod("orders-0", "x"))
+    assert fixture.counted == {("ApplyChild", "done"): 1, ("SetIntent", "failed"): 1}
+    assert fixture.kube.calls["delete", "pods"] == 0
 
 
 @pytest.mark.parametrize(
     ("status", "is_permanent"),
     [(403, True), (422, True), (404, False), (409, False), (429, False), (500, False), (0, False)],
 )
-def test_people_are_told_of_what_will_not_pass(status: int, *, is_permanent: bool) -> None:
-    desk = _Desk()
-    desk.kube.fail("apply", "services", status)
-    assert desk.fails(ApplyChild(_service())).is_permanent is is_permanent
+def test_only_403_and_422_are_permanent_failures(status: int, *, is_permanent: bool) -> None:
+    fixture = _Fixture()
+    fixture.kube.fail("apply", "services", status)
+    assert fixture.fails(ApplyChild(_service())).is_permanent is is_permanent
 
 
-def test_an_api_that_asks_for_patience_is_a_failure_nevertheless() -> None:
-    """Repeated at the pace that it names, and counted as success, it would go on unseen."""
-    desk = _Desk()
+def test_a_429_is_a_failure_except_for_evictions() -> None:
+    """If it were retried after Retry-After and counted as success, it would go unnoticed."""
+    fixture = _Fixture()
 
     def busy(call: Call) -> None:
         raise KubeError(429, "TooManyRequests", "later", retry_after_ms=7_000)
 
-    desk.kube.rules.append(busy)
-    assert desk.fails(ApplyChild(_service())).retry_after_ms == 0
+    fixture.kube.rules.append(busy)
+    assert fixture.fails(ApplyChild(_service())).retry_after_ms == 0
 
 
 def test_without_the_lease_nothing_is_done() -> None:
-    desk = _Desk()
-    desk.permission.remaining_ms = 0
+    fixture = _Fixture()
+    fixture.permission.remaining_ms = 0
     with pytest.raises(LeaseLostError):
-        desk.do(ApplyChild(_service()))
-    assert desk.kube.requests() == 0
+        fixture.do(ApplyChild(_service()))
+    assert fixture.kube.requests() == 0
 
 
 def test_no_action_outlives_the_lease() -> None:
-    desk = _Desk()
-    desk.sidecars.frozen = True
-    desk.permission.remaining_ms = 3_000
+    fixture = _Fixture()
+    fixture.sidecars.frozen = True
+    fixture.permission.remaining_ms = 3_000
 
     async def main() -> float:
         began_s = asyncio.get_running_loop().time()
         with pytest.raises(ActionFailedError):
-            await desk.actor.carry_out(desk.observation, (SetIntent(9, Intent.DRAIN),))
+            await fixture.actor.carry_out(fixture.observation, (SetIntent(9, Intent.DRAIN),))
         return asyncio.get_running_loop().time() - began_s
 
     assert run_virtual(main()) == pytest.approx(3.0, abs=0.1)
 
 
-def test_a_plan_from_a_look_that_may_be_old_is_a_bug() -> None:
-    desk = _Desk()
-    desk.observation = replace(desk.observation, observed=_observed(desk.resource, live=False))
+def test_running_a_plan_from_the_cache_is_a_bug() -> None:
+    fixture = _Fixture()
+    fixture.observation = replace(
+        fixture.observation, observed=_observed(fixture.resource, live=False)
+    )
     with pytest.raises(AssertionError, match="from the cache"):
-        desk.do(ApplyChild(_service()))
+        fixture.do(ApplyChild(_service()))
 
 
-def test_failpoints_stand_around_every_action() -> None:
-    desk = _Desk("after:ApplyChild#2")
-    desk.do(ApplyChild(_service()), ApplyChild(_service()), ApplyChild(_service()))
-    assert desk.crashes == 1
+def test_failpoints_surround_every_action() -> None:
+    fixture = _Fixture("after:ApplyChild#2")
+    fixture.do(ApplyChild(_service()), ApplyChild(_service()), ApplyChild(_service()))
+    assert fixture.crashes == 1

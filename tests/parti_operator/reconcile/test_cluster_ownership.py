@@ -1,4 +1,4 @@
-"""Two installations of the operator that look after one namespace: one works, the other says so."""
+"""Of two operator installations in one namespace, one manages a cluster and one stands by."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ def generation(rig: Rig) -> int:
     return found
 
 
-def told(rig: Rig) -> list[str]:
+def conflict_events(rig: Rig) -> list[str]:
     return [
         event["message"] for event in rig.kube.all(EVENT) if event["reason"] == "AnotherOperator"
     ]
 
 
-def test_the_second_operator_of_a_namespace_says_so_and_keeps_still() -> None:
+def test_the_second_operator_reports_the_conflict_and_stands_by() -> None:
     rig = Rig()
 
     async def script() -> None:
@@ -51,7 +51,7 @@ def test_the_second_operator_of_a_namespace_says_so_and_keeps_still() -> None:
         assert second.ownership.known == {ORDERS: "parti/operator"}
         assert not first.ownership.known
         assert ORDERS not in second.metrics.clusters
-        [text] = told(rig)
+        [text] = conflict_events(rig)
         assert "team/operator is standing by" in text
         rig.change(replicas=5)
         await rig.until(lambda: rig.is_settled(5), "scaled by the first")
@@ -64,7 +64,7 @@ def test_the_second_operator_of_a_namespace_says_so_and_keeps_still() -> None:
     rig.play(script)
 
 
-def test_both_begin_with_a_new_cluster_and_one_makes_it() -> None:
+def test_only_one_of_two_operators_creates_a_new_cluster() -> None:
     rig = Rig()
 
     async def script() -> None:
@@ -96,7 +96,7 @@ def test_an_operator_that_was_moved_takes_its_clusters_over() -> None:
         took_s = await rig.until(lambda: rig.is_settled(4), "scaled by the second")
         assert took_s > ANSWER_MS / 1000
         assert not second.ownership.known
-        assert not told(rig)
+        assert not conflict_events(rig)
         await second.end()
 
     rig.play(script)
@@ -121,8 +121,8 @@ def test_an_operator_that_outlives_the_first_takes_over_later() -> None:
     rig.play(script)
 
 
-def test_a_rival_that_is_too_old_to_know_of_names_is_noticed_too() -> None:
-    """It writes the status whole, without them."""
+def test_an_old_operator_without_the_ownership_protocol_is_detected() -> None:
+    """It writes the whole status, which removes `status.operator`."""
     rig = Rig()
 
     def wipe(call: Call) -> None:
@@ -141,14 +141,14 @@ def test_a_rival_that_is_too_old_to_know_of_names_is_noticed_too() -> None:
     rig.play(script)
 
 
-# --- one after the other
+# --- single decisions
 
 
 def stand(ownership: ClusterOwnership, status: dict[str, Any], now_ms: int, uid: str = "a") -> Any:
     return ownership.standby(ORDERS, uid, status, now_ms)
 
 
-def test_a_crd_that_keeps_no_names_stops_nobody() -> None:
+def test_an_old_crd_without_the_operator_field_blocks_nothing() -> None:
     ownership = ClusterOwnership("me")
     first = stand(ownership, {}, 0)
     assert first.write == {"operator": "me"}
@@ -156,7 +156,7 @@ def test_a_crd_that_keeps_no_names_stops_nobody() -> None:
     assert stand(ownership, {}, 100) is None
 
 
-def test_a_status_that_a_person_wiped_is_signed_again() -> None:
+def test_a_status_that_a_user_wiped_is_signed_again() -> None:
     ownership = ClusterOwnership("me")
     for now_ms in range(0, 100 * MARKS_MAX, 100):
         assert stand(ownership, {}, now_ms).write == {"operator": "me"}
@@ -166,7 +166,7 @@ def test_a_status_that_a_person_wiped_is_signed_again() -> None:
 
 
 @pytest.mark.parametrize("uid", ["a", "b"])
-def test_a_namesake_is_another_cluster(uid: str) -> None:
+def test_a_recreated_cluster_is_claimed_again(uid: str) -> None:
     ownership = ClusterOwnership("me")
     theirs = {"operator": "they"}
     assert stand(ownership, theirs, 0).write == {"claimedBy": "me"}

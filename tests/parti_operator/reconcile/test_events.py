@@ -1,4 +1,4 @@
-"""Events: each thing once in a while, never too many, never in the way."""
+"""Events are deduplicated and rate-limited, and a rejected one fails nothing."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from tests.parti_operator.virtual_time import run_virtual
 _SCALED = Event(EventReason.SCALED, "5 members")
 
 
-class _Desk:
-    """A recorder with a clock that the test moves."""
+class _Fixture:
+    """A `Recorder` with a fake API server and an adjustable clock."""
 
     def __init__(self) -> None:
         self.kube = MemoryKube()
@@ -37,16 +37,16 @@ class _Desk:
         return list(self.kube.all(EVENT))
 
 
-def test_an_event_says_who_what_when() -> None:
-    desk = _Desk()
-    desk.record(Event(EventReason.DRAIN_STALLED, "orders-4 owns 3", warning=True))
-    [event] = desk.written()
+def test_an_event_has_its_object_reason_and_time() -> None:
+    fixture = _Fixture()
+    fixture.record(Event(EventReason.DRAIN_STALLED, "orders-4 owns 3", warning=True))
+    [event] = fixture.written()
     assert event["involvedObject"] == {
         "apiVersion": "parti.dev/v1alpha1",
         "kind": "PartiCluster",
         "name": "orders",
         "namespace": "shop",
-        "uid": desk.resource["metadata"]["uid"],
+        "uid": fixture.resource["metadata"]["uid"],
         "resourceVersion": "17",
     }
     assert (event["type"], event["reason"], event["message"]) == (
@@ -59,46 +59,46 @@ def test_an_event_says_who_what_when() -> None:
     assert event["reportingInstance"] == "operator-0"
 
 
-def test_the_same_is_told_once_in_a_while() -> None:
-    desk = _Desk()
+def test_a_repeated_event_is_written_once_per_interval() -> None:
+    fixture = _Fixture()
     for _ in range(5):
-        desk.record(_SCALED)
-    assert len(desk.written()) == 1
-    assert desk.dropped == ["repeated"] * 4
-    desk.clock_ms += REPEAT_MS
-    desk.record(_SCALED)
-    assert len(desk.written()) == 2
+        fixture.record(_SCALED)
+    assert len(fixture.written()) == 1
+    assert fixture.dropped == ["repeated"] * 4
+    fixture.clock_ms += REPEAT_MS
+    fixture.record(_SCALED)
+    assert len(fixture.written()) == 2
 
 
 def test_another_message_or_cluster_is_another_event() -> None:
-    desk = _Desk()
+    fixture = _Fixture()
     other = particluster(name="other", uid="another")
     other["metadata"]["resourceVersion"] = "18"
-    desk.record(_SCALED, Event(EventReason.SCALED, "6 members"))
-    desk.record(_SCALED, resource=other)
-    assert len(desk.written()) == 3
+    fixture.record(_SCALED, Event(EventReason.SCALED, "6 members"))
+    fixture.record(_SCALED, resource=other)
+    assert len(fixture.written()) == 3
 
 
-def test_a_cluster_cannot_write_without_end() -> None:
-    desk = _Desk()
+def test_events_are_limited_per_cluster() -> None:
+    fixture = _Fixture()
     for number in range(EVENTS_MAX + 5):
-        desk.record(Event(EventReason.SCALED, str(number)))
-    assert len(desk.written()) == EVENTS_MAX
-    assert desk.dropped == ["too many"] * 5
-    desk.clock_ms += REPEAT_MS
-    desk.record(_SCALED)
-    assert len(desk.written()) == EVENTS_MAX + 1
+        fixture.record(Event(EventReason.SCALED, str(number)))
+    assert len(fixture.written()) == EVENTS_MAX
+    assert fixture.dropped == ["too many"] * 5
+    fixture.clock_ms += REPEAT_MS
+    fixture.record(_SCALED)
+    assert len(fixture.written()) == EVENTS_MAX + 1
 
 
-def test_a_refused_event_is_lost_and_nothing_else() -> None:
-    desk = _Desk()
-    desk.kube.fail("create", "events", 403)
-    desk.record(_SCALED, Event(EventReason.ROLL_STARTED, "x"))
-    assert [event["reason"] for event in desk.written()] == ["RollStarted"]
-    assert desk.dropped == ["refused"]
+def test_a_rejected_event_is_dropped_and_later_ones_are_written() -> None:
+    fixture = _Fixture()
+    fixture.kube.fail("create", "events", 403)
+    fixture.record(_SCALED, Event(EventReason.ROLL_STARTED, "x"))
+    assert [event["reason"] for event in fixture.written()] == ["RollStarted"]
+    assert fixture.dropped == ["refused"]
 
 
-def test_a_long_message_is_cut() -> None:
-    desk = _Desk()
-    desk.record(Event(EventReason.INVALID_SPEC, "x" * 5_000))
-    assert len(desk.written()[0]["message"]) <= 1_024
+def test_a_long_message_is_truncated() -> None:
+    fixture = _Fixture()
+    fixture.record(Event(EventReason.INVALID_SPEC, "x" * 5_000))
+    assert len(fixture.written()[0]["message"]) <= 1_024

@@ -1,4 +1,4 @@
-"""Failpoints end the process exactly where they say."""
+"""A failpoint crashes the process exactly at the configured action."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from parti_operator.reconcile.failpoints import FailpointError, Failpoints
 
 
 def _passed(text: str, *moments: str) -> list[int]:
-    """At which of the moments it crashed."""
+    """Pass through the `moments` and return the indexes at which the failpoint fired."""
     crashes: list[int] = []
     at = 0
     failpoints = Failpoints(text, lambda: crashes.append(at))
@@ -18,7 +18,7 @@ def _passed(text: str, *moments: str) -> list[int]:
     return crashes
 
 
-def test_without_one_nothing_happens() -> None:
+def test_no_failpoint_never_crashes() -> None:
     assert _passed("", "before:SetIntent", "after:SetIntent") == []
 
 
@@ -34,6 +34,6 @@ def test_the_number_counts_that_action_only() -> None:
 
 
 @pytest.mark.parametrize("text", ["SetIntent", "during:SetIntent", "before:SetIntent#0", "before:"])
-def test_what_is_no_failpoint_is_refused(text: str) -> None:
+def test_a_malformed_failpoint_is_rejected(text: str) -> None:
     with pytest.raises(FailpointError):
         Failpoints(text)

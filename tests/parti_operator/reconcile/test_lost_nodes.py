@@ -1,4 +1,4 @@
-"""What seems gone is looked at: nodes the cache does not know, disks that outlive their node."""
+"""Lost nodes are verified live: the cache may lack a node, and a disk may outlive its node."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ZONE = "topology.kubernetes.io/zone"
 
 
 def _volume(*terms: dict[str, Any]) -> dict[str, Any]:
-    """Of the claim of orders-2."""
+    """Return the PersistentVolume of orders-2 with these node affinity terms."""
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
@@ -31,7 +31,7 @@ def _term(key: str, *values: str, field: str = "matchExpressions") -> dict[str, 
 
 
 def _on_lost_node() -> Observed:
-    """The disk of orders-2 was made for a node that is not listed."""
+    """Return an observation in which the claim of orders-2 names a node that is not listed."""
     claims = (claim(0), claim(1), claim(2, node="former", volume="volume-2"))
     return observed(pods=(pod(0), pod(1), pod(2, node="")), claims=claims)
 
@@ -52,14 +52,14 @@ LOCAL = _term(HOSTNAME, "former")
     ],
     ids=["local", "by field", "in the network", "two nodes", "or elsewhere", "anywhere", "unknown"],
 )
-async def test_only_a_disk_that_no_other_node_can_use_went_with_its_node(
+async def test_only_a_local_disk_is_lost_with_its_node(
     volume: dict[str, Any] | None, node: str
 ) -> None:
     kube = MemoryKube()
     if volume is not None:
         kube.put(volume)
-    looked = await NodeVerifier(kube).observe(_on_lost_node())
-    assert [each.node for each in looked.claims] == ["node-0", "node-1", node]
+    verified = await NodeVerifier(kube).observe(_on_lost_node())
+    assert [each.node for each in verified.claims] == ["node-0", "node-1", node]
 
 
 def _node(name: str, host: str, *, in_service: bool = True) -> dict[str, Any]:
@@ -92,28 +92,28 @@ async def test_a_local_disk_is_known_by_the_hostname_in_its_affinity(
         kube.put(node)
     claims = (claim(0), claim(1), claim(2, node=selected, volume="volume-2"))
     seen = observed(pods=(pod(0), pod(1), pod(2, node="")), claims=claims)
-    looked = await NodeVerifier(kube).observe(seen)
-    assert looked.node_is_gone(looked.claims[2].node) is lost
+    verified = await NodeVerifier(kube).observe(seen)
+    assert verified.node_is_gone(verified.claims[2].node) is lost
 
 
-async def test_volumes_of_pods_that_have_a_node_are_not_asked_for() -> None:
+async def test_volumes_of_scheduled_pods_are_not_read() -> None:
     kube = MemoryKube()
     claims = tuple(claim(ordinal, node="", volume="volume-2") for ordinal in range(3))
     await NodeVerifier(kube).observe(observed(claims=claims))
     assert kube.requests() == 0
 
 
-async def test_a_node_that_only_the_cache_does_not_know_is_there() -> None:
+async def test_a_node_missing_only_from_the_cache_is_not_gone() -> None:
     kube = MemoryKube()
     kube.put({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "new"}})
     seen = observed(pods=(pod(0), pod(1, node="new"), pod(2, node="gone")))
-    looked = await NodeVerifier(kube).observe(seen)
+    verified = await NodeVerifier(kube).observe(seen)
     assert seen.node_is_gone("new")
-    assert not looked.node_is_gone("new")
-    assert looked.node_is_gone("gone")
+    assert not verified.node_is_gone("new")
+    assert verified.node_is_gone("gone")
 
 
-async def test_who_may_not_read_nodes_asks_for_none() -> None:
+async def test_nodes_are_not_read_without_permission() -> None:
     seen = observed(nodes=None)
     kube = MemoryKube()
     kube.fail("get", NODE.plural, 403)
@@ -121,15 +121,15 @@ async def test_who_may_not_read_nodes_asks_for_none() -> None:
 
 
 @pytest.mark.parametrize(("plural", "status"), [(NODE.plural, 403), (VOLUME.plural, 500)])
-async def test_what_cannot_be_read_is_not_lost(plural: str, status: int) -> None:
+async def test_a_failed_read_raises_instead_of_assuming_a_loss(plural: str, status: int) -> None:
     kube = MemoryKube()
     kube.fail("get", plural, status)
     with pytest.raises(KubeError):
         await NodeVerifier(kube).observe(_on_lost_node())
 
 
-async def test_without_the_right_to_volumes_disks_are_kept_and_all_else_goes_on() -> None:
+async def test_disks_are_kept_without_permission_to_read_volumes() -> None:
     kube = MemoryKube()
     kube.fail("get", VOLUME.plural, 403)
-    looked = await NodeVerifier(kube).observe(_on_lost_node())
-    assert looked.claims[2].node == ""
+    verified = await NodeVerifier(kube).observe(_on_lost_node())
+    assert verified.claims[2].node == ""

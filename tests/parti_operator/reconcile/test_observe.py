@@ -1,4 +1,4 @@
-"""Looks: the cached and the live one give the same value; only the live one is called so."""
+"""Cached and live observations give the same values, apart from the `live` flag."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def _observer(rig: Rig, run: OperatorRun, *, reads_nodes: bool = True) -> Observ
 
 
 async def _settled(rig: Rig) -> OperatorRun:
-    """A cluster of three, and an operator that has stopped and goes on watching."""
+    """Create a ready cluster of three, then stop the operator but keep its cache updated."""
     run = await rig.operator()
     rig.create()
     await rig.until(lambda: rig.is_settled(3), "ready")
@@ -51,7 +51,7 @@ async def _settled(rig: Rig) -> OperatorRun:
     return run
 
 
-def test_both_looks_see_the_same() -> None:
+def test_cached_and_live_observations_agree() -> None:
     rig = Rig()
 
     async def main() -> None:
@@ -75,7 +75,7 @@ def test_both_looks_see_the_same() -> None:
     rig.play(main)
 
 
-def test_without_the_right_to_nodes_nothing_is_said_of_them() -> None:
+def test_nodes_are_none_without_permission() -> None:
     rig = Rig()
 
     async def main() -> None:
@@ -86,7 +86,7 @@ def test_without_the_right_to_nodes_nothing_is_said_of_them() -> None:
     rig.play(main)
 
 
-def test_an_object_of_somebody_else_is_seen_by_its_name_only_live() -> None:
+def test_only_a_live_read_finds_an_unlabelled_foreign_object() -> None:
     rig = Rig()
     foreign: Object = {
         "apiVersion": NETWORK_POLICY.api_version,
@@ -108,7 +108,7 @@ def test_an_object_of_somebody_else_is_seen_by_its_name_only_live() -> None:
     rig.play(main)
 
 
-def test_a_child_that_lost_its_owner_is_nobodys_and_not_ours() -> None:
+def test_a_child_without_its_owner_reference_is_foreign() -> None:
     rig = Rig()
 
     async def main() -> None:
@@ -123,7 +123,7 @@ def test_a_child_that_lost_its_owner_is_nobodys_and_not_ours() -> None:
 
 
 @pytest.mark.parametrize("latency_ms", [1, ANSWERS_AGE_MS_MAX + 500])
-def test_answers_that_a_slow_api_server_made_old_are_asked_for_again(latency_ms: int) -> None:
+def test_sidecars_are_queried_again_after_slow_live_reads(latency_ms: int) -> None:
     rig = Rig(latency_ms=latency_ms)
 
     async def main() -> None:
@@ -193,7 +193,7 @@ def test_other_objects_with_the_clusters_label_are_no_children() -> None:
     rig.play(main)
 
 
-def test_what_a_pod_said_is_not_put_into_its_successors_mouth() -> None:
+def test_a_replaced_pods_reply_is_not_reused() -> None:
     rig = Rig()
 
     async def main() -> None:
@@ -213,8 +213,8 @@ def test_what_a_pod_said_is_not_put_into_its_successors_mouth() -> None:
     rig.play(main)
 
 
-def test_disks_that_go_with_a_former_stateful_set_do_not_name_the_cluster() -> None:
-    """`whenDeleted: Delete`, and the PartiCluster is made anew before they are collected."""
+def test_disks_of_a_deleted_stateful_set_do_not_determine_the_cluster_id() -> None:
+    """With `whenDeleted: Delete`, the PartiCluster is recreated before they are collected."""
     rig = Rig()
     labels = {names.CLUSTER_LABEL: "orders", names.CLUSTER_ID_LABEL: "former"}
     owner = {"kind": "StatefulSet", "name": "orders", "uid": "former-set"}
@@ -239,7 +239,7 @@ def test_disks_that_go_with_a_former_stateful_set_do_not_name_the_cluster() -> N
     rig.play(main)
 
 
-def test_a_cluster_that_is_gone_gives_no_look() -> None:
+def test_a_deleted_cluster_has_no_observation() -> None:
     rig = Rig()
 
     async def main() -> None:
@@ -259,7 +259,7 @@ def test_a_cluster_that_is_gone_gives_no_look() -> None:
     ("verb", "plural"),
     [("get", PARTI_CLUSTER.plural), ("get", STATEFUL_SET.plural), ("list", POD.plural)],
 )
-def test_a_live_look_is_whole_or_none(verb: str, plural: str) -> None:
+def test_a_live_observation_fails_if_any_read_fails(verb: str, plural: str) -> None:
     rig = Rig()
 
     async def main() -> None:

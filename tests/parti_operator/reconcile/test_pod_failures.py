@@ -1,4 +1,4 @@
-"""Pods that a quota, a webhook or a missing service account keeps from being made."""
+"""Pods that cannot be created because of a quota, a webhook or a missing service account."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ def event(second: int, reason: str, message: str) -> Object:
         ),
     ],
 )
-def test_the_controllers_words_are_read(message: str, pod: str, why: str) -> None:
+def test_the_controllers_error_is_parsed_from_its_event(message: str, pod: str, why: str) -> None:
     [(name, problem)] = refusals([event(1, "FailedCreate", message)]).items()
     assert (name, problem.reason, problem.message) == (pod, "FailedCreate", why)
 
 
-def test_only_the_last_word_about_a_pod_counts() -> None:
+def test_only_the_latest_event_of_a_pod_counts() -> None:
     failed = event(1, "FailedCreate", "create Pod a-0 in StatefulSet a failed error: no")
     made = event(2, "SuccessfulCreate", "create Pod a-0 in StatefulSet a successful")
     assert refusals([made, failed]) == {}
@@ -48,7 +48,7 @@ def conditions(rig: Rig) -> dict[str, dict[str, Any]]:
 
 
 def refuse(rig: Rig, message: str) -> None:
-    """As the API server and the StatefulSet's controller do it."""
+    """Reject the creation of orders-3 and write the StatefulSet controller's Event for it."""
 
     def admit(kind: Kind, object_: Object) -> None:
         if kind == POD and object_["metadata"]["name"] == "orders-3":
@@ -68,7 +68,7 @@ def refuse(rig: Rig, message: str) -> None:
     rig.kube.admission = admit
 
 
-def test_a_quota_that_refuses_pods_degrades_the_cluster_in_its_words(
+def test_a_quota_error_degrades_the_cluster_with_its_message(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     rig = Rig()

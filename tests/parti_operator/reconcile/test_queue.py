@@ -21,7 +21,7 @@ _LIMITS = QueueLimits(
 
 
 class _Harness:
-    """A queue whose work notes when it began and ended, and does what the test says."""
+    """A queue whose work records its start times, and takes time or fails as the test sets."""
 
     def __init__(self, limits: QueueLimits = _LIMITS, jitter: float = 0.999999) -> None:
         self.starts: list[tuple[int, str]] = []
@@ -29,7 +29,7 @@ class _Harness:
         self.most_running = 0
         self.takes_ms = 10
         self.requeue_ms: RequeueMs = None
-        self.fails = 0  # so many runs from now
+        self.fails = 0  # number of upcoming runs that fail
         self.queue: WorkQueue[str] = WorkQueue(self._work, limits=limits, jitter=lambda: jitter)
 
     async def _work(self, key: str) -> RequeueMs:
@@ -47,7 +47,7 @@ class _Harness:
         return self.requeue_ms
 
     def times(self, key: str = "a") -> list[int]:
-        """When the runs of a key began, counted from the first one."""
+        """Return the start times of a key's runs, relative to its first run."""
         times = [at for at, started in self.starts if started == key]
         return [at - times[0] for at in times]
 
@@ -103,7 +103,7 @@ def test_adds_during_a_run_become_exactly_one_more() -> None:
     assert harness.times() == [0, 500]
 
 
-def test_no_more_runs_at_once_than_allowed_and_all_come_in_turn() -> None:
+def test_concurrency_is_limited_and_keys_run_in_order() -> None:
     harness = _Harness()
     keys = [str(number) for number in range(20)]
 
@@ -130,10 +130,10 @@ def test_a_storm_of_events_runs_at_the_pace() -> None:
             await asyncio.sleep(0.001)
 
     _play(harness, script)
-    assert len(harness.starts) <= 11  # one second at ten in a second
+    assert len(harness.starts) <= 11  # one second at ten runs per second
 
 
-def test_failures_pause_longer_and_longer_up_to_the_limit() -> None:
+def test_backoff_doubles_up_to_the_limit() -> None:
     harness = _Harness()
     harness.takes_ms = 0
     harness.fails = 6
@@ -160,7 +160,7 @@ def test_jitter_takes_up_to_half_of_the_pause() -> None:
         await asyncio.sleep(100)
 
     _play(harness, script)
-    # The second pause could be 1 s, but runs of a failing key are that far apart anyhow.
+    # The first delay would be 0.5 s, but runs of a failing key are at least 1 s apart.
     assert harness.times() == [0, 1_000, 2_000, 4_000]
 
 
@@ -237,8 +237,8 @@ def test_an_add_for_later_does_not_delay_an_earlier_one() -> None:
     assert harness.starts[1][0] - harness.starts[0][0] == 1_000
 
 
-def test_nothing_is_remembered_of_keys_that_ask_for_nothing_more() -> None:
-    """Clusters come and go, each with another name, for as long as the process lives."""
+def test_finished_keys_leave_no_state() -> None:
+    """Clusters with new names come and go for as long as the process runs."""
     harness = _Harness()
 
     async def script() -> None:
@@ -302,7 +302,7 @@ def test_a_cancelled_dispatcher_ends() -> None:
 @settings(max_examples=100, deadline=None)
 @given(seed=st.integers(0, 2**32))
 def test_no_add_is_ever_lost(seed: int) -> None:
-    """After the last add of a key a run of it begins; print the seed to replay."""
+    """Every key runs again after its last add. A failure prints the seed."""
     chance = random.Random(seed)
     harness = _Harness(QueueLimits(concurrency=chance.randint(1, 4), pace_ms=50))
     last_add: dict[str, int] = {}
@@ -324,7 +324,7 @@ def test_no_add_is_ever_lost(seed: int) -> None:
 
 
 @pytest.mark.parametrize("after_ms", [-1, -1_000])
-def test_the_past_cannot_be_asked_for(after_ms: int) -> None:
+def test_a_negative_delay_is_rejected(after_ms: int) -> None:
     async def main() -> None:
         harness = _Harness()
         with pytest.raises(AssertionError):

@@ -1,4 +1,4 @@
-"""One pass: two looks, what is written on every way out, what a failure does."""
+"""One pass: its two observations, the status that it always writes, and its failures."""
 
 from __future__ import annotations
 
@@ -53,8 +53,8 @@ class _Lease:
     remaining_ms = 10_000
 
 
-class _Desk:
-    """A reconciler that follows the plan of the test."""
+class _Fixture:
+    """A `Reconciler` whose planner returns the plan that the test sets."""
 
     def __init__(self) -> None:
         self.kube = MemoryKube()
@@ -127,197 +127,206 @@ class _Desk:
 
 
 def _refuse(resource: Mapping[str, Any], error: InvalidSpecError, now_ms: int) -> Plan:
-    told = Event(EventReason.INVALID_SPEC, str(error), warning=True)
-    return Plan((), {"phase": "Degraded"}, (told,), 60_000)
+    event = Event(EventReason.INVALID_SPEC, str(error), warning=True)
+    return Plan((), {"phase": "Degraded"}, (event,), 60_000)
 
 
-def _desk() -> _Desk:
-    desk = _Desk()
-    desk.kube.put({**particluster(), "status": _OURS})
-    return desk
+def _fixture() -> _Fixture:
+    fixture = _Fixture()
+    fixture.kube.put({**particluster(), "status": _OURS})
+    return fixture
 
 
 def test_a_plan_without_actions_costs_nothing_once_the_status_is_right() -> None:
-    desk = _desk()
-    desk.run()
-    assert desk.status() == _STATUS
-    requests = desk.kube.requests()
+    fixture = _fixture()
+    fixture.run()
+    assert fixture.status() == _STATUS
+    requests = fixture.kube.requests()
     assert requests == 1
-    desk.run()
-    assert desk.kube.requests() == requests
-    assert [observation.live for observation in desk.observations] == [False, False]
+    fixture.run()
+    assert fixture.kube.requests() == requests
+    assert [observation.live for observation in fixture.observations] == [False, False]
 
 
-def test_after_a_change_the_next_looks_come_soon() -> None:
-    desk = _desk()
-    assert desk.run() == FAST_POLL_MS
-    desk.now_ms += FAST_POLL_WINDOW_MS - 1
-    assert desk.run() == FAST_POLL_MS
-    desk.now_ms += 1
-    assert desk.run() == 60_000
-    desk.plan = Plan((), {**_STATUS, "ready": "2/3"}, (), 60_000)
-    assert desk.run() == FAST_POLL_MS
-    desk.plan = replace(desk.plan, requeue_after_ms=100)
-    assert desk.run() == 100
+def test_polling_is_faster_after_a_status_change() -> None:
+    fixture = _fixture()
+    assert fixture.run() == FAST_POLL_MS
+    fixture.now_ms += FAST_POLL_WINDOW_MS - 1
+    assert fixture.run() == FAST_POLL_MS
+    fixture.now_ms += 1
+    assert fixture.run() == 60_000
+    fixture.plan = Plan((), {**_STATUS, "ready": "2/3"}, (), 60_000)
+    assert fixture.run() == FAST_POLL_MS
+    fixture.plan = replace(fixture.plan, requeue_after_ms=100)
+    assert fixture.run() == 100
 
 
 @pytest.mark.parametrize("needs_live_read", [True, False])
-def test_whoever_wants_to_do_something_looks_again(*, needs_live_read: bool) -> None:
-    desk = _desk()
+def test_a_plan_with_actions_is_made_again_from_live_reads(*, needs_live_read: bool) -> None:
+    fixture = _fixture()
     actions = () if needs_live_read else (ApplyChild(_SERVICE),)
-    desk.plan = replace(desk.plan, actions=actions, needs_live_read=needs_live_read)
-    desk.run()
-    assert [observation.live for observation in desk.observations] == [False, True]
-    assert (desk.kube.find(SERVICE, "shop", "orders") is not None) != needs_live_read
+    fixture.plan = replace(fixture.plan, actions=actions, needs_live_read=needs_live_read)
+    fixture.run()
+    assert [observation.live for observation in fixture.observations] == [False, True]
+    assert (fixture.kube.find(SERVICE, "shop", "orders") is not None) != needs_live_read
 
 
 def test_a_cluster_that_is_gone_is_forgotten() -> None:
-    desk = _desk()
-    desk.run()
-    assert ORDERS in desk.metrics.clusters
-    desk.kube.remove(PARTI_CLUSTER, "shop", "orders")
-    assert desk.run() is None
-    assert desk.metrics.clusters == {}
-    assert desk.statuses._written == {}
+    fixture = _fixture()
+    fixture.run()
+    assert ORDERS in fixture.metrics.clusters
+    fixture.kube.remove(PARTI_CLUSTER, "shop", "orders")
+    assert fixture.run() is None
+    assert fixture.metrics.clusters == {}
+    assert fixture.statuses._written == {}
 
 
-def test_a_cluster_that_vanishes_between_the_looks_is_forgotten_too() -> None:
-    desk = _desk()
-    desk.kube.unfeed(desk.cache)
-    desk.kube.remove(PARTI_CLUSTER, "shop", "orders")
-    desk.plan = replace(desk.plan, actions=(ApplyChild(_SERVICE),))
-    assert desk.run() is None
-    assert desk.kube.find(SERVICE, "shop", "orders") is None
+def test_a_cluster_deleted_between_the_observations_is_forgotten() -> None:
+    fixture = _fixture()
+    fixture.kube.unfeed(fixture.cache)
+    fixture.kube.remove(PARTI_CLUSTER, "shop", "orders")
+    fixture.plan = replace(fixture.plan, actions=(ApplyChild(_SERVICE),))
+    assert fixture.run() is None
+    assert fixture.kube.find(SERVICE, "shop", "orders") is None
 
 
 def test_the_status_is_written_although_an_action_failed() -> None:
-    desk = _desk()
-    desk.plan = replace(desk.plan, actions=(ApplyChild(_SERVICE),))
-    desk.kube.fail("apply", "services", 500)
+    fixture = _fixture()
+    fixture.plan = replace(fixture.plan, actions=(ApplyChild(_SERVICE),))
+    fixture.kube.fail("apply", "services", 500)
     with pytest.raises(PassFailedError):
-        desk.run()
-    assert desk.status() == _STATUS
-    assert desk.passes("failed") == 1
-    assert desk.reasons() == []
+        fixture.run()
+    assert fixture.status() == _STATUS
+    assert fixture.passes("failed") == 1
+    assert fixture.reasons() == []
 
 
-def test_people_are_told_of_a_refusal() -> None:
-    desk = _desk()
-    desk.plan = replace(desk.plan, actions=(ApplyChild(_SERVICE),))
-    desk.kube.fail("apply", "services", 403)
+def test_a_permanent_failure_emits_an_event() -> None:
+    fixture = _fixture()
+    fixture.plan = replace(fixture.plan, actions=(ApplyChild(_SERVICE),))
+    fixture.kube.fail("apply", "services", 403)
     with pytest.raises(PassFailedError):
-        desk.run()
-    assert desk.reasons() == ["ActionFailed"]
+        fixture.run()
+    assert fixture.reasons() == ["ActionFailed"]
 
 
 def test_an_eviction_that_must_wait_is_no_failure() -> None:
-    desk = _desk()
-    pod = desk.kube.put({**_SERVICE, "kind": "Pod"})
-    desk.kube.evictions_allowed = False
-    desk.plan = replace(desk.plan, actions=(EvictPod("orders", pod["metadata"]["uid"]),))
-    assert desk.run() == 5_000
-    assert desk.passes("failed") == 0
+    fixture = _fixture()
+    pod = fixture.kube.put({**_SERVICE, "kind": "Pod"})
+    fixture.kube.evictions_allowed = False
+    fixture.plan = replace(fixture.plan, actions=(EvictPod("orders", pod["metadata"]["uid"]),))
+    assert fixture.run() == 5_000
+    assert fixture.passes("failed") == 0
 
 
-def test_events_of_the_plan_are_told() -> None:
-    desk = _desk()
-    desk.plan = replace(desk.plan, events=(Event(EventReason.SCALED, "5"),))
-    desk.run()
-    assert desk.reasons() == ["Scaled"]
+def test_the_plans_events_are_written() -> None:
+    fixture = _fixture()
+    fixture.plan = replace(fixture.plan, events=(Event(EventReason.SCALED, "5"),))
+    fixture.run()
+    assert fixture.reasons() == ["Scaled"]
 
 
 @pytest.mark.parametrize("changed", [False, True])
-def test_the_pass_that_takes_an_order_off_tells_of_it(*, changed: bool) -> None:
-    """Unless somebody has changed the PartiCluster since it was looked at."""
-    desk = _desk()
+def test_the_pass_that_clears_an_annotation_still_writes_status_and_events(
+    *, changed: bool
+) -> None:
+    """The exception is a concurrent change of the PartiCluster after it was observed."""
+    fixture = _fixture()
     order = {"metadata": {"annotations": {"order": "yes"}}}
-    desk.kube.edit(PARTI_CLUSTER, "shop", "orders", order)
-    told = Event(EventReason.QUORUM_FORCED, "the order is dropped")
-    desk.plan = replace(desk.plan, actions=(ClearAnnotation("order", "yes"),), events=(told,))
+    fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", order)
+    event = Event(EventReason.QUORUM_FORCED, "the order is dropped")
+    fixture.plan = replace(
+        fixture.plan, actions=(ClearAnnotation("order", "yes"),), events=(event,)
+    )
 
     def change(call: Call) -> None:
-        if changed and desk.observations and desk.observations[-1].live and call.verb == "get":
-            desk.kube.edit(PARTI_CLUSTER, "shop", "orders", {"spec": {"replicas": 5}})
+        if (
+            changed
+            and fixture.observations
+            and fixture.observations[-1].live
+            and call.verb == "get"
+        ):
+            fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", {"spec": {"replicas": 5}})
 
-    desk.kube.rules.append(change)
+    fixture.kube.rules.append(change)
     if changed:
         with pytest.raises(PassFailedError):
-            desk.run()
+            fixture.run()
     else:
-        desk.run()
-    assert desk.reasons() == ([] if changed else ["QuorumForced"])
-    assert desk.status() == (None if changed else _STATUS)
+        fixture.run()
+    assert fixture.reasons() == ([] if changed else ["QuorumForced"])
+    assert fixture.status() == (None if changed else _STATUS)
 
 
 def test_a_status_is_not_written_over_a_newer_version() -> None:
-    desk = _desk()
-    desk.kube.unfeed(desk.cache)
-    desk.kube.edit(PARTI_CLUSTER, "shop", "orders", {"spec": {"replicas": 5}})
+    fixture = _fixture()
+    fixture.kube.unfeed(fixture.cache)
+    fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", {"spec": {"replicas": 5}})
     with pytest.raises(PassFailedError):
-        desk.run()
-    assert desk.status() is None
+        fixture.run()
+    assert fixture.status() is None
 
 
-def test_what_the_api_server_drops_is_not_written_again_and_again() -> None:
-    desk = _desk()
-    merge = desk.kube.merge
+def test_fields_that_the_api_server_drops_are_not_rewritten() -> None:
+    fixture = _fixture()
+    merge = fixture.kube.merge
 
     async def dropping(*where: Any, subresource: str = "") -> Object:
         answer = await merge(*where, subresource=subresource)
-        desk.kube.edit(PARTI_CLUSTER, "shop", "orders", {"status": {"unknown": None}})
-        found = desk.kube.find(PARTI_CLUSTER, "shop", "orders")
+        fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", {"status": {"unknown": None}})
+        found = fixture.kube.find(PARTI_CLUSTER, "shop", "orders")
         assert found is not None
         return {**answer, "status": found["status"]}
 
-    desk.kube.merge = dropping  # type: ignore[method-assign,assignment]
-    desk.plan = replace(desk.plan, status={**_STATUS, "unknown": "x"})
+    fixture.kube.merge = dropping  # type: ignore[method-assign,assignment]
+    fixture.plan = replace(fixture.plan, status={**_STATUS, "unknown": "x"})
     for _ in range(3):
-        desk.run()
-    assert desk.kube.calls["merge", "particlusters"] == 1
-    desk.kube.edit(PARTI_CLUSTER, "shop", "orders", {"status": {"phase": "Faked"}})
-    desk.run()
-    assert desk.status() == _STATUS
+        fixture.run()
+    assert fixture.kube.calls["merge", "particlusters"] == 1
+    fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", {"status": {"phase": "Faked"}})
+    fixture.run()
+    assert fixture.status() == _STATUS
 
 
-def test_a_spec_that_cannot_be_carried_out_is_told() -> None:
-    desk = _Desk()
+def test_an_invalid_spec_is_reported() -> None:
+    fixture = _Fixture()
     containers = [{"name": "parti-sidecar", "image": "x"}]
     resource = particluster(template={"spec": {"containers": containers}})
-    desk.kube.put({**resource, "status": _OURS})
-    assert desk.run() == 60_000
-    assert desk.status() == {"phase": "Degraded"}
-    assert desk.reasons() == ["InvalidSpec"]
-    assert desk.observations == []
-    assert desk.run() == 60_000
-    assert desk.kube.calls["merge", "particlusters"] == 1
+    fixture.kube.put({**resource, "status": _OURS})
+    assert fixture.run() == 60_000
+    assert fixture.status() == {"phase": "Degraded"}
+    assert fixture.reasons() == ["InvalidSpec"]
+    assert fixture.observations == []
+    assert fixture.run() == 60_000
+    assert fixture.kube.calls["merge", "particlusters"] == 1
 
 
 @pytest.mark.parametrize(
     "bug", [RuntimeError("bug"), AssertionError(), InvalidSpecError([Problem("spec", "x")])]
 )
 def test_a_bug_ends_the_pass_and_nothing_else(bug: Exception) -> None:
-    desk = _desk()
-    desk.bug = bug
+    fixture = _fixture()
+    fixture.bug = bug
     if isinstance(bug, InvalidSpecError):
-        assert desk.run() == 60_000
+        assert fixture.run() == 60_000
         return
     with pytest.raises(PassFailedError):
-        desk.run()
-    assert desk.passes("failed") == 1
+        fixture.run()
+    assert fixture.passes("failed") == 1
 
 
 def test_without_the_lease_a_pass_fails_before_it_does_anything() -> None:
-    desk = _desk()
-    desk.lease.remaining_ms = 0
-    desk.plan = replace(desk.plan, actions=(ApplyChild(_SERVICE),))
+    fixture = _fixture()
+    fixture.lease.remaining_ms = 0
+    fixture.plan = replace(fixture.plan, actions=(ApplyChild(_SERVICE),))
     with pytest.raises(PassFailedError):
-        desk.run()
-    assert desk.kube.calls["apply", "services"] == 0
-    assert desk.status() is None
+        fixture.run()
+    assert fixture.kube.calls["apply", "services"] == 0
+    assert fixture.status() is None
 
 
-def test_the_reading_follows_the_status() -> None:
-    desk = _desk()
+def test_cluster_metrics_follow_the_status() -> None:
+    fixture = _fixture()
     conditions = [
         {"type": "Ready", "status": "True"},
         {"type": "Degraded", "status": "True"},
@@ -331,18 +340,18 @@ def test_the_reading_follows_the_status() -> None:
         "readyReplicas": 4,
         "partitions": {"total": 64, "unowned": 2, "moving": 3},
     }
-    desk.plan = replace(desk.plan, status=status)
-    desk.run()
-    reading = desk.metrics.clusters[ORDERS]
+    fixture.plan = replace(fixture.plan, status=status)
+    fixture.run()
+    reading = fixture.metrics.clusters[ORDERS]
     assert (reading.phase, reading.ready, reading.degraded, reading.quorum_healthy) == (
         "Scaling",
         True,
         True,
         False,
     )
-    assert (reading.replicas, reading.ready_replicas) == (3, 4)  # wanted by the spec; seen
+    assert (reading.replicas, reading.ready_replicas) == (3, 4)  # desired, observed
     assert (reading.partitions_unowned, reading.partitions_moving) == (2, 3)
-    text = desk.metrics.text().decode()
+    text = fixture.metrics.text().decode()
     assert (
         'parti_operator_cluster_phase{cluster="orders",namespace="shop",phase="Scaling"} 1.0'
         in text
@@ -352,43 +361,43 @@ def test_the_reading_follows_the_status() -> None:
     )
 
 
-def test_a_cluster_that_cannot_begin_has_not_lost_its_quorum() -> None:
-    """A name that is taken or a bad spec must not raise the critical alert."""
-    desk = _desk()
+def test_a_cluster_that_cannot_bootstrap_has_not_lost_its_quorum() -> None:
+    """A name conflict or an invalid spec must not fire the critical alert."""
+    fixture = _fixture()
     conditions = [{"type": "QuorumHealthy", "status": "Unknown"}]
-    desk.plan = replace(desk.plan, status={"phase": "Degraded", "conditions": conditions})
-    desk.run()
-    assert desk.metrics.clusters[ORDERS].quorum_healthy
+    fixture.plan = replace(fixture.plan, status={"phase": "Degraded", "conditions": conditions})
+    fixture.run()
+    assert fixture.metrics.clusters[ORDERS].quorum_healthy
 
 
-def test_the_reading_follows_the_status_also_while_an_action_fails() -> None:
-    desk = _desk()
-    desk.kube.fail("apply", "services", 403, times=2)
-    desk.plan = replace(desk.plan, actions=(ApplyChild(_SERVICE),))
+def test_cluster_metrics_follow_the_status_while_an_action_fails() -> None:
+    fixture = _fixture()
+    fixture.kube.fail("apply", "services", 403, times=2)
+    fixture.plan = replace(fixture.plan, actions=(ApplyChild(_SERVICE),))
     with pytest.raises(PassFailedError):
-        desk.run()
-    first = desk.metrics.clusters[ORDERS]
+        fixture.run()
+    first = fixture.metrics.clusters[ORDERS]
     assert (first.ready, first.last_success_s) == (True, 1.0), "since the operator began"
-    desk.plan = replace(desk.plan, actions=())
-    desk.now_ms += 2_000
-    desk.run()
-    desk.now_ms += 5_000
+    fixture.plan = replace(fixture.plan, actions=())
+    fixture.now_ms += 2_000
+    fixture.run()
+    fixture.now_ms += 5_000
     lost = {**_STATUS, "conditions": [{"type": "Ready", "status": "False"}]}
-    desk.plan = replace(desk.plan, actions=(ApplyChild(_SERVICE),), status=lost)
+    fixture.plan = replace(fixture.plan, actions=(ApplyChild(_SERVICE),), status=lost)
     with pytest.raises(PassFailedError):
-        desk.run()
-    second = desk.metrics.clusters[ORDERS]
+        fixture.run()
+    second = fixture.metrics.clusters[ORDERS]
     assert (second.ready, second.last_success_s) == (False, 3.0)
 
 
-def test_a_cluster_that_no_pass_gets_through_with_has_a_reading() -> None:
-    """Without one the alert on passes that fail has nothing to look at."""
-    desk = _desk()
-    desk.kube.fail("list", "persistentvolumeclaims", 403)
-    desk.plan = replace(desk.plan, actions=(ApplyChild(_SERVICE),))
+def test_a_cluster_whose_passes_all_fail_has_metrics() -> None:
+    """Without them, the alert on failing passes would have no series."""
+    fixture = _fixture()
+    fixture.kube.fail("list", "persistentvolumeclaims", 403)
+    fixture.plan = replace(fixture.plan, actions=(ApplyChild(_SERVICE),))
     with pytest.raises(PassFailedError):
-        desk.run()
-    reading = desk.metrics.clusters[ORDERS]
+        fixture.run()
+    reading = fixture.metrics.clusters[ORDERS]
     assert (reading.last_success_s, reading.phase) == (1.0, "Pending")
 
 
@@ -401,7 +410,7 @@ _Objects = st.dictionaries(st.sampled_from("abcd"), _Values)
 
 
 @given(before=_Objects, after=_Objects)
-def test_a_merge_patch_makes_one_of_the_other(before: Object, after: Object) -> None:
+def test_a_merge_patch_turns_before_into_after(before: Object, after: Object) -> None:
     patch = _merge_patch(before, after)
     assert _merged(before, patch) == after
     assert (patch == {}) == (before == after)

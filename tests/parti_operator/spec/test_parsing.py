@@ -1,4 +1,4 @@
-"""From a PartiCluster with the CRD's defaults to values."""
+"""Parsing a PartiCluster, with the CRD's defaults, into a `ClusterSpec`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.parti_operator.defaults import SIDECAR_IMAGE, TEMPLATE, cluster_spec,
 from tests.parti_operator.samples import FULL, full, full_resource, minimal
 
 
-def test_six_lines_get_the_defaults_of_the_crd() -> None:
+def test_a_minimal_spec_gets_the_defaults_of_the_crd() -> None:
     cluster = minimal()
     assert cluster.ref == ClusterRef("shop", "orders", "5ba1b1e2-3c1f-4c5e-9d59-0a3f1c2d4e5f")
     assert (cluster.replicas, cluster.partitions, cluster.voters) == (3, 64, 3)
@@ -81,7 +81,7 @@ def test_a_label_can_give_the_weight() -> None:
     assert cluster.placement.weight_label == "example.com/weight"
 
 
-def test_parsing_leaves_the_resource_alone() -> None:
+def test_parsing_does_not_modify_the_resource() -> None:
     resource = full_resource()
     before = deepcopy(resource)
     parse(resource, SIDECAR_IMAGE)
@@ -89,7 +89,7 @@ def test_parsing_leaves_the_resource_alone() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "a", "1-", "-1", "3-1", "1-2-3", "1,2", "12345"])
-def test_ordinals_that_are_none(text: str) -> None:
+def test_malformed_ordinals_are_rejected(text: str) -> None:
     resource = particluster(placement={"weights": [{"ordinals": text, "weight": 10}]})
     with pytest.raises(InvalidSpecError, match=r"spec\.placement\.weights\[0\]\.ordinals"):
         parse(resource, SIDECAR_IMAGE)
@@ -123,13 +123,13 @@ def test_values_out_of_bounds_are_refused_by_their_path(path: str, value: Any) -
     assert [problem.path for problem in caught.value.problems] == [f"spec.{path}"]
 
 
-def test_the_identity_can_be_read_from_a_spec_that_is_wrong() -> None:
+def test_the_identity_can_be_read_from_an_invalid_spec() -> None:
     resource = particluster(name="orders", uid="u1")
     resource["spec"] = {}
     assert read_ref(resource) == ClusterRef("shop", "orders", "u1")
 
 
-def test_all_contradictions_are_told_at_once() -> None:
+def test_all_conflicts_are_reported_at_once() -> None:
     resource = particluster(
         voters=3,
         mode="Available",

@@ -1,4 +1,4 @@
-"""Durations, and what is said about fields that are not as the schema promises."""
+"""Parsing durations, and the errors for fields that do not match the schema."""
 
 from __future__ import annotations
 
@@ -90,7 +90,9 @@ SECTION = Section(
         (lambda at: at.mapping("text"), "spec.a.text: must be an object"),
     ],
 )
-def test_misshapen_fields_are_named(read: Callable[[Section], object], message: str) -> None:
+def test_the_error_names_the_malformed_field(
+    read: Callable[[Section], object], message: str
+) -> None:
     with pytest.raises(InvalidSpecError) as caught:
         read(SECTION)
     assert str(caught.value) == message

@@ -1,4 +1,4 @@
-"""Contradictions between fields, one by one, and what is only warned of."""
+"""Each cross-field validation rule, and each warning."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ def problems(name: str = "orders", **spec: Any) -> list[str]:
 @pytest.mark.parametrize(
     "name", ["a" * 53, "Orders", "1orders", "orders-", "or.ders", "or_ders"], ids=str
 )
-def test_names_that_no_service_can_have(name: str) -> None:
+def test_names_that_are_invalid_for_a_service_are_rejected(name: str) -> None:
     assert problems(name) == ["metadata.name"]
 
 
 @pytest.mark.parametrize("name", ["a" * 52, "o", "orders-2"])
-def test_names_that_fit(name: str) -> None:
+def test_valid_names_are_accepted(name: str) -> None:
     assert problems(name) == []
 
 
@@ -61,7 +61,7 @@ def test_names_that_fit(name: str) -> None:
         ({"sidecar": {"env": [{"name": "A"}, {"name": "A"}]}}, "sidecar.env[1].name"),
     ],
 )
-def test_contradictions(spec: dict[str, Any], path: str) -> None:
+def test_each_conflict_is_reported_at_its_field(spec: dict[str, Any], path: str) -> None:
     assert problems(**spec) == [f"spec.{path}"]
 
 
@@ -87,7 +87,7 @@ def test_contradictions(spec: dict[str, Any], path: str) -> None:
     ],
     ids=str,
 )
-def test_what_is_just_allowed(spec: dict[str, Any]) -> None:
+def test_borderline_specs_are_accepted(spec: dict[str, Any]) -> None:
     assert problems(**spec) == []
 
 
@@ -96,7 +96,7 @@ def test_reserved_variables_are_settings_of_the_sidecar() -> None:
     assert sorted(RESERVED_VARIABLES - known) == []
 
 
-def test_what_the_operator_sets_cannot_be_set_otherwise() -> None:
+def test_every_setting_in_the_config_map_is_a_reserved_variable() -> None:
     settings = yaml.safe_load(config_map(cluster_spec())["data"][names.CONFIG_FILE])
     assert {f"PARTI_{name.upper()}" for name in settings} - RESERVED_VARIABLES == set()
 

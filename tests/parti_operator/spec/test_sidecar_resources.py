@@ -1,4 +1,4 @@
-"""A part of the sidecar's resources leaves the defaults of the others as they are."""
+"""Setting some of the sidecar's resources keeps the defaults of the others."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_pods_that_ask_for_more_cpu_keep_their_memory() -> None:
 
 
 @pytest.mark.parametrize("case", ["a lower limit", "a larger request"])
-def test_no_default_contradicts_a_spec_that_names_its_image(case: str) -> None:
+def test_defaults_never_conflict_with_the_resources_of_a_pinned_image(case: str) -> None:
     """Kubernetes refuses a request above its limit."""
     given, requests, limits = CASES[case]
     rig = Rig()

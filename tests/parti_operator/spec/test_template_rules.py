@@ -21,7 +21,7 @@ def pod(**fields: Any) -> list[str]:
     return paths({"spec": {"containers": [APP], **fields}})
 
 
-def test_a_template_with_everything_is_taken() -> None:
+def test_a_full_template_is_accepted() -> None:
     assert paths(FULL_TEMPLATE) == []
 
 
@@ -35,7 +35,7 @@ def test_a_container_must_be_given(containers: object) -> None:
     assert paths({"spec": {"containers": containers}}) == ["spec.containers"]
 
 
-def test_the_name_of_the_sidecar_is_taken() -> None:
+def test_the_sidecars_name_is_reserved() -> None:
     double = {"name": names.SIDECAR_CONTAINER, "image": "a"}
     assert pod(containers=[APP, double]) == ["spec.containers[1].name"]
     assert pod(initContainers=[double]) == ["spec.initContainers[0].name"]
@@ -43,13 +43,13 @@ def test_the_name_of_the_sidecar_is_taken() -> None:
 
 @pytest.mark.parametrize("number", names.SIDECAR_PORTS)
 @pytest.mark.parametrize("kind", ["containers", "initContainers"])
-def test_the_ports_of_the_sidecar_are_taken(kind: str, number: int) -> None:
+def test_the_sidecars_ports_are_reserved(kind: str, number: int) -> None:
     ports = [{"containerPort": 8080}, {"containerPort": number}]
     assert pod(**{kind: [{**APP, "ports": ports}]}) == [f"spec.{kind}[0].ports[1].containerPort"]
 
 
 @pytest.mark.parametrize("number", [5099, 5105])
-def test_ports_beside_them_are_free(number: int) -> None:
+def test_neighbouring_ports_are_free(number: int) -> None:
     assert pod(containers=[{**APP, "ports": [{"containerPort": number}]}]) == []
 
 
@@ -86,10 +86,10 @@ def test_restart_policy_always_is_fine(value: object) -> None:
     ("kind", "key"),
     [("labels", names.CLUSTER_LABEL), ("annotations", names.CONFIG_HASH_ANNOTATION)],
 )
-def test_marks_of_the_operator_cannot_be_set(kind: str, key: str) -> None:
+def test_the_operators_labels_and_annotations_cannot_be_set(kind: str, key: str) -> None:
     template = {"metadata": {kind: {key: "x"}}, "spec": {"containers": [APP]}}
     assert paths(template) == [f"metadata.{kind}"]
 
 
-def test_lists_that_are_none_are_left_to_the_api_server() -> None:
+def test_malformed_lists_are_left_to_the_api_server() -> None:
     assert pod(volumes="x", initContainers=[3]) == []

@@ -1,4 +1,4 @@
-"""What follows from a spec: voters for a number of members, the policy, weights."""
+"""Values derived from a spec: the voter count, the policy and the weights."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the cluster is told: the policy, zones and weights."""
+"""Updates of the replicated policy and of members' zones and weights."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from parti_operator.plan.settings.member_facts import plan_descriptions, plan_po
 from tests.parti_operator.plan.observations import member, pod, state
 
 
-def test_a_policy_as_the_spec_says_is_left() -> None:
+def test_a_matching_policy_is_not_set_again() -> None:
     assert plan_policy(state()) is None
 
 
@@ -36,25 +36,25 @@ def test_votes_are_lowered_only_when_members_have_left() -> None:
     assert plan_policy(leaving) is None
 
 
-def test_without_a_leader_nothing_is_told() -> None:
+def test_nothing_is_updated_without_a_leader() -> None:
     assert plan_policy(state(view=False)) is None
     assert plan_descriptions(state(view=False)) == ()
 
 
-def test_a_zone_is_that_of_the_node() -> None:
+def test_a_members_zone_comes_from_its_node() -> None:
     assert plan_descriptions(state()) == ()
     seen = state(members=[member(0, zone=""), member(1), member(2)])
     assert plan_descriptions(seen) == (DescribeMember(100, "zone-0", 100),)
 
 
-def test_what_is_not_known_is_left() -> None:
+def test_an_unknown_zone_is_left_unchanged() -> None:
     members = [member(0, zone="by hand"), member(1), member(2)]
     assert plan_descriptions(state(members=members, nodes=None)) == ()
     unzoned = {f"node-{i}": NodeSeen(f"node-{i}", NodeState.READY, "") for i in range(3)}
     assert plan_descriptions(state(members=members, nodes=unzoned)) == ()
 
 
-def test_a_weight_is_that_of_the_ordinal() -> None:
+def test_a_members_weight_comes_from_its_ordinal() -> None:
     weights = [{"ordinals": "0-1", "weight": 200}]
     seen = state(spec={"placement": {"weights": weights}})
     assert [(a.member_id, a.capacity) for a in plan_descriptions(seen)] == [(100, 200), (101, 200)]
@@ -67,7 +67,7 @@ def test_a_member_without_a_pod_keeps_its_weight() -> None:
 
 
 def test_a_member_keeps_the_weight_of_its_node_until_its_new_pod_has_one() -> None:
-    """Without it, it would get its share of partitions twice after every restart of its pod."""
+    """Otherwise its share of partitions would change twice with every pod restart."""
     spec: dict[str, Any] = {"placement": {"weightLabel": "size"}}
     members = [member(0), member(1), member(2, capacity=300)]
     pods = (pod(0), pod(1), pod(2, node=""))

@@ -1,4 +1,4 @@
-"""A whole operator that replaces several pods at a time, and is killed among them."""
+"""A whole operator replaces pods in batches and is killed in the middle of one."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from parti_operator.kube.api import POD
 from tests.parti_operator.rig import Rig
 
 PODS = 12
-# The two that go first then have room for what others own.
+# With these weights, the first two updated pods have room for a batch's partitions.
 HEAVY = {"weights": [{"ordinals": "10-11", "weight": 1000}]}
 
 
@@ -19,7 +19,7 @@ def uids(rig: Rig) -> set[str]:
 
 
 @pytest.mark.parametrize("moment", ["before:EvictPod#4", "after:EvictPod#4", "after:EvictPod#5"])
-def test_no_partition_is_lost_when_the_operator_is_killed_among_them(moment: str) -> None:
+def test_no_partition_is_lost_when_the_operator_is_killed_during_a_batch(moment: str) -> None:
     rig = Rig()
     together = 0
 

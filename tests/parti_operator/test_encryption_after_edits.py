@@ -1,4 +1,4 @@
-"""Whatever people do to a cluster's StatefulSet, its members stay encrypted and together."""
+"""Members stay encrypted and connected when users delete, orphan or edit the StatefulSet."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def delete(rig: TlsRig) -> None:
 
 
 def orphan(rig: TlsRig) -> None:
-    """`kubectl delete --cascade=orphan`."""
+    """Delete the StatefulSet like `kubectl delete --cascade=orphan`."""
     for pod in rig.pods():
         rig.kube.edit(POD, "shop", pod, {"metadata": {"ownerReferences": None}})
     delete(rig)
@@ -42,13 +42,13 @@ def unmount(rig: TlsRig) -> None:
 
 
 def fail_readiness(rig: TlsRig) -> None:
-    """Of all pods for five seconds, as when the application's database is away."""
+    """Fail the readiness of all pods for five seconds, as in an outage of their database."""
     rig.harness._serves = lambda _process: False
     asyncio.get_running_loop().call_later(5, delattr, rig.harness, "_serves")
 
 
 def modes_written(rig: TlsRig) -> list[str]:
-    """Grows with every write from now on."""
+    """Return a list to which every TLS mode written from now on is appended."""
     modes: list[str] = []
 
     def see(kind: Kind, object_: Object, _event: str) -> None:
@@ -59,14 +59,14 @@ def modes_written(rig: TlsRig) -> list[str]:
     return modes
 
 
-@pytest.mark.parametrize("harm", [delete, orphan, orphan_and_delete_mode, unmount])
-def test_members_keep_requiring_tls(harm: Callable[[TlsRig], None]) -> None:
+@pytest.mark.parametrize("damage", [delete, orphan, orphan_and_delete_mode, unmount])
+def test_members_keep_requiring_tls(damage: Callable[[TlsRig], None]) -> None:
     rig = TlsRig()
 
     async def script() -> None:
         await begun(rig)
         written = modes_written(rig)
-        harm(rig)
+        damage(rig)
         await asyncio.sleep(100)
         await settled(rig)
         assert set(written) <= {"require"}
@@ -75,8 +75,8 @@ def test_members_keep_requiring_tls(harm: Callable[[TlsRig], None]) -> None:
     rig.play(script)
 
 
-@pytest.mark.parametrize("harm", [orphan, unmount, fail_readiness])
-def test_the_way_back_to_plain_leaves_no_step_out(harm: Callable[[TlsRig], None]) -> None:
+@pytest.mark.parametrize("damage", [orphan, unmount, fail_readiness])
+def test_disabling_tls_skips_no_mode(damage: Callable[[TlsRig], None]) -> None:
     rig = TlsRig()
 
     async def script() -> None:
@@ -84,14 +84,14 @@ def test_the_way_back_to_plain_leaves_no_step_out(harm: Callable[[TlsRig], None]
         written = modes_written(rig)
         rig.change(tls={"enabled": False})
         await rig.until(lambda: written == ["prefer"], "the first step")
-        harm(rig)
+        damage(rig)
         await rig.until(lambda: rig.harness.modes[-1] == "" and rig.is_settled(3), "plain", 600)
         assert (rig.harness.modes, rig.harness.apart) == (["require", "prefer", "accept", ""], [])
 
     rig.play(script)
 
 
-def test_another_ca_waits_for_orphaned_pods() -> None:
+def test_a_ca_rotation_waits_for_orphaned_pods() -> None:
     rig = TlsRig()
 
     def trusted() -> int:
@@ -110,7 +110,7 @@ def test_another_ca_waits_for_orphaned_pods() -> None:
     rig.play(script)
 
 
-def test_a_split_waits_for_the_application_that_the_way_to_plain_holds_back() -> None:
+def test_a_split_waits_for_a_roll_that_disabling_tls_delays() -> None:
     rig = TlsRig()
 
     async def script() -> None:

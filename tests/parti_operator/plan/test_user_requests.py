@@ -1,4 +1,4 @@
-"""What people can order, and what is left for them to decide: on the model world."""
+"""User requests, and situations left for users to decide, on the model harness."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def work(harness: Harness, passes: int) -> None:
 
 
 def lose(harness: Harness, *ordinals: int) -> None:
-    """Disks and pods, all at once and for good."""
+    """Permanently destroy the disks and pods of these ordinals, all at once."""
     for ordinal in ordinals:
         harness.claims[ordinal].deleting = True
         harness.pods[ordinal].ending = 1
@@ -53,10 +53,10 @@ def done(harness: Harness, word: str) -> list[str]:
     return [line for line in harness.log if word in line]
 
 
-# --- a quorum that is lost
+# --- a lost quorum
 
 
-def test_a_lost_quorum_is_told_and_never_repaired_by_itself(harness: Harness) -> None:
+def test_a_lost_quorum_is_reported_and_never_forced_automatically(harness: Harness) -> None:
     lose(harness, 1, 2)
     work(harness, 200)
     assert condition(harness, ConditionType.QUORUM_HEALTHY)["reason"] == "QuorumLost"
@@ -66,7 +66,7 @@ def test_a_lost_quorum_is_told_and_never_repaired_by_itself(harness: Harness) ->
     assert not done(harness, "ForceNewQuorum")
 
 
-def test_an_order_with_the_uid_forms_a_new_quorum_of_all_pods(harness: Harness) -> None:
+def test_a_force_request_with_the_uid_forms_a_new_quorum_of_all_pods(harness: Harness) -> None:
     lose(harness, 1, 2)
     work(harness, 80)
     harness.annotate(FORCE, UID)
@@ -95,7 +95,7 @@ def test_a_former_voter_that_comes_back_after_the_force_gets_a_new_disk(harness:
     assert len(harness.cluster.members) == 3
 
 
-def test_an_order_with_another_value_is_not_obeyed(harness: Harness) -> None:
+def test_a_force_request_with_another_value_is_ignored(harness: Harness) -> None:
     lose(harness, 1, 2)
     work(harness, 80)
     harness.annotate(FORCE, "yes please")
@@ -104,14 +104,14 @@ def test_an_order_with_another_value_is_not_obeyed(harness: Harness) -> None:
     assert FORCE in harness.resource["metadata"]["annotations"]
 
 
-def test_an_order_is_dropped_when_there_is_a_quorum(harness: Harness) -> None:
+def test_a_force_request_is_dropped_when_there_is_a_quorum(harness: Harness) -> None:
     harness.annotate(FORCE, UID)
     settle(harness)
     assert not done(harness, "ForceNewQuorum")
     assert FORCE not in harness.resource["metadata"]["annotations"]
 
 
-def test_an_order_that_is_taken_back_before_it_was_carried_out_is_forgotten(
+def test_a_force_request_can_be_withdrawn_before_it_runs(
     harness: Harness,
 ) -> None:
     lose(harness, 1, 2)
@@ -125,18 +125,18 @@ def test_an_order_that_is_taken_back_before_it_was_carried_out_is_forgotten(
     assert "forcedQuorum" not in harness.status
 
 
-# --- drains that do not end
+# --- stalled drains
 
 
 def stuck(harness: Harness) -> None:
-    """Nobody is left to receive: the applications of those who stay lose their workers."""
+    """Start a scale-down in which no remaining member has a worker to take partitions."""
     for ordinal in (0, 1):
         harness.pods[ordinal].broken = True
     work(harness, 5)
     harness.edit(replicas=2)
 
 
-def test_a_drain_without_a_receiver_waits_and_says_so(harness: Harness) -> None:
+def test_a_drain_without_a_target_waits_and_is_reported(harness: Harness) -> None:
     stuck(harness)
     assert harness.cluster is not None
     owned = harness.cluster.owned(harness.pods[2].disk.member_id)
@@ -148,7 +148,7 @@ def test_a_drain_without_a_receiver_waits_and_says_so(harness: Harness) -> None:
     assert harness.replicas == 3
 
 
-def test_the_override_lets_a_stalled_drain_go_on_and_goes_with_it(harness: Harness) -> None:
+def test_skip_drain_check_unblocks_a_stalled_drain_and_is_then_removed(harness: Harness) -> None:
     stuck(harness)
     work(harness, 2 * stall_after_ms(2_000) // TICK_MS)
     harness.annotate(SKIP, "true")
@@ -159,7 +159,7 @@ def test_the_override_lets_a_stalled_drain_go_on_and_goes_with_it(harness: Harne
     assert SKIP not in harness.resource["metadata"]["annotations"]
 
 
-def test_the_override_changes_nothing_for_a_drain_that_goes_on(harness: Harness) -> None:
+def test_skip_drain_check_does_not_affect_a_progressing_drain(harness: Harness) -> None:
     harness.annotate(SKIP, "true")
     harness.edit(replicas=2)
     settle(harness)
@@ -167,10 +167,10 @@ def test_the_override_changes_nothing_for_a_drain_that_goes_on(harness: Harness)
     assert SKIP not in harness.resource["metadata"]["annotations"]
 
 
-# --- disks that were kept
+# --- retained disks
 
 
-def test_a_recreated_cluster_goes_on_with_the_disks_that_were_kept(harness: Harness) -> None:
+def test_a_recreated_cluster_continues_on_retained_disks(harness: Harness) -> None:
     again = Harness(uid="another-uid")
     again.claims = harness.claims
     again.cluster = harness.cluster
@@ -180,7 +180,7 @@ def test_a_recreated_cluster_goes_on_with_the_disks_that_were_kept(harness: Harn
     assert {claim.cluster_id for claim in again.claims.values()} == {UID}
 
 
-def test_disks_of_two_clusters_are_left_to_a_person(harness: Harness) -> None:
+def test_disks_of_two_clusters_refuse_the_bootstrap(harness: Harness) -> None:
     again = Harness(uid="another-uid")
     again.claims = harness.claims
     again.claims[1].cluster_id = "a-third-one"
@@ -189,17 +189,17 @@ def test_disks_of_two_clusters_are_left_to_a_person(harness: Harness) -> None:
     assert not again.children
 
 
-def test_a_cluster_whose_disks_are_all_gone_is_not_founded_again(harness: Harness) -> None:
+def test_a_cluster_that_lost_all_disks_is_not_bootstrapped_again(harness: Harness) -> None:
     lose(harness, 0, 1, 2)
     work(harness, 100)
     assert condition(harness, ConditionType.DEGRADED)["reason"] == "BootstrapRefused"
     assert len(harness.founded) == 1
 
 
-# --- other words of people
+# --- pauses, user intents and conflicts
 
 
-def test_a_paused_cluster_is_looked_at_and_left_alone(harness: Harness) -> None:
+def test_a_paused_cluster_gets_a_status_but_no_changes(harness: Harness) -> None:
     harness.edit(paused=True, replicas=5)
     work(harness, 5)
     assert harness.replicas == 3
@@ -211,7 +211,7 @@ def test_a_paused_cluster_is_looked_at_and_left_alone(harness: Harness) -> None:
 
 
 def test_a_pause_in_the_middle_of_a_roll_leaves_every_member_serving(harness: Harness) -> None:
-    """Whenever it comes."""
+    """The pause is tried at many points of the roll."""
     for passes in range(1, 40, 3):
         harness.set_image(f"example/orders:{passes}")
         work(harness, passes)
@@ -229,20 +229,20 @@ def test_a_pause_in_the_middle_of_a_roll_leaves_every_member_serving(harness: Ha
         assert {pod.revision for pod in harness.pods.values()} == {harness.revision}
 
 
-def test_a_pause_says_what_it_holds_back(harness: Harness) -> None:
+def test_a_pause_lists_the_changes_that_it_holds_back(harness: Harness) -> None:
     harness.edit(paused=True)
     work(harness, 2)
     assert "nothing is held back" in condition(harness, ConditionType.PAUSED)["message"]
     rebalance = {"mode": "Manual", "maxConcurrentMoves": 16}
     harness.edit(replicas=5, rebalance=rebalance, service={"annotations": {"a": "b"}})
     work(harness, 2)
-    said = condition(harness, ConditionType.PAUSED)["message"]
-    assert "from 3 to 5 pods" in said
-    assert "changes of Service orders" in said
-    assert "a new policy" in said
+    message = condition(harness, ConditionType.PAUSED)["message"]
+    assert "from 3 to 5 pods" in message
+    assert "changes of Service orders" in message
+    assert "a new policy" in message
 
 
-def test_a_person_s_drain_stays_while_the_operator_scales_and_rolls(harness: Harness) -> None:
+def test_a_users_drain_survives_scaling_and_rolling(harness: Harness) -> None:
     assert harness.cluster is not None
     member = harness.pods[1].disk.member_id
     harness.cluster.members[member].intent = Intent.DRAIN
@@ -253,8 +253,8 @@ def test_a_person_s_drain_stays_while_the_operator_scales_and_rolls(harness: Har
     assert harness.cluster.members[member].intent is Intent.DRAIN
 
 
-def test_an_object_of_somebody_else_is_not_taken_over(harness: Harness) -> None:
-    state = harness.observe(harness.objects(), harness.said(), live=True)
+def test_a_foreign_object_is_not_taken_over(harness: Harness) -> None:
+    state = harness.observe(harness.objects(), harness.replies(), live=True)
     made = plan(replace(state, foreign=(ChildKey("Service", "orders"),)), harness.now_ms)
     assert not made.actions
     rows = {row["type"]: row for row in made.status["conditions"]}
@@ -263,7 +263,7 @@ def test_an_object_of_somebody_else_is_not_taken_over(harness: Harness) -> None:
     assert "spec.names.service" in rows["Degraded"]["message"]
 
 
-def test_a_removal_that_was_judged_by_an_older_state_is_refused(harness: Harness) -> None:
+def test_a_removal_with_a_stale_config_index_is_rejected(harness: Harness) -> None:
     assert harness.cluster is not None
     with pytest.raises(RefusedError, match="CONFLICT"):
         harness.cluster.set_intent(3, Intent.REMOVE, harness.cluster.config_index - 1)

@@ -1,4 +1,4 @@
-"""What people and other controllers do to a cluster, on the world in memory: it must outlive it."""
+"""A cluster survives manual scaling to zero, and recreation with fewer replicas."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.parti_operator.rig import Rig
 
 @pytest.mark.parametrize("paused", [True, False])
 def test_a_cluster_scaled_to_nothing_by_hand_comes_back_with_its_disks(*, paused: bool) -> None:
-    """While the operator is paused or away: for maintenance, or to save money at night."""
+    """This happens while the operator is paused or down, for maintenance or to save money."""
     rig = Rig()
 
     async def main() -> None:
@@ -39,8 +39,8 @@ def test_a_cluster_scaled_to_nothing_by_hand_comes_back_with_its_disks(*, paused
     rig.play(main)
 
 
-def test_disks_that_a_smaller_cluster_does_not_use_are_asked_before_it_is_founded() -> None:
-    """Two histories of one cluster would meet as soon as it grows."""
+def test_unused_retained_disks_are_checked_before_a_bootstrap() -> None:
+    """Otherwise two histories of the cluster would meet as soon as it scales up."""
     rig = Rig()
 
     async def main() -> None:

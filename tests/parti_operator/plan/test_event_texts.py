@@ -1,4 +1,4 @@
-"""Events: each reason of the closed list is told by something, and what lasts is told once."""
+"""Every Event reason is emitted in some situation, and a lasting problem only once."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def status(**fields: Any) -> dict[str, Any]:
 
 
 def moving(age_ms: int = 0, **fields: Any) -> dict[str, Any]:
-    """A change that is going on and last went forward so long ago."""
+    """Return the status of a drain whose last progress was `age_ms` ago."""
     return {"phase": "Draining", "since": ago(age_ms), "lastProgress": ago(age_ms), **fields}
 
 
@@ -100,7 +100,7 @@ def handing_over() -> Observed:
 
 
 def with_policy(seen: Observed, **policy: Any) -> Observed:
-    """The cluster follows another policy than the spec asks for."""
+    """Return the observation with a cluster policy that differs from the spec in these fields."""
     assert seen.view is not None
     other = replace(seen.view.policy, **policy)
     return replace(seen, view=replace(seen.view, policy=other))
@@ -145,8 +145,7 @@ SITUATIONS: dict[EventReason, Observed] = {
         view=False, sidecars=ALONE, status=status(**LEADERLESS), annotations=FORCE
     ),
 }
-# What no plan tells: a spec that cannot be read (`refuse`), an action that failed, and another
-# operator (`Reconciler`).
+# Reasons that `plan` never emits: they come from `refuse` and from the `Reconciler`.
 ELSEWHERE = {EventReason.INVALID_SPEC, EventReason.ACTION_FAILED, EventReason.ANOTHER_OPERATOR}
 
 
@@ -159,12 +158,12 @@ def reasons(seen: Observed) -> list[EventReason]:
 
 
 @pytest.mark.parametrize("reason", SITUATIONS)
-def test_the_reason_is_told(reason: EventReason) -> None:
+def test_the_situation_emits_its_reason(reason: EventReason) -> None:
     assert reason in reasons(SITUATIONS[reason])
     assert reason not in reasons(quiet())
 
 
-def test_no_reason_is_never_told() -> None:
+def test_every_reason_has_a_situation() -> None:
     assert SITUATIONS.keys() | ELSEWHERE == set(EventReason)
 
 
@@ -175,7 +174,7 @@ def test_the_page_lists_every_reason_and_no_other() -> None:
     assert sorted(re.findall(r"`(\w+)`", " ".join(cells))) == sorted(EventReason)
 
 
-def test_a_spec_that_cannot_be_read_is_told() -> None:
+def test_an_invalid_spec_emits_a_warning() -> None:
     error = InvalidSpecError([Problem("spec.voters", "must be odd")])
     (event,) = refuse(particluster(), error, NOW_MS).events
     assert (event.reason, event.warning) == (EventReason.INVALID_SPEC, True)
@@ -183,31 +182,31 @@ def test_a_spec_that_cannot_be_read_is_told() -> None:
 
 
 @pytest.mark.parametrize("paused", [False, True])
-def test_a_warning_stands_in_the_status_and_is_told_once(paused: bool) -> None:  # noqa: FBT001
+def test_a_spec_warning_is_stored_in_the_status_and_emitted_once(paused: bool) -> None:  # noqa: FBT001
     spec = {**EPHEMERAL, "paused": paused}
     first = made(quiet(spec=spec))
-    (told,) = (e for e in first.events if e.reason is EventReason.SPEC_WARNING)
-    assert told.warning
-    assert first.status["warnings"] == [told.message]
+    (warning,) = (e for e in first.events if e.reason is EventReason.SPEC_WARNING)
+    assert warning.warning
+    assert first.status["warnings"] == [warning.message]
     assert EventReason.SPEC_WARNING not in reasons(quiet(spec=spec, status=first.status))
-    cured = made(quiet(status=first.status))
-    assert "warnings" not in cured.status
-    assert EventReason.SPEC_WARNING not in [event.reason for event in cured.events]
+    fixed = made(quiet(status=first.status))
+    assert "warnings" not in fixed.status
+    assert EventReason.SPEC_WARNING not in [event.reason for event in fixed.events]
 
 
-def test_another_warning_is_told_beside_the_known_one() -> None:
+def test_only_a_new_spec_warning_is_emitted() -> None:
     first = made(quiet(spec=EPHEMERAL))
     both = {**EPHEMERAL, "disruption": {"maxUnavailable": 2}}
     second = made(quiet(spec=both, status=first.status))
-    (told,) = (e for e in second.events if e.reason is EventReason.SPEC_WARNING)
-    assert told.message.startswith("disruption.maxUnavailable")
+    (warning,) = (e for e in second.events if e.reason is EventReason.SPEC_WARNING)
+    assert warning.message.startswith("disruption.maxUnavailable")
     assert len(second.status["warnings"]) == 2
 
 
-def test_a_failing_pod_is_told_once_and_again_when_it_fails_otherwise() -> None:
+def test_a_failing_pod_is_reported_once_per_reason() -> None:
     first = made(SITUATIONS[EventReason.POD_FAILING])
-    (told,) = first.events
-    assert told.message.startswith("orders-2 app CrashLoopBackOff: exit code 1: ")
+    (warning,) = first.events
+    assert warning.message.startswith("orders-2 app CrashLoopBackOff: exit code 1: ")
     again = quiet(pods=(pod(0), pod(1), crashing(2)), status=first.status)
     assert reasons(again) == []
     other = pod(2, ready=False, problem=PodProblem("ImagePullBackOff", "", "app"))
@@ -216,7 +215,7 @@ def test_a_failing_pod_is_told_once_and_again_when_it_fails_otherwise() -> None:
     ]
 
 
-def test_who_hands_over_to_whom_and_which_disk_grows() -> None:
+def test_events_name_the_new_leader_and_the_resized_claims() -> None:
     messages = {event.reason: event.message for event in made(handing_over()).events}
     handed = messages[EventReason.LEADER_TRANSFERRED]
     assert handed.startswith("orders-2 hands leadership over to orders-")
@@ -225,6 +224,6 @@ def test_who_hands_over_to_whom_and_which_disk_grows() -> None:
     assert grown == [f"parti-data-orders-{ordinal} grows to 2Gi" for ordinal in range(3)]
 
 
-def test_a_blank_cluster_tells_nothing_but_its_children() -> None:
+def test_a_new_cluster_emits_only_child_created() -> None:
     seen = observed(view=False, status={}, sidecars={f"orders-{o}": blank(o) for o in range(3)})
     assert set(reasons(seen)) == {EventReason.CHILD_CREATED}
