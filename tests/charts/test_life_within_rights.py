@@ -94,7 +94,7 @@ async def _life(rig: Rig) -> None:
     await rig.until(lambda: rig.is_settled(3), "grown")
     node = rig.kube.find(POD, "shop", "orders-2")
     assert node is not None
-    rig.world.kill_node(node["spec"]["nodeName"])
+    rig.harness.kill_node(node["spec"]["nodeName"])
     await rig.until(lambda: "lostSince" in str(rig.status()), "found lost", within_s=900)
     rig.change(paused=True)
     await rig.until(lambda: rig.status()["phase"] == "Paused", "paused")
