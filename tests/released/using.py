@@ -103,13 +103,14 @@ def as_cli_user(app: str, admin: str) -> None:
 async def as_operator(admin: str) -> None:
     """Check that the operator reads back what it set, so that it does not repeat the change."""
     sidecars = GrpcSidecars(lambda *_failure: None)
+    observe = getattr(sidecars, "observe", None) or sidecars.look  # its name up to 0.2
 
-    async def look() -> ClusterView:
-        seen = await sidecars.look({"m1": admin})
+    async def view() -> ClusterView:
+        seen = await observe({"m1": admin})
         assert seen.view is not None, "m1 leads"
         return seen.view
 
-    before = await look()
+    before = await view()
     other = next(member for member in before.members if not member.leader)
     policy = replace(before.policy, moves_in_flight_max=7)
     for action in (
@@ -118,7 +119,7 @@ async def as_operator(admin: str) -> None:
         SetIntent(other.member_id, Intent.CORDON),
     ):
         await sidecars.carry_out(admin, action)
-    after = await look()
+    after = await view()
     seen = next(member for member in after.members if member.member_id == other.member_id)
     assert after.policy == policy
     assert (seen.zone, seen.capacity, seen.intent) == ("attic", 30, Intent.CORDON)
