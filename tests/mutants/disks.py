@@ -118,7 +118,7 @@ DISKS: Final = (
         "SnapshotReceiver.add",
         "if partial is None or chunk.offset != len(partial.data):",
         "if partial is None:",
-        (_SNAPSHOT_TRANSFER + "the_receiver_refuses_what_does_not_fit",),
+        (_SNAPSHOT_TRANSFER + "the_receiver_refuses_inconsistent_chunks",),
         bugs=(21,),
     ),
     Mutant(
@@ -166,7 +166,7 @@ DISKS: Final = (
         "SqliteStorage.__init__",
         "sync_existing_files(data_dir)",
         "data_dir.exists()",
-        (_POWER_CUT + "what_a_start_has_found_survives_a_power_cut",),
+        (_POWER_CUT + "loaded_state_survives_a_power_cut",),
     ),
     Mutant(
         "address-as-identity",
@@ -175,7 +175,7 @@ DISKS: Final = (
         "AddressBook.address_of",
         'return seen[0] if seen is not None and recorded in ("", seen[1]) else recorded',
         "return seen[0] if seen is not None else recorded",
-        (_ADDRESS_BOOK + "a_record_that_changes_later_is_newer_than_what_was_seen",),
+        (_ADDRESS_BOOK + "a_later_change_in_the_table_overrides_an_observed_address",),
         bugs=(51,),
     ),
     Mutant(
@@ -185,7 +185,7 @@ DISKS: Final = (
         "Admissions.admit",
         "if applicant.returning:",
         "if applicant.returning and applicant.member in member.table.members:",
-        (_DRIVER + "who_was_removed_is_not_taken_in_anew_under_its_old_id",),
+        (_DRIVER + "a_removed_member_is_not_readmitted_under_its_old_id",),
     ),
     Mutant(
         "removal-from-a-stale-table",
@@ -194,7 +194,7 @@ DISKS: Final = (
         "Admissions._refuse_if_removed",
         "await self._host.ask(lambda tag: member.kv.read(tag, now_ms, READ_TIMEOUT_MS))",
         "assert now_ms",
-        (_DRIVER + "only_the_newest_table_tells_that_somebody_was_removed",),
+        (_DRIVER + "removal_is_confirmed_against_the_latest_table",),
     ),
     Mutant(
         "lonely-asks-nobody",
@@ -203,7 +203,7 @@ DISKS: Final = (
         "rediscover_leader",
         "if quorum_seen(member, host.now_ms()):",
         "if not quorum_seen(member, host.now_ms()):",
-        (_FINDING_BACK + "nobody_is_asked_while_there_is_a_leader",),
+        (_FINDING_BACK + "nothing_is_announced_while_there_is_a_leader",),
         bugs=(51,),
     ),
     Mutant(
@@ -213,7 +213,7 @@ DISKS: Final = (
         "joined",
         "if stored.snapshot is not None or stored.hard_state != HardState():",
         "if stored.snapshot is None and stored.hard_state != HardState():",
-        (_BEGINNINGS + "the_table_of_a_founding_is_enough_to_join_no_other",),
+        (_BEGINNINGS + "a_member_with_a_snapshot_from_bootstrap_cannot_join",),
         bugs=(50,),
     ),
     Mutant(
@@ -223,7 +223,7 @@ DISKS: Final = (
         "handshake_failure",
         "if theirs.to_member != local.me:",
         "if not theirs.to_member:",
-        (_DRIVER + "handshakes_are_judged",),
+        (_DRIVER + "handshakes_are_checked",),
         bugs=(49, 51),
     ),
     Mutant(
@@ -233,7 +233,7 @@ DISKS: Final = (
         "handshake_failure",
         "if theirs.cluster_id != local.cluster_id:",
         "if not theirs.cluster_id:",
-        (_DRIVER + "handshakes_are_judged",),
+        (_DRIVER + "handshakes_are_checked",),
         bugs=(50,),
     ),
     Mutant(
@@ -243,7 +243,7 @@ DISKS: Final = (
         "handshake_failure",
         "if theirs.incarnation != local.incarnation:",
         "if theirs.incarnation > local.incarnation:",
-        (_NEW_QUORUM + "members_of_different_incarnations_do_not_speak",),
+        (_NEW_QUORUM + "members_of_different_incarnations_refuse_each_other",),
     ),
     Mutant(
         "database-without-sync",

@@ -64,7 +64,7 @@ LEVELS: Final = (
         "Admissions.admit",
         "failure = cannot_follow(applicant.level, member.table.level)",
         "failure = cannot_follow(applicant.level, 1)",
-        (_DRIVERS + "who_cannot_follow_is_refused_in_words",),
+        (_DRIVERS + "a_member_below_the_level_is_refused_with_the_version_to_run",),
     ),
     Mutant(
         "old-program-dialled",
@@ -73,7 +73,7 @@ LEVELS: Final = (
         "Driver.peer_answered",
         "failure = cannot_follow(level, self._level)",
         "failure = cannot_follow(level, 1)",
-        (_DRIVERS + "who_cannot_follow_is_refused_in_words",),
+        (_DRIVERS + "a_member_below_the_level_is_refused_with_the_version_to_run",),
     ),
     Mutant(
         "level-wait-restarts",

@@ -1,4 +1,4 @@
-"""What is missing on a machine is named in one sentence by every program that needs it."""
+"""Every command names a missing dependency in one line."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ metadata.distribution = distribution
 
 
 def run(code: str, program: str, *arguments: str, directory: Path) -> tuple[int, list[str]]:
-    """The exit code and the lines of a program that is started after `code`."""
+    """Run `code` and then the program; return its exit code and its lines on standard error."""
     code += f"\nfrom {program} import main\nmain()"
     done = subprocess.run(
         [sys.executable, "-c", code, *arguments],
@@ -73,7 +73,7 @@ def test_a_package_that_only_http_workers_need_is_named(tmp_path: Path) -> None:
     assert (ended, "'parti[sidecar]'` brings httptools" in lines[-1]) == (2, True), lines
 
 
-def test_a_package_that_is_loaded_late_is_missed_at_the_start(tmp_path: Path) -> None:
+def test_a_missing_lazily_imported_package_is_reported_at_start(tmp_path: Path) -> None:
     missing = "import sys; sys.modules['prometheus_client'] = None"
     ended, (line,) = run(missing, "parti_sidecar.main", "--data-dir", "d", directory=tmp_path)
     assert (ended, "brings prometheus-client" in line) == (2, True), line

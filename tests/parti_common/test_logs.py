@@ -1,4 +1,4 @@
-"""Log lines: one per event, values kept apart from the sentence, nothing breaks a line."""
+"""Log output: one line per event, with the values separate from the message."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_json_keeps_a_traceback_in_its_line() -> None:
     assert "ValueError: invalid literal" in line["traceback"]
 
 
-def test_human_lines_quote_what_would_confuse() -> None:
+def test_human_lines_quote_ambiguous_values() -> None:
     stream = set_up(LogFormat.HUMAN)
     event(logging.getLogger("x"), "moved", partition=7, reason="no worker", text="a\nb", empty="")
     _, _, rest = stream.getvalue().partition(" ")
@@ -95,7 +95,7 @@ def test_setting_up_twice_writes_each_line_once() -> None:
     assert stream.getvalue().count("once") == 1
 
 
-def test_a_value_must_not_hide_what_every_line_has() -> None:
+def test_a_value_cannot_use_a_reserved_key() -> None:
     set_up(LogFormat.JSON)
     with pytest.raises(AssertionError, match="reserved"):
         event(logging.getLogger("x"), "e", time=1)

@@ -1,4 +1,4 @@
-"""A server that sheds does not work through calls that have waited for long."""
+"""A shedding server drops calls that have been queued for too long."""
 
 from __future__ import annotations
 

@@ -62,7 +62,7 @@ class Client:
 
 
 async def ends_with(call: Any) -> Failure:
-    """Read a stream to its end, which hides behind unread frames; gives its failure."""
+    """Read a stream to its end, skipping unread frames, and return its failure."""
 
     async def drained() -> Failure:
         with contextlib.suppress(grpc.aio.AioRpcError):
@@ -83,7 +83,7 @@ async def until(condition: Callable[[], object], what: str = "condition") -> Non
 
 
 class EchoWorker:
-    """A worker that answers each message with its payload, until it is told otherwise."""
+    """A worker that echoes each message's payload; with `answers=False` it holds the replies."""
 
     def __init__(self, client: Client, *, name: str = "echo", answers: bool = True) -> None:
         self.call = client.open("Worker.Attach", timeout=None)
@@ -99,7 +99,7 @@ class EchoWorker:
         self._task = asyncio.create_task(self._run())
 
     async def answer_all(self) -> None:
-        """Answer what was delivered meanwhile, and from now on at once."""
+        """Send the held replies, and answer later messages at once."""
         self.answers = True
         await self.call.write(app_pb2.WorkerFrame(results=self._unanswered))
 

@@ -13,7 +13,7 @@ MARGIN_MS = 3_000
 
 @pytest.fixture
 def early_answers(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Unary calls give up seconds before their deadline, so that the answer arrives in time."""
+    """Make unary calls time out seconds before their deadline, so that the answer arrives."""
     monkeypatch.setattr(deadlines, "DEADLINE_MARGIN_MS", MARGIN_MS)
     monkeypatch.setattr(deadlines, "DEADLINE_MARGIN_SHARE", 1)
     monkeypatch.setattr(service, "PREPARE_MARGIN_MS", MARGIN_MS)
@@ -21,6 +21,6 @@ def early_answers(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def patient_dials(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Members dial again when a handshake takes too long; a test's single call would fail."""
+    """Allow slow handshakes: members would redial, but a test's single call would fail."""
     options = dict(grpc_transport._CHANNEL) | {"grpc.min_reconnect_backoff_ms": 20_000}
     monkeypatch.setattr(grpc_transport, "_CHANNEL", list(options.items()))

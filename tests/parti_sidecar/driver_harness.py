@@ -41,17 +41,17 @@ FAST = SidecarConfig(
 
 
 async def until(condition: Callable[[], object]) -> None:
-    """Let the loop run until it holds."""
+    """Run the loop until the condition holds; fail after DEADLINE_S."""
     async with asyncio.timeout(DEADLINE_S):
-        while not condition():  # noqa: ASYNC110 - any condition, which nobody announces
+        while not condition():  # noqa: ASYNC110  # polls an arbitrary condition
             await asyncio.sleep(0.002)
 
 
 @dataclass
 class DirectLinks:
-    """What `PeerLinks` is to a driver."""
+    """Replaces `PeerLinks` with direct calls into the other drivers."""
 
-    world: DriverHarness
+    harness: DriverHarness
     me: MemberId
     forgotten: list[MemberId] = field(default_factory=list)
     heard_of: list[MemberId] = field(default_factory=list)
@@ -59,14 +59,14 @@ class DirectLinks:
 
     def send(self, member: MemberId, raft: list[bytes], session: list[bytes]) -> None:
         assert not self.closed, "nothing is sent over closed links"
-        target = self.world.running.get(member)
-        if target is None or {self.me, member} & self.world.cut:
+        target = self.harness.running.get(member)
+        if target is None or {self.me, member} & self.harness.cut:
             return
         asyncio.get_running_loop().call_soon(_give, target, self.me, raft, session)
 
     def send_snapshot(self, member: MemberId, message: bytes, data: bytes) -> None:
-        target, me = self.world.running.get(member), self.world.running[self.me]
-        ok = target is not None and not {self.me, member} & self.world.cut
+        target, me = self.harness.running.get(member), self.harness.running[self.me]
+        ok = target is not None and not {self.me, member} & self.harness.cut
         if target is not None and ok:
             target.peer_snapshot(self.me, message, data)
         asyncio.get_running_loop().call_soon(lambda: me.snapshot_sent(member, ok=ok))
@@ -123,7 +123,7 @@ class Run:
 
 
 class DriverHarness:
-    """Drivers by member; disks outlive them."""
+    """Starts and stops drivers by member id; their disks survive restarts."""
 
     def __init__(self) -> None:
         self.disks: dict[MemberId, MemoryDisk] = {}
@@ -132,7 +132,7 @@ class DriverHarness:
         self.cut: set[MemberId] = set()
 
     def make(self, member: int, **settings: Any) -> Run:
-        """A driver that is not started."""
+        """Create a driver without starting it."""
         me = MemberId(member)
         storage = MemoryStorage(self.disks.setdefault(me, MemoryDisk()), me)
         config = dataclasses.replace(FAST, name=f"m{member}", **settings)
@@ -148,7 +148,7 @@ class DriverHarness:
         return run
 
     async def found(self, *joiners: int) -> Run:
-        """A cluster of member 1 and others, in which everybody has a live lease."""
+        """Start member 1 and the joiners, and wait until each has a live lease."""
         first = await self.start(1, bootstrap=True, cluster_id="c")
         await until(lambda: not first.driver.ready_missing())
         for joiner in joiners:
@@ -168,7 +168,7 @@ class DriverHarness:
             await self.stop(member)
 
     async def join(self, _address: str, request: Any, _credentials: object) -> Admission:
-        """In place of the call over gRPC: whoever leads answers."""
+        """Replace the gRPC join call with a direct call to the leader."""
         leaders = [d for d in self.running.values() if d.member and d.member.is_leader]
         if not leaders:
             raise PartiError(Failure(Reason.NOT_READY, Executed.NO, "no cluster"))
@@ -200,14 +200,14 @@ def applicant_of(request: Any) -> Applicant:
 
 @asynccontextmanager
 async def drivers(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
-    """A world that is cleaned up, also after a failure."""
-    world = DriverHarness()
+    """Yield a harness, and stop all its drivers on exit."""
+    harness = DriverHarness()
     monkeypatch.setattr(
-        driver_module, "PeerLinks", lambda host, _router, _local: DirectLinks(world, host.me)
+        driver_module, "PeerLinks", lambda host, _router, _local: DirectLinks(harness, host.me)
     )
-    monkeypatch.setattr(join, "ask", world.join)
+    monkeypatch.setattr(join, "ask", harness.join)
     monkeypatch.setattr(join, "ROUND_AGAIN_LAST_MS", 20)
     try:
-        yield world
+        yield harness
     finally:
-        await world.stop_all()
+        await harness.stop_all()

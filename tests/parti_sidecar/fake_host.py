@@ -69,14 +69,14 @@ class FakeMember:
 
 @dataclass
 class FakeHost:
-    """Everything of `Host`, with what was reported kept for the test to look at."""
+    """A complete `Host` that records every call for the test to inspect."""
 
     me: MemberId
     table: Table | None
     addresses: dict[MemberId, str] = field(default_factory=dict)
     limits: RouterLimits = field(default_factory=RouterLimits)
     leader_is: MemberId = NO_MEMBER
-    complete: bool = True  # a leader whose state is
+    complete: bool = True  # whether a leader has caught up
     credentials: Credentials | None = None
     refusal: Failure | None = None
     failed: list[BaseException] = field(default_factory=list)
@@ -102,7 +102,7 @@ class FakeHost:
         self.left_behind_by: list[str] = []
         self.applicants: list[Applicant] = []
         self.prepared = asyncio.Event()
-        self.left = ""  # when it has prepared
+        self.left = ""  # the result of `prepare_to_stop`
         self.something = asyncio.Event()  # set with every report
         if self.table is not None:
             self.become_member(self.table)
@@ -116,7 +116,7 @@ class FakeHost:
         return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
 
     def touch(self) -> None:
-        """There is no member that has turns."""
+        """Do nothing: there is no engine."""
 
     def settle(self) -> None:
         if self.router is None:
@@ -169,7 +169,7 @@ class FakeHost:
             raise PartiError(failure)
 
     def peer_able_for(self, sender: MemberId, able_for_ms: int) -> None:
-        """Nobody counts here."""
+        """Do nothing: the fake has no level timer."""
 
     def able_for_ms(self) -> int:
         return 0

@@ -19,18 +19,18 @@ LIMIT_S = 5.0
 
 
 def frame(kind: int, body: bytes = b"") -> bytes:
-    """One frame as it stands on the wire."""
+    """Encode one frame."""
     return len(body).to_bytes(4, "big") + bytes([kind]) + body
 
 
 def hello(handshake: peer_pb2.Handshake | None, kind: peer_pb2.StreamKind) -> bytes:
-    """The first frame."""
+    """Encode a member's HELLO frame."""
     said = peer_pb2.StreamHello(handshake=handshake, kind=kind)
     return frame(HELLO, said.SerializeToString())
 
 
 class RawStream:
-    """One connection to a port of streams, or with `over` the other end of one."""
+    """A raw connection to a stream port; `over` wraps the accepting end instead."""
 
     def __init__(self, address: str) -> None:
         host, _, port = address.rpartition(":")
@@ -40,7 +40,7 @@ class RawStream:
 
     @classmethod
     def over(cls, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Self:
-        """Take a connection that was accepted."""
+        """Wrap an accepted connection."""
         stream = cls("accepted:0")
         stream._reader, stream._writer = reader, writer
         return stream
@@ -53,7 +53,7 @@ class RawStream:
         self._writer.close()
 
     async def introduce(self, first: bytes) -> None:
-        """Say the first words and be accepted."""
+        """Send the HELLO frame and expect ACCEPTED."""
         await self.send(first)
         kind, _ = await self.read()
         assert kind == ACCEPTED, kind
@@ -68,25 +68,25 @@ class RawStream:
         self._writer.write_eof()
 
     def reset(self) -> None:
-        """Break the connection off."""
+        """Abort the connection with a TCP reset."""
         connection = self._writer.get_extra_info("socket")
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self._writer.transport.abort()
 
     async def read(self, limit_s: float = LIMIT_S) -> tuple[int, bytes]:
-        """The next frame: kind and body. Raises EOFError when there is none."""
+        """Return the next frame's kind and body. Raises EOFError if the connection has ended."""
         async with asyncio.timeout(limit_s):
             size, kind = struct.unpack(">IB", await self._reader.readexactly(5))
             return kind, await self._reader.readexactly(size)
 
     async def ends(self) -> None:
-        """The other side ends the connection, whatever it says before."""
+        """Wait until the peer closes the connection, discarding its frames."""
         async with asyncio.timeout(LIMIT_S):
             while await self._reader.read(1 << 16):
                 pass
 
     async def ends_with(self, limit_s: float = LIMIT_S) -> Failure:
-        """The failure that ends the stream; frames before it are skipped."""
+        """Return the failure in the END frame, skipping earlier frames."""
         while True:
             kind, body = await self.read(limit_s)
             if kind == END:

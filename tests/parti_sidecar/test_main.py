@@ -1,4 +1,4 @@
-"""`parti-sidecar` as a real process: what it says and how it exits when it cannot start."""
+"""`parti-sidecar` as a real process: its errors and exit codes when it cannot start."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def run_sidecar(
 
 
 def refused(code: int, *argv: str) -> list[str]:
-    """The lines on standard error; nothing else may be there."""
+    """Run the sidecar, expect this exit code, and return its error lines without their prefix."""
     done = run_sidecar(*argv)
     assert done.returncode == code, done.stderr
     assert done.stdout == ""
@@ -96,7 +96,7 @@ def test_settings_are_printed_without_a_data_directory_too() -> None:
     assert (printed["zone"], "data_dir" in printed) == ("z1", False)
 
 
-def test_what_is_wrong_is_not_printed_as_settings() -> None:
+def test_invalid_settings_are_not_printed() -> None:
     (line,) = refused(EXIT_CANNOT_START, "--voters-max", "2", "--print-config")
     assert line == "voters_max (2) must be odd"
 
@@ -173,7 +173,7 @@ sys.exit(main.start(sys.argv[1:], os.environ))
 """
 
 
-def test_a_removal_that_cannot_be_written_down_is_told_in_lines_too(tmp_path: Path) -> None:
+def test_a_removal_that_cannot_be_stored_reports_both_errors(tmp_path: Path) -> None:
     free = [f"--{api}-address=127.0.0.1:0" for api in ("app", "peer", "admin", "http")]
     argv = ("--data-dir", str(tmp_path), *free)
     done = run_sidecar(*argv, options=("-c", REMOVED_ON_A_FULL_DISK), module=())
@@ -211,7 +211,7 @@ def test_an_idle_sidecar_does_without_large_modules() -> None:
 def test_a_disk_that_hangs_at_the_very_end_holds_up_no_exit(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """The loop has ended by then, and with it whoever heard a second signal."""
+    """By then the event loop, which handles a second signal, has stopped."""
     disk, closing = threading.Event(), threading.Event()
 
     class Hanging:

@@ -108,7 +108,7 @@ def sidecar(
 def test_a_cluster_keeps_the_partitions_of_its_founding_however_the_file_is_read_now(
     tmp_path: Path,
 ) -> None:
-    """Releases up to 0.1 took the octal 26 for 032."""
+    """Releases up to 0.1 read 032 as octal, which is 26."""
     with sidecar(tmp_path / "m", "--bootstrap", "--partitions", "26", "--name", "7") as running:
         running.until(lambda: running.get("/readyz")[0] == 200)
     path = tmp_path / "parti.yaml"
@@ -138,8 +138,8 @@ def test_a_founding_member_serves_and_drains(tmp_path: Path) -> None:
         assert not (running.data_dir / ADDRESSES_NAME).exists()
 
 
-def test_a_program_that_cannot_follow_the_cluster_ends_with_words(tmp_path: Path) -> None:
-    """It was restarted in the moment of the raise: its disk does not say so yet."""
+def test_a_version_below_the_clusters_level_exits_with_an_error(tmp_path: Path) -> None:
+    """The member restarted during the raise, so its identity record still has the old level."""
     following = NEWEST_LEVEL + 1
     founder = NewMember(MemberId(7), "m", "")
     table = Table.initial("c", 4, Policy(), founder)

@@ -16,7 +16,7 @@ One thread at a time may use a storage (`StorageWriter`, once the member runs); 
 may be called from any thread.
 """
 
-# ruff: noqa: N818 - the errors are named for the condition, as the design's glossary has them
+# ruff: noqa: N818 - the errors are named after the condition
 from __future__ import annotations
 
 from collections.abc import Sequence

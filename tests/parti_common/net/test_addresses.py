@@ -1,4 +1,4 @@
-"""Addresses of sidecars, in every form that people write."""
+"""Parsing of sidecar addresses in every form that users write."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ from parti_common.net.addresses import BadAddressError, host_of, read_address
         (" ", ""),
     ],
 )
-def test_what_has_one_meaning_is_read(written: str, meant: str) -> None:
+def test_an_unambiguous_address_is_normalized(written: str, meant: str) -> None:
     assert read_address(written, 5100) == meant
     assert read_address(meant, 1) == meant, "read twice it stays as it is"
 
@@ -75,7 +75,7 @@ def test_what_has_one_meaning_is_read(written: str, meant: str) -> None:
         ("unix:", "path of the socket"),
     ],
 )
-def test_anything_else_is_refused_with_the_cause(written: str, cause: str) -> None:
+def test_an_invalid_address_is_refused_with_the_cause(written: str, cause: str) -> None:
     with pytest.raises(BadAddressError) as caught:
         read_address(written, 5100)
     assert cause in str(caught.value)

@@ -10,14 +10,14 @@ from parti_common.net.credentials import CredentialsError, Role, caller_from_nam
 from tests.support.certificates import CLUSTER, authority, folder
 
 
-def test_a_folder_tells_cluster_and_end(tmp_path: Path) -> None:
+def test_loading_reads_the_cluster_name(tmp_path: Path) -> None:
     found = load_credentials(folder(tmp_path, authority()))
     assert found.cluster == CLUSTER
     assert found.channel is found.channel
 
 
-def test_one_that_has_run_out_is_read(tmp_path: Path) -> None:
-    """A cluster that was off for long waits for new files, and must start for that."""
+def test_an_expired_certificate_is_loaded(tmp_path: Path) -> None:
+    """A cluster that was off for long must start, so that it can receive new certificates."""
     load_credentials(folder(tmp_path, authority(), days=1, made_ago=timedelta(days=3)))
 
 
@@ -32,7 +32,7 @@ def test_one_that_has_run_out_is_read(tmp_path: Path) -> None:
         ("ca.crt", "of another", "does not verify"),
     ],
 )
-def test_what_does_not_fit_is_refused_with_the_cause(
+def test_unusable_files_are_refused_with_the_cause(
     tmp_path: Path, file: str, content: bytes | str | None, said: str
 ) -> None:
     good = folder(tmp_path / "good", authority())
@@ -63,20 +63,22 @@ def test_half_a_certificate_is_refused(tmp_path: Path) -> None:
         ([], ["parti:///operator"], Role.OPERATOR),
         ([], [f"parti://{CLUSTER}/Admin"], Role.ADMIN),
         ([CLUSTER], ["parti:///reader"], Role.READER),
-        ([CLUSTER], [], Role.OPERATOR),  # made by hand, or by another CA
+        ([CLUSTER], [], Role.OPERATOR),  # issued by a user or by another CA
         ([CLUSTER], ["spiffe://somebody/else"], Role.OPERATOR),
         ([CLUSTER], ["parti:///emperor"], None),
         (["other"], [], None),
         ([], [], None),
     ],
 )
-def test_names_give_a_role(dns: list[str], uris: list[str], role: Role | None) -> None:
+def test_certificate_names_determine_the_role(
+    dns: list[str], uris: list[str], role: Role | None
+) -> None:
     assert caller_from_names(dns, uris, CLUSTER).role is role
 
 
 @pytest.mark.parametrize("file", ["tls.crt", "tls.key", "ca.crt"])
 async def test_a_file_saved_on_windows_works_with_grpc_too(tmp_path: Path, file: str) -> None:
-    """gRPC has a TLS library of its own, which the check of the folder does not use."""
+    """gRPC has its own TLS library, which the test handshake at load does not exercise."""
     good = folder(tmp_path, authority())
     plain = load_credentials(good)
     (good / file).write_text((good / file).read_text(), encoding="utf-8-sig", newline="\r\n")

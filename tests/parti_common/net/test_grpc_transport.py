@@ -1,4 +1,4 @@
-"""Addresses and options: what is bound, what is refused, and that the options have their effect."""
+"""Binding of addresses and sockets, and the effect of the pinned gRPC options."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ async def test_a_live_unix_socket_is_not_replaced(server: grpc.aio.Server, tmp_p
     path = str(tmp_path / "app.sock")
     held = UnixSocket(path)
     assert held.bind(server) == f"unix:{path}"
-    mode = stat.S_IMODE(os.stat(path).st_mode)  # noqa: PTH116  # no blocking worth a thread
+    mode = stat.S_IMODE(os.stat(path).st_mode)  # noqa: PTH116  # too quick to need a thread
     assert mode == 0o660, oct(mode)
     second = make_server()
     with pytest.raises(BindError, match="another process holds it"):
@@ -120,7 +120,7 @@ async def test_streams_have_a_unix_socket_beside_that_of_the_api(
     before = os.umask(0o027)
     listening = await held.listen_for_streams(_HangsUp)
     assert os.umask(before) == 0o027
-    mode = stat.S_IMODE(os.stat(beside).st_mode)  # noqa: PTH116  # no blocking worth a thread
+    mode = stat.S_IMODE(os.stat(beside).st_mode)  # noqa: PTH116  # too quick to need a thread
     assert mode == 0o660, oct(mode)
     reader, writer = await asyncio.open_unix_connection(str(beside))
     assert await reader.read() == b""
@@ -128,7 +128,7 @@ async def test_streams_have_a_unix_socket_beside_that_of_the_api(
     listening.close()
     await listening.wait_closed()
     held.release()
-    assert not beside.exists()  # a folder of this test
+    assert not beside.exists()
 
 
 async def test_a_file_where_the_socket_of_streams_should_be_stays(
@@ -168,7 +168,7 @@ async def test_a_file_where_the_socket_should_be_is_refused_and_unlocked(
     again.release()
 
 
-async def test_the_umask_is_as_before(server: grpc.aio.Server, tmp_path: Path) -> None:
+async def test_binding_restores_the_umask(server: grpc.aio.Server, tmp_path: Path) -> None:
     before = os.umask(0o027)
     try:
         held = UnixSocket(str(tmp_path / "app.sock"))
@@ -198,10 +198,10 @@ async def test_each_purpose_has_a_connection_of_its_own(server: grpc.aio.Server)
 
 
 @pytest.mark.parametrize("purpose", Purpose)
-async def test_a_frozen_server_breaks_the_stream_but_a_slow_link_no_snapshot(
+async def test_a_frozen_server_breaks_calls_but_snapshot_channels_wait_longer(
     monkeypatch: pytest.MonkeyPatch, purpose: Purpose
 ) -> None:
-    """A server that accepts and then says nothing more, as a stopped process does."""
+    """The server accepts and then sends nothing, like a stopped process."""
     quick = {"grpc.keepalive_time_ms": 200}
     options = [(name, quick.get(name, value)) for name, value in grpc_transport._CHANNEL]
     monkeypatch.setattr(grpc_transport, "_CHANNEL", options)
@@ -229,8 +229,8 @@ async def test_a_frozen_server_breaks_the_stream_but_a_slow_link_no_snapshot(
     await frozen.wait_closed()
 
 
-async def test_who_does_not_answer_a_connection_is_given_up_long_before_the_call() -> None:
-    """Leases are renewed over links: one that dials a dead machine may not hang for a whole TTL."""
+async def test_dialling_a_silent_server_fails_long_before_the_call_deadline() -> None:
+    """Lease renewals use these links, so dialling a dead machine must not take a whole TTL."""
     started = asyncio.get_running_loop().time()
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"

@@ -1,4 +1,4 @@
-"""Sockets that listen: their end, whatever the moment at which somebody dials."""
+"""Stopping a server at every moment of an incoming connection."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ BACKLOG = 4
 
 
 class _Met(asyncio.Protocol):
-    """Notes that it met its connection."""
+    """Records the transports that reach `connection_made`."""
 
     def __init__(self, met: list[asyncio.BaseTransport]) -> None:
         self._met = met
@@ -27,18 +27,18 @@ class _Met(asyncio.Protocol):
 
 @pytest.mark.parametrize("run", [uvloop.run, asyncio.run], ids=["as shipped", "asyncio"])
 @pytest.mark.parametrize("rounds", range(7))
-def test_a_server_stops_without_losing_whom_it_accepts_just_then(
+def test_stopping_a_server_leaks_no_connection_that_is_being_accepted(
     run: Callable[[Coroutine[Any, Any, None]], None], rounds: int
 ) -> None:
     run(_stop_after(rounds))
 
 
 async def _stop_after(rounds: int) -> None:
-    """Stop a server so many rounds of the loop after somebody dialled."""
+    """Stop a server this many loop iterations after a client has dialled."""
     loop = asyncio.get_running_loop()
     told: list[dict[str, Any]] = []
     loop.set_exception_handler(lambda _, context: told.append(context))
-    loop.set_debug(True)  # or the loop keeps to itself that it could not take a connection
+    loop.set_debug(True)  # otherwise the loop does not report a failed accept
     met: list[asyncio.BaseTransport] = []
     listening = listening_socket("127.0.0.1", 0)
     server = await loop.create_server(lambda: _Met(met), sock=listening, backlog=BACKLOG)
@@ -50,10 +50,10 @@ async def _stop_after(rounds: int) -> None:
         known = list(met)
         for transport in known:
             transport.close()
-        for _ in range(5):  # who comes late would come now
+        for _ in range(5):  # a late connection would arrive now
             await asyncio.sleep(0)
         assert not told
-        assert met == known  # who came in was known when the server had stopped
+        assert met == known  # every accepted connection was known when the server stopped
         dialled.settimeout(10)
         try:
             assert dialled.recv(1) == b""

@@ -1,4 +1,4 @@
-"""Both sides of a stream of frames on real sockets, for its tests."""
+"""Test helpers that run both ends of a frame stream on real sockets."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ P = ParamSpec("P")
 
 
 def on_uvloop(test: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:
-    """Run the test on the event loop of the process; other tests use the standard one."""
+    """Run the test on uvloop, as the sidecar does; other tests use asyncio's loop."""
 
     @functools.wraps(test)
     def run(*args: P.args, **kwargs: P.kwargs) -> None:
@@ -36,7 +36,7 @@ def on_uvloop(test: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]
 
 
 class User:
-    """Keeps what it is told; sends what is in `queue`, all of it in one frame."""
+    """A `StreamUser` that records its callbacks and sends all of `queue` as one frame."""
 
     def __init__(self) -> None:
         self.stream: FrameStream | None = None
@@ -85,7 +85,7 @@ async def listening(
     bytes_max: int = BYTES_MAX,
     side: Side = TO_MEMBERS,
 ) -> AsyncIterator[str]:
-    """A port whose one stream is for `user`; at the end nothing is left of it."""
+    """Listen for one stream that belongs to `user`, and check on exit that it ended once."""
     server, bound = await listen_for_streams(
         address, lambda: FrameStream(user, side, bytes_max=bytes_max)
     )
@@ -102,7 +102,7 @@ async def listening(
 
 @asynccontextmanager
 async def pair() -> AsyncIterator[tuple[User, User]]:
-    """Both sides of a stream."""
+    """Yield the users of both ends of a connected stream."""
     one, two = User(), User()
     async with listening(two) as bound:
         host, _, port = bound.rpartition(":")
@@ -118,7 +118,7 @@ async def pair() -> AsyncIterator[tuple[User, User]]:
 async def raw_stream(
     bytes_max: int = BYTES_MAX, side: Side = TO_MEMBERS
 ) -> AsyncIterator[tuple[User, RawStream]]:
-    """A stream whose other side the test plays byte by byte."""
+    """Yield a stream's user and the raw connection on which the test acts as its peer."""
     user = User()
     async with listening(user, bytes_max=bytes_max, side=side) as bound, RawStream(bound) as raw:
         await until(lambda: user.stream, "the connection")

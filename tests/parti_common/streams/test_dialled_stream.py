@@ -1,4 +1,4 @@
-"""The side that dials, against peers that refuse, lie, are silent or are not there."""
+"""The client side of a stream, against peers that refuse, misbehave, stay silent or are absent."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Peer = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[Any, Any
 
 
 class _Owner:
-    """Keeps what it is told."""
+    """A `StreamOwner` that records its callbacks."""
 
     def __init__(self) -> None:
         self.stream: FrameStream | None = None
@@ -63,7 +63,7 @@ async def _run(owner: _Owner, address: str, *, handshake_ms: int = 2_000) -> Non
 
 @asynccontextmanager
 async def _peer(peer: Peer, host: str = "127.0.0.1") -> AsyncIterator[str]:
-    """A port of streams behind which `peer` plays; gives its address."""
+    """Serve connections with `peer`, and yield the address."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -85,8 +85,8 @@ async def _ends(owner: _Owner, address: str, *, handshake_ms: int = 2_000) -> Fa
     return caught.value.failure
 
 
-def _says(*frames: bytes, told: list[Failure] | None = None) -> Peer:
-    """A peer that answers the hello with these bytes and keeps the reason it is told."""
+def _replying_with(*frames: bytes, told: list[Failure] | None = None) -> Peer:
+    """Return a peer that answers HELLO with these bytes and records the END reason."""
 
     async def peer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         stream = RawStream.over(reader, writer)
@@ -100,7 +100,7 @@ def _says(*frames: bytes, told: list[Failure] | None = None) -> Peer:
     return peer
 
 
-LIES = {
+VIOLATIONS = {
     "a frame before the acceptance": [frame(DATA, b"x")],
     "two acceptances": [frame(ACCEPTED), frame(ACCEPTED)],
     "a hello in return": [frame(HELLO)],
@@ -108,10 +108,12 @@ LIES = {
 }
 
 
-@pytest.mark.parametrize("lie", LIES.values(), ids=LIES.keys())
-async def test_a_peer_out_of_turn_is_told_so(owner: _Owner, lie: list[bytes]) -> None:
+@pytest.mark.parametrize("violation", VIOLATIONS.values(), ids=VIOLATIONS.keys())
+async def test_an_unexpected_frame_is_reported_to_the_peer(
+    owner: _Owner, violation: list[bytes]
+) -> None:
     told: list[Failure] = []
-    async with _peer(_says(*lie, told=told)) as address:
+    async with _peer(_replying_with(*violation, told=told)) as address:
         failure = await _ends(owner, address)
         assert failure.reason is Reason.MALFORMED_FRAME
         await until(lambda: told, "the reason")
@@ -122,7 +124,9 @@ async def test_a_peer_out_of_turn_is_told_so(owner: _Owner, lie: list[bytes]) ->
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1", "localhost"])
 async def test_the_port_is_dialled_at_the_host_of_the_address(owner: _Owner, host: str) -> None:
-    peer = _says(frame(ACCEPTED, b"welcome"), frame(DATA, b"first"), frame(DATA, b"second"))
+    peer = _replying_with(
+        frame(ACCEPTED, b"welcome"), frame(DATA, b"first"), frame(DATA, b"second")
+    )
     async with _peer(peer, host) as address:
         running = asyncio.create_task(_run(owner, address))
         await until(lambda: len(owner.bodies) == 2, "the frames")
@@ -136,10 +140,10 @@ async def test_the_port_is_dialled_at_the_host_of_the_address(owner: _Owner, hos
     assert owner.stream.closed.done(), "nothing of the connection is left"
 
 
-async def test_a_refusal_is_raised_as_it_was_told(owner: _Owner) -> None:
+async def test_the_peers_refusal_is_raised_unchanged(owner: _Owner) -> None:
     said = Failure(Reason.WRONG_CLUSTER, Executed.NO, "not here")
     refusal = frame(END, detail_of(said).SerializeToString())
-    async with _peer(_says(refusal)) as address:
+    async with _peer(_replying_with(refusal)) as address:
         assert await _ends(owner, address) == said
     assert owner.stream is None
     assert owner.closes == 0
@@ -158,16 +162,16 @@ async def test_the_end_of_an_open_stream_is_raised_too(owner: _Owner) -> None:
     assert owner.closes == 1
 
 
-async def test_a_peer_that_never_answers_is_given_up(owner: _Owner) -> None:
-    async with _peer(_says()) as address:
+async def test_a_handshake_without_an_answer_times_out(owner: _Owner) -> None:
+    async with _peer(_replying_with()) as address:
         failure = await _ends(owner, address, handshake_ms=50)
     assert failure.reason is Reason.CONNECTION_LOST
     assert "no answer to the handshake within 50 ms" in failure.message
     assert owner.closes == 0
 
 
-async def test_a_port_where_nobody_listens(owner: _Owner) -> None:
-    async with _peer(_says()) as address:
+async def test_dialling_a_closed_port_fails_with_connection_lost(owner: _Owner) -> None:
+    async with _peer(_replying_with()) as address:
         pass
     failure = await _ends(owner, address)
     assert failure.reason is Reason.CONNECTION_LOST
@@ -178,22 +182,22 @@ async def test_a_port_where_nobody_listens(owner: _Owner) -> None:
 async def test_a_bug_of_the_owner_is_raised_as_it_is(
     owner: _Owner, monkeypatch: pytest.MonkeyPatch, method: str
 ) -> None:
-    def break_down(*_any: object) -> None:
+    def raise_bug(*_any: object) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(owner, method, break_down)
+    monkeypatch.setattr(owner, method, raise_bug)
     goodbye = frame(END, errors_pb2.ErrorDetail().SerializeToString())
-    peer = _says(frame(ACCEPTED), frame(DATA, b"x"), goodbye)
+    peer = _replying_with(frame(ACCEPTED), frame(DATA, b"x"), goodbye)
     async with _peer(peer) as address:
         with pytest.raises(ZeroDivisionError):
             await asyncio.wait_for(_run(owner, address), LIMIT_S)
 
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
-def test_a_dialling_that_is_cancelled_while_it_connects_ends(
+def test_cancelling_during_connect_does_not_hang(
     run: Callable[[Coroutine[Any, Any, None]], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """uvloop then tells nobody that the connection is gone."""
+    """uvloop does not call `connection_lost` in this case."""
     monkeypatch.setattr(frame_stream, "LINGER_MS", 50)
 
     async def cancel_early() -> None:
@@ -204,7 +208,7 @@ def test_a_dialling_that_is_cancelled_while_it_connects_ends(
                 super().connected(stream)
                 dialling.cancel()
 
-        async with _peer(_says()) as address:
+        async with _peer(_replying_with()) as address:
             stream = Early(_Owner(), TO_MEMBERS, hello=b"hello", bytes_max=1 << 20)
             port = int(address.rpartition(":")[2])
             dialling = asyncio.create_task(

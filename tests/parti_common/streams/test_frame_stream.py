@@ -1,4 +1,4 @@
-"""A stream of frames on real sockets: batches by itself, back pressure, liveness, ways to end."""
+"""Frame streams on real sockets: batching, backpressure, liveness and shutdown."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def test_frames_go_both_ways_in_order(address: str) -> None:
 
 
 @on_uvloop
-async def test_the_first_frame_of_a_turn_leaves_at_once_and_the_rest_share_one() -> None:
+async def test_the_first_frame_of_an_iteration_is_sent_at_once_and_the_rest_are_batched() -> None:
     async with raw_stream() as (user, raw):
         for number in range(10):
             user.send(b"%d" % number)
@@ -44,7 +44,7 @@ async def test_the_first_frame_of_a_turn_leaves_at_once_and_the_rest_share_one()
 
 
 @on_uvloop
-async def test_who_has_more_in_this_turn_gets_it_into_one_frame() -> None:
+async def test_wake_soon_batches_a_whole_iteration_into_one_frame() -> None:
     async with raw_stream() as (user, raw):
         assert user.stream is not None
         for number in range(10):
@@ -56,7 +56,7 @@ async def test_who_has_more_in_this_turn_gets_it_into_one_frame() -> None:
 
 
 @on_uvloop
-async def test_an_idle_stream_takes_nothing_by_itself() -> None:
+async def test_an_idle_stream_does_not_call_take() -> None:
     async with raw_stream() as (user, raw):
         user.send(b"x")
         await raw.read()
@@ -90,7 +90,7 @@ async def test_nothing_is_taken_while_the_other_side_does_not_read() -> None:
 
 
 @on_uvloop
-async def test_a_side_that_takes_nothing_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_peer_that_stops_reading_fails_the_stream(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
     monkeypatch.setattr(frame_stream, "WRITE_STALL_MS", 50)
     async with pair() as (one, two):
@@ -104,7 +104,7 @@ async def test_a_side_that_takes_nothing_is_given_up(monkeypatch: pytest.MonkeyP
 
 
 @on_uvloop
-async def test_silence_is_asked_about_and_an_answer_is_enough(
+async def test_silence_triggers_a_ping_and_a_pong_keeps_the_stream_open(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
@@ -117,8 +117,8 @@ async def test_silence_is_asked_about_and_an_answer_is_enough(
 
 
 @on_uvloop
-async def test_a_silent_side_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As a frozen process: its kernel confirms, it says nothing."""
+async def test_a_silent_peer_fails_the_stream(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Like a frozen process: its kernel acknowledges, but it sends nothing."""
     monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
     monkeypatch.setattr(frame_stream, "PING_AFTER_MS", 50)
     async with raw_stream(side=replace(TO_MEMBERS, answer_ms=30)) as (user, _):
@@ -128,7 +128,7 @@ async def test_a_silent_side_is_given_up(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 @on_uvloop
-async def test_a_side_that_must_give_signs_is_asked_and_given_up_earlier(
+async def test_a_shorter_silence_timeout_pings_and_fails_earlier(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
@@ -141,8 +141,10 @@ async def test_a_side_that_must_give_signs_is_asked_and_given_up_earlier(
 
 
 @on_uvloop
-async def test_looks_are_not_caught_up_after_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The process itself stood still: the answer may be there and not be read yet."""
+async def test_missed_liveness_checks_are_not_replayed_after_a_pause(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """After this process was paused, the peer's answer may have arrived and still be unread."""
     monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 1)
     monkeypatch.setattr(frame_stream, "PING_AFTER_MS", 1_000_000)
     async with raw_stream() as (user, raw):
@@ -152,7 +154,7 @@ async def test_looks_are_not_caught_up_after_a_pause(monkeypatch: pytest.MonkeyP
         stopping = socket.socketpair()
         stopping[0].settimeout(0.2)
         with pytest.raises(TimeoutError):
-            stopping[0].recv(1)  # the event loop stands still
+            stopping[0].recv(1)  # block the event loop
         for each in stopping:
             each.close()
         await asyncio.sleep(0)
@@ -168,8 +170,8 @@ async def test_a_ping_is_answered() -> None:
 
 
 @on_uvloop
-async def test_it_is_known_when_the_other_side_has_read_everything() -> None:
-    """Also what waits to be taken, behind a transport that is full."""
+async def test_all_read_returns_when_the_peer_has_read_everything() -> None:
+    """This includes frames that are still queued behind a full write buffer."""
     async with pair() as (one, two):
         assert one.stream is not None
         assert two.stream is not None
@@ -186,7 +188,7 @@ async def test_it_is_known_when_the_other_side_has_read_everything() -> None:
 
 
 @on_uvloop
-async def test_whether_all_is_read_is_asked_behind_what_waits_to_be_taken() -> None:
+async def test_all_read_pings_after_the_queued_frames() -> None:
     async with raw_stream() as (user, raw):
         assert user.stream is not None
         user.stream.pause_writing()
@@ -200,7 +202,7 @@ async def test_whether_all_is_read_is_asked_behind_what_waits_to_be_taken() -> N
 
 
 @on_uvloop
-async def test_who_waits_until_all_is_read_is_released_by_the_end() -> None:
+async def test_all_read_returns_when_the_stream_ends() -> None:
     async with raw_stream() as (user, raw):
         assert user.stream is not None
         reading = asyncio.create_task(user.stream.all_read())
@@ -210,7 +212,7 @@ async def test_who_waits_until_all_is_read_is_released_by_the_end() -> None:
 
 
 @on_uvloop
-async def test_a_side_that_does_not_read_gets_no_heap_of_answers() -> None:
+async def test_no_pongs_are_queued_for_a_peer_that_does_not_read() -> None:
     async with raw_stream() as (user, raw):
         assert user.stream is not None
         user.stream.pause_writing()
@@ -222,7 +224,7 @@ async def test_a_side_that_does_not_read_gets_no_heap_of_answers() -> None:
 
 
 @on_uvloop
-async def test_the_reason_of_this_side_is_told_and_arrives_in_spite_of_unread_bytes() -> None:
+async def test_the_end_reason_reaches_the_peer_despite_unread_bytes() -> None:
     async with raw_stream(bytes_max=10) as (user, raw):
         await raw.send(frame(DATA, b"good"), frame(DATA, bytes(3 << 20)))
         failure = await raw.ends_with()
@@ -232,7 +234,7 @@ async def test_the_reason_of_this_side_is_told_and_arrives_in_spite_of_unread_by
 
 
 @on_uvloop
-async def test_nothing_is_heard_after_the_end() -> None:
+async def test_no_frames_are_delivered_after_the_end() -> None:
     async with raw_stream() as (user, raw):
         assert user.stream is not None
         user.stream.end(PartiError(Failure(Reason.CONFLICT, Executed.UNKNOWN, "replaced")))
@@ -245,7 +247,7 @@ async def test_nothing_is_heard_after_the_end() -> None:
 
 
 @on_uvloop
-async def test_one_who_stays_after_the_last_frame_is_hung_up_on(
+async def test_a_peer_that_stays_connected_after_end_is_disconnected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(frame_stream, "LINGER_MS", 50)
@@ -258,7 +260,7 @@ async def test_one_who_stays_after_the_last_frame_is_hung_up_on(
 
 
 @on_uvloop
-async def test_the_reason_of_the_other_side_is_known_here() -> None:
+async def test_the_peers_end_reason_is_reported() -> None:
     async with pair() as (one, two):
         assert two.stream is not None
         said = Failure(Reason.DRAINING, Executed.UNKNOWN, "I leave")
@@ -277,7 +279,7 @@ async def test_an_end_that_cannot_be_read_is_malformed(body: bytes) -> None:
 
 
 @on_uvloop
-async def test_a_user_may_refuse_a_frame_and_is_asked_no_more() -> None:
+async def test_a_user_that_raises_on_a_frame_gets_no_more_frames() -> None:
     def refuse(_body: bytes) -> None:
         raise MalformedFrameError("not this one")
 
@@ -304,12 +306,12 @@ async def test_a_refusal_on_a_connection_that_is_gone_is_harmless() -> None:
 
 
 @on_uvloop
-async def test_the_words_of_a_bug_stay_inside() -> None:
-    def break_down(_body: bytes) -> None:
+async def test_the_text_of_an_unexpected_exception_is_not_sent_to_the_peer() -> None:
+    def raise_bug(_body: bytes) -> None:
         raise ValueError("secret")
 
     async with raw_stream() as (user, raw):
-        user.on_frame = break_down
+        user.on_frame = raise_bug
         await raw.send(frame(DATA, b"1"))
         failure = await raw.ends_with()
         assert (failure.reason, failure.message) == (Reason.INTERNAL, INTERNAL_TEXT)
@@ -318,21 +320,21 @@ async def test_the_words_of_a_bug_stay_inside() -> None:
 
 
 @on_uvloop
-async def test_a_bug_while_taking_ends_the_stream_and_not_who_woke_it(
+async def test_an_exception_in_take_ends_the_stream_and_does_not_reach_the_caller_of_wake(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def break_down() -> bytes:
+    def raise_bug() -> bytes:
         raise ZeroDivisionError
 
     async with raw_stream() as (user, raw):
-        monkeypatch.setattr(user, "take", break_down)
+        monkeypatch.setattr(user, "take", raise_bug)
         user.send(b"x")
         assert isinstance(user.error, ZeroDivisionError)
         assert (await raw.ends_with()).reason is Reason.INTERNAL
 
 
 @on_uvloop
-async def test_the_end_without_a_word_is_told_apart_from_a_broken_connection() -> None:
+async def test_a_clean_close_is_distinguished_from_a_broken_connection() -> None:
     async with raw_stream() as (user, raw):
         raw.stop_sending()
         await until(lambda: user.error, "the end")
@@ -363,7 +365,7 @@ async def test_a_close_sends_what_was_written() -> None:
 
 
 @on_uvloop
-async def test_the_end_of_a_served_stream_does_not_invite_sending_again() -> None:
+async def test_the_end_of_a_served_stream_never_claims_not_executed() -> None:
     async with raw_stream() as (user, raw):
         assert user.stream is not None
         user.stream.served = True

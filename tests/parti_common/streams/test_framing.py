@@ -1,4 +1,4 @@
-"""Frames on a stream of bytes: whole, in pieces of any size, too large, of no kind."""
+"""Splitting bytes into frames: whole, fragmented, oversized and of unknown kind."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_the_layout_is_that_of_the_protocol() -> None:
     assert [int(kind) for kind in FrameKind] == [1, 2, 3, 4, 5, 6, 7]
 
 
-def test_a_frame_of_the_limit_is_taken_and_one_above_is_refused_by_its_header_alone() -> None:
+def test_a_frame_at_the_limit_is_accepted_and_a_larger_one_refused_by_its_header() -> None:
     splitter = FrameSplitter(LIMIT)
     largest = framed(FrameKind.DATA, bytes(LIMIT))
     assert list(splitter.feed(largest)) == [(FrameKind.DATA, bytes(LIMIT))]
@@ -62,7 +62,7 @@ def test_the_limit_can_be_raised_between_two_frames() -> None:
 
 
 @pytest.mark.parametrize("number", [0, 8, 255])
-def test_an_unknown_kind_is_malformed_and_what_came_before_counts(number: int) -> None:
+def test_an_unknown_kind_is_malformed_and_earlier_frames_are_delivered(number: int) -> None:
     splitter = FrameSplitter(LIMIT)
     data = framed(FrameKind.DATA, b"good") + bytes([0, 0, 0, 0, number])
     feeding = splitter.feed(data)
@@ -71,8 +71,8 @@ def test_an_unknown_kind_is_malformed_and_what_came_before_counts(number: int) -
         next(feeding)
 
 
-def test_a_long_frame_in_small_pieces_is_not_searched_again_with_each() -> None:
-    """A frame of many pieces is put together once; what waits is never more than the limit."""
+def test_a_long_frame_in_small_pieces_is_reassembled() -> None:
+    """A fragmented frame is assembled once, and no buffered bytes remain."""
     body = random.Random(1).randbytes(256 << 10)
     splitter = FrameSplitter(len(body))
     data = framed(FrameKind.DATA, body)

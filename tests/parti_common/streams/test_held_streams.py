@@ -1,4 +1,4 @@
-"""Streams that are not read for a while, and ends that must arrive in spite of unread bytes."""
+"""Streams whose reading is paused, and shutdowns with unread bytes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.parti_sidecar.raw_streams import DATA, END, frame
 
 
 @pytest.mark.parametrize("on", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
-def test_a_held_stream_takes_nothing_in_until_it_goes_on(
+def test_a_held_stream_delivers_nothing_until_it_resumes(
     on: Callable[[Coroutine[Any, Any, None]], None],
 ) -> None:
     async def hold() -> None:
@@ -47,30 +47,32 @@ def test_a_held_stream_takes_nothing_in_until_it_goes_on(
 
 
 @on_uvloop
-async def test_who_is_not_listened_to_is_not_silent(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_silence_timeout_does_not_run_while_a_stream_is_held(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 1)
     monkeypatch.setattr(frame_stream, "PING_AFTER_MS", 5)
     async with raw_stream(side=replace(TO_MEMBERS, answer_ms=5)) as (user, raw):
         assert user.stream is not None
         user.stream.hold()
         await raw.send(frame(DATA, b"x"))
-        looks = 0
-        look = user.stream._check_silence
+        checks = 0
+        check = user.stream._check_silence
 
         def count() -> None:
-            nonlocal looks
-            looks += 1
-            look()
+            nonlocal checks
+            checks += 1
+            check()
 
         monkeypatch.setattr(user.stream, "_check_silence", count)
-        await until(lambda: looks > 50, "the looks")
+        await until(lambda: checks > 50, "the looks")
         assert user.error is None
         user.stream.resume()
         await until(lambda: user.bodies, "the frame")
 
 
 @on_uvloop
-async def test_a_held_stream_that_ends_hears_the_other_end() -> None:
+async def test_a_held_stream_that_ends_notices_the_peers_close() -> None:
     async with raw_stream() as (user, raw):
         assert user.stream is not None
         user.stream.hold()
@@ -85,7 +87,7 @@ async def test_a_held_stream_that_ends_hears_the_other_end() -> None:
 
 
 @on_uvloop
-async def test_a_stream_that_finishes_lets_its_words_arrive_in_spite_of_unread_bytes() -> None:
+async def test_finish_delivers_written_frames_despite_unread_bytes() -> None:
     async with raw_stream() as (user, raw):
         assert user.stream is not None
         user.send(b"last")

@@ -1,4 +1,4 @@
-"""Sockets of streams: dialled in every family, and set to what streams want."""
+"""Dialling in both address families, and the socket options of streams."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.parti_sidecar.api_clients import until
 
 
 class _Tuned(asyncio.Protocol):
-    """Notes what its connection is set to."""
+    """Records the options of its connection."""
 
     made: ClassVar[list[_Tuned]] = []
 
@@ -79,7 +79,7 @@ async def test_unix_sockets_are_tuned_as_far_as_they_can_be(tmp_path: Path) -> N
 
     class Tuned(asyncio.Protocol):
         def connection_made(self, transport: asyncio.BaseTransport) -> None:
-            transport = cast("asyncio.Transport", transport)  # uvloop's has other ancestors
+            transport = cast("asyncio.Transport", transport)  # uvloop's is not a subclass
             tune(transport, 0)
             made.append(transport.get_write_buffer_limits())
             transport.close()

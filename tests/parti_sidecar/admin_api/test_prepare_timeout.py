@@ -1,4 +1,4 @@
-"""A member that prepares to stop says what remains before its caller gives up."""
+"""PrepareToStop reports what remains before its caller's deadline."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Members are asked about their workers: whose word counts, and how long it is waited for."""
+"""Querying members about their workers: which answer counts, and how long it is awaited."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def test_only_the_member_itself_can_take_its_readiness_away(
 
 
 @pytest.mark.parametrize(("own_limit_s", "remaining_s"), [(0.05, None), (0.05, 600), (600, 0.1)])
-async def test_frozen_members_hold_back_neither_the_list_nor_what_others_said(
+async def test_frozen_members_delay_neither_the_list_nor_other_members_answers(
     monkeypatch: pytest.MonkeyPatch, own_limit_s: float, remaining_s: float | None
 ) -> None:
     waiting = set[int]()
@@ -83,11 +83,11 @@ async def test_members_are_asked_on_request_only_and_within_the_callers_time(
     assert not allowed_s
     request = ListMembersRequest(ask_members=True)
     await client.open("Admin.ListMembers", request, timeout=100)
-    [once] = allowed_s  # not by the leader, too
+    [once] = allowed_s  # the leader does not query them again
     assert 50 < once < 102
 
 
-async def test_the_status_of_another_at_a_members_address_is_no_answer(
+async def test_a_status_from_another_member_at_the_address_is_ignored(
     cluster: FakeCluster, leader: FakeHost
 ) -> None:
     address = cluster.nodes[1].bound.peer

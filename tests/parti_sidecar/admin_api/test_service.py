@@ -1,4 +1,4 @@
-"""The Admin API: views, changes carried to the leader, and every bad argument by name."""
+"""The Admin API: queries, changes forwarded to the leader, and argument validation."""
 
 from __future__ import annotations
 
@@ -171,7 +171,9 @@ async def test_changes_reach_the_leaders_log(client: Client, leader: FakeHost) -
     ]
 
 
-async def test_the_last_member_that_stays_is_not_removed(client: Client, leader: FakeHost) -> None:
+async def test_the_last_remaining_member_cannot_be_removed(
+    client: Client, leader: FakeHost
+) -> None:
     def removal(member: int) -> admin_pb2.SetIntentRequest:
         return admin_pb2.SetIntentRequest(member_id=member, intent=admin_pb2.INTENT_REMOVE)
 
@@ -182,7 +184,7 @@ async def test_the_last_member_that_stays_is_not_removed(client: Client, leader:
     refused = await client.fails("Admin.SetIntent", removal(1))
     assert refused.reason is Reason.CONFLICT
     assert "m1 is the last remaining member" in refused.message
-    await client.open("Admin.SetIntent", removal(2))  # the same again
+    await client.open("Admin.SetIntent", removal(2))  # idempotent
     assert leader.proposed == [SetIntent(TWO, Intent.REMOVE)] * 2
 
 
@@ -190,7 +192,7 @@ async def test_of_two_removals_at_once_the_last_member_stays(
     leader: FakeHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def commit(command: SetIntent, *, expected_config_index: int) -> int:
-        await asyncio.sleep(0)  # the other request has its turn before this one is applied
+        await asyncio.sleep(0)  # let the other request run before this one is applied
         assert leader.member is not None
         table = leader.member.table
         table.apply(LogIndex(table.applied_index + 1), 0, command)
@@ -210,7 +212,7 @@ async def test_of_two_removals_at_once_the_last_member_stays(
     assert refused.failure.reason is Reason.CONFLICT
 
 
-async def test_facts_of_a_member_reach_the_leaders_log(client: Client, leader: FakeHost) -> None:
+async def test_zone_and_capacity_reach_the_leaders_log(client: Client, leader: FakeHost) -> None:
     await client.open(
         "Admin.SetMember", admin_pb2.SetMemberRequest(member_id=2, zone="b", capacity=300)
     )
@@ -218,8 +220,8 @@ async def test_facts_of_a_member_reach_the_leaders_log(client: Client, leader: F
     assert leader.proposed == [DescribeMember(TWO, "b", 300), DescribeMember(TWO, "", 0)]
 
 
-async def test_a_status_tells_which_certificate_serves(leader: FakeHost, tmp_path: Path) -> None:
-    """The operator goes on with a migration or another CA when all members say so."""
+async def test_the_status_reports_the_certificate_in_use(leader: FakeHost, tmp_path: Path) -> None:
+    """The operator continues a mode change or CA rotation when all members report the new files."""
     files = folder(tmp_path / "tls", authority(), mode="prefer")
     tls_listeners = TlsListeners(Tls(files), tmp_path, ListenerStats())
     unused: Any = None
@@ -247,7 +249,7 @@ CHANGES: list[tuple[str, Any]] = [
 
 
 @pytest.mark.parametrize(("name", "change"), CHANGES, ids=[name for name, _ in CHANGES])
-async def test_a_change_planned_from_old_facts_is_refused(
+async def test_a_change_with_a_stale_config_index_is_refused(
     client: Client, leader: FakeHost, name: str, change: Any
 ) -> None:
     reply = await client.open("Admin.ListMembers", admin_pb2.ListMembersRequest())
@@ -295,7 +297,7 @@ async def test_preparing_to_stop_says_in_time_what_remains(cluster: FakeCluster)
     assert failure.message == "not yet: it owns 1 partitions"
 
 
-async def test_preparing_to_stop_is_not_done_when_nobody_takes_over(cluster: FakeCluster) -> None:
+async def test_preparing_to_stop_fails_when_no_member_takes_over(cluster: FakeCluster) -> None:
     host = cluster.nodes[0].host
     host.left = "it owns 3 partitions"
     host.prepared.set()
@@ -306,7 +308,7 @@ async def test_preparing_to_stop_is_not_done_when_nobody_takes_over(cluster: Fak
     assert "it owns 3 partitions" in failure.message
 
 
-async def test_what_the_table_refuses_comes_back(client: Client, leader: FakeHost) -> None:
+async def test_a_rejection_by_the_table_is_returned(client: Client, leader: FakeHost) -> None:
     def refuse(_command: object) -> int:
         raise PartiError(Failure(Reason.CONFLICT, Executed.NO, "the table refuses"))
 
@@ -348,7 +350,7 @@ async def test_a_plan_is_only_a_view(client: Client, leader: FakeHost) -> None:
     assert not leader.proposed
 
 
-async def test_a_plan_has_no_moves_to_nobody(client: Client) -> None:
+async def test_a_plan_lists_no_moves_without_a_target(client: Client) -> None:
     reply = await client.open("Admin.Plan", admin_pb2.PlanRequest())
     assert not reply.moves
     assert reply.explanation.startswith("8 partitions need an owner, and no member can take them")
@@ -375,8 +377,8 @@ async def test_without_a_leader_views_are_given_and_changes_are_refused(
             assert (await client.fails(name, change)).reason is Reason.NO_LEADER
 
 
-async def test_a_dead_leader_is_not_taken_for_a_refusal(cluster: FakeCluster) -> None:
-    """The change may or may not have been taken: that is unknown, not failed."""
+async def test_a_change_sent_to_a_dead_leader_has_an_unknown_outcome(cluster: FakeCluster) -> None:
+    """The leader may have applied the change before it died."""
     two = cluster.nodes[1]
     two.host.addresses = {MemberId(1): "127.0.0.1:1"}
     async with Client(two.bound.admin) as client:
@@ -398,7 +400,7 @@ async def test_a_ping_goes_to_the_owner_and_back(cluster: FakeCluster) -> None:
 
 
 @pytest.mark.usefixtures("early_answers")
-async def test_a_ping_that_nobody_answers_says_so_before_its_caller_gives_up(
+async def test_an_unanswered_ping_fails_before_the_callers_deadline(
     cluster: FakeCluster,
 ) -> None:
     """Partition 2 has no owner."""
@@ -412,9 +414,7 @@ def test_a_policy_survives_the_wire() -> None:
     assert policy_from(policy_message(policy)) == policy
 
 
-async def test_a_member_that_only_routes_is_no_place_to_move_to(
-    client: Client, leader: FakeHost
-) -> None:
+async def test_a_move_to_a_router_only_member_is_refused(client: Client, leader: FakeHost) -> None:
     assert leader.member is not None
     members = leader.member.table.members
     members[TWO] = replace(members[TWO], router_only=True)

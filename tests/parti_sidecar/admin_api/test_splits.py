@@ -1,4 +1,4 @@
-"""A split is refused in words while another is under way or a worker cannot be asked."""
+"""A split is refused while another is under way or a worker cannot be queried."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.parti_shard.state_machine.test_splits import regrant, splitting
 from tests.parti_sidecar.driver_harness import drivers, until
 
 
-def test_a_second_split_is_told_how_far_the_first_has_come() -> None:
+def test_a_second_split_is_refused_with_the_progress_of_the_first() -> None:
     table = splitting()
     regrant(table, 0)
     with pytest.raises(PartiError, match="3 of 4 are still to be divided"):
@@ -24,18 +24,18 @@ async def test_a_member_that_does_not_answer_stops_a_split(monkeypatch: pytest.M
         return None
 
     monkeypatch.setattr(splits, "status_at", silence)
-    async with drivers(monkeypatch) as world:
-        run = await world.found(2)
+    async with drivers(monkeypatch) as harness:
+        run = await harness.found(2)
         await until(lambda: len(run.member.table.sessions) == 2)
         with pytest.raises(PartiError, match="m2 could not be asked"):
             await splits.check_workers(run.driver, run.member)
 
 
-async def test_a_member_that_has_met_no_worker_or_lost_an_old_one_stops_a_split(
+async def test_a_member_without_a_known_split_aware_worker_stops_a_split(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async with drivers(monkeypatch) as world:
-        run = await world.found()
+    async with drivers(monkeypatch) as harness:
+        run = await harness.found()
         await until(lambda: len(run.member.table.sessions) == 1)
         with pytest.raises(PartiError, match="m1 has no worker"):
             await splits.check_workers(run.driver, run.member)

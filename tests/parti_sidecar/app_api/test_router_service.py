@@ -96,7 +96,7 @@ async def test_many_single_messages_at_once_are_all_answered(
         (app_pb2.SendRequest(key=b"k" * 5_000), Reason.PAYLOAD_TOO_LARGE),
     ],
 )
-async def test_a_wrong_message_is_refused_with_its_reason_and_the_server_goes_on(
+async def test_an_invalid_message_is_refused_with_its_reason_and_serving_continues(
     client: Client, worker: EchoWorker, request_: app_pb2.SendRequest, reason: Reason
 ) -> None:
     failure = await client.fails("Router.Send", request_)
@@ -107,7 +107,7 @@ async def test_a_wrong_message_is_refused_with_its_reason_and_the_server_goes_on
 
 
 @pytest.mark.usefixtures("early_answers")
-async def test_a_deadline_is_answered_before_the_call_ends_with_what_is_known(
+async def test_a_timeout_is_reported_with_its_outcome_before_the_call_deadline(
     cluster: FakeCluster, client: Client
 ) -> None:
     """No worker and no owner: the message is parked and certainly not executed."""
@@ -117,7 +117,7 @@ async def test_a_deadline_is_answered_before_the_call_ends_with_what_is_known(
     await until(lambda: errors["Router.Send", "DEADLINE_EXCEEDED"] == 1)
 
 
-async def test_a_caller_that_goes_away_leaves_its_room_to_others(
+async def test_a_cancelled_send_frees_its_place_in_the_shared_stream(
     cluster: FakeCluster, client: Client
 ) -> None:
     """All such calls share one stream, and the message would stay in it until its deadline."""
@@ -133,7 +133,7 @@ async def test_a_caller_that_goes_away_leaves_its_room_to_others(
 @pytest.mark.parametrize(
     ("remaining_s", "timeout_ms"), [(None, 0), (10.0, 9_840), (0.08, 70), (0.0, 1), (-1.0, 1)]
 )
-def test_the_deadline_margin_is_small_and_never_gives_for_ever(
+def test_the_deadline_margin_is_small_and_never_yields_an_unlimited_timeout(
     remaining_s: float | None, timeout_ms: int
 ) -> None:
     assert timeout_ms_of(remaining_s) == timeout_ms
@@ -190,7 +190,7 @@ async def test_an_item_that_fails_names_its_position(client: Client, worker: Ech
     call.cancel()
 
 
-async def test_a_half_closed_stream_still_gets_its_answers_and_ends_well(
+async def test_a_half_closed_stream_gets_its_answers_and_ends_with_ok(
     client: Client, worker: EchoWorker
 ) -> None:
     call = await _open_stream(client)
@@ -203,7 +203,7 @@ async def test_a_half_closed_stream_still_gets_its_answers_and_ends_well(
     assert await call.code() is grpc.StatusCode.OK
 
 
-async def test_a_leaving_sidecar_answers_what_it_took_and_says_so(
+async def test_a_draining_sidecar_notifies_clients_and_answers_accepted_messages(
     cluster: FakeCluster, client: Client, worker: EchoWorker
 ) -> None:
     servers = cluster.nodes[0].servers
@@ -241,7 +241,8 @@ async def test_the_sdk_half_closes_when_the_sidecar_leaves(
 ) -> None:
     servers = cluster.nodes[0].servers
     assert servers is not None
-    monkeypatch.setattr(send_stream, "LEAVING_MS", 60_000)  # nobody else ends the stream
+    # so that only the SDK can end the stream
+    monkeypatch.setattr(send_stream, "LEAVING_MS", 60_000)
     worker.answers = False
     async with parti.Client(cluster.nodes[0].bound.app, retry=False) as sdk:
         taken = asyncio.create_task(sdk.send(partition=0, payload=b"taken"))
@@ -257,7 +258,7 @@ async def test_the_sdk_half_closes_when_the_sidecar_leaves(
     assert worker.delivered == [b"taken"]
 
 
-async def test_a_client_that_does_not_hear_of_the_end_is_heard_no_more(
+async def test_frames_of_a_client_that_ignores_the_draining_notice_are_dropped(
     cluster: FakeCluster, client: Client, worker: EchoWorker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     servers = cluster.nodes[0].servers
@@ -296,7 +297,7 @@ async def test_a_malformed_frame_ends_its_stream_only(
     assert cluster.nodes[0].meter.bugs == 0
 
 
-async def test_a_message_that_is_far_too_large_costs_no_other_of_its_stream(
+async def test_an_oversized_message_does_not_fail_others_on_its_stream(
     client: Client, worker: EchoWorker
 ) -> None:
     call = await _open_stream(client)
@@ -322,7 +323,7 @@ async def test_a_frame_beyond_the_transport_limit_ends_its_stream_only(
     assert (await client.open("Router.Send", app_pb2.SendRequest(partition=0))).epoch == 1
 
 
-async def test_a_client_that_goes_away_takes_its_writer_along(
+async def test_a_disconnected_clients_writer_is_removed(
     cluster: FakeCluster, client: Client
 ) -> None:
     host = cluster.nodes[0].host
@@ -335,7 +336,7 @@ async def test_a_client_that_goes_away_takes_its_writer_along(
     assert cluster.nodes[0].meter.bugs == 0
 
 
-async def test_locate_tells_the_owner(cluster: FakeCluster, client: Client) -> None:
+async def test_locate_returns_the_owner(cluster: FakeCluster, client: Client) -> None:
     cluster.grant(2, cluster.nodes[0].host)
     reply = await client.open("Router.Locate", app_pb2.LocateRequest(partition=2))
     state = reply.partition
@@ -420,15 +421,15 @@ async def test_before_there_is_a_member_everything_says_not_ready() -> None:
     await node.stop()
 
 
-async def test_a_bug_on_the_way_of_single_messages_ends_the_process(
+async def test_a_bug_in_routing_single_messages_fails_the_process(
     cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     host = cluster.nodes[0].host
 
-    def break_down(*_any: object) -> None:
+    def raise_bug(*_any: object) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(host.router, "client_frame", break_down)
+    monkeypatch.setattr(host.router, "client_frame", raise_bug)
     call = client.open("Router.Send", app_pb2.SendRequest(partition=0))
     await until(lambda: host.failed, "the failure")
     assert isinstance(host.failed[0], ZeroDivisionError)

@@ -1,4 +1,4 @@
-"""The end of a stream never says more of what was sent there than is known."""
+"""A stream's end reason never claims "not executed" for requests that may have run."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.parti_sidecar.raw_streams import RawStream
 
 BAD_SEND = app_pb2.SendFrame(id=[2], key=[b"a"] * 2)
 BAD_READS = kv_pb2.KvFrame(read_id=[2], read_key=[b"a"] * 2)
-# A frame that asks for something, and a malformed one behind it.
+# A valid request frame, followed by a malformed one.
 HALF_BAD = {
     "messages": (SEND, app_pb2.SendFrame(id=[1], partition=[1]), BAD_SEND),
     "store": (KV, kv_pb2.KvFrame(read_id=[1], read_key=[b"a"], stale=True), BAD_READS),
@@ -32,8 +32,8 @@ HALF_BAD = {
 async def test_a_bad_frame_does_not_say_that_those_before_it_did_not_run(
     monkeypatch: pytest.MonkeyPatch, kind: int, good: Message, bad: Message, carrier: str
 ) -> None:
-    async with drivers(monkeypatch) as world:
-        run = await world.found()
+    async with drivers(monkeypatch) as harness:
+        run = await harness.found()
         servers, bound = await ApiServers.start(run.driver, ANY_PORTS, ApiSettings(), RpcMeter())
         async with Client(bound.app) as client:
             if carrier == "gRPC":
@@ -52,8 +52,8 @@ async def test_a_bad_frame_does_not_say_that_those_before_it_did_not_run(
 async def test_writes_do_not_begin_when_the_reads_of_their_frame_are_malformed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async with drivers(monkeypatch) as world:
-        run = await world.found()
+    async with drivers(monkeypatch) as harness:
+        run = await harness.found()
         servers, bound = await ApiServers.start(run.driver, ANY_PORTS, ApiSettings(), RpcMeter())
         async with Client(bound.app) as client, RawStream(await address(client)) as stream:
             both = kv_pb2.KvFrame(seq=[1], key=[b"a"], value=[b"1"], read_id=[2])

@@ -1,4 +1,4 @@
-"""Streams of applications on plain sockets: the same machines as behind gRPC, byte by byte."""
+"""Application streams on plain sockets, tested at the byte level."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ async def client(node: Node) -> AsyncIterator[Client]:
 
 @pytest.fixture
 async def address(client: Client) -> str:
-    """Where the streams of applications are dialled."""
+    """Return the address at which application streams are dialled."""
     return await _address(client)
 
 
@@ -94,7 +94,7 @@ async def _address(client: Client) -> str:
 
 def _hello(kind: int, first: Message | None = None) -> bytes:
     said = stream_pb2.AppStreamHello(
-        kind=kind,  # type: ignore[arg-type]  # also wrong ones
+        kind=kind,  # type: ignore[arg-type]  # tests also pass invalid kinds
         first=b"" if first is None else first.SerializeToString(),
     )
     return frame(HELLO, said.SerializeToString())
@@ -146,7 +146,7 @@ MALFORMED = {
 
 
 @pytest.mark.parametrize(("says", "rpc"), MALFORMED.values(), ids=MALFORMED.keys())
-async def test_what_is_malformed_ends_its_stream_and_serving_goes_on(
+async def test_a_malformed_frame_ends_its_stream_and_serving_continues(
     node: Node, stream: RawStream, client: Client, worker: EchoWorker, says: bytes, rpc: str
 ) -> None:
     await stream.send(says)
@@ -158,7 +158,7 @@ async def test_what_is_malformed_ends_its_stream_and_serving_goes_on(
     assert reply.payload == b"still"
 
 
-async def test_a_frozen_worker_is_given_up_after_the_time_of_its_setting(
+async def test_a_frozen_worker_is_dropped_after_worker_silence_ms(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
@@ -190,7 +190,7 @@ async def test_frames_beyond_the_limits_are_refused_by_their_header(
     assert node.meter.errors["Router.SendStream", "PAYLOAD_TOO_LARGE"] == 1
 
 
-async def test_a_silent_connection_is_sent_away(
+async def test_a_connection_without_a_hello_is_closed(
     address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(socket_listener, "FIRST_FRAME_MS", 50)
@@ -239,7 +239,7 @@ async def test_the_unix_socket_has_one_for_streams_beside_it(tmp_path: Path) -> 
     assert not (tmp_path / reply.socket_name).exists()
 
 
-async def test_the_end_of_the_process_is_told(node: Node, stream: RawStream) -> None:
+async def test_shutdown_ends_streams_with_draining(node: Node, stream: RawStream) -> None:
     await _accepted(stream, _hello(SEND))
     ending = asyncio.create_task(node.stop())
     assert (await stream.ends_with()).reason is Reason.DRAINING
@@ -247,23 +247,23 @@ async def test_the_end_of_the_process_is_told(node: Node, stream: RawStream) -> 
     await ending
 
 
-async def test_a_bug_is_counted_and_its_words_stay_inside(
+async def test_a_bug_is_counted_and_its_text_is_not_sent(
     node: Node, stream: RawStream, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def break_down(*_any: object) -> None:
+    def raise_bug(*_any: object) -> None:
         raise ValueError("secret words")
 
     assert node.host.router is not None
     await _accepted(stream, _hello(SEND))
-    monkeypatch.setattr(node.host.router, "client_frame", break_down)
+    monkeypatch.setattr(node.host.router, "client_frame", raise_bug)
     await stream.send(_data(app_pb2.SendFrame(id=[1])))
     failure = await stream.ends_with()
     assert (failure.reason, failure.message) == (Reason.INTERNAL, INTERNAL_TEXT)
     assert node.meter.bugs == 1
 
 
-async def test_an_application_has_patience_that_a_member_has_not(stream: RawStream) -> None:
-    """Its handlers may hold the loop that should answer; and what its kernel takes is enough."""
+async def test_applications_get_longer_timeouts_than_members(stream: RawStream) -> None:
+    """An application's handlers may block the loop that answers pings."""
     side = stream_transports.Applications.side
     assert side.answer_ms == 10_000
     assert side.unconfirmed_ms == 0
@@ -272,7 +272,7 @@ async def test_an_application_has_patience_that_a_member_has_not(stream: RawStre
 # --- clients -------------------------------------------------------------------------------------
 
 
-async def test_messages_are_answered_and_done_ends_the_stream_without_a_word(
+async def test_messages_are_answered_and_done_ends_the_stream_cleanly(
     node: Node, stream: RawStream, worker: EchoWorker
 ) -> None:
     welcome = app_pb2.ResultFrame.FromString(await _accepted(stream, _hello(SEND))).welcome
@@ -328,7 +328,7 @@ async def test_answers_go_to_a_client_that_is_done_for_a_bounded_time(
     await until(lambda: worker.delivered, "the delivery")
 
 
-async def test_a_client_that_goes_away_takes_its_writer_along(
+async def test_a_disconnected_clients_writer_is_removed(
     node: Node, address: str, client: Client
 ) -> None:
     before = node.host.writers()
@@ -339,7 +339,7 @@ async def test_a_client_that_goes_away_takes_its_writer_along(
     await until(lambda: node.host.writers() == before, "the end of the writer")
 
 
-async def test_a_leaving_sidecar_answers_what_it_took_and_says_so(
+async def test_a_draining_sidecar_notifies_clients_and_answers_accepted_messages(
     node: Node, address: str, worker: EchoWorker
 ) -> None:
     assert node.servers is not None
@@ -364,7 +364,7 @@ async def test_a_leaving_sidecar_answers_what_it_took_and_says_so(
         _draining(await late.ends_with())
 
 
-async def test_a_client_that_does_not_hear_of_the_end_is_heard_no_more(
+async def test_frames_of_a_client_that_ignores_the_draining_notice_are_dropped(
     node: Node, stream: RawStream, worker: EchoWorker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert node.servers is not None
@@ -394,7 +394,7 @@ def _draining(failure: Failure) -> None:
 # --- workers -------------------------------------------------------------------------------------
 
 
-async def test_a_worker_is_served_and_lets_go_when_it_is_done(
+async def test_a_worker_is_served_and_detached_after_done(
     cluster: FakeCluster, node: Node, client: Client, stream: RawStream
 ) -> None:
     greeting = await _accepted(stream, _hello(WORKER, _worker_hello()))
@@ -419,7 +419,7 @@ async def test_a_worker_is_served_and_lets_go_when_it_is_done(
     assert not node.meter.errors
 
 
-async def test_a_replaced_worker_is_told_so_before_its_stream_ends(
+async def test_a_replaced_worker_is_notified_before_its_stream_ends(
     address: str, stream: RawStream
 ) -> None:
     await _accepted(stream, _hello(WORKER, _worker_hello()))
@@ -430,7 +430,7 @@ async def test_a_replaced_worker_is_told_so_before_its_stream_ends(
             kind, body = await stream.read()
             assert kind == DATA
             told.MergeFrom(app_pb2.SidecarFrame.FromString(body))
-        # Results that cross the last frame must not destroy it, nor trouble anybody.
+        # Results sent while the last frame is in flight must be ignored without an error.
         await stream.send(_data(app_pb2.WorkerFrame(results=app_pb2.Results(id=[1]))))
         with pytest.raises(EOFError):
             await stream.read()
@@ -445,12 +445,12 @@ async def test_another_version_of_a_worker_is_refused(stream: RawStream) -> None
 # --- the store -----------------------------------------------------------------------------------
 
 
-async def test_a_client_of_the_store_that_outruns_the_answers_is_not_read_any_further(
+async def test_reading_pauses_for_a_store_client_with_too_many_open_requests(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(kv_stream, "REQUESTS_OPEN_MAX", 1)
-    async with drivers(monkeypatch) as world:
-        run = await world.found()
+    async with drivers(monkeypatch) as harness:
+        run = await harness.found()
         servers, bound = await ApiServers.start(run.driver, ANY_PORTS, ApiSettings(), RpcMeter())
         async with Client(bound.app) as client, RawStream(await _address(client)) as stream:
             greeting = await _accepted(stream, _hello(KV))

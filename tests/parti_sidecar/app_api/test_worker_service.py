@@ -42,7 +42,7 @@ def _hello(
     return app_pb2.WorkerFrame(hello=hello)
 
 
-async def test_a_worker_is_welcomed_told_its_lease_and_assigned(
+async def test_a_worker_gets_a_welcome_a_lease_and_assignments(
     cluster: FakeCluster, client: Client
 ) -> None:
     host = cluster.nodes[0].host
@@ -83,7 +83,7 @@ async def test_a_wrong_hello_is_refused_by_name(
     assert says in failure.message
 
 
-async def test_a_worker_that_says_nothing_is_sent_away(
+async def test_a_worker_without_a_hello_is_disconnected(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(grpc_streams, "FIRST_FRAME_MS", 50)
@@ -93,13 +93,13 @@ async def test_a_worker_that_says_nothing_is_sent_away(
     assert "no first frame within 50 ms" in failure.message
 
 
-async def test_a_worker_that_ends_before_hello_is_told_so(client: Client) -> None:
+async def test_a_worker_that_half_closes_before_hello_gets_an_error(client: Client) -> None:
     call = client.open("Worker.Attach")
     await call.done_writing()
     assert "ended before its first frame" in (await ends_with(call)).message
 
 
-async def test_a_reply_that_is_far_too_large_costs_no_other_and_no_epoch(
+async def test_an_oversized_reply_fails_only_its_own_message(
     cluster: FakeCluster, client: Client
 ) -> None:
     worker = EchoWorker(client, answers=False)
@@ -140,7 +140,7 @@ async def test_a_worker_that_goes_away_is_detached(cluster: FakeCluster, client:
     assert host.router.stats.workers_lost == 1
 
 
-async def test_the_log_says_who_came_and_who_left_and_why(
+async def test_attaching_and_leaving_workers_are_logged_with_the_reason(
     client: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -179,7 +179,7 @@ async def test_a_malformed_frame_ends_the_worker_and_the_next_may_attach(
     assert cluster.nodes[0].meter.bugs == 0
 
 
-async def test_a_sidecar_that_only_routes_says_so() -> None:
+async def test_a_router_only_sidecar_refuses_workers_with_the_reason() -> None:
     cluster = FakeCluster()
     await cluster.start(ApiSettings(workers_refused_because="this sidecar only routes"))
     async with Client(cluster.nodes[0].bound.app) as client:

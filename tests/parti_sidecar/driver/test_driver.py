@@ -1,4 +1,4 @@
-"""The driver: how a member begins, and what it answers."""
+"""The driver: start-up, input from peers, and operations on the cluster."""
 
 from __future__ import annotations
 
@@ -36,16 +36,16 @@ SHORT_S = 0.2
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
+async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     async with drivers(monkeypatch) as found:
         yield found
 
 
-# --- beginnings
+# --- start-up
 
 
-async def test_without_being_told_it_waits_and_says_so(world: DriverHarness) -> None:
-    run = await world.start(1)
+async def test_a_driver_without_bootstrap_or_join_reports_waiting(harness: DriverHarness) -> None:
+    run = await harness.start(1)
     driver = run.driver
     assert driver.member is None
     assert "in no cluster yet" in driver.ready_missing()[0]
@@ -62,25 +62,27 @@ async def test_without_being_told_it_waits_and_says_so(world: DriverHarness) -> 
     )
 
 
-async def test_a_founder_serves_and_goes_on_after_a_restart(world: DriverHarness) -> None:
-    run = await world.start(1, bootstrap=True, lease_ttl_ms=500)
+async def test_a_bootstrapped_member_serves_and_resumes_after_a_restart(
+    harness: DriverHarness,
+) -> None:
+    run = await harness.start(1, bootstrap=True, lease_ttl_ms=500)
     await until(lambda: not run.driver.ready_missing())
     cluster_id, session = run.driver.membership.cluster_id, run.member.session.session
     assert len(cluster_id) == 16
     assert run.member.table.lease_ttl_ms == 500
-    await world.stop(1)
-    again = await world.start(1, bootstrap=True, lease_ttl_ms=900)
+    await harness.stop(1)
+    again = await harness.start(1, bootstrap=True, lease_ttl_ms=900)
     await until(lambda: not again.driver.ready_missing())
     assert again.driver.membership.cluster_id == cluster_id
     assert again.member.session.session > session
     assert again.member.table.lease_ttl_ms == 500
 
 
-# --- what peers say
+# --- input from peers
 
 
-async def test_handshakes_are_judged(world: DriverHarness) -> None:
-    run = await world.start(1)
+async def test_handshakes_are_checked(harness: DriverHarness) -> None:
+    run = await harness.start(1)
     good = PeerHandshake(PROTOCOL_VERSION, "c", MemberId(2), ME, "127.0.0.1:6002")
     waiting = run.driver.check_handshake(good)
     assert waiting is not None
@@ -117,10 +119,10 @@ async def test_handshakes_are_judged(world: DriverHarness) -> None:
         ),
     ],
 )
-async def test_only_the_senders_snapshot_for_this_member_is_taken(
-    world: DriverHarness, message: bytes, words: str
+async def test_a_snapshot_with_a_wrong_type_sender_or_recipient_is_refused(
+    harness: DriverHarness, message: bytes, words: str
 ) -> None:
-    run = await world.found()
+    run = await harness.found()
     term = run.member.replica.raw.term
     with pytest.raises(MalformedFrameError, match=words):
         run.driver.peer_snapshot(MemberId(2), message, b"data")
@@ -128,10 +130,10 @@ async def test_only_the_senders_snapshot_for_this_member_is_taken(
     assert run.failure is None
 
 
-async def test_a_malformed_frame_is_the_peers_fault_and_a_bug_is_ours(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_a_malformed_frame_is_raised_but_a_bug_fails_the_process(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = await world.found()
+    run = await harness.found()
     with pytest.raises(MalformedFrameError):
         run.driver.peer_frame(MemberId(2), [b"junk"], [])
     assert run.failure is None
@@ -144,10 +146,10 @@ async def test_a_malformed_frame_is_the_peers_fault_and_a_bug_is_ours(
     assert str(await run.failed()) == "a bug"
 
 
-async def test_a_snapshot_that_no_table_is_ends_the_process(world: DriverHarness) -> None:
-    await world.found()
-    run = world.make(2, join=("127.0.0.1:6001",))
-    world.cut = {run.driver.me}
+async def test_an_undecodable_snapshot_fails_the_process(harness: DriverHarness) -> None:
+    await harness.found()
+    run = harness.make(2, join=("127.0.0.1:6001",))
+    harness.cut = {run.driver.me}
     await run.driver.membership.start("127.0.0.1:6002")
     await until(lambda: run.driver.member is not None)
     snapshot = Snapshot(LogIndex(50), Term(5), ConfState(voters=(ME,), learners=(run.driver.me,)))
@@ -159,36 +161,38 @@ async def test_a_snapshot_that_no_table_is_ends_the_process(world: DriverHarness
 # --- operations
 
 
-async def test_a_command_is_committed_and_a_refusal_of_the_table_told(world: DriverHarness) -> None:
-    run = await world.found()
+async def test_a_command_is_committed_and_a_rejection_is_raised(harness: DriverHarness) -> None:
+    run = await harness.found()
     assert await run.driver.propose(SetIntent(ME, Intent.CORDON)) == 0
     assert run.member.table.members[ME].intent is Intent.CORDON
-    stranger = run.driver.propose(SetIntent(MemberId(7), Intent.CORDON))
-    assert await refusal(stranger) == (Reason.CONFLICT, Executed.NO)
+    unknown = run.driver.propose(SetIntent(MemberId(7), Intent.CORDON))
+    assert await refusal(unknown) == (Reason.CONFLICT, Executed.NO)
 
 
 async def test_an_outcome_that_does_not_come_is_unknown(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = await world.found(2, 3)
+    run = await harness.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
     monkeypatch.setattr(outcomes_module, "OUTCOME_TIMEOUT_S", SHORT_S)
-    world.cut = {MemberId(2), MemberId(3)}
+    harness.cut = {MemberId(2), MemberId(3)}
     asked = run.driver.propose(SetIntent(ME, Intent.CORDON))
     assert await refusal(asked) == (Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN)
 
 
-async def test_only_the_leader_takes_orders(world: DriverHarness) -> None:
-    await world.found(2)
-    other = world.runs[MemberId(2)].driver
+async def test_only_the_leader_accepts_commands(harness: DriverHarness) -> None:
+    await harness.found(2)
+    other = harness.runs[MemberId(2)].driver
     no_leader = (Reason.NO_LEADER, Executed.NO)
     assert await refusal(other.propose(SetIntent(ME, Intent.NONE))) == no_leader
     assert await refusal(other.membership.admit(applicant(5))) == no_leader
     assert await refusal(other.membership.transfer_leader(NO_MEMBER)) == no_leader
 
 
-async def test_applicants_are_taken_in_once_and_strangers_refused(world: DriverHarness) -> None:
-    run = await world.found()
+async def test_admission_is_idempotent_and_refuses_other_clusters_and_protocols(
+    harness: DriverHarness,
+) -> None:
+    run = await harness.found()
     admission = await run.driver.membership.admit(applicant(5, cluster_id=""))
     assert admission.cluster_id == "c"
     assert admission.peers[MemberId(5)] == "127.0.0.1:6005"
@@ -205,8 +209,8 @@ async def test_applicants_are_taken_in_once_and_strangers_refused(world: DriverH
     assert set(run.member.table.members) == {1, 5}
 
 
-async def test_who_was_removed_is_not_taken_in_anew_under_its_old_id(world: DriverHarness) -> None:
-    run = await world.found()
+async def test_a_removed_member_is_not_readmitted_under_its_old_id(harness: DriverHarness) -> None:
+    run = await harness.found()
     returning = msgspec.structs.replace(applicant(5), returning=True)
     assert await refusal(run.driver.membership.admit(returning)) == (
         Reason.UNKNOWN_MEMBER,
@@ -215,11 +219,11 @@ async def test_who_was_removed_is_not_taken_in_anew_under_its_old_id(world: Driv
     assert set(run.member.table.members) == {1}
 
 
-async def test_only_the_newest_table_tells_that_somebody_was_removed(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_removal_is_confirmed_against_the_latest_table(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A new leader may not have applied yet that the old one took him in."""
-    run = await world.found()
+    """A new leader may not have applied its predecessor's admission of the member yet."""
+    run = await harness.found()
     await run.driver.membership.admit(applicant(5))
     members, read = run.member.table.members, KvAccess.read
     record = members.pop(MemberId(5))
@@ -234,10 +238,10 @@ async def test_only_the_newest_table_tells_that_somebody_was_removed(
     assert admission.peers[MemberId(5)] == "127.0.0.1:7005"
 
 
-async def test_a_namesake_takes_the_place_of_a_member_without_a_session_only(
-    world: DriverHarness,
+async def test_a_new_member_replaces_one_of_the_same_name_only_if_that_has_no_session(
+    harness: DriverHarness,
 ) -> None:
-    run = await world.found()
+    run = await harness.found()
     await until(lambda: bool(run.member.session.session))
     alive = msgspec.structs.replace(applicant(5), name=run.member.table.members[ME].name)
     assert await refusal(run.driver.membership.admit(alive)) == (Reason.CONFLICT, Executed.NO)
@@ -248,43 +252,43 @@ async def test_a_namesake_takes_the_place_of_a_member_without_a_session_only(
 
 
 async def test_leadership_is_handed_over_when_asked(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = await world.found(2, 3)
+    run = await harness.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
     assert await run.driver.membership.transfer_leader(MemberId(3)) == 3
-    third = world.runs[MemberId(3)].driver
+    third = harness.runs[MemberId(3)].driver
     await until(lambda: third.member is not None and third.member.is_leader)
     monkeypatch.setattr(leader_transfer, "OUTCOME_TIMEOUT_S", SHORT_S)
     unknown = (Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN)
-    world.cut = {MemberId(3)}
+    harness.cut = {MemberId(3)}
     assert await refusal(third.membership.transfer_leader(ME)) == unknown
 
 
-async def test_leadership_that_nobody_took_is_offered_again(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_a_failed_leadership_transfer_is_retried(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = await world.found(2, 3)
+    run = await harness.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
     offers: list[MemberId] = []
     transfer = run.member.transfer_leader
 
     def offer(to: MemberId) -> None:
         if offers:
-            world.cut.clear()
+            harness.cut.clear()
         offers.append(to)
         transfer(to)
 
     monkeypatch.setattr(run.member, "transfer_leader", offer)
-    world.cut = {MemberId(3)}
+    harness.cut = {MemberId(3)}
     assert await run.driver.membership.transfer_leader(MemberId(3)) == 3
     assert len(offers) > 1
 
 
-async def test_leadership_goes_to_voters_only_and_a_leader_has_it_already(
-    world: DriverHarness,
+async def test_leadership_goes_only_to_voters_and_a_transfer_to_the_leader_succeeds(
+    harness: DriverHarness,
 ) -> None:
-    run = await world.found(2)
+    run = await harness.found(2)
     conflict = (Reason.CONFLICT, Executed.NO)
     async with asyncio.timeout(5):
         assert (
@@ -294,8 +298,8 @@ async def test_leadership_goes_to_voters_only_and_a_leader_has_it_already(
         assert await run.driver.membership.transfer_leader(ME) == ME
 
 
-async def test_watchers_hear_of_changes_until_they_leave(world: DriverHarness) -> None:
-    run = await world.start(1)
+async def test_table_watchers_are_called_until_they_unsubscribe(harness: DriverHarness) -> None:
+    run = await harness.start(1)
     heard: list[int] = []
     leave = run.driver.on_table_changed(lambda partitions: heard.append(len(partitions)))
     await run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS)

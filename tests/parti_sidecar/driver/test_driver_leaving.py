@@ -25,17 +25,17 @@ SHORT_S = 0.2
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
+async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     async with drivers(monkeypatch) as found:
         yield found
 
 
 async def test_a_drained_member_hands_over_leadership_and_closes_its_session(
-    world: DriverHarness,
+    harness: DriverHarness,
 ) -> None:
-    run = await world.found(2, 3)
+    run = await harness.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
-    for each in world.runs.values():
+    for each in harness.runs.values():
         each.member.router.attach_worker(WorkerId(1), "w", 10, 10, each.driver.now_ms())
     await until(lambda: run.member.owns_anything)
     session = run.member.session.session
@@ -44,16 +44,16 @@ async def test_a_drained_member_hands_over_leadership_and_closes_its_session(
     assert run.driver.leader() in (2, 3)
     assert run.member.session.is_closed
     assert "draining" in run.driver.ready_missing()
-    heir = world.runs[run.driver.leader()].member
+    successor = harness.runs[run.driver.leader()].member
     # A majority without the leader's own disk commits, so it may apply after its followers.
-    await until(lambda: session not in heir.table.sessions)
-    causes = {change.cause for kept in heir.table.history for change in kept}
+    await until(lambda: session not in successor.table.sessions)
+    causes = {change.cause for kept in successor.table.history for change in kept}
     assert Cause.DRAIN in causes
     assert Cause.CLOSED not in causes  # nothing was left when the session was closed
 
 
-async def test_without_heirs_a_drain_ends_all_the_same(world: DriverHarness) -> None:
-    run = await world.found(2)
+async def test_a_drain_finishes_without_another_voter(harness: DriverHarness) -> None:
+    run = await harness.found(2)
     assert run.member.replica.conf_state.voters == (ME,)
     async with asyncio.timeout(5):
         await run.driver.membership.leave()
@@ -61,10 +61,10 @@ async def test_without_heirs_a_drain_ends_all_the_same(world: DriverHarness) -> 
     assert run.member.table.members[ME].session == NO_SESSION
 
 
-async def test_a_drain_goes_on_when_nobody_takes_over_leadership(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_a_drain_finishes_when_the_leadership_transfer_fails(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = await world.found(2, 3)
+    run = await harness.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
     monkeypatch.setattr(leader_transfer, "OUTCOME_TIMEOUT_S", SHORT_S)
     monkeypatch.setattr(run.member, "transfer_leader", lambda _to: None)
@@ -74,18 +74,18 @@ async def test_a_drain_goes_on_when_nobody_takes_over_leadership(
     assert run.member.session.is_closed
 
 
-async def test_the_last_one_of_a_cluster_that_stops_waits_for_nobody(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_the_last_member_of_a_stopping_cluster_gives_up_its_drain(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Not while its lease lasts, nor while an election may be under way."""
+    """It gives up only after its lease has expired and an election could have finished."""
     monkeypatch.setattr(drain, "STRANDED_MS", 600)
-    run = await world.found(2, 3)
+    run = await harness.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
-    for each in world.runs.values():
+    for each in harness.runs.values():
         each.member.router.attach_worker(WorkerId(1), "w", 10, 10, each.driver.now_ms())
     await until(lambda: run.member.owns_anything)
     for other in (2, 3):
-        await world.stop(other)
+        await harness.stop(other)
     began_ms = run.driver.now_ms()
     lease_ms = run.member.lease_remaining_ms(began_ms)
     assert lease_ms > 0
@@ -97,10 +97,12 @@ async def test_the_last_one_of_a_cluster_that_stops_waits_for_nobody(
     assert run.driver.leader() == NO_MEMBER
 
 
-async def test_who_prepares_to_stop_gives_everything_away_and_goes_on(world: DriverHarness) -> None:
-    run = await world.found(2, 3)
+async def test_prepare_to_stop_hands_over_everything_and_keeps_the_session(
+    harness: DriverHarness,
+) -> None:
+    run = await harness.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
-    for each in world.runs.values():
+    for each in harness.runs.values():
         each.member.router.attach_worker(WorkerId(1), "w", 10, 10, each.driver.now_ms())
     await until(lambda: run.member.owns_anything)
     assert not run.member.drained
@@ -123,10 +125,10 @@ async def test_who_prepares_to_stop_gives_everything_away_and_goes_on(world: Dri
     assert run.member.session.is_closed
 
 
-async def test_a_preparation_that_nobody_waits_for_goes_on(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_prepare_to_stop_continues_after_its_caller_is_cancelled(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = await world.found(2, 3)
+    run = await harness.found(2, 3)
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
     monkeypatch.setattr(leader_transfer, "OUTCOME_TIMEOUT_S", SHORT_S)
     monkeypatch.setattr(drain, "HAND_OVER_AGAIN_S", 0.01)
@@ -140,10 +142,12 @@ async def test_a_preparation_that_nobody_waits_for_goes_on(
     await until(lambda: run.member.drained)
 
 
-async def test_with_nobody_to_take_over_nothing_is_waited_for(world: DriverHarness) -> None:
-    waiting = await world.start(9)
+async def test_prepare_to_stop_returns_at_once_without_other_members(
+    harness: DriverHarness,
+) -> None:
+    waiting = await harness.start(9)
     await waiting.driver.membership.prepare_to_stop()
-    run = await world.found()
+    run = await harness.found()
     run.member.router.attach_worker(WorkerId(1), "w", 10, 10, run.driver.now_ms())
     await until(lambda: run.member.owns_anything)
     async with asyncio.timeout(5):
@@ -152,9 +156,9 @@ async def test_with_nobody_to_take_over_nothing_is_waited_for(world: DriverHarne
     assert run.member.drained
 
 
-async def test_a_failing_disk_ends_the_process_with_the_reason(world: DriverHarness) -> None:
-    run = await world.found()
-    world.disks[ME].fail_sync = WriteFailed("input/output error")
+async def test_a_failing_disk_ends_the_process_with_the_reason(harness: DriverHarness) -> None:
+    run = await harness.found()
+    harness.disks[ME].fail_sync = WriteFailed("input/output error")
     asked = asyncio.ensure_future(run.driver.propose(SetIntent(ME, Intent.CORDON)))
     assert str(await run.failed()) == "input/output error"
     asked.cancel()
@@ -165,9 +169,9 @@ async def test_a_failing_disk_ends_the_process_with_the_reason(world: DriverHarn
     assert run.member.table.members[ME].intent is Intent.NONE
 
 
-async def test_a_removed_member_ends_and_the_others_forget_it(world: DriverHarness) -> None:
-    run = await world.found(2)
-    second = world.runs[MemberId(2)]
+async def test_a_removed_member_ends_and_the_others_forget_it(harness: DriverHarness) -> None:
+    run = await harness.found(2)
+    second = harness.runs[MemberId(2)]
     await run.driver.propose(SetIntent(MemberId(2), Intent.REMOVE))
     failure = await second.failed()
     assert isinstance(failure, RemovedError)
@@ -177,8 +181,8 @@ async def test_a_removed_member_ends_and_the_others_forget_it(world: DriverHarne
     assert run.failure is None
 
 
-async def test_after_the_stop_nothing_is_sent_and_links_end_last(world: DriverHarness) -> None:
-    run = await world.found(2)
+async def test_after_the_stop_nothing_is_sent_and_links_end_last(harness: DriverHarness) -> None:
+    run = await harness.found(2)
     links = cast("DirectLinks", run.driver.links)
     await run.driver.stop()
     assert links.closed
@@ -188,21 +192,21 @@ async def test_after_the_stop_nothing_is_sent_and_links_end_last(world: DriverHa
     run.driver.peer_unreachable(MemberId(2))
     run.driver.peer_frame(MemberId(2), [b"junk"], [])  # too late to matter
     for _ in range(5):
-        await asyncio.sleep(0)  # `DirectLinks.send` would complain
+        await asyncio.sleep(0)  # `DirectLinks.send` would fail its assertion
     assert run.failure is None
 
 
-async def test_ids_of_streams_and_workers_are_never_used_twice(world: DriverHarness) -> None:
-    driver: Driver = (await world.start(1)).driver
+async def test_ids_of_streams_and_workers_are_never_used_twice(harness: DriverHarness) -> None:
+    driver: Driver = (await harness.start(1)).driver
     assert [driver.new_stream_id() for _ in range(3)] == [1, 2, 3]
     assert [driver.new_worker_id() for _ in range(3)] == [1, 2, 3]
 
 
 async def test_a_disk_that_hangs_at_the_end_leaves_the_loop_free(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A second signal has to be heard."""
-    run, go = await world.found(), threading.Event()
+    """The loop must still handle a second signal."""
+    run, go = await harness.found(), threading.Event()
     close = run.storage.close
     monkeypatch.setattr(run.storage, "close", lambda: (go.wait(10), close()))
     stopping = asyncio.create_task(run.driver.stop())

@@ -44,7 +44,7 @@ class Timer:
 
 
 class HandLoop:
-    """A loop that the test turns by hand."""
+    """An event loop that the test advances manually."""
 
     def __init__(self) -> None:
         self.soon: list[Callable[[], object]] = []
@@ -68,7 +68,7 @@ class HandLoop:
             self.soon.pop(0)()
 
     def fire(self) -> None:
-        """Let every timer end that was set before."""
+        """Fire all timers that are set now."""
         due, self.timers = [t for t in self.timers if not t.cancelled], []
         for timer in due:
             timer.callback()
@@ -77,13 +77,13 @@ class HandLoop:
 
 @dataclass
 class Bench:
-    """An engine around a heart whose effects the test chooses; everything is written down."""
+    """An engine around a fake member whose effects the test chooses; all calls are logged."""
 
     loop: HandLoop = field(default_factory=HandLoop)
     log: list[tuple[str, Any]] = field(default_factory=list)
     effects: list[Effects] = field(default_factory=list)
     failures: list[BaseException] = field(default_factory=list)
-    trouble: dict[str, Exception] = field(default_factory=dict)
+    raises_in: dict[str, Exception] = field(default_factory=dict)
     on_deliver: Callable[[], object] = lambda: None
     on_persisted: Callable[[], object] = lambda: None
     now_ms: int = 1_000
@@ -102,7 +102,7 @@ class Bench:
             open_writer=self._open_writer,
         )
 
-    # The heart.
+    # The fake member.
 
     def tick(self, now_ms: int) -> None:
         self._note("tick", now_ms)
@@ -149,8 +149,8 @@ class Bench:
 
     def _note(self, what: str, value: object) -> None:
         self.log.append((what, value))
-        if what in self.trouble:
-            raise self.trouble[what]
+        if what in self.raises_in:
+            raise self.raises_in[what]
 
     def taken(self) -> list[tuple[str, Any]]:
         log, self.log = self.log, []
@@ -193,11 +193,11 @@ def test_everything_fed_before_a_turn_shares_it(bench: Bench) -> None:
     assert bench.names() == ["receive", "turn", "deliver"]
 
 
-def test_what_callers_ask_for_at_once_leaves_in_the_same_frames(bench: Bench) -> None:
+def test_immediate_follow_up_proposals_share_the_same_frames(bench: Bench) -> None:
     bench.effects = [Effects(frames={PEER: frame(b"1")}), Effects(frames={PEER: frame(b"2")})]
     asked = [bench.engine.touch]
 
-    def wake_the_caller() -> None:  # in the loop's next round, as one that waits for a future
+    def wake_the_caller() -> None:  # in the next loop iteration, like a future's waiter
         if asked:
             bench.loop.call_soon(asked.pop())
 
@@ -208,7 +208,7 @@ def test_what_callers_ask_for_at_once_leaves_in_the_same_frames(bench: Bench) ->
     assert sent == [("send", (PEER, [b"1", b"2"], []))]
 
 
-def test_a_snapshot_goes_apart_from_its_message_and_is_made_whole_again(bench: Bench) -> None:
+def test_snapshot_data_is_sent_separately_and_reattached(bench: Bench) -> None:
     message = Message(MessageType.SNAP, PEER, ME, Term(2), snapshot=SNAPSHOT)
     bench.effects = [Effects(snapshots=[message])]
     bench.engine.touch()
@@ -233,7 +233,7 @@ def test_a_tick_is_a_turn_and_a_pause_is_not_caught_up(bench: Bench) -> None:
     assert [timer.delay_s for timer in bench.loop.timers] == [TICK_MS / 1000]
 
 
-def test_jobs_on_disk_are_told_in_order_and_followed_by_a_turn(bench: Bench) -> None:
+def test_durable_jobs_are_reported_in_order_and_followed_by_a_turn(bench: Bench) -> None:
     bench.on_durable([job(1), job(2)])
     bench.loop.run()
     assert bench.taken() == [
@@ -245,9 +245,9 @@ def test_jobs_on_disk_are_told_in_order_and_followed_by_a_turn(bench: Bench) -> 
 
 
 @pytest.mark.parametrize("where", ["tick", "turn", "persisted", "receive", "submit", "deliver"])
-def test_a_bug_ends_the_process_and_nothing_leaves_after_it(bench: Bench, where: str) -> None:
+def test_a_bug_fails_the_process_and_nothing_is_sent_after_it(bench: Bench, where: str) -> None:
     bug = AssertionError("a bug")
-    bench.trouble[where] = bug
+    bench.raises_in[where] = bug
     bench.effects = [Effects([job(1)], {PEER: frame(b"r")}) for _ in range(9)]
     bench.engine.start()
     bench.loop.fire()
@@ -255,7 +255,7 @@ def test_a_bug_ends_the_process_and_nothing_leaves_after_it(bench: Bench, where:
     bench.engine.feed(lambda: bench.receive(PEER, [], [], 1))
     bench.loop.run()
     assert bench.failures == [bug]
-    bench.trouble.clear()
+    bench.raises_in.clear()
     bench.taken()
     bench.loop.fire()
     bench.on_durable([job(5)])
@@ -266,8 +266,8 @@ def test_a_bug_ends_the_process_and_nothing_leaves_after_it(bench: Bench, where:
     assert not bench.loop.timers
 
 
-def test_what_is_wrong_with_a_peers_frame_is_told_to_the_peer(bench: Bench) -> None:
-    bench.trouble["receive"] = MalformedFrameError("junk")
+def test_a_malformed_frame_is_raised_to_the_caller_of_feed(bench: Bench) -> None:
+    bench.raises_in["receive"] = MalformedFrameError("junk")
     with pytest.raises(MalformedFrameError, match="junk"):
         bench.engine.feed(lambda: bench.receive(PEER, [], [], 1))
     assert not bench.failures
@@ -276,7 +276,7 @@ def test_what_is_wrong_with_a_peers_frame_is_told_to_the_peer(bench: Bench) -> N
     assert bench.names() == ["receive", "turn", "deliver"]
 
 
-def test_after_a_failure_of_the_disk_no_turn_is_had(bench: Bench) -> None:
+def test_no_turn_runs_after_a_disk_failure(bench: Bench) -> None:
     bench.effects = [Effects(frames={PEER: frame(b"r")})]
     bench.engine.touch()
     failure = WriteFailed("no disk")
@@ -287,7 +287,7 @@ def test_after_a_failure_of_the_disk_no_turn_is_had(bench: Bench) -> None:
     assert bench.taken() == []
 
 
-def test_frames_that_wait_are_not_sent_once_it_has_ended(bench: Bench) -> None:
+def test_queued_frames_are_not_sent_after_stop(bench: Bench) -> None:
     bench.effects = [Effects(frames={PEER: frame(b"r")})]
     bench.engine.touch()
     bench.loop.soon.pop(0)()
@@ -296,7 +296,7 @@ def test_frames_that_wait_are_not_sent_once_it_has_ended(bench: Bench) -> None:
     assert bench.names() == ["turn", "deliver"]
 
 
-def test_after_the_stop_time_stands_still(bench: Bench) -> None:
+def test_no_ticks_run_after_stop(bench: Bench) -> None:
     bench.engine.start()
     bench.engine.stop()
     bench.loop.fire()
@@ -308,26 +308,26 @@ async def test_with_a_real_writer_what_was_submitted_is_written_and_errors_arriv
     disk = MemoryDisk()
     storage = MemoryStorage(disk, ME)
     storage.load()
-    heart, failed = Bench(), asyncio.get_running_loop().create_future()
+    member, failed = Bench(), asyncio.get_running_loop().create_future()
     commits: list[CommitStats] = []
     engine = Engine(
-        heart,
+        member,
         storage,
-        heart,
+        member,
         clock=lambda: 1,
         tick_ms=1_000,
         deliver=lambda _: None,
         fail=failed.set_result,
         on_commit=commits.append,
     )
-    heart.effects = [Effects([PersistJob(HardState(Term(1)))])]
+    member.effects = [Effects([PersistJob(HardState(Term(1)))])]
     durable = asyncio.Event()
-    heart.on_persisted = durable.set
+    member.on_persisted = durable.set
     engine.touch()
     async with asyncio.timeout(5):
         await durable.wait()
     disk.fail_sync = WriteFailed("the disk is gone")
-    heart.effects = [Effects([PersistJob(HardState(Term(2)))])]
+    member.effects = [Effects([PersistJob(HardState(Term(2)))])]
     engine.touch()
     async with asyncio.timeout(5):
         assert str(await failed) == "the disk is gone"

@@ -1,4 +1,4 @@
-"""A raised cluster: who cannot follow is refused in words, and the disk says what it holds."""
+"""After the level is raised, older members are refused and the disk records the level."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ WORDS = "this cluster is at level 2: run parti 0.2 or later here"
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
+async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     async with drivers(monkeypatch) as found:
         yield found
 
@@ -31,34 +31,38 @@ def hello(to: MemberId, sender: MemberId, level: int) -> PeerHandshake:
     return PeerHandshake(PROTOCOL_VERSION, "c", sender, to, "", level=level)
 
 
-def all_say(world: DriverHarness, level: int) -> None:
-    for me, driver in world.running.items():
-        for other in world.running.keys() - {me}:
+def all_say(harness: DriverHarness, level: int) -> None:
+    for me, driver in harness.running.items():
+        for other in harness.running.keys() - {me}:
             driver.peer_heard(hello(me, other, level))
 
 
-async def raised(world: DriverHarness) -> Run:
-    run = await world.found(2)
-    all_say(world, 2)
+async def raised(harness: DriverHarness) -> Run:
+    run = await harness.found(2)
+    all_say(harness, 2)
     await run.driver.propose(raise_ordered(run.member))
-    await until(lambda: all(each.member.table.level == 2 for each in world.runs.values()))
+    await until(lambda: all(each.member.table.level == 2 for each in harness.runs.values()))
     return run
 
 
-async def test_the_level_rises_by_itself_when_all_can(world: DriverHarness) -> None:
-    run = await world.start(1, bootstrap=True, cluster_id="c", level_after_ms=0)
+async def test_the_level_rises_automatically_when_all_members_support_it(
+    harness: DriverHarness,
+) -> None:
+    run = await harness.start(1, bootstrap=True, cluster_id="c", level_after_ms=0)
     await until(lambda: run.member.table.level == NEWEST_LEVEL)
 
 
-async def test_the_disk_of_every_member_says_the_level_at_once(world: DriverHarness) -> None:
-    await raised(world)
-    for member, run in world.runs.items():
+async def test_every_member_stores_the_new_level_at_once(harness: DriverHarness) -> None:
+    await raised(harness)
+    for member, run in harness.runs.items():
         await run.driver.stop()
-        assert MemoryStorage(world.disks[member], member).load().identity.level == 2
+        assert MemoryStorage(harness.disks[member], member).load().identity.level == 2
 
 
-async def test_who_cannot_follow_is_refused_in_words(world: DriverHarness) -> None:
-    run = await raised(world)
+async def test_a_member_below_the_level_is_refused_with_the_version_to_run(
+    harness: DriverHarness,
+) -> None:
+    run = await raised(harness)
     assert run.driver.check_handshake(hello(ME, TWO, 2)) is None
     refused = run.driver.check_handshake(hello(ME, TWO, 1))
     assert refused is not None
@@ -71,21 +75,21 @@ async def test_who_cannot_follow_is_refused_in_words(world: DriverHarness) -> No
     run.driver.peer_answered(TWO, 2)
 
 
-async def test_an_order_to_rise_names_who_cannot_follow(world: DriverHarness) -> None:
-    run = await world.found(2)
+async def test_a_refused_raise_names_the_blocking_members(harness: DriverHarness) -> None:
+    run = await harness.found(2)
     with pytest.raises(PartiError, match="m2 has not announced its level yet") as refused:
         raise_ordered(run.member)
     assert refused.value.failure.reason is Reason.CONFLICT
     run.driver.peer_heard(hello(ME, TWO, 1))
     with pytest.raises(PartiError, match=r"m2 runs an older program: run parti 0\.2 or later"):
         raise_ordered(run.member)
-    all_say(world, 2)
+    all_say(harness, 2)
     assert raise_ordered(run.member).level == 2
 
 
-async def test_a_follower_goes_on_counting_from_what_its_leader_says(world: DriverHarness) -> None:
-    run = await world.found(2)
-    other = world.runs[TWO]
+async def test_a_follower_adopts_its_leaders_level_timer(harness: DriverHarness) -> None:
+    run = await harness.found(2)
+    other = harness.runs[TWO]
     assert other.driver.able_for_ms() == 0, "only a leader knows"
     assert run.driver.able_for_ms() >= 0
     other.driver.peer_able_for(MemberId(9), 70_000)
@@ -94,8 +98,10 @@ async def test_a_follower_goes_on_counting_from_what_its_leader_says(world: Driv
     assert other.member.leadership.level_upgrade.able_for_ms(other.driver.now_ms()) >= 70_000
 
 
-async def test_what_is_shown_of_the_level(world: DriverHarness) -> None:
-    run = await world.found()
+async def test_the_level_reply_shows_the_next_level_until_the_newest(
+    harness: DriverHarness,
+) -> None:
+    run = await harness.found()
     reply = level_reply(run.member, [], run.driver.now_ms())
     assert (reply.level, reply.next_level) == (1, 2)
     assert 0 < reply.raised_in_ms <= 3_600_000

@@ -1,4 +1,4 @@
-"""Waiting for what becomes of commands, and for what turns make true."""
+"""Waiting for the outcomes of requests and for conditions."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ async def test_each_caller_gets_its_own_outcome() -> None:
     assert caught.value.failure == failure
 
 
-async def test_an_outcome_that_comes_within_the_question_counts() -> None:
+async def test_an_outcome_delivered_synchronously_is_returned() -> None:
     outcomes = Outcomes()
     assert await outcomes.of(lambda tag: outcomes.deliver(Effects(applied=[(tag, 5)]))) == 5
 
 
-async def test_what_comes_too_late_harms_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_outcome_after_the_timeout_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(outcomes_module, "OUTCOME_TIMEOUT_S", 0.01)
     outcomes, tags = Outcomes(), list[Tag]()
     with pytest.raises(PartiError) as caught:
@@ -44,7 +44,7 @@ async def test_what_comes_too_late_harms_nobody(monkeypatch: pytest.MonkeyPatch)
     outcomes.deliver(Effects(failed=[(tags[0], Failure(Reason.NO_LEADER))]))
 
 
-async def test_a_condition_is_looked_at_after_each_turn() -> None:
+async def test_a_condition_is_checked_after_each_turn() -> None:
     outcomes, holds = Outcomes(), asyncio.Event()
     waiting = [asyncio.ensure_future(outcomes.until(holds.is_set)) for _ in range(2)]
     never = asyncio.ensure_future(outcomes.until(lambda: False))
@@ -52,7 +52,7 @@ async def test_a_condition_is_looked_at_after_each_turn() -> None:
     outcomes.deliver(Effects())
     await asyncio.sleep(0)
     assert not any(each.done() for each in waiting)
-    waiting.pop().cancel()  # whoever gives up is forgotten
+    waiting.pop().cancel()  # a cancelled waiter is dropped
     holds.set()
     outcomes.deliver(Effects())
     await asyncio.wait_for(waiting[0], 5)
@@ -63,5 +63,5 @@ async def test_a_condition_is_looked_at_after_each_turn() -> None:
     assert not outcomes._waiters
 
 
-async def test_what_holds_already_is_not_waited_for() -> None:
+async def test_until_returns_at_once_if_the_condition_holds() -> None:
     await asyncio.wait_for(Outcomes().until(lambda: True), 5)

@@ -1,4 +1,4 @@
-"""How a member begins: founding, resuming, joining; the settings as the pure member takes them."""
+"""A member's initial state after bootstrap, restart and join, and its settings."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_a_founded_cluster_is_on_disk_before_anything_runs(tmp_path: Path) -> No
     assert table.digest() == first_table().digest()
 
 
-def test_founding_again_replaces_what_was_left_behind() -> None:
+def test_a_second_bootstrap_replaces_an_interrupted_one() -> None:
     disk = MemoryDisk()
     storage = MemoryStorage(disk, ME)
     founded(storage, storage.load(), first_table("first"), FOUNDER)
@@ -66,7 +66,7 @@ def test_founding_again_replaces_what_was_left_behind() -> None:
     assert table.cluster_id == "second"
 
 
-def test_a_member_goes_on_with_the_log_that_it_has() -> None:
+def test_a_restarted_member_resumes_with_its_log() -> None:
     disk = MemoryDisk()
     storage = MemoryStorage(disk, ME)
     founded(storage, storage.load(), first_table(), FOUNDER)
@@ -80,12 +80,12 @@ def test_a_member_goes_on_with_the_log_that_it_has() -> None:
     assert (restored.floor_index, restored.floor_term) == (1, 1)
 
 
-def test_who_joins_begins_with_nothing() -> None:
+def test_a_joining_member_starts_empty() -> None:
     _, stored = blank()
     assert joined(stored).snapshot.index == 0
 
 
-def test_who_has_begun_to_found_a_cluster_joins_no_other() -> None:
+def test_a_member_with_a_hard_state_from_bootstrap_cannot_join() -> None:
     storage, stored = blank()
     founded(storage, stored, first_table(), FOUNDER)
     found = replace(stored, hard_state=HardState(Term(1)))
@@ -94,7 +94,7 @@ def test_who_has_begun_to_found_a_cluster_joins_no_other() -> None:
     assert caught.value.failure.reason is Reason.CONFLICT
 
 
-def test_the_table_of_a_founding_is_enough_to_join_no_other() -> None:
+def test_a_member_with_a_snapshot_from_bootstrap_cannot_join() -> None:
     disk = MemoryDisk()
     storage = MemoryStorage(disk, ME)
     founded(storage, storage.load(), first_table(), FOUNDER)
@@ -129,7 +129,7 @@ def test_settings_reach_the_member() -> None:
     assert member_settings(dataclasses.replace(config, role=Role.ROUTER), "a:1").profile.router_only
 
 
-def test_only_the_mode_available_goes_on_without_a_lease() -> None:
+def test_only_available_mode_serves_without_a_lease() -> None:
     given = dataclasses.replace(CONFIG, mode=Mode.AVAILABLE, available_for_ms=900)
     assert member_settings(given, "a:1").available_for_ms == 900
     strict = dataclasses.replace(given, mode=Mode.STRICT)

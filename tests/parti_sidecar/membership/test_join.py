@@ -1,4 +1,4 @@
-"""A new member asks one known member after the other until one lets it in."""
+"""A new member asks the known addresses in order until one admits it."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost, Node
 MINE = "10.0.0.9:5101"
 REQUEST = join_request(MemberId(9), name="nine", address=MINE, zone="z", cluster_id="c")
 ADMITTED = Admission("c", {})
-NOBODY = Failure(Reason.CONNECTION_LOST, Executed.NO, "nobody answers")
+UNREACHABLE = Failure(Reason.CONNECTION_LOST, Executed.NO, "nobody answers")
 NO_CLUSTER = Failure(Reason.NOT_READY, Executed.NO, "not part of a cluster")
 Answer = Reason | Failure | Admission
 
 
 class FakeResolver(Resolver):
-    """Every name is its own address, except those that are given."""
+    """Resolves each name to itself, except for the given ones."""
 
     def __init__(self, **names: tuple[str, ...]) -> None:
         super().__init__()
@@ -92,13 +92,13 @@ async def join(*names: str, **resolved: tuple[str, ...]) -> Admission | None:
     return await asyncio.wait_for(joiner(*names, **resolved).admission(), 10)
 
 
-async def test_the_first_yes_counts(play: Callable[..., Script]) -> None:
+async def test_the_first_admission_ends_the_round(play: Callable[..., Script]) -> None:
     script = play(Reason.NO_LEADER, ADMITTED)
     assert await join("a", "b", "c") is ADMITTED
     assert script.asked == ["a", "b"]
 
 
-async def test_what_may_get_better_is_tried_again(play: Callable[..., Script]) -> None:
+async def test_transient_refusals_are_retried(play: Callable[..., Script]) -> None:
     refusals = (
         Reason.NOT_READY,
         Reason.NO_LEADER,
@@ -112,17 +112,17 @@ async def test_what_may_get_better_is_tried_again(play: Callable[..., Script]) -
     assert script.asked == ["a", "b", "a", "b", "a", "b", "a"]
 
 
-async def test_who_is_still_known_to_one_leader_hears_no_refusal(
+async def test_announcing_returns_refusals_only_if_no_address_admits(
     play: Callable[..., Script],
 ) -> None:
-    script = play(Reason.UNKNOWN_MEMBER, ADMITTED, Reason.UNKNOWN_MEMBER, NOBODY)
+    script = play(Reason.UNKNOWN_MEMBER, ADMITTED, Reason.UNKNOWN_MEMBER, UNREACHABLE)
     asking = joiner("a", "b")
     assert await asking.announce_address() == {}
-    assert await asking.announce_address() == {"a": no(Reason.UNKNOWN_MEMBER), "b": NOBODY}
+    assert await asking.announce_address() == {"a": no(Reason.UNKNOWN_MEMBER), "b": UNREACHABLE}
     assert script.asked == ["a", "b", "a", "b"]
 
 
-async def test_rounds_become_rarer_up_to_a_limit(
+async def test_rounds_back_off_up_to_a_limit(
     play: Callable[..., Script], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     play(*[Reason.NOT_READY] * 8, ADMITTED)
@@ -140,11 +140,13 @@ async def test_rounds_become_rarer_up_to_a_limit(
 
 
 @pytest.mark.parametrize(
-    "hopeless", [Reason.WRONG_CLUSTER, Reason.PROTOCOL_VERSION, Reason.INVALID_ARGUMENT]
+    "permanent", [Reason.WRONG_CLUSTER, Reason.PROTOCOL_VERSION, Reason.INVALID_ARGUMENT]
 )
-async def test_what_never_can_be_is_raised(play: Callable[..., Script], hopeless: Reason) -> None:
-    script = play(NOBODY, hopeless)
-    with pytest.raises(CannotJoinError, match=f"refused by b: {hopeless.name}: no"):
+async def test_a_permanent_refusal_is_raised(
+    play: Callable[..., Script], permanent: Reason
+) -> None:
+    script = play(UNREACHABLE, permanent)
+    with pytest.raises(CannotJoinError, match=f"refused by b: {permanent.name}: no"):
         await join("a", "b")
     assert script.asked == ["a", "b"]
 
@@ -152,26 +154,28 @@ async def test_what_never_can_be_is_raised(play: Callable[..., Script], hopeless
 async def test_a_pod_of_another_cluster_does_not_end_the_search(
     play: Callable[..., Script],
 ) -> None:
-    """A set that was made anew under its old name finds pods of the old one for a while."""
-    script = play(Reason.WRONG_CLUSTER, NO_CLUSTER, NOBODY, NO_CLUSTER, Reason.NO_LEADER, ADMITTED)
+    """A StatefulSet recreated under its old name finds the old pods for a while."""
+    script = play(
+        Reason.WRONG_CLUSTER, NO_CLUSTER, UNREACHABLE, NO_CLUSTER, Reason.NO_LEADER, ADMITTED
+    )
     assert await join("a", "b") is ADMITTED
     assert len(script.asked) == 6
 
 
-async def test_every_address_of_a_name_is_asked_once_and_never_the_own(
+async def test_every_address_is_asked_once_except_the_members_own(
     play: Callable[..., Script],
 ) -> None:
     script = play(Reason.NO_LEADER, Reason.NO_LEADER, ADMITTED)
-    everybody = ("10.0.0.1:5101", MINE, "10.0.0.2:5101", "10.0.0.3:5101")
+    resolved = ("10.0.0.1:5101", MINE, "10.0.0.2:5101", "10.0.0.3:5101")
     found = await join(
         "zero", "one", "nine", "missing", "all",
-        zero=("10.0.0.1:5101",), one=("10.0.0.2:5101",), nine=(MINE,), missing=(), all=everybody,
+        zero=("10.0.0.1:5101",), one=("10.0.0.2:5101",), nine=(MINE,), missing=(), all=resolved,
     )  # fmt: skip
     assert found is ADMITTED
     assert script.asked == ["10.0.0.1:5101", "10.0.0.2:5101", "10.0.0.3:5101"]
 
 
-async def test_the_own_address_is_known_by_its_name_too(
+async def test_the_members_own_address_is_also_recognized_by_name(
     play: Callable[..., Script], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     script = play()
@@ -181,7 +185,7 @@ async def test_the_own_address_is_known_by_its_name_too(
     alone = Joiner(["nine", "all"], request, resolver)
     asking = asyncio.ensure_future(alone.admission())
     async with asyncio.timeout(10):
-        while resolver.resolved < 3:  # noqa: ASYNC110 - nobody announces it
+        while resolver.resolved < 3:  # noqa: ASYNC110  # polls a counter
             await asyncio.sleep(0)
     asking.cancel()
     assert not script.asked
@@ -197,11 +201,13 @@ async def test_a_name_without_an_address_is_logged_once(caplog: pytest.LogCaptur
     assert "misspelt" in str(vars(told))
 
 
-# --- told to found the cluster instead
+# --- bootstrapping instead of joining
 
 
-async def test_who_stands_back_asks_no_more(play: Callable[..., Script]) -> None:
-    script = play(NO_CLUSTER, NOBODY, Reason.WRONG_CLUSTER)
+async def test_no_join_requests_are_sent_after_stop_for_bootstrap(
+    play: Callable[..., Script],
+) -> None:
+    script = play(NO_CLUSTER, UNREACHABLE, Reason.WRONG_CLUSTER)
     asked = joiner("a", "b", "c")
     await asked.stop_for_bootstrap()
     await asked.stop_for_bootstrap()
@@ -220,7 +226,7 @@ async def test_who_stands_back_asks_no_more(play: Callable[..., Script]) -> None
     ],
     ids=lambda failure: f"{failure.reason.name}-{failure.executed.name}",
 )
-async def test_nobody_stands_back_beside_a_cluster(
+async def test_bootstrap_is_refused_if_a_cluster_may_exist(
     play: Callable[..., Script], answer: Failure
 ) -> None:
     play(NO_CLUSTER, answer, ADMITTED)
@@ -230,10 +236,10 @@ async def test_nobody_stands_back_beside_a_cluster(
     assert await asked.admission() is ADMITTED
 
 
-async def test_nobody_stands_back_before_all_names_are_looked_up(
+async def test_bootstrap_is_refused_while_a_name_is_being_resolved(
     play: Callable[..., Script],
 ) -> None:
-    """Whoever is behind a slow DNS server may be of a cluster."""
+    """A name on a slow DNS server may belong to a cluster."""
     play(NO_CLUSTER, NO_CLUSTER)
     resolver = FakeResolver(slow=())
     resolver.looking_up = "slow"
@@ -245,7 +251,9 @@ async def test_nobody_stands_back_before_all_names_are_looked_up(
     await asked.stop_for_bootstrap()
 
 
-async def test_a_yes_to_the_last_question_is_not_lost(play: Callable[..., Script]) -> None:
+async def test_an_admission_in_the_last_round_before_bootstrap_is_kept(
+    play: Callable[..., Script],
+) -> None:
     play(ADMITTED)
     asked = joiner("a")
     with pytest.raises(PartiError, match="admitted to cluster c"):
@@ -266,7 +274,7 @@ async def cluster() -> AsyncIterator[FakeCluster]:
         await found.stop()
 
 
-async def test_a_real_member_is_asked_with_everything_that_is_to_say(
+async def test_a_real_member_receives_every_field_of_the_request(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = cluster.nodes[0]
@@ -291,19 +299,19 @@ async def failure_of_asking(address: str) -> Failure:
     return caught.value.failure
 
 
-async def test_a_member_that_is_not_there_was_asked_nothing() -> None:
+async def test_a_request_to_an_absent_member_is_not_executed() -> None:
     gone = FakeCluster()
     await gone.start()
-    nobody = gone.nodes[0].bound.peer
+    dead_address = gone.nodes[0].bound.peer
     await gone.stop()
-    failure = await failure_of_asking(nobody)
+    failure = await failure_of_asking(dead_address)
     assert (failure.reason, failure.executed) == (Reason.CONNECTION_LOST, Executed.NO)
 
 
-async def test_a_process_that_accepts_and_says_nothing_may_be_of_a_cluster(
+async def test_a_peer_that_accepts_and_stays_silent_may_belong_to_a_cluster(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """It is frozen, or refuses this one's certificate: nobody founds a second cluster beside it."""
+    """It may be frozen or reject the certificate, so bootstrapping beside it is unsafe."""
     monkeypatch.setattr(joining, "CONNECT_TIMEOUT_S", 0.2)
     monkeypatch.setattr(joining, "ASK_TIMEOUT_S", 0.2)
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -320,7 +328,7 @@ async def test_a_member_without_a_cluster_says_so_at_once() -> None:
     assert failure == Failure(Reason.NOT_READY, Executed.NO, "this member is not part of a cluster")
 
 
-async def test_a_member_about_to_found_does_not_say_that_it_has_no_cluster(
+async def test_a_member_about_to_bootstrap_answers_conflict(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     node = Node(FakeHost(me=MemberId(1), table=None))

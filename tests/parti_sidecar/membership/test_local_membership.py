@@ -1,4 +1,4 @@
-"""How a member comes into its cluster: it founds one, or is taken in."""
+"""How a member enters its cluster: by bootstrap or by join."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ SHORT_S = 0.2
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
+async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     async with drivers(monkeypatch) as found:
         yield found
 
 
-async def test_bootstrap_happens_once_and_may_be_said_twice(world: DriverHarness) -> None:
-    run = await world.start(1)
+async def test_bootstrap_is_idempotent(harness: DriverHarness) -> None:
+    run = await harness.start(1)
     bootstrap = run.driver.membership.bootstrap
     assert await bootstrap("c", 4, Policy(), TTL_MS) == "c"
     member = run.member
@@ -49,23 +49,23 @@ async def test_bootstrap_happens_once_and_may_be_said_twice(world: DriverHarness
     assert refused.value.failure.reason is Reason.CONFLICT
 
 
-async def test_bootstrap_is_refused_against_the_settings(world: DriverHarness) -> None:
-    named = await world.start(1, cluster_id="mine")
+async def test_bootstrap_is_refused_against_the_settings(harness: DriverHarness) -> None:
+    named = await harness.start(1, cluster_id="mine")
     assert (await refusal(named.driver.membership.bootstrap("c", 4, Policy(), TTL_MS)))[0] is (
         Reason.WRONG_CLUSTER
     )
     assert named.driver.membership.cluster_id == ""
 
 
-async def test_a_joining_member_may_be_told_to_found_the_cluster(world: DriverHarness) -> None:
-    run = await world.start(2, join=("127.0.0.1:1",))
+async def test_a_joining_member_can_be_asked_to_bootstrap(harness: DriverHarness) -> None:
+    run = await harness.start(2, join=("127.0.0.1:1",))
     assert await run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS) == "c"
     assert await run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS) == "c"
     await until(lambda: not run.driver.ready_missing())
 
 
-async def test_a_joining_member_founds_nothing_beside_a_cluster(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_a_joining_member_does_not_bootstrap_beside_a_cluster(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answers = [Failure(Reason.NO_LEADER, Executed.NO, "no leader now")]
 
@@ -73,7 +73,7 @@ async def test_a_joining_member_founds_nothing_beside_a_cluster(
         raise PartiError(answers[-1])
 
     monkeypatch.setattr(join, "ask", ask)
-    run = await world.start(2, join=("127.0.0.1:1",))
+    run = await harness.start(2, join=("127.0.0.1:1",))
     assert (await refusal(run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS)))[
         0
     ] is Reason.CONFLICT
@@ -82,10 +82,10 @@ async def test_a_joining_member_founds_nothing_beside_a_cluster(
     assert await run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS) == "c"
 
 
-async def test_a_member_that_is_taken_in_while_it_is_told_to_found_stays_a_joiner(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_a_member_admitted_during_a_bootstrap_call_stays_a_joiner(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The leader has committed it: a founding now would make two clusters of one name."""
+    """The leader has committed the admission; a bootstrap would create a second cluster."""
     asked, answer = asyncio.Event(), asyncio.Event()
 
     async def ask(_address: str, _request: object, _credentials: object) -> Admission:
@@ -94,7 +94,7 @@ async def test_a_member_that_is_taken_in_while_it_is_told_to_found_stays_a_joine
         return Admission("c", {ME: "127.0.0.1:6001"})
 
     monkeypatch.setattr(join, "ask", ask)
-    run = await world.start(2, join=("127.0.0.1:1",))
+    run = await harness.start(2, join=("127.0.0.1:1",))
     await asked.wait()
     founding = asyncio.ensure_future(run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS))
     await asyncio.sleep(0)
@@ -107,81 +107,81 @@ async def test_a_member_that_is_taken_in_while_it_is_told_to_found_stays_a_joine
     )  # it knows no table yet
 
 
-async def test_two_members_that_are_told_to_found_at_once_do_not_found_two_clusters(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_two_concurrent_bootstraps_do_not_create_two_clusters(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def ask(address: str, request: object, _credentials: object) -> Admission:
         try:
-            return await world.running[MemberId(int(address[-1]))].membership.admit(
+            return await harness.running[MemberId(int(address[-1]))].membership.admit(
                 applicant_of(request)
             )
         finally:
-            await asyncio.sleep(0.01)  # the way back
+            await asyncio.sleep(0.01)  # the reply's latency
 
     monkeypatch.setattr(join, "ask", ask)
-    one = await world.start(1, join=("127.0.0.1:6002",))
-    two = await world.start(2, join=("127.0.0.1:6001",))
+    one = await harness.start(1, join=("127.0.0.1:6002",))
+    two = await harness.start(2, join=("127.0.0.1:6001",))
     founding = [run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS) for run in (one, two)]
     ends = await asyncio.gather(*founding, return_exceptions=True)
     assert ends.count("c") < 2
     assert any(isinstance(end, PartiError) for end in ends)
-    if "c" not in ends:  # nobody did: whoever is told again does
+    if "c" not in ends:  # both were refused, so a retry succeeds
         assert await one.driver.membership.bootstrap("c", 4, Policy(), TTL_MS) == "c"
 
 
-async def test_a_founder_that_asks_itself_under_another_name_founds(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_a_member_that_reaches_itself_under_another_name_can_bootstrap(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def ask(_address: str, request: object, _credentials: object) -> Admission:
-        return await world.running[ME].membership.admit(applicant_of(request))
+        return await harness.running[ME].membership.admit(applicant_of(request))
 
     monkeypatch.setattr(join, "ask", ask)
-    run = await world.start(1, join=("127.0.0.2:6001",))
+    run = await harness.start(1, join=("127.0.0.2:6001",))
     assert await run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS) == "c"
 
 
 class DiesNamed(MemoryStorage):
-    """The power fails when the cluster is named."""
+    """Simulates a power cut while the cluster id is stored."""
 
     def set_identity(self, identity: Identity) -> None:
         raise WriteFailed("the power failed")
 
 
-async def half_founded(world: DriverHarness, monkeypatch: pytest.MonkeyPatch) -> None:
-    run = world.make(1, bootstrap=True)
+async def half_founded(harness: DriverHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+    run = harness.make(1, bootstrap=True)
     monkeypatch.setattr(run.storage, "__class__", DiesNamed)
     with pytest.raises(WriteFailed):
         await run.driver.membership.start("127.0.0.1:6001")
-    del world.runs[ME], world.running[ME]
-    world.disks[ME].crash()
+    del harness.runs[ME], harness.running[ME]
+    harness.disks[ME].crash()
 
 
-async def test_a_disk_that_fails_while_a_cluster_is_founded_ends_the_process(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_a_disk_failure_during_bootstrap_fails_the_process(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Who was told to found asks no more to be taken in: it would wait for ever."""
-    run = await world.start(2, join=("127.0.0.1:1",))
+    """The member has stopped joining, so it would otherwise wait forever."""
+    run = await harness.start(2, join=("127.0.0.1:1",))
     monkeypatch.setattr(run.storage, "__class__", DiesNamed)
     with pytest.raises(WriteFailed):
         await run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS)
     assert isinstance(run.failure, WriteFailed)
 
 
-async def test_a_founding_that_was_cut_short_can_be_done_again(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_an_interrupted_bootstrap_can_be_repeated(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    await half_founded(world, monkeypatch)
-    run = await world.start(1, bootstrap=True, cluster_id="second")
+    await half_founded(harness, monkeypatch)
+    run = await harness.start(1, bootstrap=True, cluster_id="second")
     await until(lambda: not run.driver.ready_missing())
     assert run.member.table.cluster_id == "second"
 
 
-async def test_after_a_founding_that_was_cut_short_no_other_cluster_is_joined(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_no_other_cluster_is_joined_after_an_interrupted_bootstrap(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its table says that it alone is the cluster: the next start would make it a leader."""
-    await half_founded(world, monkeypatch)
-    run = await world.start(1, join=("127.0.0.1:1",))
+    await half_founded(harness, monkeypatch)
+    run = await harness.start(1, join=("127.0.0.1:1",))
     failure = await run.failed()
     assert isinstance(failure, TaskFailedError)
     assert isinstance(failure.__cause__, PartiError)
@@ -189,10 +189,10 @@ async def test_after_a_founding_that_was_cut_short_no_other_cluster_is_joined(
     assert run.storage.read_snapshot().index == 1
 
 
-async def test_members_join_vote_and_share(world: DriverHarness) -> None:
-    first = await world.found(2, 3)
+async def test_members_join_vote_and_share(harness: DriverHarness) -> None:
+    first = await harness.found(2, 3)
     await until(lambda: len(first.member.replica.conf_state.voters) == 3)
-    joiner = world.runs[MemberId(3)].driver
+    joiner = harness.runs[MemberId(3)].driver
     assert joiner.membership.cluster_id == "c"
     assert joiner.address_of(ME) == "127.0.0.1:6001"
     assert joiner.address_of(MemberId(2)) == "127.0.0.1:6002"
@@ -200,27 +200,27 @@ async def test_members_join_vote_and_share(world: DriverHarness) -> None:
     await until(lambda: joiner.leader() == ME)
 
 
-async def test_who_was_let_in_and_ended_before_it_knew_anybody_tells_its_new_address(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_a_member_that_restarts_before_it_has_a_table_announces_its_new_address(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nobody can reach it at the old one, and without a table it has nobody to speak to."""
+    """Its old address is dead, and without a table it knows no peers."""
     monkeypatch.setattr(rejoin, "ALONE_S", 0.01)
-    founder = await world.found()
+    founder = await harness.found()
     await founder.driver.membership.admit(applicant(2))
-    before = world.make(2)
+    before = harness.make(2)
     before.storage.set_identity(Identity("c", MemberId(2)))
     before.storage.close()
-    await world.start(2, join=("127.0.0.1:6001",))
+    await harness.start(2, join=("127.0.0.1:6001",))
     await until(lambda: founder.driver.address_of(MemberId(2)) == "127.0.0.1:6002")
 
 
-async def test_a_join_that_never_can_be_ends_the_process(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_a_permanently_refused_join_fails_the_process(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def wrong(*_: object) -> None:
         refuse(Reason.WRONG_CLUSTER, "this is cluster x")
 
     monkeypatch.setattr(join, "ask", wrong)
-    run = await world.start(2, join=("127.0.0.1:1",))
+    run = await harness.start(2, join=("127.0.0.1:1",))
     assert "this is cluster x" in str(await run.failed())
     assert run.driver.membership.cluster_id == ""

@@ -1,4 +1,4 @@
-"""A member that hears of no leader says at the names to join where it is."""
+"""A member without a leader announces its address at the `join` names."""
 
 from __future__ import annotations
 
@@ -22,41 +22,41 @@ TWO = MemberId(2)
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
+async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     monkeypatch.setattr(rejoin, "ALONE_S", 0.01)
     async with drivers(monkeypatch) as found:
         yield found
 
 
-async def test_a_leader_that_knows_an_old_address_only_is_told_the_new_one(
-    world: DriverHarness,
+async def test_a_leader_with_a_stale_address_learns_the_new_one(
+    harness: DriverHarness,
 ) -> None:
-    first = await world.found(2)
-    await world.stop(2)
-    world.cut.add(TWO)  # nobody reaches anybody
-    moved = world.make(2, join=("127.0.0.1:6001",))
+    first = await harness.found(2)
+    await harness.stop(2)
+    harness.cut.add(TWO)  # no Raft messages get through
+    moved = harness.make(2, join=("127.0.0.1:6001",))
     await moved.driver.membership.start("127.0.0.1:7002")
     await until(lambda: first.driver.address_of(TWO) == "127.0.0.1:7002")
     assert moved.failure is None
     assert set(first.member.table.members) == {1, 2}
 
 
-async def test_who_was_removed_and_hears_it_from_nobody_it_knew_ends(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+async def test_a_member_removed_while_offline_learns_it_through_join_and_exits(
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    first = await world.found(2)
-    await world.stop(2)
+    first = await harness.found(2)
+    await harness.stop(2)
     await first.driver.propose(SetIntent(TWO, Intent.REMOVE))
     await until(lambda: TWO not in first.member.table.members)
-    world.cut.add(TWO)
+    harness.cut.add(TWO)
     monkeypatch.setattr(forced_quorum, "LOST_AFTER_MS", 0)
-    back = await world.start(2, join=("127.0.0.1:6001",))
+    back = await harness.start(2, join=("127.0.0.1:6001",))
     assert isinstance(await back.failed(), RemovedError)
     assert set(first.member.table.members) == {1}
 
 
-class Asker:
-    """In place of a `Joiner`: the names have been asked as often as `asked` says."""
+class FakeJoiner:
+    """A fake `Joiner` that counts its announcements in `asked`."""
 
     def __init__(self) -> None:
         self.asked = 0
@@ -73,8 +73,8 @@ class Asker:
         self.closed = True
 
 
-class Lonely:
-    """A host that notes who told it that it is out."""
+class RecordingHost:
+    """A fake host that records the `left_behind` reports."""
 
     def __init__(self) -> None:
         self.told_by: list[str] = []
@@ -86,7 +86,9 @@ class Lonely:
         self.told_by.append(told_by)
 
 
-async def test_nobody_is_asked_while_there_is_a_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_nothing_is_announced_while_there_is_a_leader(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     led = iter([True, True, False, True, False])
     done = asyncio.Event()
 
@@ -99,7 +101,7 @@ async def test_nobody_is_asked_while_there_is_a_leader(monkeypatch: pytest.Monke
 
     monkeypatch.setattr(rejoin, "quorum_seen", quorum_seen)
     monkeypatch.setattr(rejoin, "ALONE_S", 0)
-    host, asker = Lonely(), Asker()
+    host, asker = RecordingHost(), FakeJoiner()
     task = asyncio.create_task(rediscover_leader(host, cast("Member", None), cast("Joiner", asker)))
     async with asyncio.timeout(10):
         await done.wait()

@@ -1,4 +1,4 @@
-"""Names as addresses: several, none, and lookups that hang."""
+"""DNS resolution: several addresses, none, and lookups that hang."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def test_a_name_of_this_machine_has_addresses() -> None:
     assert "127.0.0.1:5101" in await addresses_of("localhost:5101")
 
 
-async def test_a_name_that_nobody_knows_has_none() -> None:
+async def test_an_unknown_name_has_no_addresses() -> None:
     assert await addresses_of("nobody.invalid:5101") == ()
 
 
@@ -50,7 +50,7 @@ async def test_a_hanging_lookup_is_waited_for_once_and_never_started_twice(
     assert resolver.is_looking_up("slow:1")
     assert not resolver.is_looking_up("quick:1")
     answer.set()
-    await asyncio.sleep(0.01)  # nobody waits for it now
+    await asyncio.sleep(0.01)  # the lookup completes without a waiter
     assert (await resolver.resolve(names))["slow:1"] == ("slow:1",)
     assert started.count("slow:1") == 1, "an answer that comes late counts the next time"
     answer.clear()
@@ -60,7 +60,7 @@ async def test_a_hanging_lookup_is_waited_for_once_and_never_started_twice(
 
 
 def test_a_loop_ends_while_a_lookup_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A process that shall end must not wait for a DNS server."""
+    """An exiting process must not wait for a DNS server."""
     answered = threading.Event()
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_given, **_more: answered.wait(10) and [])
 

@@ -1,4 +1,4 @@
-"""What keeps a sender out of a cluster, and from beginning one."""
+"""When a sender is refused admission, and that it cannot bootstrap."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.parti_sidecar.driver_harness import DriverHarness, applicant, drivers
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
+async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarness]:
     async with drivers(monkeypatch) as found:
         yield found
 
@@ -29,22 +29,22 @@ def sender(member: int) -> Applicant:
     return msgspec.structs.replace(applicant(member), name=sender_name(f"web-{member}"))
 
 
-def test_nobody_can_be_given_the_name_of_a_sender() -> None:
+def test_the_name_setting_cannot_imitate_a_sender() -> None:
     with pytest.raises(BadValueError):
         LABEL.parse(sender_name("web"))
 
 
-async def test_a_sender_cannot_be_told_to_begin_a_cluster(world: DriverHarness) -> None:
-    run = await world.start(1, role=Role.SENDER)
+async def test_a_sender_cannot_bootstrap(harness: DriverHarness) -> None:
+    run = await harness.start(1, role=Role.SENDER)
     with pytest.raises(PartiError, match="cannot bootstrap"):
         await run.driver.membership.bootstrap("c", 4, Policy(), 2_000)
 
 
 async def test_senders_beyond_the_limit_stay_out_and_other_members_do_not(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(admission, "SENDERS_MAX", 1)
-    membership = (await world.found()).driver.membership
+    membership = (await harness.found()).driver.membership
     await membership.admit(sender(5))
     with pytest.raises(PartiError, match="which is the limit"):
         await membership.admit(sender(6))
@@ -52,9 +52,9 @@ async def test_senders_beyond_the_limit_stay_out_and_other_members_do_not(
 
 
 async def test_senders_wait_until_no_member_is_left_that_would_give_them_a_vote(
-    world: DriverHarness,
+    harness: DriverHarness,
 ) -> None:
-    run = await world.found(2)
+    run = await harness.found(2)
     run.member.leadership.level_upgrade.record_level(MemberId(2), 1)
     with pytest.raises(PartiError, match="would give a sender a vote"):
         await run.driver.membership.admit(sender(5))
@@ -62,31 +62,31 @@ async def test_senders_wait_until_no_member_is_left_that_would_give_them_a_vote(
     await run.driver.membership.admit(sender(5))
 
 
-async def test_a_sender_does_not_let_the_last_member_be_removed(world: DriverHarness) -> None:
-    run = await world.found()
+async def test_a_sender_does_not_let_the_last_member_be_removed(harness: DriverHarness) -> None:
+    run = await harness.found()
     await run.driver.membership.admit(sender(5))
     _check_others_stay(MemberId(5), run.member.table)
     with pytest.raises(PartiError, match="last remaining member"):
         _check_others_stay(run.member.me, run.member.table)
 
 
-async def test_a_sender_that_is_away_does_not_hold_the_level_back(world: DriverHarness) -> None:
-    run = await world.found()
+async def test_an_offline_sender_does_not_block_the_level(harness: DriverHarness) -> None:
+    run = await harness.found()
     await run.driver.membership.admit(sender(5))
     await run.driver.membership.admit(applicant(6))
     assert [each.member for each in run.member.leadership.level_upgrade.blockers()] == [6]
 
 
 async def test_a_new_leader_knows_by_the_table_whether_an_absent_member_is_old(
-    world: DriverHarness, monkeypatch: pytest.MonkeyPatch
+    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = await world.found()
+    run = await harness.found()
 
     async def come_and_go(version: str) -> None:
         monkeypatch.setattr(initial_state, "VERSION", version)
-        other = await world.start(2, join=("127.0.0.1:6001",))
+        other = await harness.start(2, join=("127.0.0.1:6001",))
         await until(lambda: not other.driver.ready_missing())
-        await world.stop(2)
+        await harness.stop(2)
         await until(lambda: not run.member.table.members[MemberId(2)].session)
         run.member.leadership.level_upgrade.forget(MemberId(2))  # as a restart of the leader does
 

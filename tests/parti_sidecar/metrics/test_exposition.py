@@ -165,7 +165,7 @@ async def test_certificates_and_refused_callers_are_counted(tmp_path: Path) -> N
     assert value(families, "parti_tls_reloads_failed_total") == 1
 
 
-async def test_numbers_arrive_where_they_belong() -> None:
+async def test_each_metric_reads_the_right_counter() -> None:
     families = await scrape(reading())
     assert value(families, "parti_messages_accepted_total") == 10
     assert value(families, "parti_messages_put_back_total") == 2
@@ -208,7 +208,7 @@ async def test_numbers_arrive_where_they_belong() -> None:
 
 
 async def test_failures_are_counted_from_zero() -> None:
-    """An increase from nothing to one is none for Prometheus."""
+    """Prometheus sees no increase in a series that first appears with the value 1."""
     families = await scrape(reading())
     assert value(families, "parti_messages_failed_total", reason="owner_lost") == 0
     assert value(families, "parti_gate_refused_total", reason="overloaded") == 0
@@ -221,7 +221,7 @@ async def test_failures_are_counted_from_zero() -> None:
             assert len(families[row.name.removesuffix("_total")].samples) >= 7, row.name
 
 
-async def test_before_there_is_a_member_only_the_process_is_told() -> None:
+async def test_before_there_is_a_member_only_process_metrics_are_exported() -> None:
     families = await scrape(None)
     assert not families["parti_raft_term"].samples
     assert value(families, "parti_storage_batches_total") == 3
@@ -232,7 +232,7 @@ async def test_no_load_is_no_imbalance() -> None:
     assert not families["parti_load_imbalance_ratio"].samples
 
 
-async def test_the_newer_format_is_given_to_who_asks() -> None:
+async def test_openmetrics_is_served_on_request() -> None:
     answer = await Scrapes(sources(reading())).answer(
         HttpRequest("GET", "/metrics", "", {"accept": "application/openmetrics-text;version=1.0.0"})
     )
@@ -248,7 +248,7 @@ def test_a_bound_belongs_to_its_bucket() -> None:
     assert histogram.sum_seconds == 8.6
 
 
-# -- moves as the table tells them
+# -- moves, measured from the table's history
 
 
 def change(
@@ -320,7 +320,7 @@ def test_a_grant_is_counted_once_by_its_receiver() -> None:
     meter.attach(table, 0)
     moved = [change(Change.REVOKED, 100, 1, OTHER), change(Change.GRANTED, 130)]
     granted(table, P0, 2, moved)
-    for _ in range(2):  # a snapshot tells of everything again
+    for _ in range(2):  # a snapshot reports every partition again
         meter.changed(table, SESSION, [P0], 0, 140)
     assert meter.moves == {Cause.DRAIN: 1}
     assert sum(meter.handovers[GRACEFUL].buckets) == 1

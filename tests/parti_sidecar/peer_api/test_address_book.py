@@ -1,4 +1,4 @@
-"""The newest news of a member's address counts."""
+"""The most recently learned address of a member is used."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def make_book() -> tuple[AddressBook, dict[MemberId, str]]:
     return AddressBook(lambda member: table.get(member, "")), table
 
 
-def test_nothing_is_known_of_a_stranger() -> None:
+def test_an_unknown_member_has_no_address() -> None:
     book, _ = make_book()
     assert book.address_of(PEER) == ""
 
@@ -24,14 +24,14 @@ def test_the_table_is_asked_about_members_never_seen() -> None:
     assert book.address_of(PEER) == "old:1"
 
 
-def test_what_was_seen_counts_before_the_table_knows() -> None:
+def test_an_observed_address_overrides_the_table() -> None:
     book, table = make_book()
     table[PEER] = "old:1"
     book.see(PEER, "new:1")
     assert book.address_of(PEER) == "new:1"
 
 
-def test_a_record_that_changes_later_is_newer_than_what_was_seen() -> None:
+def test_a_later_change_in_the_table_overrides_an_observed_address() -> None:
     """Two members that both move would otherwise call each other's old address for ever."""
     book, table = make_book()
     table[PEER] = "old:1"
@@ -40,8 +40,8 @@ def test_a_record_that_changes_later_is_newer_than_what_was_seen() -> None:
     assert book.address_of(PEER) == "new:1"
 
 
-def test_a_member_that_moves_there_and_back_is_not_looked_for_where_it_was_seen_between() -> None:
-    """Who has nothing to say to this member would never be found again."""
+def test_an_observed_address_does_not_return_when_the_record_changes_back() -> None:
+    """A peer that never dials this member would otherwise stay unreachable."""
     book, table = make_book()
     table[PEER] = "home:1"
     book.see(PEER, "away:1")
@@ -51,7 +51,7 @@ def test_a_member_that_moves_there_and_back_is_not_looked_for_where_it_was_seen_
     assert book.address_of(PEER) == "home:1"
 
 
-def test_a_member_that_was_taken_out_can_still_be_told() -> None:
+def test_a_removed_member_keeps_its_observed_address() -> None:
     book, table = make_book()
     table[PEER] = "old:1"
     book.see(PEER, "old:1")

@@ -1,4 +1,4 @@
-"""Links against members that refuse or lie."""
+"""Links to members that refuse the stream or violate the protocol."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ ONE, TWO = MemberId(1), MemberId(2)
 async def _link(
     monkeypatch: pytest.MonkeyPatch, told: list[Failure], *says: bytes, level: int = 0
 ) -> AsyncIterator[tuple[FramesLink, FakeHost]]:
-    """A link to a member that answers the hello with these bytes."""
+    """Yield a link to a fake member that answers HELLO with these bytes."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         stream = RawStream.over(reader, writer)
@@ -59,7 +59,7 @@ async def _link(
     [(frame(ACCEPTED), frame(DATA, b"x")), (frame(ACCEPTED, b"x"),)],
     ids=["an answer to raft messages", "an acceptance with words"],
 )
-async def test_what_members_do_not_say_ends_the_link(
+async def test_a_protocol_violation_ends_the_link(
     monkeypatch: pytest.MonkeyPatch, says: tuple[bytes, ...]
 ) -> None:
     told: list[Failure] = []
@@ -88,7 +88,7 @@ async def test_the_refusal_of_the_peer_api_is_raised() -> None:
 async def test_nothing_is_sent_to_a_program_that_cannot_read_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """An old member accepts whoever dials it, and would end with the first new entry."""
+    """An old member accepts any stream, and would exit on the first entry in a new format."""
     told: list[Failure] = []
     async with _link(monkeypatch, told, frame(ACCEPTED), level=1) as (link, host):
         await until(lambda: link.stats.refused, "the refusal")

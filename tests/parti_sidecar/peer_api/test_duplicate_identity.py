@@ -1,4 +1,4 @@
-"""Who comes from another address is asked about at the known one."""
+"""A member that connects from a new address is checked against its known address."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import MemberId
-from parti_sidecar.peer_api import duplicate_identity as doubles
+from parti_sidecar.peer_api import duplicate_identity
 from parti_sidecar.peer_api.duplicate_identity import DuplicateDetector
 from parti_sidecar.peer_api.handshake import this_run
 from tests.parti_sidecar.fake_host import FakeCluster
@@ -27,49 +27,53 @@ async def cluster() -> AsyncIterator[FakeCluster]:
 
 
 @pytest.fixture
-def judge(cluster: FakeCluster) -> DuplicateDetector:
+def detector(cluster: FakeCluster) -> DuplicateDetector:
     return DuplicateDetector(cluster.nodes[0].host)
 
 
-async def refused(judge: DuplicateDetector, run: int, member: MemberId = TWO) -> bool:
+async def refused(detector: DuplicateDetector, run: int, member: MemberId = TWO) -> bool:
     try:
-        await judge.refuse(member, ELSEWHERE, run)
+        await detector.refuse(member, ELSEWHERE, run)
     except PartiError as error:
         return error.failure.reason is Reason.CONFLICT and "copied" in error.failure.message
     return False
 
 
 async def test_a_second_process_is_refused_while_the_first_one_lives(
-    judge: DuplicateDetector,
+    detector: DuplicateDetector,
 ) -> None:
-    assert await refused(judge, COPY)
+    assert await refused(detector, COPY)
 
 
-async def test_the_same_process_may_be_known_by_another_address(judge: DuplicateDetector) -> None:
-    assert not await refused(judge, this_run())
+async def test_the_same_process_may_be_known_by_another_address(
+    detector: DuplicateDetector,
+) -> None:
+    assert not await refused(detector, this_run())
 
 
-async def test_a_program_that_does_not_say_its_run_is_believed(judge: DuplicateDetector) -> None:
-    assert not await refused(judge, 0)
+async def test_an_old_version_without_a_run_id_is_accepted(detector: DuplicateDetector) -> None:
+    assert not await refused(detector, 0)
 
 
-async def test_a_member_that_moved_is_believed(
-    cluster: FakeCluster, judge: DuplicateDetector
+async def test_a_member_that_moved_is_accepted(
+    cluster: FakeCluster, detector: DuplicateDetector
 ) -> None:
     await cluster.nodes[1].stop()
-    assert not await refused(judge, COPY)
+    assert not await refused(detector, COPY)
 
 
-async def test_a_copy_does_not_slip_in_while_the_member_is_started_again(
-    cluster: FakeCluster, judge: DuplicateDetector, monkeypatch: pytest.MonkeyPatch
+async def test_a_copy_stays_refused_while_the_original_restarts(
+    cluster: FakeCluster, detector: DuplicateDetector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert await refused(judge, COPY)
+    assert await refused(detector, COPY)
     await cluster.nodes[1].stop()
-    assert await refused(judge, COPY)
-    assert not await refused(judge, COPY + 1), "the member itself, at another address"
-    monkeypatch.setattr(doubles, "RESERVED_S", 0)
-    assert not await refused(judge, COPY)
+    assert await refused(detector, COPY)
+    assert not await refused(detector, COPY + 1), "the member itself, at another address"
+    monkeypatch.setattr(duplicate_identity, "RESERVED_S", 0)
+    assert not await refused(detector, COPY)
 
 
-async def test_nobody_else_is_this_member(cluster: FakeCluster, judge: DuplicateDetector) -> None:
-    assert await refused(judge, COPY, cluster.nodes[0].host.me)
+async def test_another_process_with_this_members_id_is_refused(
+    cluster: FakeCluster, detector: DuplicateDetector
+) -> None:
+    assert await refused(detector, COPY, cluster.nodes[0].host.me)

@@ -123,7 +123,7 @@ async def test_the_address_is_asked_for_at_every_attempt(one: FakeHost, two: Fak
     assert two.peer_frames[0][1] == [b"arrives"]
 
 
-async def test_a_peer_that_is_someone_else_is_logged_once_and_retried(
+async def test_a_refusing_peer_is_logged_once_and_retried(
     one: FakeHost, two: FakeHost, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(link, "REFUSED_FIRST_MS", 10)
@@ -139,7 +139,7 @@ async def test_a_peer_that_is_someone_else_is_logged_once_and_retried(
     await until(lambda: two.peer_frames, "the message")
 
 
-async def test_who_is_left_behind_hears_of_it_and_the_log_says_why(
+async def test_a_left_behind_refusal_is_reported_and_logged(
     one: FakeHost, two: FakeHost, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(link, "REFUSED_FIRST_MS", 10)
@@ -151,7 +151,7 @@ async def test_who_is_left_behind_hears_of_it_and_the_log_says_why(
     assert "incarnation 1, not 0" in HumanFormatter({}).format(caplog.records[0])
 
 
-async def test_a_peer_that_accepts_and_says_nothing_is_given_up(
+async def test_a_peer_that_accepts_and_stays_silent_is_reported_unreachable(
     one: FakeHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(dialling, "HANDSHAKE_MS", 100)
@@ -213,16 +213,16 @@ async def test_a_forward_link_that_broke_is_opened_again_when_it_is_wanted(
 ) -> None:
     async with Client(cluster.nodes[0].bound.app) as client:
         assert await _send(client, b"first") == b"first"
-        await _rival_stream(cluster.nodes[1])
+        await _open_newer_stream(cluster.nodes[1])
         await until(lambda: _links(one).stats.failed, "the end of the first link")
         assert await _send(client, b"second") == b"second"
     assert _links(one).stats.opened == 2
 
 
-async def test_a_stream_of_old_credentials_is_replaced_when_its_answers_are_there(
+async def test_a_stream_with_old_credentials_is_redialled_after_its_answers_arrive(
     cluster: FakeCluster, one: FakeHost, worker: EchoWorker
 ) -> None:
-    """A slow handler is waited for, and messages go on meanwhile."""
+    """The redial waits for a slow handler, and other messages continue meanwhile."""
     links = _links(one)
     async with Client(cluster.nodes[0].bound.app) as client, asyncio.timeout(10):
         worker.answers = False
@@ -243,7 +243,7 @@ async def test_a_stream_of_old_credentials_is_replaced_when_its_answers_are_ther
     assert (links.stats.opened, links.stats.failed) == (2, 0)
 
 
-async def _rival_stream(node: Node) -> None:
+async def _open_newer_stream(node: Node) -> None:
     """Open a newer stream in the name of the first member, which breaks the one that is open."""
     handshake = LocalPeer(CLUSTER, MemberId(1), "").handshake(node.host.me)
     async with RawStream(node.bound.peer_streams) as stream:
@@ -273,10 +273,10 @@ async def test_a_forgotten_member_gets_nothing_more(one: FakeHost, two: FakeHost
 async def test_a_bug_in_a_link_ends_the_process(
     one: FakeHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def break_down(_member: MemberId) -> str:
+    def raise_bug(_member: MemberId) -> str:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(one, "address_of", break_down)
+    monkeypatch.setattr(one, "address_of", raise_bug)
     _links(one).send(TWO, [b"x"], [])
     await until(lambda: one.failed, "the failure")
     assert isinstance(one.failed[0], ZeroDivisionError)
@@ -303,12 +303,10 @@ async def test_a_peer_that_is_heard_is_tried_again_at_once(
         await links.close()
 
 
-async def test_members_whose_streams_cannot_be_dialled_do_not_hurry_each_other(
+async def test_members_with_blocked_stream_ports_do_not_reset_each_others_backoff(
     cluster: FakeCluster, one: FakeHost, two: FakeHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Behind a firewall that lets only the peer API through, each would dial because it heard the
-    other dial, without a pause.
-    """
+    """If a firewall passes only the peer API, each dial would otherwise trigger the other's."""
 
     async def closed_port(_host: str, _port: int, _make: object) -> None:
         raise StreamBrokenError("nobody listens")

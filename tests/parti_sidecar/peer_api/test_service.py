@@ -82,14 +82,14 @@ async def test_a_call_without_a_handshake_is_refused(client: Client) -> None:
     assert (await ends_with(call)).reason is Reason.MALFORMED_FRAME
 
 
-async def test_a_silent_stream_is_sent_away(
+async def test_a_stream_without_a_first_frame_is_closed(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(grpc_streams, "FIRST_FRAME_MS", 50)
     assert (await ends_with(client.open("Peer.Snapshot"))).reason is Reason.MALFORMED_FRAME
 
 
-async def test_the_port_of_the_streams_is_told(
+async def test_stream_port_returns_the_port(
     cluster: FakeCluster, client: Client, host: FakeHost
 ) -> None:
     request = peer_pb2.StreamPortRequest(handshake=_handshake())
@@ -109,7 +109,9 @@ async def test_a_join_at_the_leader_is_answered(client: Client) -> None:
     assert {each.member_id: each.address for each in reply.peers}[7] == "10.0.0.7:5101"
 
 
-async def test_the_leader_hears_all_that_an_applicant_says(client: Client, host: FakeHost) -> None:
+async def test_the_leader_receives_every_field_of_a_join_request(
+    client: Client, host: FakeHost
+) -> None:
     address = "10.0.0.7:5101"
     said = join_request(
         MemberId(7), name="m7", address=address, zone="z", cluster_id=CLUSTER, returning=True
@@ -121,7 +123,7 @@ async def test_the_leader_hears_all_that_an_applicant_says(client: Client, host:
     assert host.applicants == [heard]
 
 
-async def test_a_join_elsewhere_is_carried_to_the_leader(cluster: FakeCluster) -> None:
+async def test_a_join_at_a_follower_is_forwarded_to_the_leader(cluster: FakeCluster) -> None:
     async with Client(cluster.nodes[1].bound.peer) as client:
         reply = await client.open("Peer.Join", _JOIN)
     assert {each.member_id for each in reply.peers} == {1, 7}
@@ -134,7 +136,7 @@ async def test_a_join_without_a_leader_says_so(client: Client, host: FakeHost) -
     assert failure.retry_after_ms > 0
 
 
-async def test_a_leader_whose_state_is_not_complete_does_not_ask_itself(
+async def test_a_leader_that_has_not_caught_up_does_not_forward_to_itself(
     cluster: FakeCluster, client: Client, host: FakeHost
 ) -> None:
     host.complete = False
@@ -144,7 +146,7 @@ async def test_a_leader_whose_state_is_not_complete_does_not_ask_itself(
     assert cluster.nodes[0].meter.requests["Peer.Join"] == 1
 
 
-async def test_a_carried_call_is_never_carried_twice(cluster: FakeCluster) -> None:
+async def test_a_call_is_never_forwarded_twice(cluster: FakeCluster) -> None:
     """Both believe that the other leads."""
     one, two = (node.host for node in cluster.nodes)
     one.leader_is, two.leader_is = TWO, MemberId(1)
@@ -154,10 +156,10 @@ async def test_a_carried_call_is_never_carried_twice(cluster: FakeCluster) -> No
     assert sum(node.meter.requests["Peer.Join"] for node in cluster.nodes) == 2
 
 
-async def test_who_has_the_address_of_a_leader_is_not_obeyed_as_that_leader(
+async def test_another_member_at_the_leaders_address_refuses_a_forwarded_call(
     cluster: FakeCluster,
 ) -> None:
-    """It leads, but perhaps another cluster: addresses are given out again."""
+    """It leads, but perhaps another cluster, because addresses are reused."""
     asked = cluster.nodes[1].host
     asked.leader_is = MemberId(9)
     asked.addresses = {asked.leader_is: cluster.nodes[0].bound.peer}
@@ -166,7 +168,7 @@ async def test_who_has_the_address_of_a_leader_is_not_obeyed_as_that_leader(
     assert (failure.reason, failure.executed) == (Reason.NO_LEADER, Executed.NO)
 
 
-async def test_what_the_leader_says_comes_back_unchanged(
+async def test_the_leaders_error_is_returned_unchanged(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     said = Failure(Reason.CONFLICT, Executed.NO, "its name is taken")

@@ -98,7 +98,7 @@ async def _cut_after(node: Node, data: bytes, sent_bytes: int) -> None:
         assert (await client.open("Peer.SnapshotOffset", request)).offset == sent_bytes
 
 
-async def test_a_transfer_goes_on_where_it_was_cut(cluster: FakeCluster) -> None:
+async def test_an_interrupted_transfer_is_resumed(cluster: FakeCluster) -> None:
     one, two = cluster.nodes
     data = _data(3 * CHUNK_BYTES)
     await _cut_after(two, data, 2 * CHUNK_BYTES)
@@ -171,7 +171,7 @@ def _chunk(data: bytes, offset: int, key: SnapshotKey) -> peer_pb2.SnapshotChunk
     )
 
 
-def test_the_receiver_refuses_what_does_not_fit() -> None:
+def test_the_receiver_refuses_inconsistent_chunks() -> None:
     receiver, key = SnapshotReceiver(), _key(b"abcdef")
     with pytest.raises(MalformedFrameError, match="begins by asking"):
         receiver.begin(ONE, _chunk(b"", 0, key))
@@ -207,7 +207,7 @@ def test_the_receiver_keeps_one_snapshot_per_sender() -> None:
 async def test_a_stream_that_breaks_in_the_middle_is_resumed(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The receiver gives the first attempt up after some chunks; the second one goes on there."""
+    """The receiver fails the first attempt after some chunks; the second resumes there."""
     one, two = (node.host for node in cluster.nodes)
     add = SnapshotReceiver.add
     seen: list[int] = []
@@ -244,7 +244,7 @@ async def test_a_stream_that_breaks_at_its_very_end_is_tried_again(
     one, two = (node.host for node in cluster.nodes)
     assert await _sent(one, b"data")
     assert len(ends) == 2
-    # Perhaps twice: all of it may have come through at the first attempt. Raft takes it once.
+    # It may arrive twice, if the first attempt delivered everything. Raft ignores the repeat.
     assert {data for _, _, data in two.peer_snapshots} == {b"data"}
 
 

@@ -1,4 +1,4 @@
-"""The port of streams between members: where it is, and what is said if nobody answers there."""
+"""The stream port of members: its choice, and the warnings when it is unreachable."""
 
 from __future__ import annotations
 
@@ -35,12 +35,14 @@ TWO = MemberId(2)
         ({"peer_stream_address": "10.0.0.1:7000"}, ""),
     ],
 )
-def test_the_usual_port_stands_beside_the_others(settings: dict[str, str], usual: str) -> None:
+def test_the_default_stream_port_depends_on_the_other_addresses(
+    settings: dict[str, str], usual: str
+) -> None:
     config = SidecarConfig(data_dir=Path("unused"), **settings)  # type: ignore[arg-type]
     assert config.usual_stream_address == usual
 
 
-async def test_a_taken_usual_port_gives_way_to_another() -> None:
+async def test_another_port_is_used_if_the_default_is_taken() -> None:
     cluster = FakeCluster()
     node = cluster.nodes[0]
     with socket.create_server(("127.0.0.1", 0)) as taken:
@@ -59,7 +61,7 @@ def _with_usual(port: int) -> ApiAddresses:
 
 @pytest.fixture
 async def firewall() -> AsyncIterator[tuple[FakeCluster, int]]:
-    """Members that say of their streams that they are behind a port that is shut."""
+    """Yield members that advertise a closed port for their streams."""
     with socket.socket() as shut:
         shut.bind(("127.0.0.1", 0))  # and does not listen
         port = shut.getsockname()[1]
@@ -81,7 +83,7 @@ async def test_streams_that_cannot_be_reached_are_named_at_both_ends(
     assert links is not None
 
     def told() -> bool:
-        links.send(TWO, [b"x"], [])  # it is tried again when there is something to say
+        links.send(TWO, [b"x"], [])  # a link redials only when it has something to send
         return len(warnings()) == 2
 
     def warnings() -> list[logging.LogRecord]:
@@ -93,7 +95,7 @@ async def test_streams_that_cannot_be_reached_are_named_at_both_ends(
     assert {record.message.split()[0] for record in warnings()} == {"cannot", "a"}
 
 
-async def test_a_member_that_reaches_others_and_is_not_reached_says_so(
+async def test_a_member_that_no_peer_dials_back_logs_a_warning(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(outbound_links, "UNREACHED_S", 0.01)
@@ -112,7 +114,7 @@ async def test_a_member_that_reaches_others_and_is_not_reached_says_so(
 
 @pytest.mark.usefixtures("connections_end")
 async def test_a_port_that_is_mapped_outside_can_be_advertised() -> None:
-    """As behind a NAT: others dial another port than the one that is listened at."""
+    """As behind a NAT, peers dial a different port from the one that is bound."""
     cluster = FakeCluster(count=2)
     inside: list[int] = []
 

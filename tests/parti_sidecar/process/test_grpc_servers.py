@@ -66,7 +66,7 @@ async def test_each_port_offers_its_services_health_and_reflection(node: Node) -
 
 
 async def _hangs_up(address: str) -> bool:
-    """Whether a client that says nothing after its first words is given up within a second."""
+    """Return whether the server disconnects, within a second, a client that ignores pings."""
     host, _, port = address.rpartition(":")
     reader, writer = await asyncio.open_connection(host, int(port))
     writer.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\x00\x00\x00\x04\x00\x00\x00\x00\x00")
@@ -80,10 +80,10 @@ async def _hangs_up(address: str) -> bool:
     return True
 
 
-async def test_only_where_snapshots_arrive_a_client_may_be_silent(
+async def test_only_the_peer_server_tolerates_late_ping_answers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A frozen worker has to be noticed; of a snapshot on a slow link the answer is late."""
+    """A frozen worker must be detected, but pings queue behind a snapshot on a slow link."""
     quick = {"grpc.keepalive_time_ms": 100}
     options = [(name, quick.get(name, value)) for name, value in grpc_transport._SERVER]
     monkeypatch.setattr(grpc_transport, "_SERVER", options)
@@ -96,7 +96,7 @@ async def test_only_where_snapshots_arrive_a_client_may_be_silent(
     await cluster.stop()
 
 
-async def test_drain_says_not_serving_and_goes_on_serving(node: Node) -> None:
+async def test_drain_reports_not_serving_and_keeps_serving(node: Node) -> None:
     assert node.servers is not None
     await node.servers.drain()
     for address in (node.bound.app, node.bound.peer, node.bound.admin):
@@ -114,7 +114,7 @@ async def test_the_unix_socket_serves_applications(tmp_path: Path) -> None:
         reply = await client.open("Router.Locate", app_pb2.LocateRequest(partition=0))
         assert reply.partition.partition == 0
     await cluster.nodes[0].stop()
-    assert not os.path.exists(path)  # noqa: ASYNC240, PTH110  # a folder of this test
+    assert not os.path.exists(path)  # noqa: ASYNC240, PTH110  # too quick to need a thread
 
 
 async def test_a_port_that_is_taken_leaves_nothing_running(node: Node) -> None:
@@ -125,13 +125,13 @@ async def test_a_port_that_is_taken_leaves_nothing_running(node: Node) -> None:
     await until(lambda: len(asyncio.all_tasks()) <= before, "the end of all tasks")
 
 
-async def test_a_bug_is_counted_and_its_words_stay_inside(
+async def test_a_bug_is_counted_and_its_text_is_not_sent(
     node: Node, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def break_down(*_frame: object) -> None:
+    def raise_bug(*_frame: object) -> None:
         raise ValueError("secret words")
 
-    monkeypatch.setattr(node.host, "check_handshake", break_down)
+    monkeypatch.setattr(node.host, "check_handshake", raise_bug)
     async with Client(node.bound.peer) as client:
         handshake = peer_pb2.Handshake(protocol_version=1, cluster_id="test-cluster")
         call = client.open("Peer.StreamPort", peer_pb2.StreamPortRequest(handshake=handshake))

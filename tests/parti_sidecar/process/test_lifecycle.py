@@ -1,4 +1,4 @@
-"""The process's life: order of events, signals, failures, what is left behind."""
+"""The process lifecycle: order of steps, signals, failures and leftover files."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ BOUND = BoundAddresses(app="127.0.0.1:1", peer="127.0.0.1:2", admin="[::1]:3", h
 
 
 class Recorder:
-    """A process that tells what was asked of it; `hooks` run inside the steps."""
+    """A fake `Process` that records its steps; `hooks` run inside them."""
 
     def __init__(self, **hooks: Callable[[], object]) -> None:
         self.steps: list[str] = []
         self.hooks = hooks
         self.supervisor: Supervisor | None = None
         self.hanging: set[str] = set()
-        self.left = ""  # when it has drained
+        self.left = ""  # the result of `drain`
 
     def make(self, supervisor: Supervisor) -> Recorder:
         self.supervisor = supervisor
@@ -62,7 +62,7 @@ class Recorder:
 
 @pytest.fixture(autouse=True)
 def _process_state() -> Iterator[None]:
-    """Life tunes the garbage collector; tests after it must not notice."""
+    """Restore the garbage collector's thresholds, which `live` changes."""
     thresholds = gc.get_threshold()
     yield
     gc.set_threshold(*thresholds)
@@ -103,13 +103,13 @@ async def test_addresses_are_there_exactly_while_it_serves(tmp_path: Path) -> No
     path.write_text("of an earlier run")
     found: list[object] = []
 
-    def look_then_leave() -> None:
+    def read_then_stop() -> None:
         found.append(json.loads(path.read_text()))
         terminate()
 
     def starting() -> None:
         found.append(path.exists())
-        asyncio.get_running_loop().call_later(0.05, look_then_leave)
+        asyncio.get_running_loop().call_later(0.05, read_then_stop)
 
     await lived(tmp_path, Recorder(start=starting))
     assert found == [
@@ -126,7 +126,7 @@ async def test_a_signal_during_the_start_stops_without_drain(tmp_path: Path) -> 
     assert process.steps == ["start", "stop"]
 
 
-async def test_a_start_that_fails_is_stopped_and_told(tmp_path: Path) -> None:
+async def test_a_failed_start_is_stopped_and_raised(tmp_path: Path) -> None:
     process = Recorder(start=broken)
     with pytest.raises(OSError, match="no such luck"):
         await lived(tmp_path, process)
@@ -149,7 +149,7 @@ def fail_task(process: Recorder) -> None:
     process.supervisor.spawn(work(), "apply")
 
 
-async def test_a_failure_during_the_drain_is_told(tmp_path: Path) -> None:
+async def test_a_failure_during_the_drain_is_raised(tmp_path: Path) -> None:
     process = Recorder(start=soon(terminate), drain=lambda: fail_task(process))
     process.hanging = {"drain"}
     with pytest.raises(TaskFailedError, match="no such luck"):
@@ -167,7 +167,7 @@ async def test_a_drain_that_cannot_end_is_cut_off(
     assert "drain ran out of time" in caplog.text
 
 
-async def test_a_drain_that_nobody_took_over_from_says_what_is_left(
+async def test_an_incomplete_drain_logs_what_remains(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     process = Recorder(start=soon(terminate))

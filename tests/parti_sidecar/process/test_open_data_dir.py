@@ -1,4 +1,4 @@
-"""What is done to a data directory before anything runs on it."""
+"""The recovery steps that run when a data directory is opened."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ def removed(config: SidecarConfig) -> None:
     storage.close()
 
 
-def test_after_a_founding_that_was_cut_short_a_member_can_join_or_be_told_again(
+def test_after_an_interrupted_bootstrap_a_member_can_join_or_bootstrap_again(
     config: SidecarConfig,
 ) -> None:
-    """All members of a set are given names to join; one of them is told to found the cluster."""
+    """All members of a StatefulSet have `join` names, including the one that is bootstrapped."""
     storage = SqliteStorage(config.data_dir, ME, free_space_floor_bytes=0)
     founder = NewMember(ME, "me", "host")
     founded(storage, storage.load(), Table.initial("c", 4, Policy(), founder), founder)
@@ -61,31 +61,31 @@ def test_an_id_that_never_joined_is_not_kept(config: SidecarConfig) -> None:
     assert first.member_id != second.member_id
 
 
-def test_a_member_that_never_joined_starts_again_beside_what_its_process_left(
+def test_a_member_that_never_joined_restarts_despite_leftover_files(
     config: SidecarConfig,
 ) -> None:
-    """With certificates that is a folder of sockets."""
+    """With TLS, the process leaves a directory of sockets."""
     opened(config)
     (config.data_dir / SOCKETS).mkdir()
     assert opened(config).identity.cluster_id == ""
 
 
-def test_an_order_that_a_removed_member_did_not_carry_out_keeps_no_start(
+def test_a_removed_members_pending_order_does_not_block_the_start(
     config: SidecarConfig,
 ) -> None:
     removed(config)
     write_order(config.data_dir, Order("c", 1))
     assert opened(config).identity == Identity("c", ME, removed=True)
-    anew = opened(replace(config, rejoin_after_removal=True))
-    assert anew.identity.cluster_id == ""
+    reopened = opened(replace(config, rejoin_after_removal=True))
+    assert reopened.identity.cluster_id == ""
     assert read_order(config.data_dir) is None
 
 
 @pytest.mark.parametrize("by_flag", [True, False])
-def test_an_order_that_is_refused_keeps_no_later_start(
+def test_a_refused_order_does_not_block_later_starts(
     config: SidecarConfig, *, by_flag: bool
 ) -> None:
-    """A member that was let in and has no table yet can be no survivor, but it can still begin."""
+    """An admitted member without a table cannot be the survivor, but it can still start."""
     storage = SqliteStorage(config.data_dir, ME)
     storage.load()
     storage.set_identity(Identity("c", ME))
@@ -97,8 +97,8 @@ def test_an_order_that_is_refused_keeps_no_later_start(
     assert opened(config).identity == Identity("c", ME)
 
 
-def test_a_removed_founder_founds_no_second_cluster_beside_its_own(config: SidecarConfig) -> None:
-    """With nobody to join, beginning anew would mean to bootstrap again, under the same id."""
+def test_a_removed_bootstrap_member_does_not_create_a_second_cluster(config: SidecarConfig) -> None:
+    """Without `join`, starting as a new member would bootstrap again under the same cluster id."""
     removed(config)
     founder = replace(config, join=(), bootstrap=True, cluster_id="c", rejoin_after_removal=True)
     assert opened(founder).identity == Identity("c", ME, removed=True)

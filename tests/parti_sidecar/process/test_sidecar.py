@@ -1,4 +1,4 @@
-"""The wiring of a sidecar: what a caller notices of its end."""
+"""A whole sidecar: what callers observe when it shuts down."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ CONFIG = replace(
 async def test_a_message_over_http_is_answered_before_the_end(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async with drivers(monkeypatch) as world:
-        run = world.make(1, bootstrap=True, cluster_id="c")
+    async with drivers(monkeypatch) as harness:
+        run = harness.make(1, bootstrap=True, cluster_id="c")
         sidecar = Sidecar(CONFIG, run.driver, Meters(), run.supervisor)
         address = (await sidecar.start()).http
         await until(lambda: not run.driver.ready_missing())
@@ -45,10 +45,10 @@ async def test_a_message_over_http_is_answered_before_the_end(
 async def test_the_session_ends_only_when_others_have_read_their_answers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """They call unknown what is not answered by then."""
+    """Origins report an unknown outcome for anything unanswered when the session ends."""
     was_closed = []
-    async with drivers(monkeypatch) as world:
-        run = world.make(1, bootstrap=True, cluster_id="c")
+    async with drivers(monkeypatch) as harness:
+        run = harness.make(1, bootstrap=True, cluster_id="c")
 
         async def answers_read(_: ApiServers) -> None:
             was_closed.append(run.member.session.is_closed)
@@ -64,20 +64,20 @@ async def test_the_session_ends_only_when_others_have_read_their_answers(
 
 
 @pytest.mark.parametrize("path", ["/send?partition=0", "/set?key=k&value=v"])
-async def test_the_last_one_of_a_cluster_says_at_once_that_nobody_answers(
+async def test_the_last_member_of_a_cluster_fails_pending_requests_at_shutdown(
     monkeypatch: pytest.MonkeyPatch, path: str
 ) -> None:
     monkeypatch.setattr(drain, "STRANDED_MS", 300)
-    async with drivers(monkeypatch) as world:
-        run = world.make(1, bootstrap=True, cluster_id="c")
+    async with drivers(monkeypatch) as harness:
+        run = harness.make(1, bootstrap=True, cluster_id="c")
         sidecar = Sidecar(CONFIG, run.driver, Meters(), run.supervisor)
         address = (await sidecar.start()).http
         await until(lambda: not run.driver.ready_missing())
         for other in (2, 3):
-            await world.start(other, join=("127.0.0.1:6001",))
+            await harness.start(other, join=("127.0.0.1:6001",))
         await until(lambda: len(run.member.replica.conf_state.voters) == 3)
         for other in (2, 3):
-            await world.stop(other)
+            await harness.stop(other)
         await until(lambda: not run.driver.leader())
         reader, writer = await asyncio.open_connection(*split_address(address))
         query = f"GET {path}&timeout_ms=25000 HTTP/1.1\r\nHost: localhost\r\n\r\n"

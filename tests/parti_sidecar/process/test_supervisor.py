@@ -39,7 +39,7 @@ async def test_tasks_that_end_or_are_cancelled_are_no_failure() -> None:
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-async def test_others_may_report_a_failure() -> None:
+async def test_fail_keeps_the_first_reason() -> None:
     supervisor = Supervisor()
     supervisor.fail(OSError("disk"))
     supervisor.fail(OSError("later"))
@@ -82,7 +82,7 @@ def _thresholds_restored() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("_thresholds_restored")
-def test_what_lives_at_the_start_is_not_collected_again() -> None:
+def test_objects_from_start_up_are_frozen() -> None:
     early: list[object] = []
     settle_memory()
     assert not any(each is early for each in gc.get_objects())

@@ -1,4 +1,4 @@
-"""What of the settings fits on a volume."""
+"""Fitting the size settings to the data volume."""
 
 from __future__ import annotations
 

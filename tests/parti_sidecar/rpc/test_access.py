@@ -1,4 +1,4 @@
-"""Who may make which call, and what the log says of it: real calls behind a real front door."""
+"""Authorization and the audit log, with real calls through a TLS listener."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ PEER = peer_pb2.DESCRIPTOR.services_by_name["Peer"]
 MOVE = admin_pb2.MoveRequest(partition=7)
 
 
-def test_somebody_has_judged_every_call() -> None:
+def test_every_call_has_a_minimum_role() -> None:
     calls = {f"{service.name}.{each.name}" for service in (ADMIN, PEER) for each in service.methods}
     assert calls == set(ROLES), "say in `access.ROLES` who may make a new call"
 
 
-def test_people_remove_no_members() -> None:
+def test_removing_a_member_needs_the_operator_role() -> None:
     for intent, role in ((admin_pb2.INTENT_DRAIN, Role.ADMIN), (admin_pb2.INTENT_REMOVE, 4)):
         request = admin_pb2.SetIntentRequest(member_id=1, intent=intent)
         assert needed_role("Admin.SetIntent", request) == role
@@ -54,8 +54,8 @@ class Everything:
         return answer
 
 
-class Desk:
-    """The Admin service behind a front door."""
+class AdminClient:
+    """A client for the Admin service behind a TLS listener."""
 
     def __init__(self, address: str, ca: KeyPair, place: Path) -> None:
         self._address = address
@@ -80,27 +80,29 @@ class Desk:
 
 
 @pytest.fixture
-async def desk(tmp_path: Path, connections_end: None, patient_dials: None) -> AsyncIterator[Desk]:
+async def admin(
+    tmp_path: Path, connections_end: None, patient_dials: None
+) -> AsyncIterator[AdminClient]:
     ca = authority()
     tls_listeners = TlsListeners(
         Tls(folder(tmp_path / "server", ca)), tmp_path / "sockets", ListenerStats()
     )
-    server, door = make_server(), tls_listeners.new_proxy("admin")
+    server, proxy = make_server(), tls_listeners.new_proxy("admin")
     guard = RpcGuard(RpcMeter())
     server.add_generic_rpc_handlers((guard.service(ADMIN, Everything(), tls_listeners.caller_of),))
-    server.add_insecure_port(f"unix:{door.path}")
+    server.add_insecure_port(f"unix:{proxy.path}")
     await server.start()
-    yield Desk(tls_listeners.open("127.0.0.1:0", door.admit, Role.READER), ca, tmp_path)
+    yield AdminClient(tls_listeners.open("127.0.0.1:0", proxy.admit, Role.READER), ca, tmp_path)
     await tls_listeners.close()
     await server.stop(0)
     tls_listeners.release()
 
 
-async def test_each_role_makes_its_calls_and_no_others(desk: Desk) -> None:
+async def test_each_role_makes_its_calls_and_no_others(admin: AdminClient) -> None:
     for method in ADMIN.methods:
         request = GetMessageClass(method.input_type)()
         for role in Role:
-            code = await desk.call(role.name.lower(), method.name, request)
+            code = await admin.call(role.name.lower(), method.name, request)
             may = role >= ROLES[f"Admin.{method.name}"]
             expected = grpc.StatusCode.OK if may else grpc.StatusCode.PERMISSION_DENIED
             assert code is expected, f"{method.name} by {role.name}"
@@ -114,12 +116,12 @@ def _audit(log: pytest.LogCaptureFixture) -> list[tuple[str, str]]:
 
 
 async def test_each_change_has_one_line_that_names_its_caller(
-    desk: Desk, caplog: pytest.LogCaptureFixture
+    admin: AdminClient, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-    await desk.call("reader", "GetStatus", admin_pb2.GetStatusRequest())
-    await desk.call("admin", "Move", MOVE)
-    await desk.call("reader", "Move", MOVE)
+    await admin.call("reader", "GetStatus", admin_pb2.GetStatusRequest())
+    await admin.call("admin", "Move", MOVE)
+    await admin.call("reader", "Move", MOVE)
     await until(lambda: len(_audit(caplog)) == 2, "the line of the refusal")
     assert _audit(caplog) == [
         ("parti:///admin (admin)", "done"),
@@ -127,17 +129,17 @@ async def test_each_change_has_one_line_that_names_its_caller(
     ]
 
 
-async def test_only_members_are_believed_whom_they_speak_for(
-    desk: Desk, caplog: pytest.LogCaptureFixture
+async def test_only_members_may_forward_calls_in_a_users_name(
+    admin: AdminClient, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
     said = {HOP_KEY.replace("-", "_"): "1", CALLER_KEY.replace("-", "_"): "ann (admin)"}
     force = admin_pb2.ForceNewQuorumRequest()
-    assert await desk.call("admin", "ForceNewQuorum", force, **said) is (
+    assert await admin.call("admin", "ForceNewQuorum", force, **said) is (
         grpc.StatusCode.PERMISSION_DENIED
     )
-    assert await desk.call("admin", "Move", MOVE, **said) is grpc.StatusCode.OK
-    assert await desk.call("member", "Move", MOVE, **said) is grpc.StatusCode.OK
+    assert await admin.call("admin", "Move", MOVE, **said) is grpc.StatusCode.OK
+    assert await admin.call("member", "Move", MOVE, **said) is grpc.StatusCode.OK
     await until(lambda: len(_audit(caplog)) == 3, "the lines")
     callers = [caller for caller, _ in _audit(caplog)]
     assert callers == ["parti:///admin (admin)", "parti:///admin (admin)", "ann (admin)"]

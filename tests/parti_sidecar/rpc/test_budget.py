@@ -60,7 +60,7 @@ async def test_a_full_budget_does_not_stop_another_connection() -> None:
 
 
 @virtual
-async def test_a_stalled_call_is_refused_and_its_repetition_is_served() -> None:
+async def test_a_stalled_call_is_refused_and_its_retry_is_served() -> None:
     budget = Budget(1, "replies")
     await budget.take(call(), 1)
     with pytest.raises(PartiError, match="replies fill their limit") as raised:
@@ -71,7 +71,7 @@ async def test_a_stalled_call_is_refused_and_its_repetition_is_served() -> None:
 
 
 @virtual
-async def test_a_caller_hears_before_its_deadline_that_nothing_ran() -> None:
+async def test_a_waiting_call_fails_as_not_executed_before_its_deadline() -> None:
     budget = Budget(1, "replies")
     await budget.take(call(), 1)
     with pytest.raises(PartiError) as raised:
@@ -87,7 +87,7 @@ async def test_cancelled_calls_leave_nothing_behind() -> None:
     first = await budget.take(call(), 1)
     waiting = tuple(asyncio.create_task(budget.take(call(), 1)) for _ in range(2))
     await asyncio.sleep(1)
-    budget.release(first)  # one is cancelled just after its turn has come
+    budget.release(first)  # so one waiter is cancelled just after it is granted
     await stop_tasks(waiting)
     assert (budget._held_bytes, budget._connections, budget._queued) == (0, {}, {})
 
@@ -100,7 +100,7 @@ async def test_a_small_reply_does_not_wait() -> None:
 
 
 @virtual
-async def test_a_watch_whose_changes_went_while_it_waited_is_told_and_frees_its_room() -> None:
+async def test_a_watch_compacted_while_waiting_fails_and_frees_its_share() -> None:
     replies = LargeReplies(MIB, "replies")
     kept = [("changes", MIB)]
     with pytest.raises(PartiError, match="gone"):

@@ -136,7 +136,7 @@ def test_worker_input_refuses_a_second_hello_and_wrong_results() -> None:
         frame_codec.worker_input(app_pb2.WorkerFrame(results=results))
 
 
-def test_a_sidecar_frame_holds_what_the_router_says() -> None:
+def test_a_sidecar_frame_holds_the_routers_output() -> None:
     output = WorkerOutput(
         lease_until_ms=99,
         assign=[(1, 2)],

@@ -1,4 +1,4 @@
-"""The stream writer: batching by itself, one write at a time, stalls, ends."""
+"""The gRPC stream writer: batching, one write at a time, stalls and shutdown."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from parti_sidecar.rpc.grpc_streams import StreamBrokenError, StreamWriter, read
 
 
 class _Sink:
-    """A stream that takes frames when it is told to."""
+    """A fake stream whose writes complete only while `open` is set."""
 
     def __init__(self) -> None:
         self.frames: list[list[int]] = []
@@ -36,7 +36,7 @@ async def _turns(count: int = 5) -> None:
         await asyncio.sleep(0)
 
 
-async def test_what_is_queued_while_a_write_goes_on_becomes_one_frame() -> None:
+async def test_items_queued_during_a_write_become_one_frame() -> None:
     sink = _Sink()
     writer = StreamWriter(sink.write, sink.take)
     running = asyncio.create_task(writer.run())
@@ -51,7 +51,7 @@ async def test_what_is_queued_while_a_write_goes_on_becomes_one_frame() -> None:
     assert sink.frames == [[0], [1, 2, 3, 4]]
 
 
-async def test_a_woken_writer_writes_within_the_next_turn() -> None:
+async def test_a_woken_writer_writes_in_the_next_loop_iteration() -> None:
     sink = _Sink()
     writer = StreamWriter(sink.write, sink.take)
     running = asyncio.create_task(writer.run())
@@ -64,7 +64,7 @@ async def test_a_woken_writer_writes_within_the_next_turn() -> None:
     await running
 
 
-async def test_a_write_that_stalls_gives_the_stream_up() -> None:
+async def test_a_stalled_write_fails_the_stream() -> None:
     sink = _Sink()
     sink.open.clear()
     sink.queue.append(1)
@@ -128,7 +128,7 @@ async def test_the_error_of_the_reader_is_raised() -> None:
 
 
 async def test_the_write_under_way_ends_before_the_stream_does() -> None:
-    """gRPC cannot send the status of a call while it writes, whoever still waits for the write."""
+    """gRPC cannot send a call's status during a write, even if the write was cancelled."""
     sink = _Sink()
     sink.queue.append(1)
     sink.open.clear()

@@ -1,4 +1,4 @@
-"""Streams of other members: handshakes, frames, forwards, replacement, strangers, the end."""
+"""Incoming streams of members: handshakes, frames, replacement, bad input and shutdown."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ async def test_a_malformed_beginning_is_refused(
     [b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02\x00\x01\x00", b"PRI * HTTP/2.0\r\n\r\n"],
     ids=["http", "tls", "http2"],
 )
-async def test_a_stranger_is_refused_by_the_length_it_seems_to_say(
+async def test_another_protocol_is_refused_as_an_oversized_frame(
     node: Node, stream: RawStream, garbage: bytes
 ) -> None:
     await stream.send(garbage)
@@ -160,7 +160,9 @@ async def test_an_oversized_frame_ends_the_stream_by_its_header(
     assert node.meter.errors["Peer.Frames", "PAYLOAD_TOO_LARGE"] == 1
 
 
-async def test_a_silent_stream_is_sent_away(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_stream_without_a_hello_is_closed(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(socket_listener, "FIRST_FRAME_MS", 2_000)
     async with RawStream(node.bound.peer_streams) as stream:
         await stream.send(frame(PING))
@@ -244,7 +246,7 @@ async def test_frames_in_the_packet_of_the_hello_are_taken(
 
 @pytest.mark.parametrize("late", [hello(_handshake(), FRAMES), frame(DONE)], ids=["hello", "done"])
 @BOTH_KINDS
-async def test_a_second_hello_and_what_only_applications_say_are_out_of_turn(
+async def test_a_second_hello_or_a_done_frame_is_malformed(
     stream: RawStream, kind: peer_pb2.StreamKind, late: bytes
 ) -> None:
     await stream.introduce(hello(_handshake(), kind))
@@ -264,7 +266,7 @@ async def test_garbage_in_a_frame_ends_the_stream(
     assert node.meter.errors[NAMES[kind], "MALFORMED_FRAME"] == 1
 
 
-async def test_a_malformed_peer_frame_ends_the_stream_and_the_listener_goes_on(
+async def test_a_malformed_peer_frame_ends_the_stream_and_the_listener_continues(
     node: Node, host: FakeHost, stream: RawStream, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_frame: object) -> None:
@@ -334,7 +336,7 @@ async def test_a_malformed_forward_frame_ends_the_stream(stream: RawStream) -> N
     assert "partition has 1 elements for 2 items" in failure.message
 
 
-async def test_a_stream_that_ends_takes_its_writer_along(
+async def test_an_ended_streams_writer_is_removed(
     node: Node, host: FakeHost, stream: RawStream
 ) -> None:
     await stream.introduce(hello(_handshake(), FORWARD))
@@ -353,17 +355,17 @@ async def test_before_there_is_a_member_streams_are_not_ready() -> None:
     await node.stop()
 
 
-async def test_a_bug_is_counted_and_its_words_stay_inside(
+async def test_a_bug_is_counted_and_its_text_is_not_sent(
     node: Node,
     host: FakeHost,
     stream: RawStream,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    def break_down(*_frame: object) -> None:
+    def raise_bug(*_frame: object) -> None:
         raise ValueError("secret words")
 
-    monkeypatch.setattr(host, "peer_frame", break_down)
+    monkeypatch.setattr(host, "peer_frame", raise_bug)
     await stream.introduce(hello(_handshake(), FRAMES))
     await stream.send(_data(peer_pb2.PeerFrame(raft=[b"r"])))
     failure = await stream.ends_with()
@@ -382,17 +384,17 @@ async def test_a_bug_in_the_end_of_a_stream_is_counted_too(
 ) -> None:
     await stream.introduce(hello(_handshake(), FORWARD))
 
-    def break_down(*_any: object) -> None:
+    def raise_bug(*_any: object) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(host, "remove_writer", break_down)
+    monkeypatch.setattr(host, "remove_writer", raise_bug)
     stream.stop_sending()
     await stream.ends()
     await until(lambda: node.meter.bugs, "the bug")
     assert "ZeroDivisionError" in caplog.text
 
 
-async def test_the_end_of_the_process_is_told(node: Node, stream: RawStream) -> None:
+async def test_shutdown_ends_streams_with_draining(node: Node, stream: RawStream) -> None:
     await stream.introduce(hello(_handshake(), FRAMES))
     ending = asyncio.create_task(node.stop())
     failure = await stream.ends_with()
@@ -404,7 +406,7 @@ async def test_the_end_of_the_process_is_told(node: Node, stream: RawStream) -> 
             pass
 
 
-async def test_one_who_does_not_hang_up_does_not_hold_the_process(
+async def test_a_peer_that_does_not_close_does_not_block_shutdown(
     node: Node, stream: RawStream, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("parti_common.streams.frame_stream.LINGER_MS", 50)
@@ -420,7 +422,7 @@ async def test_a_taken_port_is_named_and_leaves_nothing_running(node: Node) -> N
         await ApiServers.start(node.host, taken, ApiSettings(), node.meter)
 
 
-async def test_what_the_host_refuses_is_refused_here(host: FakeHost, stream: RawStream) -> None:
+async def test_the_hosts_refusal_is_sent_to_the_peer(host: FakeHost, stream: RawStream) -> None:
     host.refusal = Failure(Reason.UNKNOWN_MEMBER, message="who are you")
     await stream.send(hello(_handshake(), FRAMES))
     assert await stream.ends_with() == host.refusal

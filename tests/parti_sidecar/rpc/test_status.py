@@ -18,7 +18,7 @@ class _AbortedError(Exception):
 
 
 class _Context:
-    """Keeps what a handler aborts with."""
+    """A fake context that records the arguments of `abort`."""
 
     def __init__(self) -> None:
         self.code = grpc.StatusCode.OK
@@ -86,7 +86,7 @@ async def test_a_long_message_is_cut_so_that_metadata_stays_small() -> None:
         (grpc.StatusCode.INTERNAL, Reason.INTERNAL, Executed.UNKNOWN),
     ],
 )
-def test_a_status_of_grpc_itself_never_claims_too_much(
+def test_a_status_from_grpc_itself_is_not_executed_only_when_certain(
     code: grpc.StatusCode, reason: Reason, executed: Executed
 ) -> None:
     failure = status.failure_of(cast("grpc.aio.AioRpcError", _RpcError(code, ())))
@@ -100,10 +100,10 @@ def test_numbers_of_a_newer_version_count_as_unknown() -> None:
     assert (failure.reason, failure.executed) == (Reason.INTERNAL, Executed.UNKNOWN)
 
 
-def test_a_new_reason_is_told_to_old_programs_as_one_they_know(
+def test_a_new_reason_is_sent_with_a_fallback_for_old_versions(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """To them an unknown reason means that the message may have run."""
+    """Old versions treat an unknown reason as "may have run"."""
     monkeypatch.setattr(Reason.DRAINING, "since", 2)
     monkeypatch.setattr(Reason.DRAINING, "before", int(Reason.OVERLOADED))
     failure = Failure(Reason.DRAINING)

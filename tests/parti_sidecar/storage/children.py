@@ -1,4 +1,4 @@
-"""Run a function in a forked child, for what only the end of a process can show."""
+"""Runs a function in a forked child, for tests that need a process to die."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the storage tests share: short ways to make values, and a storage that is closed."""
+"""Shared helpers of the storage tests: value builders and a self-closing storage."""
 
 from __future__ import annotations
 

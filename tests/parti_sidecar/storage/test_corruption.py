@@ -1,7 +1,7 @@
-"""Decay of every part of a data directory is noticed at load, or is one that cannot be told.
+"""Corruption of each part of a data directory is detected at load, within the known limits.
 
-`cut` copies the live directory, which is what a power cut leaves behind: a database with its
-write-ahead log. `closed` is a directory whose member ended properly.
+`cut` is a copy of a live directory, as a power cut leaves it: a database with its write-ahead log.
+`closed` is a directory after a clean close.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def closed(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def cut(tmp_path: Path) -> Path:
-    """After the witness was written: everything is covered by it."""
+    """Return a live copy in which the witness covers every step."""
     with opened(tmp_path / "live") as storage:
         fill(storage)
         storage._write_witness()
@@ -86,7 +86,7 @@ def wal(data_dir: Path) -> Path:
 
 
 def wal_frame(data_dir: Path, share: float) -> int:
-    """The offset inside of the page of a frame that lies this far into the log."""
+    """Return an offset inside the page of the frame at this fraction of the write-ahead log."""
     frame = 24 + PAGE_BYTES
     frames = (wal(data_dir).stat().st_size - 32) // frame
     return 32 + int(frames * share) * frame + 24 + 100
@@ -165,7 +165,7 @@ def test_sqlite_itself_notices_no_decay_of_its_log(cut: Path) -> None:
     assert 0 < count < BATCHES - 1
 
 
-def test_a_torn_last_commit_that_nobody_was_told_of_is_absent(tmp_path: Path) -> None:
+def test_a_torn_unacknowledged_last_commit_is_dropped(tmp_path: Path) -> None:
     with opened(tmp_path / "live") as storage:
         fill(storage)
         storage._write_witness()
@@ -315,7 +315,7 @@ def test_rows_that_were_lost_or_moved(closed: Path, statement: str) -> None:
 
 
 def test_a_row_of_another_history(closed: Path, tmp_path: Path) -> None:
-    """It is sound by itself; only the chain tells."""
+    """The row's own checksum is valid; only the chain detects it."""
     with opened(tmp_path / "other") as storage:
         for first in range(1, 3 * BATCHES, 3):
             storage.write(append(first, first + 2, term=2))

@@ -1,7 +1,7 @@
-"""The process dies at every named step; what was acknowledged is there, the rest whole or absent.
+"""A crash at each named step keeps acknowledged writes; others are complete or absent.
 
-A killed process does not show what a power cut loses (the kernel still has its pages). That part
-rests on SQLite's FULL mode, read back at open, and on `fdatasync` before each name is made.
+A killed process does not show what a power cut loses, because the kernel keeps its pages. That
+relies on SQLite's FULL mode, verified at open, and on `fdatasync` before each rename.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ MAINTAIN_AFTER = (1, 5, 8)  # so that the witness has claims to withdraw, and la
 
 
 def scenario(data_dir: Path, hook: Callable[[str], None], report: Callable[[bytes], None]) -> None:
-    """The whole life of a member; one byte is reported for each acknowledged step."""
+    """Run a member from creation to close, and report one byte per acknowledged step."""
     clock = iter(range(0, 10**9, 10_000))
     storage = SqliteStorage(
         data_dir,
@@ -67,7 +67,7 @@ def scenario(data_dir: Path, hook: Callable[[str], None], report: Callable[[byte
 
 
 def states() -> list[Check]:
-    """What is stored after 0, 1, 2... acknowledged steps."""
+    """Return the expected stored state after 0, 1, 2... acknowledged steps."""
     zero, two, at_20 = LogPosition(LogIndex(0), hs(0, 0).term), hs(1, 3), LogIndex(20)
     second = entries(5, 6, 2)
     log = entries(1, 4) + second
@@ -105,7 +105,7 @@ def found_in(data_dir: Path) -> Check:
         if stored.snapshot is not None:
             expected.append(stored.snapshot.name)
         assert names == sorted(expected), "nothing unfinished is left behind"
-        # A blank directory may have been given to the one who came after the crash.
+        # After an early crash, the blank directory gets the id of the next process.
         if stored.identity.cluster_id:
             assert stored.identity.member_id == MEMBER
         return (
@@ -157,7 +157,7 @@ def test_the_scenario_passes_every_kind_of_step(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("died_at", ["database-created", "database-ready", "witness-created"])
 @pytest.mark.parametrize("dies_again_at", ["unfinished-emptied", "unfinished-removed"])
-def test_a_creation_that_died_twice_is_begun_anew(
+def test_a_creation_that_crashed_twice_starts_over(
     tmp_path: Path, died_at: str, dies_again_at: str
 ) -> None:
     for at in (died_at, dies_again_at):

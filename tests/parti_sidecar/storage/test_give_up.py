@@ -1,4 +1,4 @@
-"""The directory of a removed member becomes that of a new one, whenever the process dies."""
+"""A removed member's directory is reinitialized safely, even with a crash at any step."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ KILLED = 9
 REMOVED = Identity("cluster", MEMBER, removed=True)
 
 
-def lived_in(data_dir: Path, *, removed: bool = True) -> None:
-    """A directory with everything that a member leaves behind."""
+def fill_directory(data_dir: Path, *, removed: bool = True) -> None:
+    """Fill a directory with every kind of file that a member creates."""
     storage = SqliteStorage(data_dir, MEMBER, free_space_floor_bytes=0)
     storage.load()
     storage.set_identity(Identity("cluster", MEMBER))
@@ -39,8 +39,8 @@ def lived_in(data_dir: Path, *, removed: bool = True) -> None:
     (data_dir / "sockets").mkdir()
 
 
-def begin_anew(data_dir: Path, hook: Callable[[str], None]) -> None:
-    """What the start of a process with `rejoin_after_removal` does."""
+def rejoin(data_dir: Path, hook: Callable[[str], None]) -> None:
+    """Open the directory as a start with `rejoin_after_removal` does."""
     storage = SqliteStorage(data_dir, OTHER_MEMBER, step_hook=hook)
     if storage.load().identity.removed:
         storage.give_up()
@@ -69,33 +69,33 @@ def check_new(data_dir: Path) -> None:
 
 
 def test_nothing_is_left_of_a_removed_member(tmp_path: Path) -> None:
-    lived_in(tmp_path)
-    begin_anew(tmp_path, no_step)
+    fill_directory(tmp_path)
+    rejoin(tmp_path, no_step)
     check_new(tmp_path)
 
 
 def test_a_death_at_any_step_leaves_the_old_member_removed_or_a_new_one(tmp_path: Path) -> None:
-    lived_in(tmp_path / "whole")
+    fill_directory(tmp_path / "whole")
     steps: list[str] = []
-    begin_anew(tmp_path / "whole", steps.append)
+    rejoin(tmp_path / "whole", steps.append)
     assert {"member-given-up", "unfinished-removed", "member-created"} <= set(steps)
     for kill_at, name in enumerate(steps):
         data_dir = tmp_path / f"{kill_at}-{name}"
-        lived_in(data_dir)
+        fill_directory(data_dir)
         count = iter(range(len(steps)))
 
         def hook(_name: str, count: object = count, kill_at: int = kill_at) -> None:
             if next(count) == kill_at:  # type: ignore[call-overload]
                 os._exit(KILLED)
 
-        code, _ = run_child(lambda _report: begin_anew(data_dir, hook))  # noqa: B023
+        code, _ = run_child(lambda _report: rejoin(data_dir, hook))  # noqa: B023
         assert code == KILLED
-        begin_anew(data_dir, no_step)
+        rejoin(data_dir, no_step)
         check_new(data_dir)
 
 
 def test_only_a_removed_member_is_given_up(tmp_path: Path) -> None:
-    lived_in(tmp_path, removed=False)
+    fill_directory(tmp_path, removed=False)
     storage = SqliteStorage(tmp_path, OTHER_MEMBER)
     storage.load()
     with pytest.raises(BatchRejected, match="removed member"):
@@ -105,9 +105,9 @@ def test_only_a_removed_member_is_given_up(tmp_path: Path) -> None:
 
 
 def test_a_directory_in_use_is_not_given_up(tmp_path: Path) -> None:
-    lived_in(tmp_path)
+    fill_directory(tmp_path)
     holder = SqliteStorage(tmp_path, OTHER_MEMBER)
     with pytest.raises(DataDirLocked):
-        begin_anew(tmp_path, no_step)
+        rejoin(tmp_path, no_step)
     holder.close()
     assert stored_in(tmp_path).identity == REMOVED

@@ -1,4 +1,4 @@
-"""The identity record tells an old program in words that the cluster went on without it."""
+"""The identity record's format makes an old version refuse data of a newer level."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from tests.parti_sidecar.storage.children import run_child
 from tests.parti_sidecar.storage.helpers import MEMBER, opened, reload
 
 
-def test_a_second_process_is_told_who_holds_the_directory(tmp_path: Path) -> None:
+def test_a_second_process_gets_the_holders_pid(tmp_path: Path) -> None:
     def second(_report: Callable[[bytes], None]) -> None:
         with pytest.raises(DataDirLocked, match=f"process {os.getppid()}") as caught:
             reload(tmp_path)
@@ -28,7 +28,7 @@ def test_a_second_storage_in_the_same_process_is_refused(tmp_path: Path) -> None
     assert reload(tmp_path).identity.member_id == MEMBER
 
 
-def test_the_lock_of_a_dead_process_is_no_lock(tmp_path: Path) -> None:
+def test_the_lock_of_a_dead_process_is_released(tmp_path: Path) -> None:
     def die(_report: Callable[[bytes], None]) -> None:
         DataDirLock(tmp_path)
         os._exit(5)
@@ -38,7 +38,7 @@ def test_the_lock_of_a_dead_process_is_no_lock(tmp_path: Path) -> None:
     DataDirLock(tmp_path).close()
 
 
-def test_an_unreadable_lock_file_names_nobody(tmp_path: Path) -> None:
+def test_an_unreadable_lock_file_gives_an_error_without_a_pid(tmp_path: Path) -> None:
     lock = DataDirLock(tmp_path)
     (tmp_path / "lock").write_bytes(b"?")
     with pytest.raises(DataDirLocked, match="another process"):

@@ -81,7 +81,7 @@ def test_of_a_torn_step_only_the_snapshot_file_is_there_and_is_cleared() -> None
     assert len(disk.files) == 1
 
 
-def test_a_full_disk_refuses_the_step_and_goes_on() -> None:
+def test_a_full_disk_refuses_the_step_and_stays_usable() -> None:
     disk = MemoryDisk()
     storage = started(disk)
     disk.fail_write = DiskFull("asked for")
@@ -174,7 +174,7 @@ def test_a_disk_has_one_user() -> None:
     assert MemoryStorage(disk, MEMBER).load().entries == entries(1, 1)
 
 
-def test_it_is_used_as_the_other_one() -> None:
+def test_memory_storage_has_the_preconditions_of_sqlite_storage() -> None:
     with pytest.raises(ValueError, match="not zero"):
         MemoryStorage(MemoryDisk(), MemberId(0))
     storage = MemoryStorage(MemoryDisk(), MEMBER)

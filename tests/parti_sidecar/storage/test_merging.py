@@ -42,7 +42,7 @@ def test_a_later_batch_replaces_the_tail_of_an_earlier_one(first: int) -> None:
         ([append(1, 4), hard(1, commit=4)], append(4, 4, term=2)),
     ],
 )
-def test_what_the_storage_has_to_see_is_not_merged(
+def test_snapshots_and_invalid_batches_are_not_merged(
     group: list[WriteBatch], later: WriteBatch
 ) -> None:
     assert not mergeable(group, later)
@@ -52,7 +52,7 @@ def test_what_the_storage_has_to_see_is_not_merged(
     "later",
     [append(5, 5), hard(2, 9, commit=4), hard(3, 4, commit=4), WriteBatch()],
 )
-def test_what_keeps_the_promises_is_merged(later: WriteBatch) -> None:
+def test_valid_batches_are_merged(later: WriteBatch) -> None:
     assert mergeable([append(1, 4), hard(2, 0, commit=3)], later)
     voted = replace(later, hard_state=hard(2, 9, commit=4).hard_state)
     assert mergeable([append(1, 4), hard(2, 9, commit=3)], voted)

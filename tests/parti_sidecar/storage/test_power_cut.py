@@ -1,9 +1,8 @@
-"""What a start has found must survive a power cut: others are told of it at once.
+"""The state that a start has loaded must survive a power cut, because peers rely on it at once.
 
-A killed process leaves pages and names that only the kernel has. The next start reads them like
-everything else, and rests its witness, votes and answers on them. The disk is modelled here by
-hand: it holds a file's contents as they were when that file was synced last, and a name since its
-folder was.
+A killed process leaves pages and names that exist only in the kernel's cache. The next start reads
+them and bases its witness, votes and answers on them. The disk model here keeps a file's contents
+as of its last sync, and a name once its directory was synced.
 """
 
 from __future__ import annotations
@@ -21,11 +20,11 @@ from parti_sidecar.storage.sqlite import SqliteStorage
 from tests.parti_sidecar.storage.helpers import reload
 from tests.parti_sidecar.storage.test_crash import scenario
 
-NEWCOMER = MemberId(3)  # whoever starts in a folder that holds no member yet
+NEWCOMER = MemberId(3)  # the id of a process that starts in a blank directory
 
 
 class Disk:
-    """What a power cut would leave of a folder; before the first sync what `durable` holds."""
+    """Models what a power cut would leave of a directory, starting from the files in `durable`."""
 
     def __init__(self, folder: Path, durable: Path | None) -> None:
         self._folder = folder
@@ -54,9 +53,7 @@ class Disk:
 
 
 def killed_at_each_step(folder: Path) -> list[tuple[str, Path, Path | None]]:
-    """The data directory as the kernel has it at each step of a member's life, and beside it what
-    surely is on the disk then: all that had been acknowledged.
-    """
+    """Return, for each step, the directory as the kernel has it and its acknowledged state."""
     data_dir = folder / "data"
     found: list[tuple[str, Path, Path | None]] = []
     durable: list[Path | None] = [None]
@@ -74,9 +71,7 @@ def killed_at_each_step(folder: Path) -> list[tuple[str, Path, Path | None]]:
     return found
 
 
-def test_what_a_start_has_found_survives_a_power_cut(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_loaded_state_survives_a_power_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for at, (step, left, durable) in enumerate(killed_at_each_step(tmp_path)):
         disk = Disk(left, durable)
         cut = tmp_path / f"cut-{at}"
@@ -90,10 +85,10 @@ def test_what_a_start_has_found_survives_a_power_cut(
         assert reload(cut) == found, f"killed at step {at} ({step}), started, then without power"
 
 
-def test_what_is_found_is_read_from_the_disk_and_not_from_pages_that_never_reached_it(
+def test_existing_files_are_synced_and_dropped_from_the_page_cache(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """After a failed sync the kernel has such pages, and the next sync says that all is well."""
+    """After a failed sync, the kernel keeps unwritten pages and reports success on the next one."""
     done: list[tuple[str, int]] = []
 
     def forget(descriptor: int, _offset: int, _length: int, advice: int) -> None:
@@ -111,26 +106,26 @@ def test_what_is_found_is_read_from_the_disk_and_not_from_pages_that_never_reach
     assert done == [("synced", inode), ("forgotten", inode)]
 
 
-def test_a_file_that_only_somebody_else_may_read_keeps_no_start(
+def test_an_unreadable_foreign_file_does_not_block_the_start(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Root made a copy of the database beside it, and the sidecar runs as somebody else."""
+    """Root left a copy of the database, and the sidecar runs as another user."""
     SqliteStorage(tmp_path, NEWCOMER).close()
     (tmp_path / "copy.db").touch()
     really_open = os.open
 
-    def open_as_somebody(path: str | Path, *details: int) -> int:
+    def open_unprivileged(path: str | Path, *details: int) -> int:
         if Path(path).name == "copy.db":
             raise PermissionError(errno.EACCES, "Permission denied", str(path))
         return really_open(path, *details)
 
-    monkeypatch.setattr(os, "open", open_as_somebody)
+    monkeypatch.setattr(os, "open", open_unprivileged)
     storage = SqliteStorage(tmp_path, NEWCOMER)
     assert storage.load().identity.member_id == NEWCOMER
     storage.close()
 
 
-def test_the_names_that_lead_to_a_new_member_are_synced_before_it_has_one(
+def test_parent_directories_are_synced_before_a_new_member_is_complete(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     done: list[str | int] = []

@@ -99,7 +99,7 @@ def test_a_missing_empty_or_swapped_record_is_noticed() -> None:
         decode_log_state(encode_identity(Identity("cluster", MemberId(1))))
 
 
-def test_a_newer_format_is_told_from_damage() -> None:
+def test_a_newer_format_is_distinguished_from_damage() -> None:
     payload = struct.pack("<I", FORMAT_VERSION + 1) + b"whatever the future holds"
     crc = google_crc32c.extend(google_crc32c.value(b"\x01"), payload)
     with pytest.raises(FormatTooNew, match="newer program") as caught:

@@ -1,4 +1,4 @@
-"""A store at a later step than the witness's still may not take back what was witnessed."""
+"""A database that is newer than the witness must still not revert the witnessed state."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def hard(term: int, vote: int, commit: int) -> HardState:
         STATE,
     ],
 )
-def test_a_store_that_follows_the_witness_is_taken(witnessed: LogState) -> None:
+def test_a_store_that_follows_the_witness_is_accepted(witnessed: LogState) -> None:
     recovered = recover(RECORDS, [], claim_of(IDENTITY, witnessed, 3))
     assert recovered.log_state == STATE
     assert recovered.stored.identity == IDENTITY

@@ -50,7 +50,7 @@ from tests.parti_sidecar.storage.helpers import (
 
 
 class Faults:
-    """A step hook that raises where and what it is told to."""
+    """A step hook that raises the errno given in `at` for a step's name."""
 
     def __init__(self) -> None:
         self.at: dict[str, int] = {}
@@ -79,7 +79,7 @@ def test_a_blank_directory_becomes_that_of_the_new_member(tmp_path: Path) -> Non
     assert reload(tmp_path).identity == Identity("cluster", MemberId(2))
 
 
-def test_a_member_id_of_zero_is_no_member_id(tmp_path: Path) -> None:
+def test_a_member_id_of_zero_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="not zero"):
         SqliteStorage(tmp_path, NO_MEMBER)
 
@@ -298,7 +298,7 @@ def test_entries_are_refused_on_a_full_disk_but_votes_and_compaction_are_not(
     assert indexes(stored) == [3]
 
 
-def test_a_database_without_room_refuses_the_step_and_goes_on(tmp_path: Path) -> None:
+def test_a_full_database_refuses_the_step_and_stays_usable(tmp_path: Path) -> None:
     with opened(tmp_path) as storage:
         storage.write(append(1, 3))
         storage._database.execute("PRAGMA max_page_count=6")

@@ -138,7 +138,7 @@ def test_compaction_moves_the_floor_to_an_entry_and_its_term(log: Log, index: in
     assert log.state.floor == LogPosition(LogIndex(index), Term(2))
 
 
-def test_what_changes_nothing_is_known_to_change_nothing(log: Log) -> None:
+def test_a_batch_without_effect_plans_no_step(log: Log) -> None:
     for batch in (WriteBatch(), hard(2, MEMBER, commit=5), WriteBatch(compact_to=LogIndex(0))):
         assert plan_step(log.state, batch, log.row_holding) is None
     log.write(WriteBatch(compact_to=LogIndex(4)))

@@ -124,7 +124,7 @@ def test_tokens_come_back_in_order_when_durable(free: GatedStorage) -> None:
     assert run.writer.queued_batches == run.writer.queued_bytes == 0
 
 
-def test_what_waits_is_committed_as_one_group(gated: GatedStorage) -> None:
+def test_queued_batches_are_committed_as_one_group(gated: GatedStorage) -> None:
     with running(gated) as run:
         run.writer.submit(append(1, 1), 1)
         assert gated.begun.acquire(timeout=DEADLINE_S)
@@ -138,7 +138,7 @@ def test_what_waits_is_committed_as_one_group(gated: GatedStorage) -> None:
     assert all(done.seconds > 0 for done in run.commits)
 
 
-def test_what_must_stay_apart_is_written_apart_and_in_order(gated: GatedStorage) -> None:
+def test_unmergeable_batches_are_written_separately_and_in_order(gated: GatedStorage) -> None:
     batches = [
         append(1, 1),
         append(2, 2),
@@ -206,7 +206,7 @@ def test_the_queue_is_bounded_in_bytes_but_takes_any_single_batch(
 def test_a_snapshot_takes_no_room_from_entries(
     gated: GatedStorage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One that a slow disk still writes may be as large as all that may wait, and so the next."""
+    """A single snapshot may exceed the queue's whole byte limit."""
     monkeypatch.setattr("parti_sidecar.storage.writer.QUEUE_BYTES_MAX", 1000)
     with running(gated) as run:
         run.writer.submit(append(1, 1), 1)

@@ -1,4 +1,4 @@
-"""The front door with real sockets: who gets in, and what the service behind it is told."""
+"""The TLS listener on real sockets: which callers it accepts, and their identity at the service."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ METHOD = "/t.T/WhoAmI"
 HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes((0, 0, 0, 4, 0, 0, 0, 0, 0))
 
 
-class House:
-    """A gRPC server behind a front door. It answers with the name and role of the caller."""
+class TlsServer:
+    """A gRPC server behind a TLS listener, which answers with the caller's name and role."""
 
     def __init__(self, address: str, ca: KeyPair, tls: Tls, stats: ListenerStats) -> None:
         self.address = address
@@ -54,7 +54,7 @@ class House:
         return reply.decode()
 
 
-Open = Callable[..., AbstractAsyncContextManager[House]]
+Open = Callable[..., AbstractAsyncContextManager[TlsServer]]
 
 
 @asynccontextmanager
@@ -65,14 +65,14 @@ async def opened(
     calls_max: int = 100,
     unauthenticated_max: int = tls_listener.UNAUTHENTICATED_MAX,
     **files: Any,
-) -> AsyncIterator[House]:
+) -> AsyncIterator[TlsServer]:
     ca = authority()
     tls = Tls(folder(place / "server", ca, **files))
     server = make_server(connections_max=calls_max)
     tls_listeners = TlsListeners(
         tls, place / "sockets", stats := ListenerStats(), unauthenticated_max
     )
-    door = tls_listeners.new_proxy("test")
+    proxy = tls_listeners.new_proxy("test")
 
     async def who(request: bytes, context: grpc.aio.ServicerContext) -> bytes:
         caller = tls_listeners.caller_of(context)
@@ -83,11 +83,11 @@ async def opened(
     server.add_generic_rpc_handlers(
         (grpc.method_handlers_generic_handler("t.T", {"WhoAmI": handler}),)
     )
-    server.add_insecure_port(f"unix:{door.path}")
+    server.add_insecure_port(f"unix:{proxy.path}")
     await server.start()
-    address = tls_listeners.open("127.0.0.1:0", door.admit, min_role)
+    address = tls_listeners.open("127.0.0.1:0", proxy.admit, min_role)
     try:
-        yield House(address, ca, tls, stats)
+        yield TlsServer(address, ca, tls, stats)
     finally:
         await tls_listeners.close()
         await server.stop(0)
@@ -95,12 +95,12 @@ async def opened(
 
 
 @pytest.fixture
-def house(tmp_path: Path, connections_end: None, patient_dials: None) -> Open:
+def serve(tmp_path: Path, connections_end: None, patient_dials: None) -> Open:
     return functools.partial(opened, tmp_path)
 
 
-async def test_a_call_tells_who_made_it(house: Open, tmp_path: Path) -> None:
-    async with house() as here:
+async def test_the_service_sees_the_callers_name_and_role(serve: Open, tmp_path: Path) -> None:
+    async with serve() as here:
         member = folder(tmp_path / "member", here.ca)
         operator = folder(tmp_path / "operator", here.ca, role="operator")
         assert await here.ask(member) == f"parti://{CLUSTER}/member MEMBER 0"
@@ -108,15 +108,15 @@ async def test_a_call_tells_who_made_it(house: Open, tmp_path: Path) -> None:
         assert here.stats.admitted == {"tls": 2}
 
 
-async def test_large_messages_pass(house: Open, tmp_path: Path) -> None:
-    async with house() as here:
+async def test_large_messages_pass(serve: Open, tmp_path: Path) -> None:
+    async with serve() as here:
         member = folder(tmp_path / "member", here.ca)
         assert (await here.ask(member, bytes(8 << 20))).endswith(f" {8 << 20}")
 
 
 @dataclass(frozen=True)
 class Refusal:
-    """Who comes, and what must be counted and said."""
+    """A certificate to present, and the expected metric label and log text."""
 
     made: Callable[[KeyPair], KeyPair]
     reason: str
@@ -148,11 +148,11 @@ REFUSALS = {
 
 @pytest.mark.parametrize("case", REFUSALS)
 async def test_a_certificate_is_refused_with_the_cause(
-    house: Open, tmp_path: Path, caplog: pytest.LogCaptureFixture, case: str
+    serve: Open, tmp_path: Path, caplog: pytest.LogCaptureFixture, case: str
 ) -> None:
-    """At the ports for members."""
+    """The listener requires the role MEMBER, as on the peer ports."""
     refusal = REFUSALS[case]
-    async with house(min_role=Role.MEMBER) as here, asyncio.timeout(10):
+    async with serve(min_role=Role.MEMBER) as here, asyncio.timeout(10):
         shown = refusal.made(here.ca)
         (tmp_path / "both.pem").write_bytes(shown.certificate + shown.key)
         context = ssl.create_default_context(cadata=here.ca.certificate.decode())
@@ -169,10 +169,10 @@ async def test_a_certificate_is_refused_with_the_cause(
     assert refusal.said in lines[0]["why"]
 
 
-async def test_who_speaks_plain_is_told_apart(
-    house: Open, caplog: pytest.LogCaptureFixture
+async def test_a_plaintext_caller_is_refused_with_its_own_reason(
+    serve: Open, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with house() as here:
+    async with serve() as here:
         with pytest.raises(grpc.aio.AioRpcError) as found:
             await here.ask(None)
         assert found.value.code() is grpc.StatusCode.UNAVAILABLE
@@ -190,15 +190,17 @@ async def _dial(
 
 
 @pytest.mark.parametrize("mode", ["accept", "prefer"])
-async def test_plain_callers_get_in_on_the_way(house: Open, tmp_path: Path, mode: str) -> None:
-    async with house(mode=mode) as here:
+async def test_plaintext_callers_are_accepted_in_transitional_modes(
+    serve: Open, tmp_path: Path, mode: str
+) -> None:
+    async with serve(mode=mode) as here:
         member = folder(tmp_path / "member", here.ca)
         assert await here.ask(None) == "plain OPERATOR 0"
         assert "MEMBER" in await here.ask(member)
 
 
-async def test_files_are_read_anew(house: Open, tmp_path: Path) -> None:
-    async with house() as here:
+async def test_changed_files_are_reloaded(serve: Open, tmp_path: Path) -> None:
+    async with serve() as here:
         there = here.tls.directory
         new = authority("new")
         both = here.ca.certificate + new.certificate
@@ -222,8 +224,8 @@ BAD: dict[str, Callable[[Path], object]] = {
 
 
 @pytest.mark.parametrize("case", BAD)
-async def test_files_that_cannot_serve_are_left(house: Open, tmp_path: Path, case: str) -> None:
-    async with house() as here:
+async def test_unusable_new_files_are_ignored(serve: Open, tmp_path: Path, case: str) -> None:
+    async with serve() as here:
         member = folder(tmp_path / "member", here.ca)
         BAD[case](here.tls.directory)
         here.tls.reload_if_changed()
@@ -236,21 +238,21 @@ async def test_files_that_cannot_serve_are_left(house: Open, tmp_path: Path, cas
         assert (here.tls.reloads, here.tls.complaint) == (1, "")
 
 
-async def test_the_limit_of_connections_holds_behind_a_door(house: Open, tmp_path: Path) -> None:
-    async with house(calls_max=2) as here, asyncio.timeout(10):
+async def test_the_connection_limit_holds_behind_the_proxy(serve: Open, tmp_path: Path) -> None:
+    async with serve(calls_max=2) as here, asyncio.timeout(10):
         context = load_credentials(folder(tmp_path / "member", here.ca)).client
         come = [await _dial(here.address, context, CLUSTER) for _ in range(2)]
         for reader, _writer in come:
-            await reader.readexactly(9)  # inside
+            await reader.readexactly(9)  # the server's settings: accepted
         reader, late = await _dial(here.address, context, CLUSTER)
         assert await reader.read() == b""
         for writer in (late, *(writer for _, writer in come)):
             writer.close()
 
 
-async def test_who_says_nothing_is_sent_away(house: Open, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_silent_connection_is_closed(serve: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("parti_sidecar.tls.listener.HANDSHAKE_S", 0.05)
-    async with house() as here, asyncio.timeout(5):
+    async with serve() as here, asyncio.timeout(5):
         host, _, port = here.address.rpartition(":")
         reader, writer = await asyncio.open_connection(host, int(port))
         assert await reader.read() == b""
@@ -298,11 +300,11 @@ def test_an_unfinished_handshake_is_not_blamed_on_trust(
     assert peer_closes or "certificate" not in why
 
 
-async def test_who_says_nothing_makes_room_for_a_member(
-    house: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+async def test_a_silent_connection_is_evicted_for_a_member(
+    serve: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("parti_sidecar.tls.listener.HANDSHAKE_S", 600)
-    async with house(unauthenticated_max=1) as here:
+    async with serve(unauthenticated_max=1) as here:
         host, _, port = here.address.rpartition(":")
         with socket.create_connection((host, int(port))):
             assert "MEMBER" in await here.ask(folder(tmp_path / "member", here.ca))
@@ -311,7 +313,7 @@ async def test_who_says_nothing_makes_room_for_a_member(
 
 @pytest.mark.usefixtures("patient_dials")
 @on_uvloop
-async def test_the_loop_of_the_process_serves_both_kinds() -> None:
+async def test_uvloop_serves_tls_and_plaintext() -> None:
     """uvloop reads once more after a pause that comes with the connection."""
     with TemporaryDirectory() as place:
         async with opened(Path(place), mode="prefer") as here:
@@ -322,11 +324,11 @@ async def test_the_loop_of_the_process_serves_both_kinds() -> None:
 
 
 @pytest.mark.parametrize("stricter", ["mode", "trust"])
-async def test_who_would_not_get_in_now_goes_after_a_while(
-    house: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stricter: str
+async def test_connections_that_new_settings_reject_are_closed_after_the_grace_period(
+    serve: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stricter: str
 ) -> None:
     monkeypatch.setattr("parti_sidecar.tls.listeners.GRACE_PERIOD_S", 0.05)
-    async with house(mode="prefer") as here, asyncio.timeout(10):
+    async with serve(mode="prefer") as here, asyncio.timeout(10):
         new, there = authority("new"), here.tls.directory
         both = here.ca.certificate + new.certificate
         folder(there, here.ca, trusted=both)
@@ -341,7 +343,7 @@ async def test_who_would_not_get_in_now_goes_after_a_while(
         }
         connections["plain"][1].write(HTTP2_PREFACE)
         for reader, _writer in connections.values():
-            await reader.readexactly(9)  # the server's settings: it is inside
+            await reader.readexactly(9)  # the server's settings: accepted
         if stricter == "mode":
             (there / "mode").unlink()
         else:
@@ -360,11 +362,11 @@ def _no_files(_listening: socket.socket) -> NoReturn:
     raise OSError(errno.EMFILE, "Too many open files")
 
 
-async def test_a_process_without_files_rests_and_accepts_again(
-    house: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+async def test_the_listener_pauses_when_out_of_files_and_accepts_again(
+    serve: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("parti_sidecar.tls.listener.ACCEPT_AGAIN_S", 0.2)
-    async with house() as here, asyncio.timeout(20):
+    async with serve() as here, asyncio.timeout(20):
         member = folder(tmp_path / "member", here.ca)
         await here.ask(member)
         asking = asyncio.create_task(here.ask(member))
@@ -380,7 +382,7 @@ async def test_a_process_without_files_rests_and_accepts_again(
 
 
 @on_uvloop
-async def test_after_an_outage_one_handshake_begins_in_each_turn_of_the_loop() -> None:
+async def test_after_an_outage_one_handshake_starts_per_loop_iteration() -> None:
     """All members come back at once, and leases are renewed by the same loop."""
     members, turn, turns = 60, 0, list[int]()
     loop = asyncio.get_running_loop()
@@ -390,9 +392,9 @@ async def test_after_an_outage_one_handshake_begins_in_each_turn_of_the_loop() -
         turn += 1
         loop.call_soon(count)
 
-    def let_in(door: TlsListener, sock: socket.socket, *, encrypted: bool) -> None:
+    def let_in(listener: TlsListener, sock: socket.socket, *, encrypted: bool) -> None:
         turns.append(turn)
-        really(door, sock, encrypted=encrypted)
+        really(listener, sock, encrypted=encrypted)
 
     really = TlsListener._start_handshake
     with TemporaryDirectory() as place, pytest.MonkeyPatch.context() as patch:
