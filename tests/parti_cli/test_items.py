@@ -164,7 +164,7 @@ async def test_failures_name_their_cause(fake: FakeSidecar, tmp_path: Path) -> N
     await run(fake, "kv put parti/declared-items/t/eu -", b"")
     for line, stdin, code, words in (
         ("add t", b"", 2, "at least one"),
-        ("add a/b x", b"", 2, "cannot name a set"),
+        ("add a/b x", b"", 2, "not a valid item set name"),
         ("add t x --data {", b"", 2, "--data is not JSON"),
         (f"add t -f {tmp_path}", b"", 2, "cannot read"),
         ("add t -f -", b"a\nM\xfcller", 2, "line 2 is not in UTF-8"),
