@@ -1,6 +1,7 @@
-"""A real router between the HTTP entry and the bridge, and an application that a test answers for.
+"""Test harness: a real router between the HTTP API and the bridge, and a scripted HTTP worker.
 
-Sockets are real. The lease clock stands still until the test moves it, and the test plays leader.
+Sockets are real. The lease clock advances only when the test moves it, and the test acts as the
+leader.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ Sent = asyncio.Future[Outcome | Failure]
 
 @dataclass
 class Received:
-    """A request at the application, or an answer at a caller."""
+    """A parsed HTTP message: a request at the worker, or a response at a client."""
 
     line: str
     headers: dict[str, str]
@@ -61,7 +62,10 @@ class Received:
 
 
 class Application:
-    """Hands each request to the test, unless it `echoes`. Probes get `health`; 0: no answer."""
+    """An HTTP worker that queues requests for the test, or echoes them if `echoes` is set.
+
+    Probes get the status `health`, or no response if that is 0.
+    """
 
     def __init__(self, port: int) -> None:
         self.port = port
@@ -92,7 +96,7 @@ class Application:
         return await asyncio.wait_for(self.requests.get(), DEADLINE_S)
 
     async def gets_nothing(self) -> None:
-        """Over two ticks of the bridge. A slow machine can only make this miss a fault."""
+        """Assert that no request arrives for two bridge ticks. Slowness cannot make this fail."""
         await asyncio.sleep(2 * TICK_S)
         assert self.requests.empty()
 
@@ -151,7 +155,7 @@ class Rig:
         return (await self.talk(f"{head}{headers}\r\n".encode() + body))[0]
 
     async def talk(self, raw: bytes, answers: int = 1) -> list[Received]:
-        """Write and close this half, as netcat does."""
+        """Send raw bytes, half-close as netcat does, and return `answers` responses."""
         reader, writer = await asyncio.open_connection(*split_address(self.address))
         try:
             writer.write(raw)
@@ -189,8 +193,8 @@ class Rig:
         await until(some)
         for partition in released:
             self.cluster.grant(partition, self.host)
-        self.passes(200)  # a partition that was given back rests
-        self.passes(200)  # and so does an origin that was refused
+        self.passes(200)  # the backoff of a released partition
+        self.passes(200)  # the backoff of an origin that was refused
         return released
 
     async def attached(self, times: int = 1) -> None:

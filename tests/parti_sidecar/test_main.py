@@ -69,8 +69,8 @@ def test_every_contradiction_has_its_line(tmp_path: Path) -> None:
         *("--drain-ms", "40000", "--peer-address", "127.0.0.1:5100"),
     )
     assert lines == [
-        "app_address (127.0.0.1:5100) and peer_address (127.0.0.1:5100) would take the same port",
-        "bootstrap and join exclude each other: a cluster is begun or joined",
+        "app_address (127.0.0.1:5100) and peer_address (127.0.0.1:5100) would use the same port",
+        "bootstrap and join exclude each other: set only one of them",
         "drain_ms (40000) must be below termination_grace_ms (30000)",
     ]
     assert not (tmp_path / "d").exists()

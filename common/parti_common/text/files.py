@@ -1,4 +1,4 @@
-"""Reads files that people write, as Windows, Macs and spreadsheets save them."""
+"""Read text files in the encodings and line endings that editors and spreadsheets produce."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from parti_common.text.user_input import bare
 
-# The mark of UTF-32 begins with that of UTF-16.
+# UTF-32 comes first because its byte order mark begins with that of UTF-16.
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig"),
     (codecs.BOM_UTF32_LE, "utf-32"),
@@ -20,26 +20,26 @@ _WORKBOOKS = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")  # signatures of .xlsx or .zip
 
 
 class NotTextError(ValueError):
-    """The bytes are no text; the words say where, and what to do about it."""
+    """The bytes cannot be decoded as text. The message names the position and the remedy."""
 
 
 def typed_path(text: str) -> str:
-    """The path without quotes around it and with ~ expanded, unless it exists as it is written."""
+    """Return the path without surrounding quotes and with ~ expanded, unless it exists as given."""
     if os.path.lexists(text):
         return text
     return os.path.expanduser(bare(text) or text)  # noqa: PTH111 - keeps "" and unknown homes
 
 
 def read_text(path: Path) -> str:
-    """The text of a file, with line ends as here. Raises OSError and NotTextError."""
+    """Return a file's text with newlines normalized. Raises OSError and NotTextError."""
     return decode_text(path.read_bytes())
 
 
 def decode_text(data: bytes) -> str:
-    """The same of a file's bytes. Raises NotTextError."""
+    """Decode UTF-8, UTF-16 or UTF-32 and normalize newlines. Raises NotTextError."""
     if data.startswith(_WORKBOOKS):
         raise NotTextError("this is a workbook or an archive: save it as CSV or plain text")
-    encoding = next((name for mark, name in _MARKS if data.startswith(mark)), _unmarked(data))
+    encoding = next((name for mark, name in _MARKS if data.startswith(mark)), _guess_encoding(data))
     try:
         text = data.decode(encoding)
     except UnicodeDecodeError as error:
@@ -48,8 +48,8 @@ def decode_text(data: bytes) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def _unmarked(data: bytes) -> str:
-    """UTF-16 shows by the zeros in it: each letter of English has one."""
+def _guess_encoding(data: bytes) -> str:
+    """Guess the encoding without a byte order mark: ASCII in UTF-16 contains zero bytes."""
     if data[1:2] == b"\0":
         return "utf-16-le"
     return "utf-16-be" if data[:1] == b"\0" else "utf-8"

@@ -1,4 +1,4 @@
-"""Rates, latencies and keys as `parti top` and the live page write them."""
+"""Format rates, latencies and keys for `parti top` and the live page."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ KEY_CHARACTERS_MAX: Final = 80
 
 
 def rate_text(per_s: float) -> str:
-    """Small rates keep a decimal, so that one message in three seconds is not 0."""
+    """Format a rate per second. Rates below 10 keep one decimal, so that 0.3 is not shown as 0."""
     return f"{per_s:.1f}" if 0 < per_s < 9.95 else f"{per_s:,.0f}"
 
 
 def latency_text(microseconds: int) -> str:
-    """Two significant digits, which is all that is measured; 0 means that nothing was."""
+    """Format a latency with two significant digits; 0 (not measured) becomes a dash."""
     if not microseconds:
         return UNKNOWN
     ms = float(f"{microseconds / 1000:.2g}")
@@ -22,7 +22,7 @@ def latency_text(microseconds: int) -> str:
 
 
 def key_text(key: bytes) -> str:
-    """One short line in which no character can steer a terminal or reverse the text."""
+    """Format a key as one short line, escaping control characters and other unprintable ones."""
     text = key.decode(errors="backslashreplace")
     text = "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
     half = KEY_CHARACTERS_MAX // 2

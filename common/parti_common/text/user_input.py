@@ -1,4 +1,4 @@
-"""Words as people type and copy them: with quotes, spaces and invisible characters around them."""
+"""Clean up typed or pasted input: quotes, typographic dashes and invisible characters."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterable
 from typing import Final
 
-# First and last: as keyboards have them, as English, German, Polish and French print them.
+# Pairs of opening and closing quotes: ASCII, English, German, Polish and French.
 _QUOTES: Final = frozenset(
     (
         '""',
@@ -29,12 +29,12 @@ _INVISIBLE: Final = "\ufeff\u200b"  # editors and web pages leave these at the e
 
 
 def trimmed(text: str) -> str:
-    """Without white space around it, also of kinds that nobody sees."""
+    """Strip surrounding whitespace, byte order marks and zero-width spaces."""
     return text.strip().strip(_INVISIBLE).strip()
 
 
 def bare(text: str) -> str:
-    """The same without one pair of quotes, which files of variables keep and Word makes anew."""
+    """Strip surrounding whitespace and one pair of quotes, as env files and Word leave them."""
     text = trimmed(text)
     inside = text[1:-1]
     if inside and text[0] + text[-1] in _QUOTES and not {text[0], text[-1]} & set(inside):
@@ -43,7 +43,7 @@ def bare(text: str) -> str:
 
 
 def typed_flags(arguments: Iterable[str], known: Collection[str]) -> list[str]:
-    """Give known flags their two hyphens back, of which Word and web pages make a dash."""
+    """Return the arguments with `--` restored on known flags that begin with a single dash."""
     typed = []
     for argument in arguments:
         flag = _DASHES.sub("--", argument, count=1)

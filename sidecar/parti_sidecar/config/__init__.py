@@ -1,1 +1,1 @@
-"""The settings of a sidecar: their table, kinds, sources and rules."""
+"""The sidecar's settings: their definitions, value types, sources and validation rules."""

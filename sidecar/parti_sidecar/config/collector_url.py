@@ -1,4 +1,4 @@
-"""The kind of setting that names a collector of traces."""
+"""Parse the `tracing_endpoint` setting."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from parti_sidecar.config.kinds import BadValueError
 
 
 class CollectorUrl(msgspec.Struct, frozen=True):
-    """Where OTLP is posted; empty for nowhere. Scheme and path may be left out."""
+    """The URL of an OTLP collector; empty disables export. Scheme and path are optional."""
 
     label: str = "URL"
 
@@ -21,8 +21,10 @@ class CollectorUrl(msgspec.Struct, frozen=True):
         text = bare(raw)
         if not text:
             return ""
-        if set(text) & set("@?#"):  # not repeated here: it may hold a secret
-            raise BadValueError("takes no user, password or query: use OTEL_EXPORTER_OTLP_HEADERS")
+        if set(text) & set("@?#"):  # the error omits the URL, which may hold a secret
+            raise BadValueError(
+                "must not hold credentials or a query: use OTEL_EXPORTER_OTLP_HEADERS"
+            )
         url = _split(text if "://" in text else f"http://{text}")
         if url is None:
             raise BadValueError(f"must be a URL such as http://localhost:4318, not {raw!r}")

@@ -1,8 +1,8 @@
-"""How many connections each API accepts.
+"""Connection limits of the sidecar's APIs.
 
-An application of the SDK has a gRPC connection for calls and, for each client, one or two streams
-on sockets. What is too much is refused at the stream, where it can be told why; gRPC can only hang
-up, so it takes more.
+An SDK application has one gRPC connection for calls, and one or two socket streams per client. The
+gRPC limit is the higher one, so that excess clients are refused at the stream, which can report a
+reason. gRPC can only close the connection.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ STREAMS_MAX = 1_024
 
 
 class Connections(msgspec.Struct, frozen=True):
-    """Limits of one process. A gRPC server that listens at two places counts each by itself."""
+    """Connection limits of one process. A gRPC server counts each of its addresses separately."""
 
     client_streams: int = STREAMS_MAX
     client_calls: int = 2 * STREAMS_MAX
@@ -25,9 +25,9 @@ class Connections(msgspec.Struct, frozen=True):
     def sharing(
         cls, files: int, client_streams_max: int, *, files_per_call: int = 1
     ) -> Connections:
-        """As many as these open files allow, and at most so many streams of applications.
+        """Return limits that fit into `files` file descriptors, capped by `client_streams_max`.
 
-        `files_per_call`: for a connection of gRPC from another machine.
+        `files_per_call` is the number of descriptors that one remote gRPC connection uses.
         """
         most = cls(client_streams=client_streams_max, client_calls=2 * client_streams_max)
         return cls(

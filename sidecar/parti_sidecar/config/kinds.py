@@ -1,8 +1,7 @@
-"""The kinds of values a setting can have: how text becomes a value and goes back.
+"""The value types of settings, each with a parser and a formatter.
 
-A kind takes what a source gives: text as it was typed, from YAML also a list of texts. It returns
-the value or raises `BadValueError` with words that follow "<setting> ".
-`show` is the inverse: what it returns can be written as YAML and parsed again to the same value.
+`parse` accepts text, or a list of texts from YAML. It returns the value or raises `BadValueError`.
+`show` is the inverse: its result can be written as YAML and parsed back to the same value.
 """
 
 from __future__ import annotations
@@ -20,23 +19,23 @@ from parti_common.net.addresses import join_address, split_address
 from parti_common.text.quantities import BYTES, MILLISECONDS, AmbiguousNumberError, read_number
 from parti_common.text.user_input import bare
 
-SOCKET_PATH_BYTES_MAX = 99  # 107 of sockaddr_un, less ".streams" of the socket beside it
-ADDRESS_BYTES_MAX = 255  # as the log bounds it
+SOCKET_PATH_BYTES_MAX = 99  # sockaddr_un allows 107, minus the ".streams" suffix
+ADDRESS_BYTES_MAX = 255  # the limit for addresses in the Raft log
 _UNITS = {"MS": MILLISECONDS, "BYTES": BYTES}
 _TRUE = frozenset({"true", "yes", "on", "1"})
 _FALSE = frozenset({"false", "no", "off", "0"})
 
 
 class BadValueError(ValueError):
-    """The words say what is wrong; whoever knows the setting puts its name before them."""
+    """A setting's value is invalid. The caller prefixes the message with the setting's name."""
 
 
 class Kind(Protocol):
-    """How one kind of value is read, shown and named in help."""
+    """Parses and formats the values of one type of setting."""
 
     @property
     def label(self) -> str:
-        """What stands for the value in help."""
+        """The placeholder for the value in `--help`."""
         ...
 
     def parse(self, raw: object) -> object: ...
@@ -71,7 +70,7 @@ class Number(msgspec.Struct, frozen=True):
 
 
 class Choice(msgspec.Struct, frozen=True):
-    """One of a closed list of words, which are lower case; any case is understood."""
+    """One value of a string enum, parsed case-insensitively."""
 
     options: type[StrEnum]
 
@@ -90,7 +89,7 @@ class Choice(msgspec.Struct, frozen=True):
 
 
 class Flag(msgspec.Struct, frozen=True):
-    """Yes or no."""
+    """A boolean: true/false, yes/no, on/off or 1/0."""
 
     label: str = ""
 
@@ -107,7 +106,7 @@ class Flag(msgspec.Struct, frozen=True):
 
 
 class Text(msgspec.Struct, frozen=True):
-    """A label: printable, without spaces, bounded in bytes, as the log and the wire bound it."""
+    """Printable text without spaces, limited in bytes to fit the Raft log and the wire format."""
 
     bytes_max: int
     label: str = "TEXT"
@@ -131,29 +130,29 @@ CAPACITY = Number(1, 1000)
 
 
 class Directory(msgspec.Struct, frozen=True):
-    """A path of the file system, of a directory that may hold state already."""
+    """The path of a directory, which may already hold state."""
 
     label: str = "DIR"
 
     def parse(self, raw: object) -> object:
         if not isinstance(raw, str) or not raw or "\0" in raw:
             raise BadValueError(f"must be a path, not {raw!r}")
-        # Releases up to 0.1 took every path as it was written: a state in a folder named ~ stays.
-        return Path(raw) if os.path.exists(raw) else _meant_path(raw)  # noqa: PTH110 - never raises
+        # Use an existing path literally, as 0.1 did, so that state in a folder named ~ is found.
+        return Path(raw) if os.path.exists(raw) else _expanded_path(raw)  # noqa: PTH110 - never raises
 
     def show(self, value: object) -> object:
         return str(value)
 
 
 class SocketPath(msgspec.Struct, frozen=True):
-    """Where a unix socket is made; empty for none."""
+    """The path of a unix socket to create; empty for none."""
 
     label: str = "PATH"
 
     def parse(self, raw: object) -> object:
         if not isinstance(raw, str) or "\0" in raw:
             raise BadValueError(f"must be a path, not {raw!r}")
-        path = raw if not raw or Path(raw).parent.exists() else str(_meant_path(raw))
+        path = raw if not raw or Path(raw).parent.exists() else str(_expanded_path(raw))
         size_bytes = len(path.encode())
         if size_bytes > SOCKET_PATH_BYTES_MAX:
             raise BadValueError(
@@ -167,34 +166,35 @@ class SocketPath(msgspec.Struct, frozen=True):
 
 
 class FolderPath(msgspec.Struct, frozen=True):
-    """A folder that others fill; empty for none."""
+    """The path of a folder that the sidecar only reads; empty for none."""
 
     label: str = "PATH"
 
     def parse(self, raw: object) -> object:
         if not isinstance(raw, str) or "\0" in raw:
             raise BadValueError(f"must be a path, not {raw!r}")
-        return raw if not raw or Path(raw).exists() else str(_meant_path(raw))
+        return raw if not raw or Path(raw).exists() else str(_expanded_path(raw))
 
     def show(self, value: object) -> object:
         return value
 
 
-def _meant_path(raw: str) -> Path:
-    """A path that does not exist yet: of its home, without what only stands around it."""
+def _expanded_path(raw: str) -> Path:
+    """Strip quotes and whitespace from a path and expand ~. Refuse an unexpanded $VARIABLE."""
     text = bare(raw)
     if text.startswith("$"):
-        raise BadValueError(f"is taken as it is written, {raw!r}: write what the variable holds")
+        raise BadValueError(f"does not expand variables, as in {raw!r}: write the path itself")
     try:
         return Path(text).expanduser()
     except RuntimeError:
-        raise BadValueError(f"begins with a home that is not known here: {raw!r}") from None
+        raise BadValueError(f"begins with an unknown home directory: {raw!r}") from None
 
 
 class BindAddress(msgspec.Struct, frozen=True):
-    """Where a server listens: a literal IP address and a port, 0 for any free one.
+    """A listen address: a literal IP address and a port, 0 for any free one.
 
-    Names are refused: one that resolves to several addresses is bound in part without an error.
+    Host names are refused: if one resolves to several addresses, binding some of them can fail
+    silently.
     """
 
     label: str = "IP:PORT"
@@ -211,7 +211,7 @@ class BindAddress(msgspec.Struct, frozen=True):
 
 
 class DialAddress(msgspec.Struct, frozen=True):
-    """Where another process listens: a name or an IP address, and a port; may be empty."""
+    """An address to connect to: a host name or an IP address, and a port; may be empty."""
 
     label: str = "HOST:PORT"
 

@@ -1,8 +1,7 @@
-"""What the settings must fulfil together: every contradiction is named, not only the first.
+"""Check that the settings are consistent with each other, and report every contradiction.
 
-A rule looks at a whole configuration and gives the words of what is wrong, or nothing. It names
-the settings it reads, so that it stays silent about values that were not understood at all.
-Nothing is clamped or corrected here: whoever wrote a contradiction must choose.
+A rule returns an error message or None. It lists the settings that it reads, so that it can be
+skipped when one of them failed to parse. Values are never clamped or corrected.
 """
 
 from __future__ import annotations
@@ -19,23 +18,23 @@ from parti_common.net.addresses import split_address
 from parti_shard.senders import SENDER_NAME_BYTES_MAX
 from parti_sidecar.config.settings import Mode, Role, SidecarConfig
 
-TICKS_PER_LEASE_MIN = 4  # renewals leave with ticks, and two may be lost
+TICKS_PER_LEASE_MIN = 4  # renewals are sent on ticks, and two may be lost
 HEARTBEATS_PER_ELECTION_MIN = 3  # two heartbeats may be lost before an election
 
 Check = Callable[[SidecarConfig], str | None]
 
 
 class Rule(msgspec.Struct, frozen=True):
-    """One thing that must hold; `check` gives what is wrong."""
+    """A constraint on `settings`; `check` returns an error message if it is violated."""
 
     settings: frozenset[str]
     check: Check
 
 
 def contradictions(config: SidecarConfig, unreadable: Collection[str] = ()) -> list[str]:
-    """Everything in `config` that cannot be, leaving out what rests on unreadable settings."""
+    """Return the messages of all violated rules, skipping rules that read `unreadable` settings."""
     found = [rule.check(config) for rule in RULES if rule.settings.isdisjoint(unreadable)]
-    return [words for words in found if words is not None]
+    return [message for message in found if message is not None]
 
 
 def _below(small: str, large: str) -> Rule:
@@ -79,7 +78,7 @@ def _distinct(first: str, second: str) -> Rule:
         one, other = getattr(config, first), getattr(config, second)
         if not _overlap(one, other):
             return None
-        return f"{first} ({one}) and {second} ({other}) would take the same port"
+        return f"{first} ({one}) and {second} ({other}) would use the same port"
 
     return Rule(frozenset({first, second}), check)
 
@@ -94,7 +93,7 @@ def _overlap(one: str, other: str) -> bool:
 def _is_wildcard(host: str) -> bool:
     try:
         return ipaddress.ip_address(host).is_unspecified
-    except ValueError:  # a name
+    except ValueError:  # a host name
         return False
 
 
@@ -110,7 +109,7 @@ def _advertised_is_reachable(config: SidecarConfig) -> str | None:
         return None
     return (
         f"advertise_address ({config.advertise_address}) must not be a wildcard: "
-        "other members cannot dial it; set it beside a wildcard peer_address"
+        "other members cannot dial it; set it when peer_address is a wildcard"
     )
 
 
@@ -120,18 +119,18 @@ def _socket_is_elsewhere(config: SidecarConfig) -> str | None:
     folder, path = config.data_dir.absolute(), Path(config.app_socket).absolute()
     if folder not in path.parents:
         return None
-    return f"app_socket ({path}) must not lie in data_dir, among the state of the member"
+    return f"app_socket ({path}) must not be inside data_dir, which holds the member's state"
 
 
 def _bootstrap_or_join(config: SidecarConfig) -> str | None:
     if config.bootstrap and config.join:
-        return "bootstrap and join exclude each other: a cluster is begun or joined"
+        return "bootstrap and join exclude each other: set only one of them"
     return None
 
 
 def _sender_joins(config: SidecarConfig) -> str | None:
     if config.role is Role.SENDER and not config.join:
-        return "role sender needs join: a member without a vote cannot begin a cluster"
+        return "role sender needs join: a non-voting member cannot bootstrap a cluster"
     return None
 
 
@@ -148,7 +147,7 @@ def _tls_runs_on_linux(config: SidecarConfig) -> str | None:
     return None
 
 
-def _overtime_has_mode(config: SidecarConfig) -> str | None:
+def _available_time_matches_mode(config: SidecarConfig) -> str | None:
     if config.mode is Mode.STRICT and config.available_for_ms:
         return f"available_for_ms ({config.available_for_ms}) needs mode available"
     if config.mode is Mode.AVAILABLE and not config.available_for_ms:
@@ -189,7 +188,7 @@ RULES: tuple[Rule, ...] = (
     Rule(frozenset({"role", "join"}), _sender_joins),
     Rule(frozenset({"role", "name"}), _sender_name_fits),
     Rule(frozenset({"tls_dir"}), _tls_runs_on_linux),
-    Rule(frozenset({"mode", "available_for_ms"}), _overtime_has_mode),
+    Rule(frozenset({"mode", "available_for_ms"}), _available_time_matches_mode),
     Rule(frozenset({"worker_url", "role"}), _router_has_no_worker),
     Rule(frozenset({"voters_max"}), _voters_are_odd),
     _fits(TICKS_PER_LEASE_MIN, "tick_ms", "lease_ttl_ms"),

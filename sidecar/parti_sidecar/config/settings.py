@@ -1,10 +1,11 @@
-"""The sidecar's settings: one table that everything else is made from.
+"""The definitions of all sidecar settings.
 
-Each field of `SidecarConfig` is one setting. From its name follow the YAML key (`lease_ttl_ms`),
-the environment variable (`PARTI_LEASE_TTL_MS`) and the flag (`--lease-ttl-ms`); from its metadata
-the bounds and the help. `config_sources` fills it, `config_rules` holds what must fit together.
+Each field of `SidecarConfig` is one setting. Its name determines the YAML key (`lease_ttl_ms`), the
+environment variable (`PARTI_LEASE_TTL_MS`) and the flag (`--lease-ttl-ms`). Its metadata holds the
+value type and the help text. `sources.py` loads the values, and `rules.py` checks their
+consistency.
 
-Defaults that the pure code knows come from its limits, so that there is one number, not two.
+Defaults that the pure packages also need are imported from their limits, not repeated.
 """
 
 # ruff: noqa: RUF009 - the calls in the table make immutable fields
@@ -60,7 +61,7 @@ _BYTES_MAX = 1 << 32
 # A message of this size still fits into one gRPC frame.
 PAYLOAD_BYTES_LIMIT = 2 << 20
 MOVE_DEADLINE_MARGIN_MS = 5_000  # for the release to reach the leader after the handover
-WORKER_SILENCE_MS_MIN = 2_000  # looked at every second
+WORKER_SILENCE_MS_MIN = 2_000  # silence is checked once per second
 
 
 class Role(StrEnum):
@@ -72,14 +73,14 @@ class Role(StrEnum):
 
 
 class Mode(StrEnum):
-    """What a member does when its lease runs out: refuse, or go on for a bounded time."""
+    """What a member does when its lease expires: stop serving, or continue for a bounded time."""
 
     STRICT = "strict"
     AVAILABLE = "available"
 
 
 class WorkerOrder(StrEnum):
-    """Which messages an application that is an HTTP server gets one at a time."""
+    """The scope within which an HTTP worker receives one message at a time."""
 
     PARTITION = "partition"
     KEY = "key"
@@ -95,7 +96,7 @@ class BusyRule(StrEnum):
 
 
 class PageControls(StrEnum):
-    """Whether the live page takes orders. It asks for no certificate, so it would bypass roles."""
+    """Whether the live page accepts commands. It needs no certificate, so it bypasses TLS roles."""
 
     AUTO = "auto"
     ON = "on"
@@ -125,16 +126,16 @@ def _size(default: int, help_text: str) -> Any:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SidecarConfig:
-    """The effective settings of one sidecar process, in the order people see them."""
+    """The effective settings of one sidecar process, in the order of `--help`."""
 
     data_dir: Path = _setting(Directory(), "where the member's durable state lives; required")
-    name: str = _setting(LABEL, "what people call this member; default: the host name", default="")
+    name: str = _setting(LABEL, "this member's display name; default: the host name", default="")
     app_address: str = _setting(
         BindAddress(), "app API, loopback only; port 0: any free one", default="127.0.0.1:5100"
     )
     app_socket: str = _setting(
         SocketPath(),
-        "unix socket for the app API besides the address; its streams' is PATH.streams",
+        "additional unix socket for the app API; streams use PATH.streams",
         default="",
     )
     peer_address: str = _setting(
@@ -142,18 +143,18 @@ class SidecarConfig:
     )
     peer_stream_address: str = _setting(
         BindAddress(),
-        "streams between members, which learn its port by the peer API and must reach it, too; "
+        "streams between members, which learn this port from the peer API and must reach it; "
         "default: the host of peer_address, port 5104, or any free one on loopback or if taken",
         default="",
     )
     advertise_stream_port: int = _setting(
         Number(0, 65_535, "PORT"),
-        "where peer_stream_address is mapped to another port: the one that other members dial",
+        "the port that other members dial, if peer_stream_address is mapped to another one",
         default=0,
     )
     advertise_address: str = _setting(
         DialAddress(),
-        "where other members reach the peer API; default: peer_address; port 0: as chosen",
+        "where other members reach the peer API; default: peer_address; port 0: the bound port",
         default="",
     )
     admin_address: str = _setting(
@@ -164,8 +165,8 @@ class SidecarConfig:
     )
     tls_dir: str = _setting(
         FolderPath(),
-        "folder with tls.crt, tls.key and ca.crt, read anew while running: members and callers of "
-        "the admin API show certificates, and traffic between machines is encrypted; empty: plain",
+        "folder with tls.crt, tls.key and ca.crt, reloaded on change: members and callers of "
+        "admin APIs present certificates, and traffic between machines is encrypted; empty: plain",
         default="",
     )
     bootstrap: bool = _setting(
@@ -182,7 +183,7 @@ class SidecarConfig:
     )
     rejoin_after_removal: bool = _setting(
         Flag(),
-        "when this member was removed: empty the data directory at the next start and join anew",
+        "if this member was removed: empty the data directory at the next start and join again",
         default=False,
     )
     removal_grace_ms: int = _ms(
@@ -203,17 +204,17 @@ class SidecarConfig:
     )
     mode: Mode = _setting(
         Choice(Mode),
-        "what a cut-off member does: strict refuses, available goes on for a while",
+        "without a lease, strict stops serving; available continues for available_for_ms",
         default=Mode.STRICT,
     )
-    available_for_ms: int = _ms(0, "mode available: how long to go on without a lease", minimum=0)
+    available_for_ms: int = _ms(0, "mode available: how long to serve without a lease", minimum=0)
     lease_ttl_ms: int = _ms(
         _LEASE.ttl_ms,
-        "lease of a session, a constant of the cluster (bootstrap only)",
+        "duration of a session's lease, fixed for the cluster (bootstrap only)",
         minimum=LEASE_TTL_MS_MIN,
     )
-    tick_ms: int = _ms(50, "unit of Raft's time", minimum=5)
-    heartbeat_ms: int = _ms(100, "between two heartbeats of the leader")
+    tick_ms: int = _ms(50, "length of a Raft tick", minimum=5)
+    heartbeat_ms: int = _ms(100, "interval between the leader's heartbeats")
     election_ms: int = _ms(
         500,
         "election timeout; each wait is random, up to twice this, and shorter if the leader has "
@@ -224,7 +225,7 @@ class SidecarConfig:
         30_000, "time from the first signal until the supervisor kills the process"
     )
     handover_ms: int = _ms(
-        _ROUTER.handover_ms, "a worker that does not release in this time is cut off"
+        _ROUTER.handover_ms, "time for a worker to release a partition before it is cut off"
     )
     worker_grace_ms: int = _ms(
         _ROUTER.worker_grace_ms, "how long partitions wait for a lost worker to return"
@@ -242,7 +243,7 @@ class SidecarConfig:
         default="",
     )
     worker_concurrency: int = _setting(
-        Number(1, 4_096), "with worker_url: messages at once, over all partitions", default=64
+        Number(1, 4_096), "with worker_url: concurrent requests, over all partitions", default=64
     )
     worker_order: WorkerOrder = _setting(
         Choice(WorkerOrder),
@@ -250,7 +251,7 @@ class SidecarConfig:
         default=WorkerOrder.PARTITION,
     )
     worker_timeout_ms: int = _ms(
-        30_000, "with worker_url: a request is given up after this time, and its epoch ends"
+        30_000, "with worker_url: a request is aborted after this time, and its epoch ends"
     )
     worker_busy_rule: BusyRule = _setting(
         Choice(BusyRule),
@@ -265,7 +266,7 @@ class SidecarConfig:
     )
     worker_partitions_path: str = _setting(
         UrlPath(),
-        "with worker_url: PUT and DELETE of PATH/7 tell that partition 7 comes and goes",
+        "with worker_url: PUT and DELETE of PATH/7 assign and revoke partition 7",
         default="",
     )
     payload_bytes_max: int = _setting(
@@ -274,22 +275,22 @@ class SidecarConfig:
         default=_ROUTER.payload_bytes_max,
     )
     parked_messages_per_partition: int = _count(
-        _ROUTER.parked_messages_per_partition, "messages that wait here for one partition"
+        _ROUTER.parked_messages_per_partition, "limit of messages parked for one partition"
     )
     parked_bytes_per_partition: int = _size(
-        _ROUTER.parked_bytes_per_partition, "bytes that wait here for one partition"
+        _ROUTER.parked_bytes_per_partition, "limit of bytes parked for one partition"
     )
     parked_messages_max: int = _count(
-        _ROUTER.parked_messages_max, "messages that wait here for all partitions"
+        _ROUTER.parked_messages_max, "limit of messages parked for all partitions"
     )
     parked_bytes_max: int = _size(
-        _ROUTER.parked_bytes_max, "bytes that wait here for all partitions"
+        _ROUTER.parked_bytes_max, "limit of bytes parked for all partitions"
     )
-    parked_age_ms_max: int = _ms(_ROUTER.parked_age_ms_max, "how long a message waits here")
+    parked_age_ms_max: int = _ms(_ROUTER.parked_age_ms_max, "longest time a message is parked")
     client_streams_max: int = _count(
         _CONNECTIONS.client_streams,
-        "streams of applications, of which each client has one or two; more are refused. Fewer "
-        "where the process may not open as many files",
+        "limit of application streams (one or two per client); more are refused. Lowered "
+        "if the process may not open that many files",
     )
     kv_bytes_max: int = _setting(
         Number(1 << 20, STORE_BYTES_MAX_MAX, "BYTES"),
@@ -319,17 +320,17 @@ class SidecarConfig:
     )
     tracing_endpoint: str = _setting(
         CollectorUrl(),
-        "collector that gets spans of sampled messages, by OTLP over HTTP; empty: none are made",
+        "OTLP/HTTP collector for the spans of sampled messages; empty: no spans",
         default="",
     )
     tracing_service_name: str = _setting(
         Text(128), "service.name of these spans", default="parti-sidecar"
     )
     log_format: LogFormat = _setting(
-        Choice(LogFormat), "json for machines, human for people", default=LogFormat.JSON
+        Choice(LogFormat), "json for log collectors, human for terminals", default=LogFormat.JSON
     )
     log_level: LogLevel = _setting(
-        Choice(LogLevel), "least severe events written", default=LogLevel.INFO
+        Choice(LogLevel), "lowest severity that is logged", default=LogLevel.INFO
     )
 
     def __post_init__(self) -> None:
@@ -343,12 +344,12 @@ class SidecarConfig:
 
     @property
     def member_name(self) -> str:
-        """What the table calls this member."""
+        """The name of this member in the replicated table."""
         return sender_name(self.name) if self.role is Role.SENDER else self.name
 
     @property
     def router_limits(self) -> RouterLimits:
-        """The message path's limits as the pure code takes them."""
+        """The router's limits, built from these settings."""
         return RouterLimits(
             payload_bytes_max=self.payload_bytes_max,
             parked_messages_per_partition=self.parked_messages_per_partition,
@@ -362,11 +363,11 @@ class SidecarConfig:
         )
 
     @property
-    def usual_stream_address(self) -> str:
-        """Where streams of members are listened for if it is free; empty: port 0 means any port.
+    def preferred_stream_address(self) -> str:
+        """The preferred listen address for peer streams (port 5104); empty if none is preferred.
 
-        Several sidecars on one machine must not take ports from each other. They are on loopback,
-        where no firewall is between them, or let the system choose.
+        Sidecars that share a machine must not compete for the port. There is therefore no
+        preference on loopback, which has no firewall, or when the system chooses the peer port.
         """
         host, port = split_address(self.peer_stream_address)
         chosen = ip_address(host).is_loopback or not split_address(self.peer_address)[1]
@@ -376,7 +377,7 @@ class SidecarConfig:
         return join_address(host, PEER_STREAM_PORT)
 
     @property
-    def page_takes_orders(self) -> bool:
+    def page_accepts_commands(self) -> bool:
         if self.page_controls is PageControls.AUTO:
             return not self.tls_dir
         return self.page_controls is PageControls.ON
@@ -396,18 +397,18 @@ class SidecarConfig:
         return self.election_ms // self.tick_ms
 
     def advertised(self, peer_bound: str) -> str:
-        """The address told to other members, once the peer API listens at `peer_bound`."""
+        """Return the address to advertise to other members, given the bound peer API address."""
         host, port = split_address(self.advertise_address)
         return join_address(host, port or split_address(peer_bound)[1])
 
 
 class Setting(msgspec.Struct, frozen=True):
-    """One row of the table, as sources and help use it."""
+    """The definition of one setting, used for parsing and for `--help`."""
 
     name: str
     kind: Kind
     help_text: str
-    default: object  # MISSING: must be given
+    default: object  # MISSING if the setting is required
 
     @property
     def env_name(self) -> str:
@@ -425,5 +426,5 @@ SETTINGS: tuple[Setting, ...] = tuple(
 
 
 def shown(config: SidecarConfig) -> dict[str, object]:
-    """The effective settings as plain values; loading them again gives the same settings."""
+    """Return the effective settings as plain values that load back to the same settings."""
     return {row.name: row.kind.show(getattr(config, row.name)) for row in SETTINGS}

@@ -1,11 +1,10 @@
-"""Where settings come from: a YAML file, over it `PARTI_*` variables, over them flags.
+"""Load the settings. Flags override `PARTI_*` variables, which override the YAML file.
 
-Reading collects problems instead of stopping at the first one: who starts a sidecar sees in one
-go everything that is wrong, each in a line that names the setting and its source.
+Loading reports all problems at once, each in a line that names the setting and its source.
 
-An unknown key of the file or an unknown flag is an error (most likely a typing mistake). Unknown
-`PARTI_*` variables are not: Kubernetes sets such names for every Service called `parti`, and the
-SDK and the CLI have their own. An empty variable counts as not set.
+An unknown file key or flag is an error, most likely a typo. Unknown `PARTI_*` variables are
+ignored: Kubernetes sets such names for every Service called `parti`, and the SDK and the CLI have
+their own. An empty variable counts as unset.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ from parti_sidecar.config.settings import SETTINGS, Setting, SidecarConfig, show
 CONFIG_PATH_VARIABLE = "PARTI_CONFIG"
 _BY_NAME = {row.name: row for row in SETTINGS}
 _FLAGS = ("--config", "--print-config", "--force-new-quorum", *(row.flag for row in SETTINGS))
-_NO_DIRECTORY = Path("\0")  # which no source can give
+_NO_DIRECTORY = Path("\0")  # marks a missing data_dir; no source can produce it
 _DIRECTORY_MISSING = "data_dir is required (--data-dir or PARTI_DATA_DIR)"
 
 
@@ -49,17 +48,17 @@ class ConfigError(Exception):
 
 
 class Arguments(msgspec.Struct, frozen=True):
-    """The command line, taken apart."""
+    """The parsed command line."""
 
-    flags: dict[str, object]  # by setting
+    flags: dict[str, object]  # raw values by setting name
     config_path: str
     print_config: bool
-    force_new_quorum: str = ""  # the cluster of which to be the only voter; for one start
-    doubts: tuple[str, ...] = ()
+    force_new_quorum: str = ""  # a cluster id: become its only voter on this start
+    warnings: tuple[str, ...] = ()
 
 
 class _Given(msgspec.Struct, frozen=True):
-    """A raw value and where it stands; see `Written` of the file for the rest."""
+    """A setting's raw value and its source. `FileValue` describes the other fields."""
 
     raw: object
     source: str
@@ -69,35 +68,35 @@ class _Given(msgspec.Struct, frozen=True):
 
 
 class _Parser(argparse.ArgumentParser):
-    """Raises instead of printing usage and leaving: errors are one line each."""
+    """An argument parser that raises ConfigError instead of printing usage and exiting."""
 
     def error(self, message: str) -> NoReturn:
         raise ConfigError([message])
 
 
 def parse_arguments(argv: Sequence[str], version: str) -> Arguments:
-    """Take the command line apart; `--help` and `--version` print and leave."""
+    """Parse the command line. `--help` and `--version` print and exit."""
     parser = _Parser(
         prog="parti-sidecar",
         usage="%(prog)s --data-dir DIR [--config FILE] [SETTING ...]",
         description="One member of a parti cluster: owns partitions and routes messages.",
-        epilog="Each setting can also stand in the YAML file (lease_ttl_ms: 2000) or in an "
+        epilog="Each setting can also be given in the YAML file (lease_ttl_ms: 2000) or in an "
         "environment variable (PARTI_LEASE_TTL_MS=2000); flags win over variables, variables over "
-        "the file. Exit codes: 0 ended as asked, 1 failed, 2 cannot start with these settings, "
-        "3 the stored state is damaged, 4 start it again as the only voter, 128+N left at once on "
+        "the file. Exit codes: 0 clean shutdown, 1 failed, 2 cannot start with these settings, "
+        "3 the stored state is damaged, 4 start it again as the only voter, 128+N exit on "
         "a second signal N.",
         allow_abbrev=False,
     )
     parser.add_argument("--version", action="version", version=f"parti-sidecar {version}")
     parser.add_argument("--config", metavar="FILE", default="", help="settings as YAML")
     parser.add_argument(
-        "--print-config", action="store_true", help="print the effective settings and leave"
+        "--print-config", action="store_true", help="print the effective settings and exit"
     )
     parser.add_argument(
         "--force-new-quorum",
         metavar="CLUSTER_ID",
         default="",
-        help="for one start, when the quorum is lost for good: go on as the only voter",
+        help="for one start, when the quorum is permanently lost: continue as the only voter",
     )
     for row in SETTINGS:
         _add_flag(parser, row)
@@ -108,12 +107,12 @@ def parse_arguments(argv: Sequence[str], version: str) -> Arguments:
         print_config=given.pop("print_config"),
         force_new_quorum=given.pop("force_new_quorum"),
         flags=given,
-        doubts=_repeated_lists(typed),
+        warnings=_repeated_lists(typed),
     )
 
 
 def _repeated_lists(argv: Sequence[str]) -> tuple[str, ...]:
-    """Other programs add such flags up. Here the last one counts, and scripts may rely on that."""
+    """Return a warning for each repeated list flag: the last one wins, which may surprise users."""
     flags = [word.partition("=")[0] for word in argv]
     return tuple(
         f"{row.flag} is repeated and only the last one counts: separate addresses with commas"
@@ -123,22 +122,22 @@ def _repeated_lists(argv: Sequence[str]) -> tuple[str, ...]:
 
 
 def load_config(
-    arguments: Arguments, environ: Mapping[str, str], doubts: list[str] | None = None
+    arguments: Arguments, environ: Mapping[str, str], warnings: list[str] | None = None
 ) -> SidecarConfig:
-    """The effective settings; raises `ConfigError` with everything that is wrong.
+    """Return the effective settings, or raise `ConfigError` with all problems.
 
-    To print them, no data directory is needed. `doubts` takes what deserves a warning.
+    Warnings are appended to `warnings`. `--print-config` needs no data directory.
     """
     problems: list[str] = []
-    doubts = [] if doubts is None else doubts
-    doubts += arguments.doubts
+    warnings = [] if warnings is None else warnings
+    warnings += arguments.warnings
     path = arguments.config_path or environ.get(CONFIG_PATH_VARIABLE, "")
     given = _from_file(path, problems) if path else {}
     given |= _from_environment(environ)
     given |= {name: _Given(raw, _BY_NAME[name].flag) for name, raw in arguments.flags.items()}
     if "data_dir" not in given and not arguments.print_config:
         problems.append(_DIRECTORY_MISSING)
-    values, unreadable = _parse(given, problems, doubts)
+    values, unreadable = _parse(given, problems, warnings)
     config = SidecarConfig(**{"data_dir": _NO_DIRECTORY, **values})
     problems += contradictions(config, unreadable)
     if problems:
@@ -147,7 +146,7 @@ def load_config(
 
 
 def dump_config(config: SidecarConfig) -> str:
-    """The effective settings as a YAML file that `--config` takes."""
+    """Return the effective settings as YAML that `--config` accepts."""
     import yaml  # noqa: PLC0415 - see _from_file
 
     settings, comment = shown(config), ""
@@ -178,7 +177,7 @@ def _help(row: Setting) -> str:
 
 
 def _from_file(path: str, problems: list[str]) -> dict[str, _Given]:
-    # Imported where there is a file: YAML takes a twentieth of a start.
+    # Imported lazily: loading PyYAML would add 5 % to every start.
     from parti_sidecar.config.yaml_file import SettingsFileError, read_settings  # noqa: PLC0415
 
     try:
@@ -201,10 +200,10 @@ def _from_file(path: str, problems: list[str]) -> dict[str, _Given]:
 
 
 def _unknown(key: object, path: str) -> str:
-    from difflib import get_close_matches  # noqa: PLC0415 - only for a complaint
+    from difflib import get_close_matches  # noqa: PLC0415 - only for this error
 
     near = get_close_matches(str(key), _BY_NAME, n=1)
-    hint = f"; is {near[0]} meant?" if near else ""
+    hint = f"; did you mean {near[0]}?" if near else ""
     return f"{key} is not a setting{hint} (from {path})"
 
 
@@ -217,33 +216,34 @@ def _from_environment(environ: Mapping[str, str]) -> dict[str, _Given]:
 
 
 def _parse(
-    given: Mapping[str, _Given], problems: list[str], doubts: list[str]
+    given: Mapping[str, _Given], problems: list[str], warnings: list[str]
 ) -> tuple[dict[str, Any], set[str]]:
     values: dict[str, Any] = {}
     unreadable: set[str] = set()
-    has_run = _has_run(given.get("data_dir"))
+    has_state = _has_state(given.get("data_dir"))
     for row in SETTINGS:
         item = given.get(row.name)
         if item is None:
             continue
         try:
-            values[row.name] = row.kind.parse(_meant(row.kind, item))
+            values[row.name] = row.kind.parse(_value_to_parse(row.kind, item))
         except BadValueError as error:
             problem = f"{row.name} {error} (from {item.source})"
-            if has_run:
+            if has_state:
                 with suppress(BadValueError):
                     values[row.name] = row.kind.parse(item.formerly or item.raw)
-                    doubts.append(problem)
+                    warnings.append(problem)
                     continue
             problems.append(problem)
             unreadable.add(row.name)
     return values, unreadable
 
 
-def _has_run(data_dir: _Given | None) -> bool:
-    """Whether the member has a state: then it goes on with what its settings were read as so far.
+def _has_state(data_dir: _Given | None) -> bool:
+    """Return whether the data directory already holds a member's database.
 
-    An upgrade must neither rename a member nor keep it from starting.
+    Such a member keeps the earlier interpretation of its settings, because an upgrade must neither
+    rename it nor prevent it from starting.
     """
     try:
         path = Directory().parse(data_dir.raw) if data_dir is not None else None
@@ -252,8 +252,11 @@ def _has_run(data_dir: _Given | None) -> bool:
         return False
 
 
-def _meant(kind: Kind, item: _Given) -> object:
-    """What the kind is to read: for paths it decides itself, since they may exist as written."""
+def _value_to_parse(kind: Kind, item: _Given) -> object:
+    """Return the value to parse, without stray quotes. Raises BadValueError if it is ambiguous.
+
+    Paths are returned unchanged, because they may exist exactly as written.
+    """
     if item.raw is None:
         raise BadValueError("has no value")
     if item.twice:
@@ -269,5 +272,5 @@ def _meant(kind: Kind, item: _Given) -> object:
             "put quotes around the one that is meant"
         )
     if text != trimmed(item.raw):
-        raise BadValueError(f"stands in quotes that would belong to it: write {text}")
+        raise BadValueError(f"has quotes that would become part of the value: write {text}")
     return text

@@ -1,6 +1,6 @@
-"""Where an application that is an HTTP server listens: `worker_url` and the paths beside it.
+"""Parse `worker_url` and the related path settings of an HTTP worker.
 
-Only this machine is accepted. Messages travel in plain text, and a refused connection has to mean
+Only local addresses are accepted: messages travel in plain text, and a refused connection must mean
 that the application's process is gone.
 """
 
@@ -20,7 +20,7 @@ _UNIX = "unix:"
 
 
 class WorkerEndpoint(msgspec.Struct, frozen=True):
-    """A `worker_url`, taken apart. It has either a port or a socket."""
+    """A parsed `worker_url`, with either a port or a unix socket."""
 
     path: str
     host: str = "localhost"
@@ -59,7 +59,7 @@ def worker_endpoint(url: str) -> WorkerEndpoint:
 
 
 class WorkerUrl(msgspec.Struct, frozen=True):
-    """The kind of `worker_url`; empty for none."""
+    """The value type of `worker_url`; empty for none."""
 
     label: str = "URL"
 
@@ -73,7 +73,7 @@ class WorkerUrl(msgspec.Struct, frozen=True):
 
 
 class UrlPath(msgspec.Struct, frozen=True):
-    """A path at the application; empty for none."""
+    """A URL path on the HTTP worker; empty for none."""
 
     label: str = "/PATH"
 
@@ -87,7 +87,7 @@ class UrlPath(msgspec.Struct, frozen=True):
 
 
 def _checked_path(path: str) -> str:
-    """It goes into request lines as it is."""
+    """Return the path if it is safe to put into a request line. Raises BadValueError otherwise."""
     if not path.startswith("/") or not path.isascii() or not path.isprintable() or " " in path:
         raise BadValueError(f"must have a percent-encoded path that begins with /, not {path!r}")
     if len(path) > PATH_BYTES_MAX:

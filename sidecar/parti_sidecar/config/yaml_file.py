@@ -1,8 +1,7 @@
-"""The settings file: YAML, of which every value is taken as it was typed.
+"""Read the YAML settings file, keeping every value as the text that was written.
 
-YAML makes numbers of words that look like some: of 032 the octal 26, of 12:30 the 750 minutes. So
-values stay text here, and a setting makes of it what it needs. Releases up to 0.1 took what YAML
-made of them; where that was another name, `formerly` has it.
+YAML would read 032 as 26 (octal) and 12:30 as 750. Values therefore stay text, and each setting
+parses its own. Releases up to 0.1 used YAML's number; `formerly` holds it where it differs.
 """
 
 from __future__ import annotations
@@ -16,33 +15,33 @@ from msgspec.structs import replace
 from parti_common.text.user_input import with_plain_spaces
 
 _INTEGER = "tag:yaml.org,2002:int"
-_NOTHING = "tag:yaml.org,2002:null"
+_NULL = "tag:yaml.org,2002:null"
 
 
 class SettingsFileError(ValueError):
-    """The file as a whole cannot be used; the words follow its name."""
+    """The settings file is unusable. The message is meant to follow the file's name."""
 
 
-class Written(msgspec.Struct, frozen=True):
-    """A value of the file."""
+class FileValue(msgspec.Struct, frozen=True):
+    """A raw value from the settings file."""
 
     raw: object  # text, a list of texts, or None where nothing was written
-    quoted: bool = False  # then everything in it is meant
+    quoted: bool = False  # a quoted value is used literally
     formerly: str = ""
-    twice: str = ""  # why it is not certain that this value is meant
+    twice: str = ""  # an error message if the key is repeated with another value
 
 
-def read_settings(text: str) -> dict[str, Written]:
-    """What the file says, by name. Raises SettingsFileError."""
+def read_settings(text: str) -> dict[str, FileValue]:
+    """Return the file's raw values by setting name. Raises SettingsFileError."""
     loader = _loader(with_plain_spaces(text))
     try:
         node = loader.get_single_node()
-        if node is None or node.tag == _NOTHING:  # nothing but comments, perhaps below `---`
+        if node is None or node.tag == _NULL:  # only comments, perhaps below `---`
             return {}
         if not isinstance(node, yaml.MappingNode):
             raise SettingsFileError("must hold settings as `name: value`")
         own = _settings(loader, node)
-        loader.flatten_mapping(node)  # what is merged in (<<) gives way to what stands here
+        loader.flatten_mapping(node)  # explicit keys override merged (<<) ones
         merged = {str(name.value): _written(loader, value) for name, value in node.value}
         own.pop("<<", None)
         return merged | own
@@ -57,13 +56,13 @@ def _loader(text: str) -> yaml.SafeLoader:
         return yaml.SafeLoader(text)
     except yaml.reader.ReaderError as error:
         line, found = text.count("\n", 0, error.position) + 1, text[error.position]
-        words = f"is not YAML: line {line} holds {found!a}, which is not printable"
-        raise SettingsFileError(words) from None
+        message = f"is not YAML: line {line} holds {found!a}, which is not printable"
+        raise SettingsFileError(message) from None
 
 
-def _settings(loader: yaml.SafeLoader, node: yaml.MappingNode) -> dict[str, Written]:
-    """The last value of each name, as YAML has it, which says if it hides another one."""
-    settings: dict[str, Written] = {}
+def _settings(loader: yaml.SafeLoader, node: yaml.MappingNode) -> dict[str, FileValue]:
+    """Return the last value of each key, marking keys that are repeated with another value."""
+    settings: dict[str, FileValue] = {}
     lines: dict[str, int] = {}
     for name_node, value in node.value:
         name, line, written = (
@@ -78,24 +77,24 @@ def _settings(loader: yaml.SafeLoader, node: yaml.MappingNode) -> dict[str, Writ
     return settings
 
 
-def _written(loader: yaml.SafeLoader, node: yaml.Node) -> Written:
+def _written(loader: yaml.SafeLoader, node: yaml.Node) -> FileValue:
     if isinstance(node, yaml.SequenceNode):
-        return Written([_as_typed(item) for item in node.value])
+        return FileValue([_as_typed(item) for item in node.value])
     if not isinstance(node, yaml.ScalarNode):
-        return Written({})
+        return FileValue({})
     if node.style is not None:
-        return Written(node.value, quoted=True)
-    if node.tag == _NOTHING:
-        return Written(None)
+        return FileValue(node.value, quoted=True)
+    if node.tag == _NULL:
+        return FileValue(None)
     if node.tag == _INTEGER:
-        with suppress(ValueError):  # 0x_ looks like a number to YAML alone
+        with suppress(ValueError):  # YAML tags "0x_" as an integer but cannot construct it
             number = str(loader.construct_yaml_int(node))
-            return Written(node.value, formerly=number if number != node.value else "")
-    return Written(node.value)
+            return FileValue(node.value, formerly=number if number != node.value else "")
+    return FileValue(node.value)
 
 
 def _as_typed(item: yaml.Node) -> str:
-    """Also where YAML sees more than text, as in `- host: 5101`: a complaint quotes it."""
+    """Return a list item's source text, even for `- host: 5101`, so that errors can quote it."""
     if isinstance(item, yaml.ScalarNode):
         return str(item.value)
     text = item.start_mark.buffer

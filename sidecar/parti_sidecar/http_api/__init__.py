@@ -1,1 +1,1 @@
-"""Probes, pages, metrics and the store over HTTP, at `http_address`."""
+"""The HTTP server at `http_address`: probes, metrics, pages, messages and the key-value store."""

@@ -1,7 +1,7 @@
-"""`POST /v1/send-many`: one message on each line of JSON, and one line back for each, in order.
+"""`POST /v1/send-many`: one message per line of JSON, and one result line for each, in order.
 
-A line that cannot be read refuses the whole request, so that the sender can correct it and send
-everything again. From then on each message has an outcome of its own.
+An invalid line fails the whole request before anything is sent, so the sender can correct it and
+resend everything. Once the request is accepted, each message has its own outcome.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, Respond, 
 from parti_sidecar.http_api.message_headers import from_http
 from parti_sidecar.http_api.sending import EITHER_TARGET, TIMEOUT_MS_MAX
 
-LINES_MAX = 4_096  # as many unanswered messages as the router takes of all HTTP callers
-ANSWER_BYTES_MAX = 32 << 20  # that wait for the rest of their batch, of all batches
-_OF_THE_BODY = ("content-type", "content-encoding")  # they say nothing about its messages
+LINES_MAX = 4_096  # equals the router's limit of unanswered messages for all HTTP clients
+ANSWER_BYTES_MAX = 32 << 20  # limit of replies buffered for incomplete batches, in total
+_BODY_HEADERS = ("content-type", "content-encoding")  # not passed on to the messages
 _JSON = app_pb2.Headers(values={"content-type": "application/json"}).SerializeToString()
 
 
@@ -41,7 +41,10 @@ _read_text = msgspec.json.Decoder(str).decode
 
 
 class Batches:
-    """`post` responds when all have an outcome, or raises PartiError before anything is sent."""
+    """Serves `POST /v1/send-many`.
+
+    `post` responds when every message has an outcome, or raises PartiError before sending any.
+    """
 
     def __init__(self, sends: UnarySends) -> None:
         self._sends = sends
@@ -88,7 +91,7 @@ def _messages(request: HttpRequest) -> list[SendRequest]:
     query = queries.parse_query(request.query)
     timeout_ms = queries.timeout_ms(query, TIMEOUT_MS_MAX)
     idempotent = queries.flag(query, "idempotent")
-    shared = from_http({k: v for k, v in request.headers.items() if k not in _OF_THE_BODY})
+    shared = from_http({k: v for k, v in request.headers.items() if k not in _BODY_HEADERS})
     messages: list[SendRequest] = []
     for number, text in enumerate(_lines(request), 1):
         if not text.strip():
@@ -133,7 +136,7 @@ def _target(line: _Line) -> tuple[int, bytes]:
 
 
 def _content(line: _Line) -> tuple[bytes, bytes]:
-    """The payload and the serialized headers. Of joined headers the later value counts."""
+    """Return a line's payload and serialized headers; its own content type overrides JSON's."""
     headers = app_pb2.Headers(values=line.headers).SerializeToString() if line.headers else b""
     data = bytes(line.data)
     if data in (b"", b"null"):

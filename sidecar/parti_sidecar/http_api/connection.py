@@ -1,8 +1,8 @@
-"""One connection to the HTTP port, served in callbacks of the event loop.
+"""One connection to the HTTP port, driven by event loop callbacks.
 
-It has one request with a handler at a time. The next one begins when the caller has taken the
-answer, and nothing is read while a whole request waits. Whenever the connection waits for the
-caller it has a `deadline`, which the server looks at.
+Requests are handled one at a time. The next one starts when the client has read the response, and
+reading pauses while a complete request is queued. Whenever the connection waits for the client it
+has a `deadline`, which the server checks periodically.
 """
 
 from __future__ import annotations
@@ -29,12 +29,14 @@ from parti_sidecar.http_api.request_reader import HEAD_BYTES_MAX, RequestReader
 
 REQUEST_TIMEOUT_S = 10.0  # also how long a new connection may stay silent
 ANSWER_TIMEOUT_S = 10.0
-UNANSWERED_BYTES_MAX = 64 << 20  # of the requests of one group of callers
-UNREAD_BODIES_MAX = 64  # the unread answers of one group take at most so many largest bodies
-OTHER_ROUTE = "other"  # unknown paths share one counter: a scanner must not make metrics
+UNANSWERED_BYTES_MAX = 64 << 20  # limit of buffered request bytes per client group
+UNREAD_BODIES_MAX = 64  # limit of a group's unread responses, in multiples of the largest body
+OTHER_ROUTE = "other"  # unknown paths share one metric label, to bound cardinality
 
 _STATUS_LINES = {each.value: f"HTTP/1.1 {each.value} {each.phrase}\r\n" for each in HTTPStatus}
-_NO_ROOM = Failure(Reason.OVERLOADED, Executed.NO, "too many bytes of requests wait for an answer")
+_NO_ROOM = Failure(
+    Reason.OVERLOADED, Executed.NO, "too many request bytes are pending: retry later"
+)
 
 
 class State(IntEnum):
@@ -43,7 +45,7 @@ class State(IntEnum):
     NEW = auto()  # not admitted, or refused
     READY = auto()  # can dispatch the next request
     HANDLING = auto()  # a handler has a request
-    HANDLING_LAST = auto()  # the same, and no further request will be served
+    HANDLING_LAST = auto()  # a handler has the last request that will be served
     FINISHED = auto()  # the last response is written; the connection is closing
 
 
@@ -68,22 +70,23 @@ _CLOSING = (State.HANDLING_LAST, State.FINISHED)
 
 @dataclass(slots=True)
 class Callers:
-    """A group of callers with limits of its own, so that one group cannot shut out the other."""
+    """A group of clients (local or remote) with its own limits, so neither starves the other."""
 
     connections_max: int
     idle_s: float
     connections: dict[Connection, None] = field(default_factory=dict)  # the oldest first
     unanswered_bytes: int = 0
-    unread: dict[Connection, int] = field(default_factory=dict)  # bytes, the oldest answer first
+    # unread response bytes, oldest first
+    unread: dict[Connection, int] = field(default_factory=dict)
 
     @property
     def held_max(self) -> int:
-        """Above it a connection ends after its answer, which leaves room for probes."""
+        """The connection count above which keep-alive is disabled, to leave room for probes."""
         return self.connections_max * 3 // 4
 
 
 class Server(Protocol):
-    """What a connection needs of the server."""
+    """The part of `HttpServer` that a connection uses."""
 
     answers: Counter[tuple[str, int]]
     body_bytes_max: int
@@ -95,7 +98,7 @@ class Server(Protocol):
 
 
 class Connection(asyncio.Protocol):
-    """See the module's docstring."""
+    """Reads requests from one client, dispatches them in order and writes the responses."""
 
     _transport: asyncio.Transport
     _callers: Callers
@@ -111,27 +114,27 @@ class Connection(asyncio.Protocol):
         self._method = ""  # of the request that is being answered
         self._advancing = False  # guards `_advance` against re-entry
         self._counted_bytes = 0
-        self._blocked: asyncio.Event | None = None  # while the caller does not read
+        self._blocked: asyncio.Event | None = None  # present while writing is paused
         self._streaming: asyncio.Task[None] | None = None
 
     @property
-    def owes_a_request(self) -> bool:
-        """Whether there is no whole request to answer."""
+    def is_idle(self) -> bool:
+        """Whether the connection is idle or has only an incomplete request."""
         return self._state not in _HANDLING and self._blocked is None
 
     @property
     def is_writing(self) -> bool:
-        """Whether a part of an answer has not left the process yet."""
+        """Whether part of a response is still in the write buffer."""
         return self._streaming is None and self._transport.get_write_buffer_size() > 0
 
     def abort(self) -> None:
-        """End it without waiting for bytes that nobody takes."""
+        """Close the connection at once, discarding unsent bytes."""
         self._callers.connections.pop(self, None)
         self._callers.unread.pop(self, None)
         self._transport.abort()
 
     def expire(self) -> None:
-        """The caller has let the deadline pass."""
+        """Handle an expired deadline: answer an incomplete request with 408, otherwise abort."""
         if self._state is State.READY and self._blocked is None and self._reader.within_request:
             self._reader.refusal = plain_response(HTTPStatus.REQUEST_TIMEOUT)
             self._advance()
@@ -168,7 +171,7 @@ class Connection(asyncio.Protocol):
             self._transport.pause_reading()
 
     def eof_received(self) -> bool:
-        """A caller that has only closed its own half still gets its answers."""
+        """Handle the client's half-close: still answer its requests, but stop an event stream."""
         self._input = Input.EOF
         if self._streaming is not None:
             self.abort()
@@ -181,7 +184,7 @@ class Connection(asyncio.Protocol):
         self.deadline = self._now() + ANSWER_TIMEOUT_S
         unread, server = self._callers.unread, self._server
         unread[self] = self._transport.get_write_buffer_size()
-        # Callers that do read are served on: the one that has waited longest loses its answer.
+        # Above the limit, abort the connections whose responses have been unread longest.
         while len(unread) > 1 and sum(unread.values()) > UNREAD_BODIES_MAX * server.body_bytes_max:
             server.connections_refused += 1
             next(iter(unread)).abort()
@@ -194,7 +197,8 @@ class Connection(asyncio.Protocol):
         if self._state in _HANDLING:
             self.deadline = math.inf
         else:
-            asyncio.get_running_loop().call_soon(self._answered)  # the transport is amid a write
+            # deferred: the transport is still writing
+            asyncio.get_running_loop().call_soon(self._answered)
 
     def connection_lost(self, _error: Exception | None) -> None:
         if self._state is State.NEW:
@@ -205,7 +209,7 @@ class Connection(asyncio.Protocol):
             self._streaming.cancel()
         self._count(0)
 
-    # -- requests and answers
+    # -- requests and responses
 
     def _move_to(self, state: State) -> None:
         assert state in _NEXT_STATES[self._state], f"{self._state.name} -> {state.name}"
@@ -225,7 +229,9 @@ class Connection(asyncio.Protocol):
         self._counted_bytes = held_bytes
 
     def _advance(self) -> None:
-        """Begin what is next. A loop, since handlers may respond before they return."""
+        """Dispatch queued requests until one is pending. Loops because handlers may respond
+        inline.
+        """
         reader, transport = self._reader, self._transport
         self._advancing = True
         while self._state not in _HANDLING and self._blocked is None and not transport.is_closing():
@@ -262,7 +268,9 @@ class Connection(asyncio.Protocol):
             transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
     def _linger(self) -> None:
-        """The caller may still write. Closing now would reset it, and it could lose the answer."""
+        """Half-close the connection. A full close could reset a writing client and lose the
+        response.
+        """
         self.deadline = self._now() + ANSWER_TIMEOUT_S
         try:
             self._transport.write_eof()
@@ -270,7 +278,7 @@ class Connection(asyncio.Protocol):
             self.abort()
 
     def respond(self, response: HttpResponse) -> None:
-        """Answer the request that was dispatched last."""
+        """Write the response to the request that was dispatched last."""
         self._server.answers[self.route, response.status] += 1
         if self._transport.is_closing():
             return
@@ -312,7 +320,7 @@ class Connection(asyncio.Protocol):
 
 
 def _head(response: HttpResponse, *, last: bool) -> bytes:
-    """A streamed answer has no length: it ends with its connection."""
+    """Encode the status line and headers. A streamed response has no Content-Length."""
     lines = f"content-length: {len(response.body)}\r\n" if response.stream is None else ""
     for name, value in response.headers:
         lines += f"{name}: {value}\r\n"

@@ -1,7 +1,7 @@
-"""The paths of the store and of messages: who may use them, and how many at once.
+"""Routes for the key-value store and for messages, with access control and a concurrency limit.
 
-The port may be open to the network for the probes of Kubernetes. These paths answer only to peers
-on loopback, and not to pages of other sites in a browser there: nobody else may use the store.
+The port may be open to the network for Kubernetes probes. These routes therefore serve only local
+clients, and refuse cross-site requests from a local browser.
 """
 
 from __future__ import annotations
@@ -24,23 +24,23 @@ from parti_sidecar.http_api.exchange import (
     failure_response,
     json_response,
 )
-from parti_sidecar.http_api.local_callers import why_stranger
+from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.http_api.queries import Query, parse_query
 from parti_sidecar.http_api.sending import Sending
 from parti_sidecar.http_api.store import KV_PATH, StorePaths
 from parti_sidecar.kv_api.calls import KvCalls
 
 _STRANDED = Failure(
-    Reason.NO_LEADER, Executed.UNKNOWN, "this sidecar ends, and nobody is left who could answer"
+    Reason.NO_LEADER, Executed.UNKNOWN, "this sidecar is stopping and no other member can answer"
 )
 
 Answer = Callable[[HttpRequest, Query], Awaitable[HttpResponse]]
 
 
 class DataPaths:
-    """All paths that read or change something.
+    """The routes that read or write the store or send messages.
 
-    `unanswered_max` lies below the server's limit of connections, which leaves room for probes.
+    `unanswered_max` is below the server's connection limit, which leaves room for probes.
     """
 
     def __init__(self, calls: KvCalls, sends: UnarySends, unanswered_max: int = 48) -> None:
@@ -53,8 +53,8 @@ class DataPaths:
             },
             "/v1/send": {"POST": self._direct(sending.post)},
             "/v1/send-many": {"POST": self._direct(Batches(sends).post)},
-            "/set": {"GET": self._guarded(store.seed_set)},
-            "/get": {"GET": self._guarded(store.seed_get)},
+            "/set": {"GET": self._guarded(store.query_set)},
+            "/get": {"GET": self._guarded(store.query_get)},
             "/send": {"GET": self._direct(sending.get)},
         }
         self._sends = sends
@@ -65,9 +65,9 @@ class DataPaths:
         self._left = asyncio.Event()
 
     async def leave(self, stranded: Callable[[], Awaitable[object]]) -> None:
-        """Take no more requests and wait until all that were taken are answered.
+        """Refuse new requests and wait until all accepted ones are answered.
 
-        When `stranded` ends, nobody else can answer them: they fail at once.
+        `stranded` completes when no other member can answer them; they then fail at once.
         """
         self._leaving = True
         self._check_left()
@@ -80,18 +80,18 @@ class DataPaths:
     async def _give_up_after(self, stranded: Callable[[], Awaitable[object]]) -> None:
         await stranded()
         self._sends.give_up(_STRANDED)
-        for patience in self._store_waits:
-            patience.reschedule(asyncio.get_running_loop().time())
+        for timeout in self._store_waits:
+            timeout.reschedule(asyncio.get_running_loop().time())
 
     def _admit(self, request: HttpRequest) -> HttpResponse | None:
-        """Count a request as unanswered, or give the answer that refuses it."""
-        stranger = why_stranger(request)
-        if stranger:
-            return json_response(HTTPStatus.FORBIDDEN, {"message": stranger})
+        """Count the request as pending and return None, or return the response that refuses it."""
+        reason = why_not_local(request)
+        if reason:
+            return json_response(HTTPStatus.FORBIDDEN, {"message": reason})
         if self._leaving:
             return failure_response(LEAVING)
         if self._unanswered >= self._unanswered_max:
-            text = f"{self._unanswered_max} requests wait, no more are taken"
+            text = f"{self._unanswered_max} requests are already pending: retry later"
             return failure_response(Failure(Reason.OVERLOADED, Executed.NO, text))
         self._unanswered += 1
         return None
@@ -112,7 +112,7 @@ class DataPaths:
             except PartiError as error:
                 answered(failure_response(error.failure))
             except Exception:
-                self._unanswered -= 1  # the server answers
+                self._unanswered -= 1  # the server responds with 500
                 raise
 
         return Direct(take)
@@ -122,17 +122,17 @@ class DataPaths:
             refusal = self._admit(request)
             if refusal is not None:
                 return refusal
-            patience = asyncio.timeout(None)
-            self._store_waits.add(patience)
+            timeout = asyncio.timeout(None)
+            self._store_waits.add(timeout)
             try:
-                async with patience:
+                async with timeout:
                     return await answer(request, parse_query(request.query))
             except TimeoutError:
                 return failure_response(_STRANDED)
             except PartiError as error:
                 return failure_response(error.failure)
             finally:
-                self._store_waits.remove(patience)
+                self._store_waits.remove(timeout)
                 self._unanswered -= 1
                 self._check_left()
 

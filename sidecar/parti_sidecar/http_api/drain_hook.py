@@ -1,8 +1,9 @@
-"""`GET /wait-for-drain`: the preStop hook of an application that ends at SIGTERM.
+"""`GET /wait-for-drain`: the preStop hook for an application that exits on SIGTERM.
 
-Kubernetes runs the hooks of all containers at once, and signals each container when its own hook
-has ended. This one ends when the sidecar's hook has handed the partitions over. The kubelet calls
-it from outside the pod, so it is open to all: it changes nothing, and few may wait.
+Kubernetes runs the hooks of all containers concurrently, and signals each container when its own
+hook returns. This one returns when the sidecar's hook has handed the partitions over. The kubelet
+calls it from outside the pod, so it is open to all clients: it changes nothing, and the number of
+waiting requests is limited.
 """
 
 from __future__ import annotations
@@ -21,21 +22,23 @@ from parti_sidecar.http_api.exchange import (
     plain_response,
 )
 
-# If no drain begins, only the application's container restarts. The sidecar's hook has to start
-# Python first, which takes seconds under a low CPU limit.
+# How long to wait for a drain to begin; none does if only the application's container restarts. The
+# sidecar's hook must start Python first, which takes seconds under a low CPU limit.
 BEGIN_S = 5.0
 WAITING_MAX = 16
 
 
 class Draining(Protocol):
-    """What the hook asks of the membership."""
+    """The membership operations that the hook awaits."""
 
     async def drain_begun(self) -> None: ...
     async def hand_over_partitions(self) -> None: ...
 
 
 class DrainHook:
-    """The kubelet never cancels a hook, so it is answered after `drain_ms` at the latest."""
+    """Serves `/wait-for-drain`. It responds within `drain_ms`, as the kubelet never cancels a
+    hook.
+    """
 
     def __init__(
         self, member: Draining, drain_ms: int, spawn: Callable[[Coroutine[Any, Any, None]], object]
@@ -60,7 +63,7 @@ class DrainHook:
                 async with asyncio.timeout(BEGIN_S):
                     await self._member.drain_begun()
                 state = "running"
-                await self._member.hand_over_partitions()  # it has begun, so this only waits
+                await self._member.hand_over_partitions()  # already running, so this only waits
                 state = "ended"
         except TimeoutError:
             pass

@@ -1,4 +1,4 @@
-"""Requests, answers and routes of the HTTP port, as handlers see them."""
+"""The request, response and route types that HTTP handlers use."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _STATUSES = {
 
 
 class HttpRequest(msgspec.Struct, frozen=True):
-    """What a handler gets: all of it, the body read to its end."""
+    """A complete request, including its whole body."""
 
     method: str
     path: str
@@ -40,13 +40,13 @@ class HttpRequest(msgspec.Struct, frozen=True):
 
 
 class HttpResponse(msgspec.Struct, frozen=True):
-    """What a handler gives. Headers are written as they are, so none may hold a caller's text."""
+    """A handler's response. Headers are not escaped, so they must not contain client input."""
 
     status: int
     body: bytes
     content_type: str = "text/plain; charset=utf-8"
     headers: tuple[tuple[str, str], ...] = ()
-    # Follows the body for as long as the caller reads. The handler limits how many there are.
+    # Chunks sent after the body until the client disconnects. The handler limits open streams.
     stream: AsyncGenerator[bytes, None] | None = None
 
 
@@ -55,13 +55,15 @@ Respond = Callable[[HttpResponse], None]
 
 
 class Direct(msgspec.Struct, frozen=True):
-    """A handler that costs no task and no timer. It responds once, by a deadline of its own."""
+    """A callback handler, without a task or timer. It must respond once and set its own
+    deadline.
+    """
 
     take: Callable[[HttpRequest, Respond], None]
 
 
-# path -> method -> handler; HEAD is answered by the handler of GET. A path that ends with a slash,
-# but for "/" itself, stands for everything below it.
+# path -> method -> handler. The GET handler also serves HEAD. A path that ends with a slash, except
+# "/" itself, matches everything below it.
 Routes = Mapping[str, Mapping[str, Handler]]
 MixedRoutes = Mapping[str, Mapping[str, Handler | Direct]]
 
@@ -69,17 +71,17 @@ MixedRoutes = Mapping[str, Mapping[str, Handler | Direct]]
 def json_response(
     status: HTTPStatus, body: object, headers: tuple[tuple[str, str], ...] = ()
 ) -> HttpResponse:
-    """An answer for programs."""
+    """Return a response with `body` encoded as JSON."""
     return HttpResponse(status, (json.dumps(body) + "\n").encode(), "application/json", headers)
 
 
 def plain_response(status: HTTPStatus, *headers: tuple[str, str]) -> HttpResponse:
-    """An answer that says no more than its status."""
+    """Return a text response that contains only the status code and its phrase."""
     return HttpResponse(status, f"{status} {status.phrase}\n".encode(), headers=headers)
 
 
 def failure_fields(failure: Failure) -> dict[str, str]:
-    """What failed, why, and whether it ran."""
+    """Return a failure's reason, execution status and message as JSON fields."""
     return {
         "reason": failure.reason.name,
         "executed": failure.executed.name,
@@ -88,7 +90,7 @@ def failure_fields(failure: Failure) -> dict[str, str]:
 
 
 def failure_response(failure: Failure) -> HttpResponse:
-    """The same as an answer. One status stands for several outcomes; the headers say which."""
+    """Return the response for a failure. Its headers tell apart outcomes that share a status."""
     default = HTTPStatus.SERVICE_UNAVAILABLE
     if failure.reason <= Reason.CONFLICT:
         default = HTTPStatus.BAD_REQUEST

@@ -1,4 +1,4 @@
-"""Who asks at the HTTP port: a program of this machine, or anybody."""
+"""Decide whether an HTTP request comes from a program on this machine."""
 
 from __future__ import annotations
 
@@ -20,27 +20,27 @@ def is_relayed(peer: str, destination: str) -> bool:
     return is_loopback(peer) and (peer in _ISTIO_INBOUND or not is_loopback(destination))
 
 
-def why_stranger(request: HttpRequest) -> str:
-    """Why this peer is not one of this machine; empty if it is."""
+def why_not_local(request: HttpRequest) -> str:
+    """Return why the request does not count as local, or an empty string if it does."""
     if not is_loopback(request.peer):
-        return "only for this machine: ask through the loopback address"
+        return "only for this machine: connect through the loopback address"
     if request.relayed:
         return "only for this machine: the request came through a proxy or to a public address"
     name = _named_host(request.headers.get("host", ""))
     if name != "localhost" and not is_loopback(name):
-        return "the name in the Host header is not of this machine"
+        return "the Host header must be localhost or a loopback address"
     site = request.headers.get("sec-fetch-site", "none")
     if "origin" in request.headers or site not in ("none", "same-origin"):
-        return "not for pages of other sites"
+        return "requests from pages of other sites are refused"
     return ""
 
 
 @lru_cache(16)
 def _named_host(header: str) -> str:
-    """What the Host header calls this machine."""
+    """Return the host name in a Host header, or an empty string if it is malformed."""
     try:
         return urlsplit(f"//{header}").hostname or ""
-    except ValueError:  # half an IPv6 address
+    except ValueError:  # an unclosed IPv6 bracket
         return ""
 
 

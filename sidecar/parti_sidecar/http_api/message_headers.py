@@ -27,7 +27,7 @@ _PREFIXES = (_OWN, _CLOUD_EVENT)
 _DISPENSABLE = ("baggage", "tracestate")
 _STANDARD = frozenset({"content-type", "traceparent", *_DISPENSABLE})
 _ENCODING = "content-encoding"
-_TAKEN = _STANDARD | {_ENCODING}
+_FORWARDED = _STANDARD | {_ENCODING}
 _BYTES_MAX = RouterLimits().headers_bytes_max
 _PRINTABLE = f"{string.punctuation} "
 _UNESCAPED = _PRINTABLE.replace("%", "")
@@ -37,20 +37,20 @@ _CACHED = 32  # most messages of an application have the same few headers
 
 
 def from_http(headers: Mapping[str, str]) -> bytes:
-    """The serialized headers for the message of a request."""
-    taken = [(name, headers[name]) for name in _travelling(tuple(headers))]
-    return _serialized(tuple(taken)) if taken else b""
+    """Return the serialized message headers that an HTTP request's headers specify."""
+    forwarded = [(name, headers[name]) for name in _forwarded_names(tuple(headers))]
+    return _serialized(tuple(forwarded)) if forwarded else b""
 
 
 @lru_cache(_CACHED)
-def _travelling(names: tuple[str, ...]) -> list[str]:
-    return [name for name in names if name in _TAKEN or name.startswith(_PREFIXES)]
+def _forwarded_names(names: tuple[str, ...]) -> list[str]:
+    return [name for name in names if name in _FORWARDED or name.startswith(_PREFIXES)]
 
 
 @lru_cache(_CACHED)
-def _serialized(taken: tuple[tuple[str, str], ...]) -> bytes:
+def _serialized(forwarded: tuple[tuple[str, str], ...]) -> bytes:
     headers = app_pb2.Headers()
-    for name, value in taken:
+    for name, value in forwarded:
         raw = value.encode("latin-1")
         if name.startswith(_OWN):
             headers.values[_text(unquote_to_bytes(name[len(_OWN) :]))] = _text(
@@ -58,14 +58,14 @@ def _serialized(taken: tuple[tuple[str, str], ...]) -> bytes:
             )
         elif name != _ENCODING or name not in headers.values:
             headers.values[name] = _text(raw)
-    for name in _DISPENSABLE:  # libraries add them unasked: they must not make a message fail
+    for name in _DISPENSABLE:  # added implicitly by libraries, so drop them instead of failing
         if name in headers.values and headers.ByteSize() > _BYTES_MAX:
             del headers.values[name]
     return headers.SerializeToString()
 
 
 def _text(raw: bytes) -> str:
-    """Go and curl write UTF-8 into headers, Python and Node write Latin-1."""
+    """Decode a header as UTF-8 (Go, curl), falling back to Latin-1 (Python, Node)."""
     try:
         return raw.decode()
     except UnicodeDecodeError:
@@ -74,7 +74,7 @@ def _text(raw: bytes) -> str:
 
 @lru_cache(_CACHED)
 def to_http(serialized: bytes) -> bytes:
-    """The header lines for the request of a message. Raises protobuf's DecodeError."""
+    """Return the HTTP header lines for a message's headers. Raises protobuf's DecodeError."""
     lines = {"content-type": BINARY}
     for given, value in sorted(app_pb2.Headers.FromString(serialized).values.items()):
         name = quote(given, safe="").lower()

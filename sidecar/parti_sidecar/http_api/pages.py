@@ -1,11 +1,11 @@
-"""The sidecar's pages: probes for Kubernetes, metrics for Prometheus, a page for browsers.
+"""Routes for Kubernetes probes, Prometheus metrics and the live page.
 
-- `/startupz`: the process has started and listens; gates the other two.
-- `/healthz`: the event loop turns and nothing has failed; restarting helps if it does not answer.
-- `/readyz`: traffic may come: the member is in a cluster, its table is current, it does not drain.
+- `/startupz`: the process has started and is listening; gates the other two probes.
+- `/healthz`: the event loop is running and no task has failed; otherwise a restart helps.
+- `/readyz`: the member is in a cluster, its table is current, and it is not draining.
 
-A probe answers 200 or 503 with JSON; `reasons` says what is missing. Everything is read from one
-view that the driver gives; nothing here changes anything. What the page loads is in `live`.
+A probe answers 200 or 503 with JSON, in which `reasons` lists the unmet conditions. All routes only
+read the driver's view. The page's assets and events are in `live`.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from parti_sidecar.http_api.exchange import (
 )
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.http_api.live.markup import document
-from parti_sidecar.http_api.local_callers import why_stranger
+from parti_sidecar.http_api.local_callers import why_not_local
 
 __all__ = ["ClusterPage", "MemberRow", "SidecarView", "sidecar_routes"]
 
-# No inline script runs, and no other site can put the controls into a frame under the mouse.
+# Forbid inline scripts, and framing by other sites (clickjacking).
 _POLICY = (
     "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -38,7 +38,7 @@ _HTML_HEADERS = (("content-security-policy", _POLICY), ("x-content-type-options"
 
 
 class SidecarView(Protocol):
-    """What the pages read of the running sidecar. Empty tuples mean: nothing is missing."""
+    """The sidecar state that the pages read. Each `*_missing` method lists unmet conditions."""
 
     def start_missing(self) -> tuple[str, ...]: ...
 
@@ -50,12 +50,12 @@ class SidecarView(Protocol):
 
 
 def sidecar_routes(view: SidecarView, exposition: Handler, *, guarded: bool = False) -> Routes:
-    """All pages; `exposition` gives the metrics.
+    """Return the routes for probes, the page and metrics, which `exposition` renders.
 
-    `guarded`: names and addresses of members are for this machine alone.
+    With `guarded`, only local clients get the page, as it shows member names and addresses.
     """
     return {
-        "/": {"GET": _for_neighbours(_page(view)) if guarded else _page(view)},
+        "/": {"GET": _local_only(_page(view)) if guarded else _page(view)},
         "/startupz": {"GET": _probe(view.start_missing)},
         "/healthz": {"GET": _probe(view.health_missing)},
         "/readyz": {"GET": _probe(view.ready_missing)},
@@ -72,12 +72,12 @@ def _probe(missing: Callable[[], tuple[str, ...]]) -> Handler:
     return answer
 
 
-def _for_neighbours(page: Handler) -> Handler:
+def _local_only(page: Handler) -> Handler:
     async def answer(request: HttpRequest) -> HttpResponse:
         headers = dict(request.headers)
-        if headers.get("sec-fetch-dest") == "document":  # a link, as from another member's page
+        if headers.get("sec-fetch-dest") == "document":  # allow following a link from another page
             headers.pop("sec-fetch-site", None)
-        why = why_stranger(msgspec.structs.replace(request, headers=headers))
+        why = why_not_local(msgspec.structs.replace(request, headers=headers))
         return (
             HttpResponse(HTTPStatus.FORBIDDEN, f"{why}\n".encode()) if why else await page(request)
         )

@@ -1,4 +1,4 @@
-"""Reads the queries of URLs. What is wrong with one is raised as PartiError."""
+"""Parse URL query strings. Invalid values raise PartiError."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ from urllib.parse import unquote_plus
 
 from parti_shard.errors import Reason, refuse
 
-TIMEOUT_MS = 10_000  # without `timeout_ms` in the query
-_SINGLE = frozenset({"key", "partition", "value", "message"})  # a second one would be lost
+TIMEOUT_MS = 10_000  # the default for `timeout_ms`
+_SINGLE = frozenset({"key", "partition", "value", "message"})  # must not repeat with another value
 
 Query = dict[str, str]
 
 
 def parse_query(text: str) -> Query:
-    """Of an option that comes twice the last value counts. `parse_qs` takes four times as long."""
+    """Parse a query string; the last repeated option wins. Four times faster than `parse_qs`."""
     escaped = "%" in text or "+" in text
     query: Query = {}
     for pair in text.split("&"):
@@ -27,7 +27,7 @@ def parse_query(text: str) -> Query:
 
 
 def as_bytes(text: str) -> bytes:
-    """What the query said, also where it is no UTF-8."""
+    """Return the original bytes of a query value, even if they are not UTF-8."""
     return text.encode(errors="surrogateescape")
 
 
@@ -47,6 +47,6 @@ def timeout_ms(query: Query, longest_ms: int) -> int:
 
 
 def number(text: str, name: str) -> int:
-    if not (text.isascii() and text.isdigit() and len(text) <= 19):  # 64 bits
+    if not (text.isascii() and text.isdigit() and len(text) <= 19):  # fits 64 bits
         refuse(Reason.INVALID_ARGUMENT, f"{name} must be a number")
     return int(text)

@@ -1,8 +1,8 @@
-"""The grammar of a request's first line and header fields (RFC 9112).
+"""Parse the request line and header fields of HTTP/1.1 (RFC 9112).
 
-It accepts exactly what h11 accepts, with which release 0.1 read requests, and a test compares the
-two. h11 itself costs several times as much as routing a message. llhttp cannot be configured to
-this grammar: it refuses unknown methods and repeated lengths, and its lenient modes accept more.
+The grammar is exactly that of h11, which release 0.1 used, and a test compares the two. h11 itself
+costs several times as much as routing a message. llhttp cannot be configured to this grammar: it
+refuses unknown methods and repeated lengths, and its lenient modes accept more.
 """
 
 from __future__ import annotations
@@ -11,17 +11,17 @@ import re
 from functools import lru_cache
 from http import HTTPStatus
 
-CHUNKED = -1  # in place of a body's length
+CHUNKED = -1  # returned instead of a body length
 
-_TOKEN = r"[\w!#$%&'*+.^`|~-]++"  # noqa: S105 - the grammar's word for a name
+_TOKEN = r"[\w!#$%&'*+.^`|~-]++"  # noqa: S105 - an HTTP token, not a secret
 _FIRST_LINE = re.compile(rf"({_TOKEN}) ([!-~]++) HTTP/(\d\.\d)\r?", re.ASCII)
 _UNENCODED_URL = re.compile(rf"{_TOKEN} /[ -~\x80-\xff]* HTTP/\d\.\d\r?", re.ASCII)
 _FIELD = re.compile(rf"({_TOKEN}):([\x01-\t\x0e-\xff]*+)\r?", re.ASCII)
 _FOLD = re.compile(r"\r?\n[ \t]+")
 _LENGTH_DIGITS_MAX = 20
 _CACHED_LINES = 128  # a client repeats most of its lines in every request
-_CACHED_BYTES_MAX = 2_048  # the lines of a longer head are not kept
-# Their lines add up. Of any other repeated field the last line counts.
+_CACHED_BYTES_MAX = 2_048  # longer heads bypass the cache
+# Repeated lines of these fields are joined. For any other field, the last line wins.
 _LISTS = frozenset(
     {"baggage", "connection", "content-length", "expect", "tracestate", "transfer-encoding"}
 )
@@ -30,7 +30,7 @@ Head = tuple[str, str, str, dict[str, str]]  # method, target, version, fields b
 
 
 class MalformedError(Exception):
-    """The bytes are no request that this server can read."""
+    """The bytes are not a valid request; `status` is the status to respond with."""
 
     def __init__(self, status: HTTPStatus = HTTPStatus.BAD_REQUEST, advice: str = "") -> None:
         super().__init__(f"{status.phrase}: {advice}" if advice else status.phrase)
@@ -38,11 +38,11 @@ class MalformedError(Exception):
 
 
 def parse_head(text: str) -> Head:
-    """Parse the lines before the first empty one."""
+    """Parse the request line and the header fields. Raises MalformedError."""
     first, _, lines = text.partition("\n")
     match = _FIRST_LINE.fullmatch(first)
     if match is None:
-        if _UNENCODED_URL.fullmatch(first):  # curl sends a query as it was typed
+        if _UNENCODED_URL.fullmatch(first):  # curl does not encode the query
             raise MalformedError(advice="percent-encode spaces and non-ASCII characters in the URL")
         raise MalformedError
     method, target, version = match.groups()
@@ -53,12 +53,12 @@ def parse_head(text: str) -> Head:
 
 
 def check_trailers(text: str) -> None:
-    """Fields after the last chunk are dropped, but must be well-formed."""
+    """Raise MalformedError if the trailer fields of a chunked body are invalid."""
     body_length(_fields(text))
 
 
 def body_length(fields: dict[str, str]) -> int:
-    """The number of bytes that follow the head, or CHUNKED."""
+    """Return the body's length in bytes, or CHUNKED. Raises MalformedError."""
     length = fields.get("content-length", "0")
     if not length.isdecimal():
         length, *others = members(length)
@@ -74,12 +74,12 @@ def body_length(fields: dict[str, str]) -> int:
 
 
 def members(value: str) -> set[str]:
-    """The distinct members of a comma-separated value, in lower case."""
+    """Return the distinct elements of a comma-separated value, in lower case."""
     return {member.strip(" \t") for member in value.lower().split(",")}
 
 
 def _fields(text: str, single: str = "") -> dict[str, str]:
-    """The field named `single` must not be repeated."""
+    """Parse header lines into a dict by lower-case name. The field `single` must not repeat."""
     parse = _field if len(text) <= _CACHED_BYTES_MAX else _field.__wrapped__
     lines = text.split("\n")[:-1]
     try:

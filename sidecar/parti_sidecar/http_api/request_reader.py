@@ -1,7 +1,7 @@
-"""Turns the bytes of one connection into whole requests, however they are cut into pieces.
+"""Incrementally parse the bytes of one connection into complete requests.
 
-The first request that cannot be taken ends the reading: `refusal` is its answer, due after those
-of the requests before it.
+Parsing stops at the first invalid or oversized request. `refusal` then holds its response, which is
+sent after the responses to the earlier requests.
 """
 
 from __future__ import annotations
@@ -28,31 +28,32 @@ from parti_sidecar.http_api.request_head import (
     parse_head,
 )
 
-HEAD_BYTES_MAX = 16 << 10  # of an unfinished head, size line of a chunk, or block of trailers
+HEAD_BYTES_MAX = 16 << 10  # limit for an incomplete head, chunk size line or trailer block
 _EMPTY_LINE = re.compile(rb"\n\r?\n")  # scripts end their lines with LF alone
 _ABSOLUTE_FORM = re.compile(r"https?://([^/?#@]+)(?:/|(?=\?)|$)(.*)", re.IGNORECASE)
 _CHUNK_SIZE = re.compile(rb"([0-9A-Fa-f]{1,20})(?:;.*|[ \t]*)")
 
 
 class RequestReader:
-    """Each `_read_...` step takes bytes from `at` on and returns where it stopped.
+    """A state machine that `feed` drives; complete requests accumulate in `requests`.
 
-    A step that returns `at` needs more bytes.
+    Each `_read_...` step consumes bytes from offset `at` and returns the new offset. A step that
+    returns `at` needs more bytes.
     """
 
     def __init__(self, peer: str, body_bytes_max: int, *, relayed: bool = False) -> None:
-        self.requests: deque[tuple[HttpRequest, bool]] = deque()  # and whether more may follow
+        self.requests: deque[tuple[HttpRequest, bool]] = deque()  # each with its keep-alive flag
         self.refusal: HttpResponse | None = None
         self.awaits_continue = False
-        self.body = bytearray()  # of the request that is not whole yet
+        self.body = bytearray()  # of the incomplete request
         self._peer = peer
         self._relayed = relayed
         self._body_bytes_max = body_bytes_max
         self._unread = b""
         self._head: Head | None = None
         self._chunked = False
-        self._missing_bytes = 0  # of the body, or of its present chunk
-        # A bound method would refer back to this object, and garbage is seldom collected.
+        self._missing_bytes = 0  # of the body, or of its current chunk
+        # Unbound, because a bound method would form a reference cycle and GC runs rarely.
         self._step: Callable[[RequestReader, bytes, int], int] = RequestReader._read_head
 
     @property
@@ -97,7 +98,7 @@ class RequestReader:
         self.body += part
         self._missing_bytes -= len(part)
         if len(self.body) > self._body_bytes_max:
-            text = f"a body of more than {self._body_bytes_max} bytes"
+            text = f"the request body exceeds the limit of {self._body_bytes_max} bytes"
             self.refusal = failure_response(Failure(Reason.PAYLOAD_TOO_LARGE, Executed.NO, text))
         elif self._missing_bytes == 0:
             if self._chunked:
@@ -154,8 +155,8 @@ class RequestReader:
         if target[0] != "/" and (absolute := _ABSOLUTE_FORM.fullmatch(target)):
             fields["host"], target = absolute[1], f"/{absolute[2]}"  # RFC 9112, section 3.2.2
         path, _, query = target.partition("?")
-        wish = fields.get("connection", "keep-alive")
-        more = version >= "1.1" and (wish == "keep-alive" or "close" not in members(wish))
+        options = fields.get("connection", "keep-alive")
+        more = version >= "1.1" and (options == "keep-alive" or "close" not in members(options))
         request = HttpRequest(method, path, query, fields, body, self._peer, self._relayed)
         self.requests.append((request, more))
 

@@ -1,6 +1,6 @@
-"""Single messages over HTTP: `POST /v1/send`, and `GET /send` for those who know other stores.
+"""Send single messages: `POST /v1/send`, and the query-only shortcut `GET /send`.
 
-The router gives every message an outcome by its deadline, so a request needs no timer here.
+The router resolves every message by its deadline, so a request needs no timer here.
 """
 
 from __future__ import annotations
@@ -22,26 +22,26 @@ from parti_sidecar.http_api.exchange import (
 )
 from parti_sidecar.http_api.message_headers import from_http
 
-TIMEOUT_MS_MAX = 300_000  # a request keeps its place for so long, even if its caller has gone
+TIMEOUT_MS_MAX = 300_000  # a request holds its slot until then, even if the client has left
 EITHER_TARGET = "give either key or partition"
 
 
 class Sending:
-    """Each method responds later, or raises PartiError before anything is sent."""
+    """The send handlers. Each responds later, or raises PartiError before anything is sent."""
 
     def __init__(self, sends: UnarySends) -> None:
         self._sends = sends
 
     def post(self, request: HttpRequest, respond: Respond) -> None:
-        partition, key, timeout_ms, idempotent = _addressed(request.query)
+        partition, key, timeout_ms, idempotent = _send_options(request.query)
 
         def answer(outcome: Outcome | Failure) -> None:
             if isinstance(outcome, Failure):
                 respond(failure_response(outcome))
                 return
             ran_in = self._sends.partition_of(key, outcome.epoch) if key else partition
-            told = (("parti-epoch", str(outcome.epoch)), ("parti-partition", str(ran_in)))
-            respond(HttpResponse(200, outcome.payload, BINARY, told))
+            routing = (("parti-epoch", str(outcome.epoch)), ("parti-partition", str(ran_in)))
+            respond(HttpResponse(200, outcome.payload, BINARY, routing))
 
         headers = from_http(request.headers)
         message = SendRequest(partition, key, request.body, timeout_ms, headers, idempotent)
@@ -50,7 +50,7 @@ class Sending:
     def get(self, request: HttpRequest, respond: Respond) -> None:
         query = queries.parse_query(request.query)
         queries.required(query, "partition")
-        partition, key, timeout_ms, idempotent = _addressed(request.query)
+        partition, key, timeout_ms, idempotent = _send_options(request.query)
 
         def answer(outcome: Outcome | Failure) -> None:
             if isinstance(outcome, Failure):
@@ -66,8 +66,8 @@ class Sending:
 
 
 @lru_cache(128)
-def _addressed(text: str) -> tuple[int, bytes, int, bool]:
-    """Partition, key and timeout that a query names, and whether the message is idempotent."""
+def _send_options(text: str) -> tuple[int, bytes, int, bool]:
+    """Parse a query string into partition, key, timeout and the idempotent flag."""
     query = queries.parse_query(text)
     if ("key" in query) == ("partition" in query):
         refuse(Reason.INVALID_ARGUMENT, EITHER_TARGET)

@@ -1,14 +1,15 @@
-"""The sidecar's HTTP/1.1 server: who may connect, and which handler gets a request.
+"""The sidecar's HTTP/1.1 server: admits connections and routes requests to handlers.
 
-Why not a web framework: every pod pays its memory (aiohttp: 11 MB of the 72 MB an idle sidecar may
-have), and a task and a timer for each request cost several times as much as routing its message.
+It uses no web framework, because every pod would pay for its memory (aiohttp: 11 MB of an idle
+sidecar's 72 MB budget), and a task and a timer per request cost several times as much as routing
+the message.
 
 Invariants:
-- every wait has a deadline (request, handler, answer) and every size a limit; each limit has its
-  own status (408, 413, 429, 431, 504) and closes the connection where its state is unknown;
-- callers on loopback and all others are limited apart: an application cannot shut out the probes;
-- an exception of a handler is our bug: it is logged with its traceback, the caller gets a fixed
-  text, the server goes on.
+- Every wait (request, handler, response) has a deadline and every size a limit. Each has its own
+  status (408, 413, 429, 431, 504), and closes the connection if its state is unknown.
+- Local and remote clients have separate limits, so an application cannot starve the probes.
+- A handler's exception is logged with its traceback. The client gets a fixed text, and the server
+  continues.
 """
 
 from __future__ import annotations
@@ -36,18 +37,18 @@ from parti_sidecar.http_api.exchange import (
 
 CONNECTIONS_MAX = 64  # from other machines
 LOCAL_CONNECTIONS_MAX = 2_048
-# Longer than most clients keep an idle connection: one that is closed here may meet a request.
+# Longer than most clients keep idle connections, so closing one rarely races with a request.
 LOCAL_IDLE_S = 300.0
 BODY_BYTES_MAX = 1 << 20
 HANDLER_TIMEOUT_S = 30.0
-LAST_ANSWERS_S = 2.0  # at the end, callers have so long to take what was answered
-SWEEP_S = 0.25  # between two looks at the deadlines of all connections
+LAST_ANSWERS_S = 2.0  # at shutdown, how long clients get to read pending responses
+SWEEP_S = 0.25  # interval between checks of all connections' deadlines
 
 _log = logging.getLogger(__name__)
 
 
 class HttpBindError(Exception):
-    """The HTTP address cannot be listened on."""
+    """The HTTP address cannot be bound."""
 
     def __init__(self, address: str, error: OSError) -> None:
         super().__init__(f"cannot listen on {address}: {error.strerror or error}")
@@ -55,7 +56,7 @@ class HttpBindError(Exception):
 
 
 class HttpServer:
-    """Serves its routes from `start` to `stop`."""
+    """An HTTP server that serves the added routes between `start` and `stop`."""
 
     def __init__(
         self, local_connections_max: int = LOCAL_CONNECTIONS_MAX, payload_bytes_max: int = 0
@@ -78,7 +79,7 @@ class HttpServer:
         self._routes.update(routes)
 
     async def start(self, address: str) -> str:
-        """Listen; gives the address with the port that was chosen where 0 was asked for."""
+        """Start listening and return the bound address, with the actual port if 0 was given."""
         host, port = split_address(address)
         try:
             self._server = await asyncio.get_running_loop().create_server(
@@ -91,7 +92,7 @@ class HttpServer:
         return join_address(host, self._server.sockets[0].getsockname()[1])
 
     async def stop(self) -> None:
-        """Stop listening and end every connection."""
+        """Stop listening, flush pending responses briefly, and close every connection."""
         if self._server is not None:
             await stop_listening(self._server)
         await self._finish_writing()
@@ -99,7 +100,7 @@ class HttpServer:
             self._next_sweep.cancel()
         for connection in self.connections:
             connection.abort()
-        await asyncio.sleep(0)  # transports close their sockets in the next round
+        await asyncio.sleep(0)  # transports close their sockets in the next loop iteration
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -110,14 +111,16 @@ class HttpServer:
                 return
             await asyncio.sleep(SWEEP_S)
 
-    # -- for connections
+    # -- called by connections
 
     def admit(self, connection: Connection, *, local: bool) -> Callers | None:
-        """The group that a new connection now belongs to; None if that is full."""
+        """Add the connection to the local or remote group and return it; None if the group is
+        full.
+        """
         callers = self.local if local else self._remote
         if len(callers.connections) >= callers.connections_max:
-            # Make room for a caller that may have something to say, such as a probe.
-            silent = next((each for each in callers.connections if each.owes_a_request), None)
+            # Evict an idle connection to make room for the new one, which may be a probe.
+            silent = next((each for each in callers.connections if each.is_idle), None)
             if silent is None:
                 self.connections_refused += 1
                 return None
@@ -128,9 +131,9 @@ class HttpServer:
         return callers
 
     def dispatch(self, request: HttpRequest, connection: Connection) -> None:
-        """Have the connection's `respond` called once, now or later."""
+        """Route the request to its handler, which calls `connection.respond` exactly once."""
         path, respond = request.path, connection.respond
-        route = connection.route = path if path in self._routes else self._folder_of(path)
+        route = connection.route = path if path in self._routes else self._prefix_route(path)
         methods = self._routes.get(route)
         if methods is None:
             respond(plain_response(HTTPStatus.NOT_FOUND))
@@ -142,19 +145,19 @@ class HttpServer:
         elif isinstance(handler, Direct):
             try:
                 handler.take(request, respond)
-            except Exception as error:  # noqa: BLE001 - told to the log, kept from the caller
+            except Exception as error:  # noqa: BLE001 - logged; the client gets a 500
                 respond(_crashed(request, error))
         else:
             self.spawn(_run(handler, request, respond))
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Run something until it ends or the server stops."""
+        """Run a coroutine as a task that is cancelled when the server stops."""
         task = asyncio.create_task(work, name="http request")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def _folder_of(self, path: str) -> str:
+    def _prefix_route(self, path: str) -> str:
         folders = (route for route in self._routes if route.endswith("/") and route != "/")
         return next((route for route in folders if path.startswith(route)), OTHER_ROUTE)
 
@@ -173,7 +176,7 @@ async def _run(handler: Handler, request: HttpRequest, respond: Respond) -> None
             response = await handler(request)
     except TimeoutError:
         response = plain_response(HTTPStatus.GATEWAY_TIMEOUT)
-    except Exception as error:  # noqa: BLE001 - told to the log, kept from the caller
+    except Exception as error:  # noqa: BLE001 - logged; the client gets a 500
         response = _crashed(request, error)
     respond(response)
 

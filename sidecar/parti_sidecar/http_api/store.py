@@ -1,8 +1,8 @@
-"""The key-value store over HTTP.
+"""HTTP handlers for the key-value store.
 
-- `GET|PUT|DELETE /v1/kv/KEY`: the value is the body as it is; `Parti-Revision` and `ETag` tell the
-  key's revision, `If-Match` (`*`: the key exists) and `If-None-Match: *` make a write conditional.
-- `GET /set?key=&value=`, `/get?key=`: for those who know other stores.
+- `GET|PUT|DELETE /v1/kv/KEY`: the body is the raw value. `Parti-Revision` and `ETag` carry the
+  key's revision. `If-Match` (`*`: the key exists) and `If-None-Match: *` make a write conditional.
+- `GET /set?key=&value=` and `GET /get?key=`: query-only shortcuts.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from parti_sidecar.http_api.queries import Query, as_bytes, flag, number, requir
 from parti_sidecar.kv_api.calls import KvCalls, Write, Written, checked_key
 
 KV_PATH = "/v1/kv/"
-_TIMEOUT_MS_MAX = 25_000  # the server gives up a handler a little later
+_TIMEOUT_MS_MAX = 25_000  # below the server's handler timeout
 _UNREACHABLE = ANY_REVISION - 1  # no key is ever at this revision
 _ACTIONS = {Op.PUT: TxnOp.PUT, Op.DELETE: TxnOp.DELETE}
 
 
 class StorePaths:
-    """The paths of the key-value store."""
+    """The request handlers of the key-value routes."""
 
     def __init__(self, calls: KvCalls) -> None:
         self._calls = calls
@@ -49,11 +49,11 @@ class StorePaths:
             written = Written(Status.COMPARE_FAILED, NO_REVISION, b"")
         return _written(written)
 
-    async def seed_set(self, _request: HttpRequest, query: Query) -> HttpResponse:
+    async def query_set(self, _request: HttpRequest, query: Query) -> HttpResponse:
         write = Write(Op.PUT, _query_key(query), as_bytes(required(query, "value")))
         return _written(await self._calls.write(write, _timeout_ms(query)))
 
-    async def seed_get(self, _request: HttpRequest, query: Query) -> HttpResponse:
+    async def query_get(self, _request: HttpRequest, query: Query) -> HttpResponse:
         return _value(await self._read(_query_key(query), query))
 
     async def _read(self, key: bytes, query: Query) -> Record | None:
@@ -78,7 +78,7 @@ def _timeout_ms(query: Query) -> int:
 
 
 def _condition(request: HttpRequest) -> int:
-    """The revision that a write expects the key to be at."""
+    """Return the revision that the request's conditional headers require of the key."""
     unless = request.headers.get("if-none-match")
     given = request.headers.get("if-match")
     if unless == "*":  # both conditions must hold, and only revision 0 means absent
@@ -91,7 +91,7 @@ def _condition(request: HttpRequest) -> int:
 
 
 def _must_exist(request: HttpRequest) -> bool:
-    """Whether the key may be at any revision, but must be there."""
+    """Return whether the request has only `If-Match: *`, which requires an existing key."""
     return request.headers.get("if-match", "") == "*" and "if-none-match" not in request.headers
 
 
@@ -101,7 +101,7 @@ def _if_it_exists(write: Write) -> Write:
     return Write(Op.TXN, b"", txn=Txn(compares=(there,), then=(action,)))
 
 
-# --- answers ---------------------------------------------------------------------------------
+# --- responses ---
 
 
 def _value(record: Record | None) -> HttpResponse:

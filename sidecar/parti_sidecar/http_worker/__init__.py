@@ -1,1 +1,1 @@
-"""The bridge that makes an HTTP server the worker of this sidecar, at `worker_url`."""
+"""The bridge that delivers messages to an application's HTTP server at `worker_url`."""

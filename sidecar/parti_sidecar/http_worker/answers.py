@@ -1,4 +1,4 @@
-"""What an answer of the application means: the table of statuses."""
+"""Map an HTTP worker's responses to message outcomes."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.owner.delivery import ERROR_TEXT_MAX
 from parti_sidecar.config.settings import BusyRule
 
-ERROR_BYTES_MAX = 4 * ERROR_TEXT_MAX  # as UTF-8
+ERROR_BYTES_MAX = 4 * ERROR_TEXT_MAX  # UTF-8 needs up to 4 bytes per character
 PROMPT_MS = 100  # shorter than the usual limits of timeout middleware
 
 
 class Verdict(StrEnum):
-    """How a request ended. The words label a metric."""
+    """The outcome of a request to the worker. The values are metric labels."""
 
     OK = "ok"
-    BUSY = "busy"  # not executed: ask again
+    BUSY = "busy"  # not executed: retry
     FAILED = "failed"
     TOO_LARGE = "too_large"
-    LOST = "lost"  # the connection broke, or a proxy in front of the application says so
+    LOST = "lost"  # the connection broke, or a proxy or middleware gave up waiting
     TIMED_OUT = "timed_out"
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """With status 0 the application gave none, and `body` says what happened instead."""
+    """The worker's response. Status 0 means that there was none, and `body` describes why."""
 
     verdict: Verdict
     status: int
@@ -37,15 +37,15 @@ class Answer(msgspec.Struct, frozen=True):
 
     @property
     def text(self) -> str:
-        """For people."""
-        said = self.body[:ERROR_BYTES_MAX].decode(errors="replace").strip()
+        """The status and the start of the body, for logs and error messages."""
+        text = self.body[:ERROR_BYTES_MAX].decode(errors="replace").strip()
         if self.status:
-            said = f"HTTP {self.status}: {said}" if said else f"HTTP {self.status}"
-        return said[:ERROR_TEXT_MAX]
+            text = f"HTTP {self.status}: {text}" if text else f"HTTP {self.status}"
+        return text[:ERROR_TEXT_MAX]
 
     @property
     def failure(self) -> Failure:
-        """What the sender is told if this is the last answer and no success."""
+        """The failure to report to the sender if this unsuccessful response is final."""
         return Failure(*_FAILURES[self.verdict], self.text, self.retry_after_ms or 0)
 
 
@@ -90,7 +90,7 @@ def no_answer(verdict: Verdict, why: str) -> Answer:
 
 
 def retry_after_ms(header: bytes, now_unix_ms: int) -> int:
-    """Read `Retry-After`, which is seconds or a date; 0 if it is neither."""
+    """Convert a `Retry-After` value (seconds or a date) to milliseconds; 0 if it is invalid."""
     text = header.decode("latin-1")
     try:
         date = parsedate_tz(text)

@@ -1,7 +1,7 @@
-"""The time for which the router has the application as its worker: runs schedule and pool.
+"""Attach an HTTP worker to the router, and drive its schedule and connection pool.
 
-Everything happens in turns. One turn takes all answers that have come, tells the router in one
-frame, takes what the router has, and writes the next requests.
+Work is batched in steps. Each step collects the responses that have arrived, reports them to the
+router in one frame, fetches the router's output, and sends the next requests.
 """
 
 from __future__ import annotations
@@ -19,13 +19,15 @@ from parti_sidecar.http_worker.pool import Pool
 from parti_sidecar.http_worker.schedule import Call, Schedule, credits_for
 
 TICK_S = 0.05
-FINISH_MS = 5_000  # a server that shuts down stops listening first, and still answers what it has
+FINISH_MS = 5_000  # a stopping server closes its listener first, then finishes its requests
 
 _log = logging.getLogger(__name__)
 
 
 class Attachment:
-    """Attached while `run` runs."""
+    """One period during which the HTTP worker is attached to the router; it lasts as long as
+    `run`.
+    """
 
     def __init__(
         self, config: SidecarConfig, host: Host, member: Member, verdicts: Counter[str]
@@ -40,13 +42,13 @@ class Attachment:
         self._loop = asyncio.get_running_loop()
         self._over: asyncio.Future[None] = self._loop.create_future()
         self._due = False
-        self._leaves_because = ""
-        self._leaves_by_ms = 0
+        self._detach_reason = ""
+        self._detach_by_ms = 0
 
     async def run(self) -> None:
-        """Serve until the application is gone or was given up."""
+        """Attach the worker and serve until it is gone or unhealthy, then detach it."""
         host, router, url = self._host, self._member.router, self._config.worker_url
-        # An application that loads partitions may not read Parti-Ancestors; only people know.
+        # A worker that loads partitions might ignore Parti-Ancestors, so a split needs --force.
         follows = not self._config.worker_partitions_path
         credits_ = credits_for(self._config)
         router.attach_worker(self._worker, url, *credits_, host.now_ms(), follows_splits=follows)
@@ -60,21 +62,25 @@ class Attachment:
             self._detach()
             await self.pool.close()
 
-    def leave(self, because: str) -> None:
-        """Send nothing more, and detach when the running requests have ended."""
-        if not self._leaves_because:
-            self._leaves_because = because
-            self._leaves_by_ms = self._host.now_ms() + FINISH_MS
+    def leave(self, reason: str) -> None:
+        """Stop sending, and detach when the running requests have finished or `FINISH_MS` has
+        passed.
+        """
+        if not self._detach_reason:
+            self._detach_reason = reason
+            self._detach_by_ms = self._host.now_ms() + FINISH_MS
 
     def _detach(self) -> None:
-        """In one step, so that no message is admitted behind one that was given back."""
+        """Return unsent messages and detach, in one step so that no later message overtakes
+        them.
+        """
         host, now_ms = self._host, self._host.now_ms()
         self._take_answers(now_ms)
         self._schedule.give_back()
         self._report(now_ms)
         host.remove_writer(Destination(WORKER, self._worker))
         self._member.router.detach_worker(self._worker, now_ms)
-        reason = self._leaves_because or "the sidecar ends"
+        reason = self._detach_reason or "the sidecar is stopping"
         event(_log, "worker left", worker=self._config.worker_url, reason=reason)
         host.settle()
 
@@ -88,17 +94,17 @@ class Attachment:
     def _wake(self) -> None:
         if not self._due:
             self._due = True
-            self._loop.call_soon(self._guarded_turn)
+            self._loop.call_soon(self._guarded_step)
 
-    def _guarded_turn(self) -> None:
+    def _guarded_step(self) -> None:
         self._due = False
         if not self._over.done():
             try:
-                self._turn()
-            except Exception as error:  # noqa: BLE001 - nobody awaits a callback: `run` raises it
+                self._step()
+            except Exception as error:  # noqa: BLE001 - re-raised by `run`
                 self._over.set_exception(error)
 
-    def _turn(self) -> None:
+    def _step(self) -> None:
         member, pool, now_ms = self._member, self.pool, self._host.now_ms()
         self._take_answers(now_ms)
         self._report(now_ms)
@@ -108,12 +114,12 @@ class Attachment:
                 pool.abort(cut)
         if pool.refused:
             self.leave("it refuses connections")
-        if not self._leaves_because:
+        if not self._detach_reason:
             self._send(now_ms)
         if self._schedule.has_input:
             self._wake()
         self._host.settle()
-        if self._leaves_because and (not pool.busy or now_ms >= self._leaves_by_ms):
+        if self._detach_reason and (not pool.busy or now_ms >= self._detach_by_ms):
             self._over.set_result(None)
 
     def _take_answers(self, now_ms: int) -> None:
@@ -131,9 +137,9 @@ class Attachment:
     def _send(self, now_ms: int) -> None:
         pool, schedule = self.pool, self._schedule
         for _ in range(pool.room(now_ms)):
-            now_ms = self._host.now_ms()  # the lease counts at the moment of each request
-            leaving = schedule.next_request(now_ms)
-            if leaving is None:
+            now_ms = self._host.now_ms()  # check the lease again for each request
+            request = schedule.next_request(now_ms)
+            if request is None:
                 break
-            pool.send(*leaving, now_ms)
+            pool.send(*request, now_ms)
         pool.provide(schedule.waiting(now_ms))

@@ -1,8 +1,9 @@
-"""When the application counts as there: it is attached while it listens and is healthy.
+"""Keep the HTTP worker attached while it is listening and healthy.
 
-A frozen process still accepts connections, so only answers show health. With `worker_health_path`
-they are asked for all the time. Without it the server is asked only after a request has run out of
-time, and any answer will do: one hanging handler must not cost the other partitions their epochs.
+A frozen process still accepts connections, so only responses prove health. With
+`worker_health_path` the worker is probed continuously. Without it, the worker is probed only after
+a request has timed out, and any response counts as healthy: one hanging handler must not end the
+other partitions' epochs.
 """
 
 from __future__ import annotations
@@ -20,17 +21,17 @@ from parti_sidecar.http_worker.answers import Answer, Verdict, no_answer, verdic
 from parti_sidecar.http_worker.attachment import Attachment
 from parti_sidecar.http_worker.connection import Connection, dial
 
-PROBE_S_MIN, PROBE_S_MAX = 1.0, 5.0  # between two probes, and for the answer to one
+PROBE_S_MIN, PROBE_S_MAX = 1.0, 5.0  # bounds of the probe interval and timeout
 FAILURES_MAX = 3
-LOOK_AGAIN_S = 0.1
-ASK_AGAIN_S = 0.5  # of a server that answers, and writes a line into its log each time
+POLL_S = 0.1
+REPROBE_S = 0.5  # slower, because a responding server logs every probe
 
 _HUNG_UP = no_answer(Verdict.LOST, "it closed the connection")
 _log = logging.getLogger(__name__)
 
 
 class Bridge:
-    """`verdicts` counts how requests ended."""
+    """Probes the HTTP worker and attaches it when healthy. `verdicts` counts request outcomes."""
 
     def __init__(self, config: SidecarConfig, host: Host, verdicts: Counter[str]) -> None:
         self._config = config
@@ -41,25 +42,25 @@ class Bridge:
         self._was_unhealthy = False
 
     async def run(self) -> None:
-        """Until it is cancelled."""
-        while (member := self._host.member) is None:  # noqa: ASYNC110 - nobody announces it
-            await asyncio.sleep(LOOK_AGAIN_S)
+        """Attach the worker whenever it is healthy, until cancelled."""
+        while (member := self._host.member) is None:  # noqa: ASYNC110 - there is no event for it
+            await asyncio.sleep(POLL_S)
         while True:
-            await self._until_there()
+            await self._wait_until_healthy()
             attachment = Attachment(self._config, self._host, member, self._verdicts)
             async with asyncio.TaskGroup() as group:
                 watching = group.create_task(self._watch(attachment))
                 await attachment.run()
                 watching.cancel()
 
-    async def _until_there(self) -> None:
+    async def _wait_until_healthy(self) -> None:
         asks = bool(self._config.worker_health_path) or self._was_unhealthy
-        said = None
+        logged = None
         while not self._is_healthy(answer := await self._probe(asks=asks)):
-            if answer.status != said:
-                said, url = answer.status, self._config.worker_url
-                event(_log, "waits for the application", worker=url, why=answer.text)
-            await asyncio.sleep(ASK_AGAIN_S if answer.status else LOOK_AGAIN_S)
+            if answer.status != logged:
+                logged, url = answer.status, self._config.worker_url
+                event(_log, "waiting for the application", worker=url, why=answer.text)
+            await asyncio.sleep(REPROBE_S if answer.status else POLL_S)
         self._was_unhealthy = False
 
     async def _watch(self, attachment: Attachment) -> None:
@@ -71,7 +72,7 @@ class Bridge:
                 continue
             pool.in_doubt, began_ms = False, self._host.now_ms()
             answer = await self._probe(asks=True)
-            # A server with one thread does not get to the probe while messages keep coming.
+            # A single-threaded server may be too busy for the probe; answered messages count too.
             works = not answer.status and pool.answered_ms > began_ms
             failures = 0 if works or self._is_healthy(answer) else failures + 1
             pause_s = self._probe_s - (self._host.now_ms() - began_ms) / 1000
@@ -84,11 +85,11 @@ class Bridge:
         return answer.verdict is not Verdict.TIMED_OUT
 
     async def _probe(self, *, asks: bool) -> Answer:
-        """Connect, and ask if wanted. A server that is not reached counts as a silent one."""
-        told: asyncio.Queue[Answer | None] = asyncio.Queue()
+        """Connect, and send a health request if `asks`. An unreachable server yields TIMED_OUT."""
+        answers: asyncio.Queue[Answer | None] = asyncio.Queue()
 
         def make() -> Connection:
-            return Connection(lambda _connection, answer: told.put_nowait(answer), 0)
+            return Connection(lambda _connection, answer: answers.put_nowait(answer), 0)
 
         try:
             async with asyncio.timeout(self._probe_s):
@@ -99,7 +100,7 @@ class Bridge:
                     if connection.is_open:
                         path = self._config.worker_health_path
                         connection.ask(requests.probe(self._endpoint, path))
-                    return await told.get() or _HUNG_UP
+                    return await answers.get() or _HUNG_UP
                 finally:
                     connection.close()
         except OSError as error:

@@ -1,6 +1,6 @@
-"""One connection to the application: it carries one request at a time, and reads the answer.
+"""One connection to the HTTP worker, carrying one request at a time.
 
-Each request is told exactly one `Answer`, unless the connection is closed from this side.
+Each request produces exactly one `Answer`, unless the sidecar closes the connection first.
 """
 
 from __future__ import annotations
@@ -25,25 +25,28 @@ from parti_sidecar.http_worker.answers import (
 )
 
 HEAD_BYTES_MAX = 64 << 10
-# What a dial raises when no process listens. Other errors say nothing about the application.
-NOBODY_LISTENS = (ConnectionRefusedError, FileNotFoundError)
+# The connect errors that prove that no process is listening. Others are inconclusive.
+NOT_LISTENING = (ConnectionRefusedError, FileNotFoundError)
 _FIRST_FINAL_STATUS = 200
 _BROKEN = no_answer(Verdict.LOST, "the application closed the connection before it had answered")
 
 
 class Connection(asyncio.Protocol):
-    """`tell` gets each answer, and None if the application ends the connection while it is idle.
+    """Sends requests and parses responses, passing each to the `on_answer` callback.
 
-    The methods named `on_...` are called by the parser.
+    The callback gets None if the worker closes the connection while it is idle. httptools calls the
+    other `on_...` methods.
     """
 
     _transport: asyncio.Transport
     _parser: httptools.HttpResponseParser
 
-    def __init__(self, tell: Callable[[Connection, Answer | None], None], bytes_max: int) -> None:
+    def __init__(
+        self, on_answer: Callable[[Connection, Answer | None], None], bytes_max: int
+    ) -> None:
         self.is_open = False
         self.since_ms = 0  # for the pool: when it became idle or busy
-        self._tell = tell
+        self._on_answer = on_answer
         self._bytes_max = bytes_max
         self._asked = False
         self._answer: Answer | None = None
@@ -68,7 +71,7 @@ class Connection(asyncio.Protocol):
     def _end(self, answer: Answer) -> None:
         if self.is_open:
             self.close()
-            self._tell(self, answer if self._asked else None)
+            self._on_answer(self, answer if self._asked else None)
 
     # -- called by the transport
 
@@ -94,33 +97,33 @@ class Connection(asyncio.Protocol):
             self._part_received()
         elif self._keep and not self._transport.get_write_buffer_size():
             self._asked = False
-            self._tell(self, answer)
+            self._on_answer(self, answer)
         else:
             self._end(answer)
 
     def eof_received(self) -> None:
-        """An answer without a length ends with its connection."""
-        self._end(self._whole() if self._status and not self._has_length else _BROKEN)
+        """Complete a response that has no length; any other pending response is broken."""
+        self._end(self._build_answer() if self._status and not self._has_length else _BROKEN)
 
     def connection_lost(self, _error: Exception | None) -> None:
         self._end(_BROKEN)
-        del self._parser  # it refers back to this, and garbage is seldom collected
+        del self._parser  # breaks a reference cycle, as GC runs rarely
 
     def _part_received(self) -> None:
         if self._head_bytes > HEAD_BYTES_MAX:
             text = f"the answer of the application has more than {HEAD_BYTES_MAX} bytes of headers"
             self._end(no_answer(Verdict.LOST, text))
         elif hasattr(socket, "TCP_QUICKACK"):
-            # Servers that write head and body apart hold the body back until the head is
-            # acknowledged, which the kernel would put off for 40 ms.
-            with suppress(OSError):  # a unix socket
+            # Acknowledge at once. Servers that write head and body separately hold the body back
+            # (Nagle) until the head is acknowledged, which the kernel would delay by 40 ms.
+            with suppress(OSError):  # fails on a unix socket
                 held = self._transport.get_extra_info("socket")
                 held.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
 
     # -- called by the parser
 
     def on_message_begin(self) -> None:
-        if self._answer is not None:  # it must never count for the next request
+        if self._answer is not None:  # it must not be matched to the next request
             raise ValueError("a second answer")
 
     def on_header(self, name: bytes, value: bytes) -> None:
@@ -134,7 +137,9 @@ class Connection(asyncio.Protocol):
         self._status, self._head_bytes = self._parser.get_status_code(), 0
 
     def on_body(self, part: bytes) -> None:
-        """Too much is still read to its end: until then the handler may be running."""
+        """Buffer the body up to the limit. The rest is read too, as the handler may still be
+        running.
+        """
         if self._size_bytes <= self._bytes_max + ERROR_BYTES_MAX:
             self._parts.append(part)
         self._size_bytes += len(part)
@@ -142,10 +147,10 @@ class Connection(asyncio.Protocol):
 
     def on_message_complete(self) -> None:
         if self._status >= _FIRST_FINAL_STATUS:
-            self._answer, self._keep = self._whole(), self._parser.should_keep_alive()
+            self._answer, self._keep = self._build_answer(), self._parser.should_keep_alive()
         self._begin_answer()
 
-    def _whole(self) -> Answer:
+    def _build_answer(self) -> Answer:
         verdict = verdict_of(self._status)
         if self._size_bytes > self._bytes_max and verdict is Verdict.OK:
             text = f"result of {self._size_bytes} bytes, limit {self._bytes_max}"
@@ -154,7 +159,7 @@ class Connection(asyncio.Protocol):
 
 
 async def dial(endpoint: WorkerEndpoint, make: Callable[[], Connection]) -> Connection:
-    """Raises OSError. The caller times it."""
+    """Connect to the worker. Raises OSError; the caller sets the timeout."""
     if endpoint.socket:
         return (await asyncio.get_running_loop().create_unix_connection(make, endpoint.socket))[1]
     if endpoint.host != "localhost":
@@ -162,7 +167,7 @@ async def dial(endpoint: WorkerEndpoint, make: Callable[[], Connection]) -> Conn
     try:
         return await _dial_tcp("127.0.0.1", endpoint.port, make)
     except ConnectionRefusedError:
-        with suppress(OSError):  # servers differ in which family they take the name for
+        with suppress(OSError):  # the server may have bound localhost as IPv6
             return await _dial_tcp("::1", endpoint.port, make)
         raise
 
@@ -170,6 +175,6 @@ async def dial(endpoint: WorkerEndpoint, make: Callable[[], Connection]) -> Conn
 async def _dial_tcp(host: str, port: int, make: Callable[[], Connection]) -> Connection:
     transport, connection = await asyncio.get_running_loop().create_connection(make, host, port)
     if (transport.get_extra_info("sockname") or ())[:2] == (host, port):
-        connection.close()  # the kernel chose that very port for this end: it met itself
+        connection.close()  # TCP self-connect: the kernel picked the target port as the source
         raise ConnectionRefusedError
     return connection

@@ -1,9 +1,9 @@
-"""The connections to the application. The one that was used last is used next.
+"""A pool of connections to the HTTP worker, reused most recent first.
 
-- None is used after `IDLE_MS` without work: a server that closes an idle connection just as a
-  request comes would make its outcome unknown.
-- One is always held, so that the end of the process is noticed without a message.
-- Few are dialled at a time, since some servers have a backlog of 5.
+- A connection idle for `IDLE_MS` is closed: if the server closed it just as a request arrived, that
+  request's outcome would be unknown.
+- One connection is always kept open, to detect the worker's exit without any traffic.
+- Few connections are opened at a time, since some servers have a listen backlog of 5.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from typing import Generic, TypeVar
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.config.worker_url import worker_endpoint
 from parti_sidecar.http_worker.answers import Answer, Verdict, no_answer
-from parti_sidecar.http_worker.connection import NOBODY_LISTENS, Connection, dial
+from parti_sidecar.http_worker.connection import NOT_LISTENING, Connection, dial
 
-IDLE_MS = 500  # below the shortest limit that servers set in whole seconds
+IDLE_MS = 500  # below 1 s, the shortest keep-alive timeout that servers use
 DIALS_MAX = 4
 DIAL_TIMEOUT_S = 5.0
 DIAL_AGAIN_S = 0.05
@@ -26,26 +26,26 @@ Tag = TypeVar("Tag")
 
 
 class Pool(Generic[Tag]):
-    """Gathers what happens, and calls `wake` so that its user comes to look."""
+    """Sends tagged requests and collects their responses. Calls `wake` when its state changes."""
 
     def __init__(
         self, config: SidecarConfig, now_ms: Callable[[], int], wake: Callable[[], None]
     ) -> None:
-        self.refused = False  # nobody listens any more
-        self.in_doubt = False  # a request or a dial ran out of time
+        self.refused = False  # the worker refused a connection
+        self.in_doubt = False  # a request or a connect timed out, or a connect failed
         self.answered_ms = 0
         self.busy: dict[Connection, Tag] = {}  # the oldest first
         self._idle: list[Connection] = []  # the oldest first
         self._ended: list[tuple[Tag, Answer]] = []
         self._dials: set[asyncio.Task[None]] = set()
-        self._hangups = 0  # of idle connections since the last sweep
+        self._hangups = 0  # idle connections that the worker closed since the last sweep
         self._config = config
         self._endpoint = worker_endpoint(config.worker_url)
         self._now_ms = now_ms
         self._wake = wake
 
     def room(self, now_ms: int) -> int:
-        """How many requests can leave now."""
+        """Close stale idle connections, and return how many requests can be sent now."""
         idle = self._idle
         while idle and now_ms - idle[0].since_ms >= IDLE_MS:
             idle.pop(0).close()
@@ -62,9 +62,9 @@ class Pool(Generic[Tag]):
         return ended
 
     def provide(self, waiting: int) -> None:
-        """Dial for so many requests that found no room."""
+        """Open connections for `waiting` requests, within the limits; always keep one open."""
         if self._hangups > DIALS_MAX:
-            return  # a server that accepts and hangs up must not make this spin
+            return  # avoid a busy loop with a server that accepts and then closes
         held = len(self.busy) + len(self._idle)
         wanted = min(max(waiting, 1 - held), DIALS_MAX, self._config.worker_concurrency - held)
         for _ in range(wanted - len(self._dials)):
@@ -73,7 +73,7 @@ class Pool(Generic[Tag]):
             task.add_done_callback(self._dialled)
 
     def sweep(self, now_ms: int) -> None:
-        """Give up the requests whose time is over."""
+        """Abort the requests that have exceeded `worker_timeout_ms`."""
         self._hangups = 0
         timeout_ms = self._config.worker_timeout_ms
         for connection in [each for each in self.busy if now_ms - each.since_ms >= timeout_ms]:
@@ -83,7 +83,7 @@ class Pool(Generic[Tag]):
             self.in_doubt = True
 
     def abort(self, tags: set[Tag]) -> None:
-        """Hang up on these requests; nothing more is told of them."""
+        """Close the connections of these requests without reporting an outcome."""
         for connection in [each for each, tag in self.busy.items() if tag in tags]:
             connection.close()
             del self.busy[connection]
@@ -99,7 +99,7 @@ class Pool(Generic[Tag]):
         try:
             async with asyncio.timeout(DIAL_TIMEOUT_S):
                 connection = await dial(self._endpoint, self._new_connection)
-        except NOBODY_LISTENS:
+        except NOT_LISTENING:
             self.refused = True
         except OSError:
             self.in_doubt = True
@@ -114,9 +114,9 @@ class Pool(Generic[Tag]):
         self._wake()
 
     def _new_connection(self) -> Connection:
-        return Connection(self._heard, self._config.payload_bytes_max)
+        return Connection(self._on_answer, self._config.payload_bytes_max)
 
-    def _heard(self, connection: Connection, answer: Answer | None) -> None:
+    def _on_answer(self, connection: Connection, answer: Answer | None) -> None:
         if answer is None:
             self._hangups += 1
             if connection in self._idle:
@@ -128,6 +128,6 @@ class Pool(Generic[Tag]):
             if connection.is_open:
                 self._idle.append(connection)
         else:
-            while self._idle:  # the process may be ending: the next request finds out by a dial
+            while self._idle:  # the worker may be exiting; a new connect will show it
                 self._idle.pop().close()
         self._wake()

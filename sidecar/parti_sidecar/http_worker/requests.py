@@ -1,4 +1,4 @@
-"""The requests that the application gets, as bytes."""
+"""Encode the HTTP requests that the worker receives."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from parti_sidecar.config.worker_url import WorkerEndpoint
 
 
 class EpochRequests:
-    """Those of one partition under one epoch. `splits` is read at once: it goes on changing."""
+    """Encodes the requests for one partition and epoch. `splits` is read once, as it is mutable."""
 
     __slots__ = ("_count", "_headers", "_partition", "_post")
 
@@ -39,7 +39,7 @@ class EpochRequests:
         return b"%b%bParti-Timeout-Ms: %d\r\nContent-Length: %d\r\n\r\n%b" % parts
 
     def notice(self, method: str, partitions_path: str, timeout_ms: int) -> bytes:
-        """The PUT or the DELETE of the partition."""
+        """Encode the PUT or DELETE request that assigns or revokes the partition."""
         folder, mark, query = partitions_path.partition("?")
         return (
             f"{method} {folder.rstrip('/')}/{self._partition}{mark}{query} HTTP/1.1\r\n"
@@ -49,6 +49,6 @@ class EpochRequests:
 
 
 def probe(endpoint: WorkerEndpoint, health_path: str) -> bytes:
-    """Without a path it asks the server itself, which needs no route for that."""
+    """Encode a health request: GET of the path, or `OPTIONS *`, which needs no route."""
     line = f"GET {health_path}" if health_path else "OPTIONS *"
     return f"{line} HTTP/1.1\r\nHost: {endpoint.authority}\r\nConnection: close\r\n\r\n".encode()

@@ -1,14 +1,14 @@
-"""Which request goes to the application when, and what the router is told. No I/O, no clock.
+"""Decide when each request is sent to the HTTP worker and what the router is sent. No I/O or clock.
 
-What always holds:
-- a request leaves only while the lease is live, also when it is asked again (G1);
-- a message that was answered "busy" keeps its place. One is given back only when its epoch takes
-  no more, and then all that have not left go back with it: none can overtake it (G4);
-- an epoch is released only when each of its requests is answered or hung up on. A request that
-  ran out of time ends its epoch, so that what may still run is older than all that follows.
+Invariants:
+- A request, including a retry, is sent only while the lease is valid (G1).
+- A message that was answered "busy" keeps its position. It is returned to the router only when its
+  epoch is closing, together with all unsent messages, so none can overtake it (G4).
+- An epoch is released only when each of its requests is answered or aborted. A timed-out request
+  ends its epoch, so a handler that may still be running has an older epoch than later ones.
 
-A sender's deadline ends no request that has left. Otherwise one impatient sender, or a message
-that waited until its last millisecond, would cost the partition its epoch and its memory.
+A sender's deadline does not abort a request that was already sent. Otherwise one short deadline
+would cost the partition its epoch and its in-memory state.
 """
 
 from __future__ import annotations
@@ -29,36 +29,42 @@ from parti_sidecar.http_worker.requests import EpochRequests
 
 PAUSE_MS_FIRST = 50
 PAUSE_MS_LAST = 1_000
-# "Not executed" has to reach the origin before the deadline, at which it would say "unknown".
-WAY_BACK_MS = 150
+# Margin for "not executed" to reach the origin before its deadline makes the outcome unknown.
+REPLY_MARGIN_MS = 150
 POST, PUT, DELETE = "POST", "PUT", "DELETE"
 
-_GIVEN_BACK = Failure(Reason.DRAINING, Executed.NO, "the application has not begun it")
-_CUT_OFF = Failure(Reason.OWNER_LOST, Executed.UNKNOWN, "its epoch ended while it ran")
-_LATE = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO, "waited for the application too long")
-_BAD_HEADERS = Failure(Reason.INVALID_ARGUMENT, Executed.NO, "its headers cannot be read")
+_GIVEN_BACK = Failure(
+    Reason.DRAINING, Executed.NO, "the message was not delivered to the application"
+)
+_CUT_OFF = Failure(
+    Reason.OWNER_LOST, Executed.UNKNOWN, "the epoch ended while the message was running"
+)
+_LATE = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO, "the deadline passed before delivery")
+_BAD_HEADERS = Failure(
+    Reason.INVALID_ARGUMENT, Executed.NO, "the message's headers cannot be decoded"
+)
 
 
 @dataclass(slots=True, eq=False)
-class Tenure:
-    """One partition under one epoch."""
+class OwnedPartition:
+    """The state of one partition during one epoch."""
 
     partition: int
     epoch: int
     requests: EpochRequests
-    calls: dict[Call, None] = field(default_factory=dict)  # all that have no outcome yet
-    lanes: dict[bytes, deque[Call]] = field(default_factory=dict)  # behind the first of each key
+    calls: dict[Call, None] = field(default_factory=dict)  # calls without an outcome yet
+    lanes: dict[bytes, deque[Call]] = field(default_factory=dict)  # calls queued, by key
     ending: bool = False
     owes_delete: bool = False
-    error: str = ""  # why it ends without having been revoked
+    error: str = ""  # the failure that ended the epoch, if it was not revoked
 
 
 @dataclass(slots=True, eq=False)
 class Call:
-    """One thing to ask of the application, perhaps several times."""
+    """One request to the worker, including its retries."""
 
     method: str
-    tenure: Tenure
+    owned: OwnedPartition
     deadline_ms: int
     message_id: int = 0
     key: bytes = b""
@@ -70,11 +76,12 @@ class Call:
 
 
 def credits_for(config: SidecarConfig) -> tuple[int, int]:
-    """How many messages the router hands over, in all and of one partition.
+    """Return how many messages the router may deliver at once: in total, and per partition.
 
-    In the order of partitions that is one, so the rest waits at the gate. Otherwise a partition
-    gets half of the connections: where it hangs, the others go on. Messages that pause or wait
-    behind their key hold a credit but no connection, so there are more credits.
+    With partition order, a partition gets one, and the rest wait at the gate. Otherwise it gets
+    half of the connections, so a hanging partition does not block the others. The total exceeds the
+    connections, because messages that back off or queue behind their key hold a credit but no
+    connection.
     """
     half = max(1, config.worker_concurrency // 2)
     one_by_one = config.worker_order is WorkerOrder.PARTITION
@@ -82,16 +89,16 @@ def credits_for(config: SidecarConfig) -> tuple[int, int]:
 
 
 class Schedule:
-    """Lives as long as one attachment."""
+    """Orders, retries and settles the requests to the worker during one attachment."""
 
     def __init__(self, config: SidecarConfig) -> None:
         self._config = config
         self._endpoint = worker_endpoint(config.worker_url)
         self._by_key = config.worker_order is WorkerOrder.KEY
         self._lease_until_ms = 0
-        self._tenures: dict[tuple[int, int], Tenure] = {}
+        self._owned: dict[tuple[int, int], OwnedPartition] = {}
         self._ready: OrderedDict[Call, None] = OrderedDict()
-        self._paused: dict[Call, int] = {}  # until when
+        self._paused: dict[Call, int] = {}  # calls that back off, with their retry time
         self._begin_input()
 
     def _begin_input(self) -> None:
@@ -103,7 +110,7 @@ class Schedule:
         return bool(self._results.ids or self._input.started or self._input.released)
 
     def take_input(self) -> WorkerInput:
-        """What the router has to be told."""
+        """Return and clear the results and partition events to report to the router."""
         frame = self._input
         self._begin_input()
         return frame
@@ -111,44 +118,44 @@ class Schedule:
     # -- from the router
 
     def follow(self, output: WorkerOutput, splits: Splits, now_ms: int) -> set[Call]:
-        """Take a frame of the router; gives the running calls to hang up on."""
+        """Apply a frame from the router, and return the running calls that must be aborted."""
         self._lease_until_ms = output.lease_until_ms or self._lease_until_ms
         for partition, epoch in output.assign:
             requests = EpochRequests(self._endpoint, partition, epoch, splits)
-            self._assign(Tenure(partition, epoch, requests), now_ms)
+            self._assign(OwnedPartition(partition, epoch, requests), now_ms)
         if output.deliver is not None:
             self._deliver(output.deliver, now_ms)
         cut: set[Call] = set()
         for held in output.cancel:
-            if held in self._tenures:
-                cut.update(self._cancel(self._tenures[held], now_ms))
+            if held in self._owned:
+                cut.update(self._cancel(self._owned[held], now_ms))
         for partition, epoch, _within_ms in output.revoke:
-            tenure = self._tenures.get((partition, epoch))
-            if tenure is not None:
-                self._take_no_more(tenure)
-                self._release_if_done(tenure, now_ms)
+            owned = self._owned.get((partition, epoch))
+            if owned is not None:
+                self._close_epoch(owned)
+                self._release_if_done(owned, now_ms)
         return cut
 
     def give_back(self) -> None:
-        """The attachment ends: all that has not left did not run."""
-        for tenure in self._tenures.values():
-            self._take_no_more(tenure)
+        """Fail all unsent messages as not executed, because the worker is detaching."""
+        for owned in self._owned.values():
+            self._close_epoch(owned)
 
-    def _assign(self, tenure: Tenure, now_ms: int) -> None:
-        self._tenures[tenure.partition, tenure.epoch] = tenure
+    def _assign(self, owned: OwnedPartition, now_ms: int) -> None:
+        self._owned[owned.partition, owned.epoch] = owned
         if self._config.worker_partitions_path:
-            self._notify(PUT, tenure, now_ms)
+            self._notify(PUT, owned, now_ms)
         else:
-            self._input.started.append((tenure.partition, tenure.epoch))
+            self._input.started.append((owned.partition, owned.epoch))
 
-    def _notify(self, method: str, tenure: Tenure, now_ms: int) -> None:
-        call = Call(method, tenure, now_ms + self._config.worker_timeout_ms)
-        tenure.calls[call] = self._ready[call] = None
+    def _notify(self, method: str, owned: OwnedPartition, now_ms: int) -> None:
+        call = Call(method, owned, now_ms + self._config.worker_timeout_ms)
+        owned.calls[call] = self._ready[call] = None
 
     def _deliver(self, batch: ForwardBatch, now_ms: int) -> None:
         for at, message_id in enumerate(batch.ids):
-            tenure = self._tenures.get((batch.partitions[at], batch.epochs[at]))
-            if tenure is None or tenure.ending:
+            owned = self._owned.get((batch.partitions[at], batch.epochs[at]))
+            if owned is None or owned.ending:
                 self._fail(message_id, _GIVEN_BACK)
                 continue
             try:
@@ -157,37 +164,40 @@ class Schedule:
                 self._fail(message_id, _BAD_HEADERS)
                 continue
             key, deadline_ms = batch.keys[at], now_ms + batch.timeouts_ms[at]
-            call = Call(POST, tenure, deadline_ms, message_id, key, batch.payloads[at], lines)
-            tenure.calls[call] = None
-            if key in tenure.lanes:
-                tenure.lanes[key].append(call)
+            call = Call(POST, owned, deadline_ms, message_id, key, batch.payloads[at], lines)
+            owned.calls[call] = None
+            if key in owned.lanes:
+                owned.lanes[key].append(call)
                 continue
             if self._by_key:
-                tenure.lanes[key] = deque()
+                owned.lanes[key] = deque()
             self._ready[call] = None
 
-    def _cancel(self, tenure: Tenure, now_ms: int) -> list[Call]:
-        """There is no DELETE: another owner may have begun, and saving now would overwrite it."""
-        self._take_no_more(tenure)
-        running = list(tenure.calls)
+    def _cancel(self, owned: OwnedPartition, now_ms: int) -> list[Call]:
+        """End the epoch at once and return its running calls.
+
+        No DELETE is sent: another owner may have started, and saving now would overwrite its state.
+        """
+        self._close_epoch(owned)
+        running = list(owned.calls)
         for call in running:
             self._drop(call, _CUT_OFF)
-        tenure.owes_delete = False
-        self._release_if_done(tenure, now_ms)
+        owned.owes_delete = False
+        self._release_if_done(owned, now_ms)
         return running
 
-    # -- to the application and back
+    # -- requests to the worker, and its responses
 
     def waiting(self, now_ms: int) -> int:
-        """How many requests could leave now."""
+        """Return how many requests are ready to be sent; 0 without a valid lease."""
         return len(self._ready) if now_ms < self._lease_until_ms else 0
 
     def next_request(self, now_ms: int) -> tuple[Call, bytes] | None:
-        """The request that leaves at this moment."""
+        """Return the next call to send with its encoded request, or None. Expired messages fail."""
         timeout_ms = self._config.worker_timeout_ms
         while self._ready and now_ms < self._lease_until_ms:
             call, _ = self._ready.popitem(last=False)
-            requests, left_ms = call.tenure.requests, min(call.deadline_ms - now_ms, timeout_ms)
+            requests, left_ms = call.owned.requests, min(call.deadline_ms - now_ms, timeout_ms)
             call.running, call.sent_ms = True, now_ms
             if call.method != POST:
                 path = self._config.worker_partitions_path
@@ -203,9 +213,9 @@ class Schedule:
             config, elapsed_ms = self._config, now_ms - call.sent_ms
             timeout_ms = min(call.deadline_ms - call.sent_ms, config.worker_timeout_ms)
             answer = checked_refusal(answer, config.worker_busy_rule, elapsed_ms, timeout_ms)
-        tenure, verdict = call.tenure, answer.verdict
+        owned, verdict = call.owned, answer.verdict
         call.running = False
-        if verdict is Verdict.BUSY and tenure.ending and call.method != DELETE:
+        if verdict is Verdict.BUSY and owned.ending and call.method != DELETE:
             self._drop(call, _GIVEN_BACK)
         elif verdict is Verdict.BUSY and self._pause(call, answer, now_ms):
             return verdict
@@ -214,37 +224,37 @@ class Schedule:
         else:
             self._drop(call, answer.failure)
             if call.method != POST or verdict is Verdict.TIMED_OUT:
-                tenure.error = f"{call.method}: {answer.text}"
-                self._take_no_more(tenure)
-        if tenure.ending:
-            self._release_if_done(tenure, now_ms)
+                owned.error = f"{call.method}: {answer.text}"
+                self._close_epoch(owned)
+        if owned.ending:
+            self._release_if_done(owned, now_ms)
         return verdict
 
     def tick(self, now_ms: int) -> None:
-        """End the pauses that are over."""
+        """Make the calls whose backoff has elapsed ready again."""
         for call in [call for call, until_ms in self._paused.items() if until_ms <= now_ms]:
             del self._paused[call]
             self._ready[call] = None
 
     def _pause(self, call: Call, answer: Answer, now_ms: int) -> bool:
-        """Ask again later; says whether there is time for that."""
+        """Schedule a retry after a backoff. Return False if the deadline leaves no time for one."""
         call.pause_ms = min(max(2 * call.pause_ms, PAUSE_MS_FIRST), PAUSE_MS_LAST)
         until_ms = now_ms + (answer.retry_after_ms or call.pause_ms)
-        if until_ms + WAY_BACK_MS > call.deadline_ms:
+        if until_ms + REPLY_MARGIN_MS > call.deadline_ms:
             return False
         self._paused[call] = until_ms
         return True
 
     def _succeeded(self, call: Call, reply: bytes) -> None:
-        tenure = call.tenure
+        owned = call.owned
         self._forget(call)
         if call.method == POST:
             self._results.ids.append(call.message_id)
             self._results.payloads.append(reply)
         elif call.method == PUT:
-            tenure.owes_delete = True
-            if not tenure.ending:
-                self._input.started.append((tenure.partition, tenure.epoch))
+            owned.owes_delete = True
+            if not owned.ending:
+                self._input.started.append((owned.partition, owned.epoch))
 
     def _drop(self, call: Call, failure: Failure) -> None:
         self._ready.pop(call, None)
@@ -254,14 +264,14 @@ class Schedule:
             self._fail(call.message_id, failure)
 
     def _forget(self, call: Call) -> None:
-        """It has its outcome, and the next one of its key may leave."""
-        tenure = call.tenure
-        del tenure.calls[call]
-        behind = tenure.lanes.get(call.key)
+        """Remove a finished call, and make the next call with the same key ready."""
+        owned = call.owned
+        del owned.calls[call]
+        behind = owned.lanes.get(call.key)
         if behind:
             self._ready[behind.popleft()] = None
         elif behind is not None:
-            del tenure.lanes[call.key]
+            del owned.lanes[call.key]
 
     def _fail(self, message_id: int, failure: Failure) -> None:
         results = self._results
@@ -271,22 +281,22 @@ class Schedule:
 
     # -- the end of an epoch
 
-    def _take_no_more(self, tenure: Tenure) -> None:
-        if tenure.ending:
+    def _close_epoch(self, owned: OwnedPartition) -> None:
+        if owned.ending:
             return
-        tenure.ending = True
-        tenure.lanes.clear()
-        for call in [call for call in tenure.calls if not call.running]:
+        owned.ending = True
+        owned.lanes.clear()
+        for call in [call for call in owned.calls if not call.running]:
             self._drop(call, _GIVEN_BACK)
 
-    def _release_if_done(self, tenure: Tenure, now_ms: int) -> None:
-        if tenure.calls:
+    def _release_if_done(self, owned: OwnedPartition, now_ms: int) -> None:
+        if owned.calls:
             return
-        if tenure.owes_delete:  # also after a timeout: what was acknowledged is to be saved
-            tenure.owes_delete = False
-            self._notify(DELETE, tenure, now_ms)
+        if owned.owes_delete:  # also after a timeout, so that acknowledged work is saved
+            owned.owes_delete = False
+            self._notify(DELETE, owned, now_ms)
             return
-        del self._tenures[tenure.partition, tenure.epoch]
-        self._input.released.append((tenure.partition, tenure.epoch))
-        if tenure.error:
-            self._input.errors[tenure.partition] = tenure.error
+        del self._owned[owned.partition, owned.epoch]
+        self._input.released.append((owned.partition, owned.epoch))
+        if owned.error:
+            self._input.errors[owned.partition] = owned.error

@@ -109,7 +109,7 @@ class Sidecar:
                 app=config.app_address,
                 peer=config.peer_address,
                 peer_streams=config.peer_stream_address,
-                usual_peer_streams=config.usual_stream_address,
+                usual_peer_streams=config.preferred_stream_address,
                 admin=config.admin_address,
                 app_socket=config.app_socket,
             ),
@@ -202,7 +202,7 @@ class Sidecar:
         pages = Scrapes(sources).answer
         guarded = self._tls is not None
         server.add_routes(sidecar_routes(self._driver, pages, guarded=guarded))
-        controls = self._config.page_takes_orders
+        controls = self._config.page_accepts_commands
         live = LivePage(self._driver, self._driver.cluster_page, self._survey, controls=controls)
         server.add_routes(live.routes)
         server.add_routes(self._data_paths.routes)

@@ -1,1 +1,1 @@
-"""Spans of sampled messages, and their way to a collector. Imported only when it is on."""
+"""Create and export spans for sampled messages. Imported only when tracing is enabled."""

@@ -1,7 +1,7 @@
-"""Sends finished spans to a collector by OTLP over HTTP, in a thread of its own.
+"""Export finished spans to a collector by OTLP over HTTP, from a background thread.
 
-No message ever waits for the collector: when it is slow or away, spans are dropped and counted.
-The thread is a daemon, so not even a name lookup that hangs delays the end of the process.
+Messages never wait for the collector: if it is slow or down, spans are dropped and counted. The
+thread is a daemon, so even a hanging DNS lookup cannot delay the process's exit.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ BATCH_MAX: Final = 512
 EVERY_S: Final = 1.0
 TIMEOUT_S: Final = 10.0
 RETRY_PAUSES_S: Final = (1.0, 2.0, 4.0, 8.0)
-FLUSH_S: Final = 1.0  # at the end of the process
+FLUSH_S: Final = 1.0  # how long shutdown waits for the last export
 _ANSWER_BYTES_MAX: Final = 64 << 10
-_RETRYABLE: Final = frozenset({429, 502, 503, 504})  # as OTLP lists them
+_RETRYABLE: Final = frozenset({429, 502, 503, 504})  # as the OTLP specification lists them
 _HEADER_VARIABLES: Final = ("OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS")
 _HEADER: Final = re.compile(rb"([\w!#$%&'*+.^`|~-]+) *= *([\t -~\x80-\xff]*)")
 _OWN_HEADERS: Final = ("content-type", "content-length", "content-encoding", "transfer-encoding")
@@ -57,7 +57,7 @@ def headers_from(environ: Mapping[str, str]) -> dict[str, bytes]:
 
 
 class Exporter:
-    """`add` belongs to the event loop, which only appends; the thread only takes."""
+    """Queues spans from the event loop (`add`) and exports them in batches from its own thread."""
 
     def __init__(self, endpoint: str, resource: Mapping[str, str], counts: SpanCounts) -> None:
         url = urlsplit(endpoint)
@@ -86,14 +86,15 @@ class Exporter:
             self._due.set()
 
     def close(self) -> None:
-        """Send what is left; blocks for `FLUSH_S` at most."""
+        """Export the remaining spans and stop the thread, blocking for at most `FLUSH_S`."""
         self._closing.set()
         self._due.set()
         self._thread.join(FLUSH_S)
 
     def _run(self) -> None:
         queue = self._queue
-        while not self._closing.is_set() or queue:  # in this order: the last spans precede `close`
+        # this order sees spans added just before `close`
+        while not self._closing.is_set() or queue:
             if len(queue) < BATCH_MAX and not self._closing.is_set():
                 self._due.wait(EVERY_S)
                 self._due.clear()
@@ -102,32 +103,32 @@ class Exporter:
 
     def _export(self, spans: list[Span]) -> None:
         body = encode(spans, self._resource)
-        taken = None
+        accepted = None
         for retries, backoff_s in enumerate((0.0, *RETRY_PAUSES_S)):
             pause_s = max(backoff_s * random.uniform(0.8, 1.2), self._retry_after_s)  # noqa: S311 - jitter
             if (retries or pause_s) and self._closing.wait(pause_s):
                 break
-            if (taken := self._attempt(body, len(spans))) is not None:
+            if (accepted := self._attempt(body, len(spans))) is not None:
                 break
-        self._counts.exported += taken or 0
-        self._counts.failed += len(spans) - (taken or 0)
+        self._counts.exported += accepted or 0
+        self._counts.failed += len(spans) - (accepted or 0)
 
     def _attempt(self, body: bytes, count: int) -> int | None:
-        """How many spans the collector took; None if another attempt may help."""
+        """Post a batch once. Return how many spans were accepted, or None if a retry may help."""
         try:
             status, answer = self._post(body)
         except (OSError, HTTPException) as error:
-            self._say(f"{error!r:.200}{self._hint}")
+            self._log_outage(f"{error!r:.200}{self._hint}")
             return None
         if status // 100 != 2:
             hint = f": check {_HEADER_VARIABLES[1]}" if status in (401, 403) else ""
-            self._say(f"status {status}{hint}")
+            self._log_outage(f"status {status}{hint}")
             return None if status in _RETRYABLE else 0
-        self._say("")
+        self._log_outage("")
         return max(0, count - rejected_spans(answer))
 
     def _post(self, body: bytes) -> tuple[int, bytes]:
-        """On a new connection, so that requests spread over the collectors behind one name."""
+        """Post on a new connection, to spread load over collectors; return status and body."""
         self._retry_after_s = 0.0
         try:
             self._connection.request("POST", self._path, body, self._headers)
@@ -139,11 +140,11 @@ class Exporter:
         finally:
             self._connection.close()
 
-    def _say(self, why: str) -> None:
-        """Log when an outage begins and when it ends."""
+    def _log_outage(self, why: str) -> None:
+        """Log the start of an outage (`why` is its cause) or its end (`why` is empty)."""
         if why and not self._failing:
-            text = "the collector takes no spans"
+            text = "exporting spans to the collector failed"
             event(_log, text, level=logging.WARNING, endpoint=self._endpoint, why=why)
         elif self._failing and not why:
-            event(_log, "the collector takes spans again", endpoint=self._endpoint)
+            event(_log, "exporting spans to the collector works again", endpoint=self._endpoint)
         self._failing = bool(why)

@@ -1,6 +1,6 @@
-"""Spans, and OTLP's JSON for them.
+"""The span type and its OTLP JSON encoding.
 
-OpenTelemetry's SDK would add a third to the memory of an idle sidecar, for these few fields.
+OpenTelemetry's SDK is not used: it would add a third to an idle sidecar's memory.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _STATUS_ERROR: Final = 2
 
 @dataclass(slots=True)
 class Span:
-    """One stage of one message."""
+    """A span that covers one stage of one message: send, receive or deliver."""
 
     name: str
     kind: int
@@ -34,14 +34,14 @@ class Span:
 
 
 def encode(spans: Iterable[Span], resource: Mapping[str, str]) -> bytes:
-    """The body of an export request."""
+    """Return the JSON body of an OTLP export request for these spans."""
     scope = {"scope": {"name": "parti", "version": VERSION}, "spans": list(map(_span, spans))}
     batch = {"resource": {"attributes": _attributes(resource)}, "scopeSpans": [scope]}
     return json.dumps({"resourceSpans": [batch]}, separators=(",", ":")).encode()
 
 
 def rejected_spans(answer: bytes) -> int:
-    """How many spans a collector left out of a request that it accepted."""
+    """Return the number of rejected spans in a collector's partial-success response, or 0."""
     try:
         return max(0, int(json.loads(answer)["partialSuccess"]["rejectedSpans"]))
     except (ValueError, LookupError, TypeError, OverflowError, RecursionError):

@@ -1,8 +1,8 @@
-"""Makes spans of the messages whose `traceparent` says that they are sampled.
+"""Create spans for messages whose `traceparent` is marked as sampled.
 
-It observes the router, which every way in and out goes through. Each span writes its own id into
-the header that goes on, so a member that does not trace leaves no gap. Every span ends: by an
-outcome, with its stream, or some time after the message's deadline.
+The tracer observes the router, which all messages pass through. Each span writes its id into the
+forwarded header, so a member that does not trace leaves no gap. Every span ends: with the message's
+outcome, when its stream closes, or some time after the message's deadline.
 """
 
 from __future__ import annotations
@@ -27,35 +27,37 @@ from parti_sidecar.metrics.meters import SpanCounts
 from parti_sidecar.tracing.otlp import KIND_CLIENT, KIND_SERVER, Span
 
 OPEN_MAX: Final = 16_384
-OVERDUE_MS: Final = 30_000  # after its deadline: a slow handler still gets its true length
+OVERDUE_MS: Final = 30_000  # wait past the deadline, to record a slow handler's true duration
 SWEEP_S: Final = 5.0
-TEXT_MAX: Final = 512  # characters of an error, and of `tracestate`
+TEXT_MAX: Final = 512  # limit for an error message and for `tracestate`, in characters
 
 _STAGES: Final = {
     CLIENT: ("parti.send", KIND_CLIENT),
     INBOUND: ("parti.receive", KIND_SERVER),
     WORKER: ("parti.deliver", KIND_CLIENT),
 }
-# After the name: the value's length, 54 characters, and the digit with the flag "sampled".
+# After the header's name: a length byte, 54 characters, and an odd flags digit (sampled).
 _MAY_BE_SAMPLED: Final = re.compile(
     trace_context.SERIALIZED_NAME + rb".{55}[13579bdf]", re.DOTALL
 ).search
 _GONE: Final = Failure(Reason.CONNECTION_LOST, Executed.UNKNOWN, "the sender stopped waiting")
-_LOST: Final = Failure(Reason.WORKER_LOST, Executed.UNKNOWN, "the application went away")
-_OVERDUE: Final = Failure(Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN, "it was never answered")
+_LOST: Final = Failure(Reason.WORKER_LOST, Executed.UNKNOWN, "the worker disconnected")
+_OVERDUE: Final = Failure(
+    Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN, "the message was never answered"
+)
 
 
 @dataclass(slots=True)
 class _Open:
     span: Span
-    headers: bytes  # those that go on
-    began_ns: int  # monotonic: a wall clock that is set must not change the length
+    headers: bytes  # the message's headers with this span as the parent
+    began_ns: int  # monotonic, so a wall clock adjustment cannot change the duration
     deadline_ms: int
-    message: Outgoing | None = None  # at the origin
+    message: Outgoing | None = None  # set only at the origin
 
 
 class Tracer:
-    """An `Observer` of the router; `finished` gets each span that has ended."""
+    """A router `Observer` that creates spans and passes each completed one to `finished`."""
 
     def __init__(
         self, finished: Callable[[Span], None], counts: SpanCounts, now_ms: Callable[[], int]
@@ -100,13 +102,13 @@ class Tracer:
             self._end(opened, _LOST if kind == WORKER else _GONE)
 
     async def run(self) -> None:
-        """Sweep until the process ends."""
+        """End overdue spans periodically, until cancelled."""
         while True:
             await asyncio.sleep(SWEEP_S)
             self.sweep()
 
     def sweep(self) -> None:
-        """End the spans of messages that nobody will answer, such as those of a lost epoch."""
+        """End the spans of messages that are long overdue, such as those of a lost epoch."""
         before_ms = self._now_ms() - OVERDUE_MS
         for spans in self._open.values():
             for item_id in [each for each in spans if spans[each].deadline_ms < before_ms]:
@@ -141,14 +143,14 @@ class Tracer:
 
 
 def _candidates(headers: Mapping[int, bytes]) -> list[tuple[int, bytes]]:
-    """The headers that are worth reading. Most frames have none, which one search tells."""
+    """Return the headers that may be sampled, by position. One search rules out most frames."""
     if not _MAY_BE_SAMPLED(b"".join(headers.values())):
         return []
     return [(position, each) for position, each in headers.items() if _MAY_BE_SAMPLED(each)]
 
 
 def _child(kind: str, serialized: bytes) -> tuple[Span, bytes] | None:
-    """A span below the one that these headers name, and the headers with it as the parent."""
+    """Return a child span and the updated headers, or None if the trace is not sampled."""
     try:
         headers = app_pb2.Headers.FromString(serialized)
     except DecodeError:
@@ -168,5 +170,5 @@ def _child(kind: str, serialized: bytes) -> tuple[Span, bytes] | None:
 
 
 def _at(values: Sequence[int], position: int) -> int:
-    """An item of a frame's array, which may be empty, or too short in a frame that is refused."""
+    """Return `values[position]`, or 0 if the frame's array is empty or too short."""
     return values[position] if position < len(values) else 0

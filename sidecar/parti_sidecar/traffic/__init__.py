@@ -1,1 +1,1 @@
-"""Rates, latency and the busiest keys, measured only while somebody looks."""
+"""Message rates, latency and the busiest keys, measured only while they are being polled."""

@@ -1,4 +1,4 @@
-"""From periods to the figures of one member, and from those of members to the cluster's."""
+"""Aggregate sampling periods into a member's traffic, and members' traffic into the cluster's."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from parti_proto import admin_pb2
 from parti_sidecar.traffic.sampler import Period, Sample
 
 TOP_MAX: Final = 50
-HITS_MIN: Final = 3  # of many rare keys some are sampled by chance; their weight says nothing
+HITS_MIN: Final = 3  # a key with fewer weighted samples was probably hit by chance
 
-_Target = tuple[int, bytes]  # a partition, and a key of it or none
+_Target = tuple[int, bytes]  # a partition, and a key or b"" for the whole partition
 
 
 def of_periods(periods: Sequence[Period]) -> admin_pb2.Traffic:
-    """Rates over all these periods."""
+    """Return the rates, latencies and busiest keys and partitions over these periods."""
     seconds = sum(period.length_s for period in periods)
     if not seconds:
         return admin_pb2.Traffic()
@@ -38,7 +38,7 @@ def of_periods(periods: Sequence[Period]) -> admin_pb2.Traffic:
 
 
 def of_members(members: Sequence[admin_pb2.MemberTraffic]) -> admin_pb2.Traffic:
-    """The sum; quantiles come from the joined distributions."""
+    """Return the sum of the members' traffic, with quantiles of the merged latency histograms."""
     total = admin_pb2.Traffic(
         measured_ms=max((each.traffic.measured_ms for each in members), default=0),
         top_partitions=_joined((each.name, each.traffic.top_partitions) for each in members),

@@ -1,4 +1,4 @@
-"""The traffic of this member. The first question switches sampling on, and silence ends it."""
+"""Measure this member's traffic. The first read starts sampling; 30 s without reads stop it."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ from parti_sidecar.traffic.sampler import Period, Sampler
 
 PERIOD_S: Final = 1.0
 PERIODS_KEPT: Final = 3
-UNASKED_PERIODS_MAX: Final = 30
+UNREAD_PERIODS_MAX: Final = 30
 
 
 class TrafficMeter:
-    """Observes a router for as long as somebody asks."""
+    """Samples a router's traffic for as long as `read` keeps being called."""
 
     def __init__(self) -> None:
         self._periods: deque[Period] = deque(maxlen=PERIODS_KEPT)
-        self._figures: admin_pb2.Traffic | None = None  # of these periods
+        self._figures: admin_pb2.Traffic | None = None  # cached aggregate of `_periods`
         self._periods_left = 0
 
     def read(self, router: Router) -> admin_pb2.Traffic:
-        """The last seconds; `measured_ms` is 0 until one has passed."""
+        """Return the traffic of the last few seconds; `measured_ms` is 0 during the first one."""
         if not self._periods_left:
-            sampler = Sampler(time.monotonic, Random())  # noqa: S311 - no secret
+            sampler = Sampler(time.monotonic, Random())  # noqa: S311 - not for security
             router.observers.append(sampler)
             asyncio.get_running_loop().call_later(PERIOD_S, self._roll, router, sampler)
-        self._periods_left = UNASKED_PERIODS_MAX
+        self._periods_left = UNREAD_PERIODS_MAX
         if self._figures is None:
             self._figures = of_periods(self._periods)
         self._figures.parked = router.stats.parked_messages

@@ -1,8 +1,8 @@
-"""Samples the messages that applications send at this member: key, partition and latency.
+"""Sample the key, partition and latency of the messages that applications send at this member.
 
-Up to `SAMPLES_PER_SECOND` messages a second all are taken. Above that a sample stands for several,
-so work and memory hardly grow with the rate. The gaps between samples are random: a fixed one would
-always hit the same keys of a sender that takes them in turns.
+Up to `SAMPLES_PER_SECOND`, every message is sampled. Above that, each sample is weighted to
+represent several, so CPU and memory hardly grow with the rate. The gaps between samples are random,
+because a fixed gap would always hit the same keys of a sender that cycles through them.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from parti_shard.messages.outboxes import CLIENT, WORKER
 from parti_shard.origin.lanes import Outgoing
 
 SAMPLES_PER_SECOND: Final = 1_000
-_STEPS: Final = 8  # of latency to each doubling: a figure is off by 4.5 % at most
+_STEPS: Final = 8  # latency buckets per doubling, for an error of at most 4.5 %
 
 
 class Sample(NamedTuple):
-    """One message that stands for `weight` messages."""
+    """A sampled message that represents `weight` messages."""
 
     partition: int
     key: bytes
@@ -33,7 +33,7 @@ class Sample(NamedTuple):
 
 @dataclass(slots=True)
 class Period:
-    """What happened in about a second. The counts are exact."""
+    """The traffic of about one second. `sent`, `delivered` and `failed` are exact counts."""
 
     began_s: float
     length_s: float = 0.0
@@ -45,7 +45,7 @@ class Period:
 
 
 class Sampler:
-    """An `Observer` of the router. It remembers only messages that the router holds as well."""
+    """A router `Observer` that samples messages. It tracks only messages that are in flight."""
 
     def __init__(self, clock_s: Callable[[], float], random: Random) -> None:
         self._clock_s = clock_s
@@ -56,7 +56,7 @@ class Sampler:
         self._timed: dict[int, dict[int, tuple[float, int]]] = {}  # start and weight, by stream
 
     def roll(self) -> Period:
-        """End the period and begin the next."""
+        """Return the finished period and start the next, adapting the sample weight to the rate."""
         ended, self._period = self._period, Period(self._clock_s())
         ended.length_s = self._period.began_s - ended.began_s
         self._weight = max(1, math.ceil(ended.sent / SAMPLES_PER_SECOND))
@@ -101,7 +101,7 @@ class Sampler:
         samples = self._period.samples
         samples.append(Sample(message.partition, message.key, self._weight))
         self._timed.setdefault(stream, {})[message.client_id] = (self._clock_s(), self._weight)
-        if len(samples) % SAMPLES_PER_SECOND == 0:  # more than the last period promised
+        if len(samples) % SAMPLES_PER_SECOND == 0:  # the rate has risen, so sample less often
             self._weight *= 4
 
 

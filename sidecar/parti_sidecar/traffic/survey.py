@@ -1,7 +1,7 @@
-"""The traffic of the whole cluster: this member asks the others. It needs no leader.
+"""Collect the whole cluster's traffic by polling the other members. It needs no leader.
 
-All who look share one round of questions. Rounds are rarer in a large cluster, so that the member
-who asks makes `CALLS_PER_S` calls a second on average, however many members there are.
+All viewers share one polling round. Rounds are less frequent in a large cluster, so that this
+member averages `CALLS_PER_S` calls per second regardless of the cluster's size.
 """
 
 from __future__ import annotations
@@ -20,25 +20,25 @@ from parti_sidecar.traffic.figures import of_members
 from parti_sidecar.traffic.meter import TrafficMeter
 
 CALLS_PER_S: Final = 16
-MEMBERS_MAX: Final = 256  # a round must come back before their meters go to rest
+MEMBERS_MAX: Final = 256  # the next round must start before the members stop sampling
 FRESH_S: Final = 0.5
 _METHOD: Final = "/parti.v1.Admin/GetTraffic"
 
 
 class Survey:
-    """`http_port` is set once this member's page listens."""
+    """Polls and caches the members' traffic. `http_port` is set once the HTTP server listens."""
 
     def __init__(self, host: Host) -> None:
         self.http_port = 0
         self._host = host
         self._meter = TrafficMeter()
-        self._asking = asyncio.Lock()
+        self._polling = asyncio.Lock()
         self._calls = asyncio.Semaphore(CALLS_AT_ONCE)
         self._last = admin_pb2.GetTrafficReply()
         self._fresh_until_s = 0.0
 
     async def answer(self, request: admin_pb2.GetTrafficRequest) -> admin_pb2.GetTrafficReply:
-        """Raises PartiError before this member is in a cluster."""
+        """Serve `GetTraffic`. Raises PartiError if this member is not in a cluster yet."""
         if request.local:
             reply = admin_pb2.GetTrafficReply(members=[self._own()])
         else:
@@ -50,9 +50,12 @@ class Survey:
         return reply
 
     async def cluster(self) -> admin_pb2.GetTrafficReply:
-        """The latest round, which is shared: do not change it. Raises PartiError as `answer`."""
+        """Return the cached cluster traffic, polling if it is stale. Callers must not modify it.
+
+        Raises PartiError if this member is not in a cluster yet.
+        """
         loop = asyncio.get_running_loop()
-        async with self._asking:
+        async with self._polling:
             if loop.time() >= self._fresh_until_s:
                 self._last = await self._round()
                 asked = min(len(self._last.members), MEMBERS_MAX)
@@ -62,20 +65,20 @@ class Survey:
 
     async def _round(self) -> admin_pb2.GetTrafficReply:
         table = table_of(self._host)
-        everybody = sorted(table.members, key=lambda each: table.members[each].name)
-        members = await asyncio.gather(*map(self._ask, everybody[:MEMBERS_MAX]))
-        members += map(self._unknown, everybody[MEMBERS_MAX:])
+        member_ids = sorted(table.members, key=lambda each: table.members[each].name)
+        members = await asyncio.gather(*map(self._poll, member_ids[:MEMBERS_MAX]))
+        members += map(self._unknown, member_ids[MEMBERS_MAX:])
         total = of_members(members)
         for entry in (*total.top_partitions, *total.top_keys):
             if entry.partition < table.partitions:  # another member's table may be ahead
                 entry.owner = member_name(table, table.owner[entry.partition])
         for member in members:
-            if member.HasField("traffic"):  # the lists of all would not fit into one reply
+            if member.HasField("traffic"):  # all members' lists would not fit into one reply
                 member.traffic.ClearField("top_partitions")
                 member.traffic.ClearField("top_keys")
         return admin_pb2.GetTrafficReply(members=members, total=total)
 
-    async def _ask(self, member: MemberId) -> admin_pb2.MemberTraffic:
+    async def _poll(self, member: MemberId) -> admin_pb2.MemberTraffic:
         if member == self._host.me:
             return self._own()
         request = admin_pb2.GetTrafficRequest(local=True, keys=True)
@@ -86,7 +89,7 @@ class Survey:
                 )
         except PartiError:
             return self._unknown(member)
-        # Somebody else may have taken over its address.
+        # Another member may now have this address, so check the id.
         own = (each for each in reply.members if each.member_id == member)
         return next(own, self._unknown(member))
 

@@ -1,4 +1,4 @@
-"""Numbers as people write them give the same number, or the reason why not."""
+"""Parsing of numbers with units and regional separators."""
 
 from __future__ import annotations
 
@@ -43,18 +43,20 @@ from parti_common.text.quantities import (
         ("1.5 MB", BYTES, 1_500_000),
     ],
 )
-def test_a_number_is_read(text: str, units: Mapping[str, int | Decimal], number: float) -> None:
+def test_number_notations_and_units_are_parsed(
+    text: str, units: Mapping[str, int | Decimal], number: float
+) -> None:
     assert read_number(text, type(number), units) == number
 
 
 @pytest.mark.parametrize(
     "text", ["", "s", "soon", "5 apples", "1 2", "1.2.3", "1e3", "1.5", "5 s", "--5"]
 )
-def test_what_is_no_number_is_none(text: str) -> None:
+def test_text_that_is_not_an_integer_yields_none(text: str) -> None:
     assert read_number(text, int) is None
 
 
 @pytest.mark.parametrize("text", ["1,000", "1.000", "12,500 s"])
-def test_what_may_be_two_numbers_is_refused(text: str) -> None:
+def test_ambiguous_separators_are_refused(text: str) -> None:
     with pytest.raises(AmbiguousNumberError, match=r"may mean 1\d*0 or 1"):
         read_number(text, int, SECONDS)

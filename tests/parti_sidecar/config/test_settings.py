@@ -1,4 +1,4 @@
-"""Settings: sources and their order, the words of every refusal, the round trip."""
+"""Settings: precedence of sources, validation errors, and printing and reloading."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_only_the_data_directory_must_be_given() -> None:
     assert problems() == ["data_dir is required (--data-dir or PARTI_DATA_DIR)"]
 
 
-def test_defaults_are_those_of_the_pure_code() -> None:
+def test_defaults_match_the_limits_of_the_pure_packages() -> None:
     config = load(*DATA)
     assert config.lease_ttl_ms == LeaseTimes().ttl_ms
     assert config.router_limits == RouterLimits()
@@ -63,7 +63,7 @@ def test_limits_follow_the_settings() -> None:
     assert (config.heartbeat_ticks, config.election_ticks) == (2, 10)
 
 
-def test_flags_win_over_variables_and_they_over_the_file(tmp_path: Path) -> None:
+def test_flags_override_variables_and_variables_override_the_file(tmp_path: Path) -> None:
     path = tmp_path / "parti.yaml"
     path.write_text("data_dir: file\nname: file\nzone: file\ncapacity: 7\n")
     config = load("--config", str(path), "--name", "flag", PARTI_NAME="env", PARTI_ZONE="env")
@@ -84,7 +84,7 @@ def test_an_empty_variable_counts_as_not_set() -> None:
     assert load(*DATA, PARTI_LEASE_TTL_MS="").lease_ttl_ms == 2000
 
 
-def test_variables_of_others_are_left_alone() -> None:
+def test_unknown_parti_variables_are_ignored() -> None:
     assert load(*DATA, PARTI_SERVICE_HOST="10.0.0.1", PARTI_ADDRESS="x").data_dir == Path("data")
 
 
@@ -95,7 +95,7 @@ def test_each_setting_has_three_names_and_help() -> None:
     assert all(each.help_text for each in SETTINGS)
 
 
-def test_what_is_printed_loads_to_the_same(tmp_path: Path) -> None:
+def test_printed_settings_load_to_the_same_config(tmp_path: Path) -> None:
     config = load(
         *DATA,
         *("--join", "parti-0.parti:5101,[::1]:7", "--role", "router", "--name", "7"),
@@ -108,7 +108,7 @@ def test_what_is_printed_loads_to_the_same(tmp_path: Path) -> None:
     assert (config.role, config.mode, config.name) == (Role.ROUTER, Mode.AVAILABLE, "7")
 
 
-def test_words_may_have_any_case() -> None:
+def test_choices_are_case_insensitive() -> None:
     config = load(*DATA, "--mode", "Available", "--available-for-ms", "5", PARTI_ROLE="ROUTER")
     assert (config.role, config.mode) == (Role.ROUTER, Mode.AVAILABLE)
 
@@ -118,7 +118,7 @@ def test_every_setting_is_printed() -> None:
 
 
 @pytest.mark.parametrize(("flag", "expected"), [("--bootstrap", True), ("--no-bootstrap", False)])
-def test_a_yes_or_no_has_two_flags(flag: str, expected: bool) -> None:  # noqa: FBT001
+def test_a_boolean_setting_has_a_flag_and_a_negated_flag(flag: str, expected: bool) -> None:  # noqa: FBT001
     assert load(*DATA, flag, PARTI_BOOTSTRAP=str(not expected)).bootstrap is expected
 
 
@@ -166,12 +166,12 @@ UNREADABLE = [
 ]
 
 
-@pytest.mark.parametrize(("flags", "words"), UNREADABLE, ids=lambda each: str(each)[:40])
-def test_a_bad_value_is_refused_in_words(flags: tuple[str, str], words: str) -> None:
-    assert problems(*DATA, *flags) == [f"{words} (from {flags[0]})"]
+@pytest.mark.parametrize(("flags", "message"), UNREADABLE, ids=lambda each: str(each)[:40])
+def test_an_invalid_value_is_reported_with_its_source(flags: tuple[str, str], message: str) -> None:
+    assert problems(*DATA, *flags) == [f"{message} (from {flags[0]})"]
 
 
-def test_the_longest_socket_path_is_taken() -> None:
+def test_the_longest_socket_path_is_accepted() -> None:
     assert load(*DATA, "--app-socket", "s" * 99).app_socket == "s" * 99
 
 
@@ -182,15 +182,15 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
     ),
     (
         {"data_dir": Path("/d"), "app_socket": "/d/app.sock"},
-        "app_socket (/d/app.sock) must not lie in data_dir, among the state of the member",
+        "app_socket (/d/app.sock) must not be inside data_dir, which holds the member's state",
     ),
     (
         {"peer_address": "127.0.0.1:5100"},
-        "app_address (127.0.0.1:5100) and peer_address (127.0.0.1:5100) would take the same port",
+        "app_address (127.0.0.1:5100) and peer_address (127.0.0.1:5100) would use the same port",
     ),
     (
         {"admin_address": "0.0.0.0:5103"},
-        "admin_address (0.0.0.0:5103) and http_address (127.0.0.1:5103) would take the same port",
+        "admin_address (0.0.0.0:5103) and http_address (127.0.0.1:5103) would use the same port",
     ),
     (
         {"app_address": "10.0.0.1:5100"},
@@ -200,18 +200,18 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
         {"peer_address": "[::]:5101"},
         (
             "advertise_address ([::]:5101) must not be a wildcard: other members cannot dial it; "
-            "set it beside a wildcard peer_address"
+            "set it when peer_address is a wildcard"
         ),
     ),
     (
         {"bootstrap": True, "join": ("a:1",)},
-        "bootstrap and join exclude each other: a cluster is begun or joined",
+        "bootstrap and join exclude each other: set only one of them",
     ),
     ({"available_for_ms": 1}, "available_for_ms (1) needs mode available"),
     ({"mode": Mode.AVAILABLE}, "mode available needs available_for_ms above 0"),
     (
         {"role": Role.SENDER},
-        "role sender needs join: a member without a vote cannot begin a cluster",
+        "role sender needs join: a non-voting member cannot bootstrap a cluster",
     ),
     (
         {"role": Role.SENDER, "join": ("a:1",), "name": "x" * 247},
@@ -242,13 +242,13 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
 ]
 
 
-@pytest.mark.parametrize(("changes", "words"), CONTRADICTIONS, ids=lambda each: str(each)[:40])
-def test_a_contradiction_is_named(changes: dict[str, object], words: str) -> None:
+@pytest.mark.parametrize(("changes", "message"), CONTRADICTIONS, ids=lambda each: str(each)[:40])
+def test_a_contradiction_is_named(changes: dict[str, object], message: str) -> None:
     base = SidecarConfig(data_dir=Path("data"))
     assert contradictions(base) == []
     if "peer_address" in changes:
         changes = {"advertise_address": "", **changes}
-    expected = [words]
+    expected = [message]
     assert contradictions(replace(base, **changes)) == expected  # type: ignore[arg-type]
 
 
@@ -266,12 +266,12 @@ def test_every_rule_has_a_case(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(("first", "second"), PAIRS)
 def test_no_two_apis_share_a_port(first: str, second: str) -> None:
     assert problems(*DATA, *as_flags(first), *as_flags(second)) == [
-        f"{first} (127.0.0.1:9) and {second} (127.0.0.1:9) would take the same port"
+        f"{first} (127.0.0.1:9) and {second} (127.0.0.1:9) would use the same port"
     ]
 
 
-def test_the_move_deadline_of_a_running_cluster_is_not_guessed() -> None:
-    assert load(*DATA, "--handover-ms", "15000").handover_ms == 15_000
+def test_a_long_handover_raises_the_initial_move_deadline() -> None:
+    assert load(*DATA, "--handover-ms", "15000").move_deadline_ms == 20_000
 
 
 def test_ports_chosen_by_the_system_do_not_collide() -> None:
@@ -298,12 +298,12 @@ def test_the_chosen_port_is_advertised() -> None:
     assert fixed.advertised("127.0.0.1:5101") == "pod-0.parti:9"
 
 
-def test_everything_wrong_is_told_at_once(tmp_path: Path) -> None:
+def test_all_problems_are_reported_at_once(tmp_path: Path) -> None:
     path = tmp_path / "parti.yaml"
     path.write_text("lease_tll_ms: 5\nzone: [a]\n")
     found = problems("--config", str(path), "--voters-max", "2", PARTI_CAPACITY="many")
     assert found == [
-        f"lease_tll_ms is not a setting; is lease_ttl_ms meant? (from {path})",
+        f"lease_tll_ms is not a setting; did you mean lease_ttl_ms? (from {path})",
         "data_dir is required (--data-dir or PARTI_DATA_DIR)",
         f"zone must be text, not ['a'] (from {path})",
         "capacity must be a whole number, not 'many' (from PARTI_CAPACITY)",
@@ -311,7 +311,7 @@ def test_everything_wrong_is_told_at_once(tmp_path: Path) -> None:
     ]
 
 
-def test_rules_are_silent_about_values_nobody_could_read() -> None:
+def test_rules_skip_values_that_failed_to_parse() -> None:
     slow = ("--tick-ms", "1000", "--heartbeat-ms", "1000", "--election-ms", "3000")
     assert problems(*DATA, "--lease-ttl-ms", "x", *slow) == [
         "lease_ttl_ms must be a whole number, not 'x' (from --lease-ttl-ms)"
@@ -319,20 +319,22 @@ def test_rules_are_silent_about_values_nobody_could_read() -> None:
 
 
 @pytest.mark.parametrize(
-    ("content", "words"),
+    ("content", "message"),
     [
         ("a: [", "is not YAML"),
         ("- a\n", "must hold settings as `name: value`"),
         ("\xff\xfe", "is not a setting"),
     ],
 )
-def test_a_file_that_is_no_settings_is_refused(tmp_path: Path, content: str, words: str) -> None:
+def test_a_file_without_a_settings_mapping_is_refused(
+    tmp_path: Path, content: str, message: str
+) -> None:
     path = tmp_path / "parti.yaml"
     path.write_text(f"{content}: 1" if content == "\xff\xfe" else content)
-    assert any(words in each for each in problems(*DATA, "--config", str(path)))
+    assert any(message in each for each in problems(*DATA, "--config", str(path)))
 
 
-def test_bytes_that_are_no_text_are_refused(tmp_path: Path) -> None:
+def test_a_file_that_is_not_text_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "parti.yaml"
     path.write_bytes(b"name: \xff\n")
     assert "is not YAML" in problems(*DATA, "--config", str(path))[0]
@@ -364,7 +366,7 @@ def test_help_shows_settings_and_exit_codes(capsys: pytest.CaptureFixture[str]) 
     assert "Exit codes" in text
 
 
-def test_yaml_knows_a_list_of_addresses(tmp_path: Path) -> None:
+def test_join_accepts_a_yaml_list(tmp_path: Path) -> None:
     path = tmp_path / "parti.yaml"
     path.write_text("data_dir: d\njoin: [a:1, 'b:2']\nbootstrap: no\n")
     assert load("--config", str(path)).join == ("a:1", "b:2")

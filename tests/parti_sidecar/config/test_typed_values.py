@@ -1,4 +1,4 @@
-"""Settings keep the text that was typed, however it was saved, or say why they cannot."""
+"""Settings keep their literal text in any encoding or quoting, or fail with the cause."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def refused(content: str | bytes = "", *argv: str, **environ: str) -> str:
     ],
     ids=range(16),
 )
-def test_one_file_saved_in_many_ways_is_the_same(saved: bytes) -> None:
+def test_encodings_and_typography_of_the_file_give_the_same_config(saved: bytes) -> None:
     config = load(saved)
     assert config == SidecarConfig(
         data_dir=Path("d"), name="m1", join=("a:1", "b:2"), drain_ms=15000
@@ -70,7 +70,7 @@ def test_a_file_in_another_encoding_names_the_line() -> None:
     assert "line 2 is not in UTF-8: save the file in UTF-8" in refused(content)
 
 
-def test_partitions_are_those_that_were_typed() -> None:
+def test_numbers_are_not_read_by_yaml_rules() -> None:
     assert load("partitions: 032").partitions == 32
     assert load("partitions: 0x20").partitions == 32
     assert load("kv_bytes_max: 16 MiB").kv_bytes_max == 16 << 20
@@ -92,25 +92,25 @@ def test_a_label_that_releases_read_differently_is_refused_until_it_is_in_quotes
 ) -> None:
     problem = refused(f"{setting}: {typed}")
     assert f"may be {typed} or, as releases up to 0.1 read it, {formerly}: put quotes" in problem
-    for meant in (typed, formerly):
-        assert getattr(load(f'{setting}: "{meant}"'), setting) == meant
+    for intended in (typed, formerly):
+        assert getattr(load(f'{setting}: "{intended}"'), setting) == intended
     assert getattr(load("", f"--{setting.replace('_', '-')}", typed), setting) == typed
 
 
 @pytest.mark.parametrize("typed", ["7", "1.10", "no", "2024-13-45", "1e3", "0o17", "0x_"])
-def test_a_label_is_never_a_number_a_date_or_an_answer(typed: str) -> None:
+def test_a_label_stays_text_even_if_yaml_would_type_it(typed: str) -> None:
     assert load(f"name: {typed}").name == typed
 
 
-def test_of_two_values_none_wins_in_silence() -> None:
+def test_a_key_repeated_with_another_value_is_refused() -> None:
     assert "has two values, in lines 1 and 3" in refused("partitions: 8\nzone: a\npartitions: 9")
     assert load("partitions: 8\npartitions: 8").partitions == 8
     merged = "x: &x {partitions: 8, zone: a}"
     assert "x is not a setting" in refused(f"{merged}\n<<: *x\nzone: b")
 
 
-def test_a_member_that_has_run_goes_on_with_what_its_file_was_read_as(folder: Path) -> None:
-    """Else an upgrade would rename it, or keep it from starting."""
+def test_a_member_with_state_keeps_the_earlier_interpretation_of_its_file(folder: Path) -> None:
+    """Otherwise an upgrade would rename the member or prevent it from starting."""
     written = "name: 007\ncluster_id: 12:30\nzone: \u201ca\u201d\ndrain_ms: 1\ndrain_ms: 15000\n"
     Path("parti.yaml").write_text(written)
     arguments = parse_arguments(["--data-dir", "d", "--config", "parti.yaml"], "0")
@@ -119,27 +119,25 @@ def test_a_member_that_has_run_goes_on_with_what_its_file_was_read_as(folder: Pa
     assert len(caught.value.problems) == 4
     (folder / "d").mkdir()
     (folder / "d/member.db").touch()
-    doubts: list[str] = []
-    config = load_config(arguments, {}, doubts)
+    notes: list[str] = []
+    config = load_config(arguments, {}, notes)
     assert (config.name, config.cluster_id, config.zone) == ("7", "750", "\u201ca\u201d")
     assert config.drain_ms == 15_000
-    assert sorted(doubts) == sorted(caught.value.problems)
+    assert sorted(notes) == sorted(caught.value.problems)
 
 
-def test_a_setting_without_a_value_is_told() -> None:
+def test_a_setting_without_a_value_is_refused() -> None:
     assert "zone has no value" in refused("zone:")
     assert "data_dir has no value" in refused("data_dir: ~")
 
 
-def test_quotes_that_would_belong_to_a_name_are_refused_and_can_be_meant() -> None:
-    assert "name stands in quotes that would belong to it: write m1" in refused(
-        "name: \u201cm1\u201d"
-    )
+def test_stray_quotes_in_a_name_are_refused_unless_quoted_themselves() -> None:
+    assert "part of the value: write m1" in refused("name: \u201cm1\u201d")
     assert "write m1" in refused(PARTI_NAME='"m1"')
     assert load("name: '\u201cm1\u201d'").name == "\u201cm1\u201d"
 
 
-def test_variables_of_files_with_other_line_ends_and_quotes_are_read() -> None:
+def test_variables_may_have_carriage_returns_spaces_and_quotes() -> None:
     config = load(
         PARTI_NAME="m1\r",
         PARTI_JOIN='"a:1","b:2"',
@@ -149,29 +147,29 @@ def test_variables_of_files_with_other_line_ends_and_quotes_are_read() -> None:
     assert (config.name, config.join, config.capacity) == ("m1", ("a:1", "b:2"), 50)
 
 
-def test_a_directory_of_a_home_lies_there(folder: Path) -> None:
+def test_a_tilde_in_a_path_is_expanded(folder: Path) -> None:
     assert load("data_dir: ~/data").data_dir == folder / "home/data"
     assert load(PARTI_DATA_DIR="~/data").data_dir == folder / "home/data"
     assert load("data_dir: d", "--data-dir=~").data_dir == folder / "home"
     assert load("", "--app-socket=~/s").app_socket == str(folder / "home/s")
 
 
-def test_a_state_that_a_release_put_into_a_folder_as_written_is_found_again() -> None:
+def test_an_existing_data_directory_is_used_literally() -> None:
     for written in ("~/data", "/d\r".removeprefix("/"), '"quoted"', "$HOME"):
         Path(written).mkdir(parents=True)
         assert load(PARTI_DATA_DIR=written).data_dir == Path(written)
 
 
-def test_a_variable_in_a_path_is_not_made_a_folder() -> None:
-    assert "is taken as it is written, '$HOME/data'" in refused("data_dir: $HOME/data")
-    assert "a home that is not known here" in refused("data_dir: ~nobody-of-this-name/data")
+def test_an_unexpanded_variable_or_unknown_home_is_refused() -> None:
+    assert "variables, as in '$HOME/data'" in refused("data_dir: $HOME/data")
+    assert "unknown home" in refused("data_dir: ~nobody-of-this-name/data")
 
 
-def test_flags_copied_from_a_web_page_are_flags() -> None:
+def test_flags_may_begin_with_typographic_dashes() -> None:
     assert load("", "\u2014zone", "a", "\u2013\u2013capacity=7").capacity == 7
 
 
-def test_what_is_printed_is_read_again_as_it_is() -> None:
+def test_printed_labels_load_unchanged() -> None:
     config = load("name: '007'\ncluster_id: '12:30'\nzone: '\u201ca\u201d'")
     assert load(dump_config(config)) == config
 
@@ -190,7 +188,7 @@ def test_a_file_without_settings_leaves_the_defaults(content: str) -> None:
         "partitions: 8\npartitions: '8'",
     ],
 )
-def test_what_had_one_meaning_in_the_first_release_keeps_it(content: str) -> None:
+def test_number_and_merge_syntax_of_the_first_release_still_works(content: str) -> None:
     assert load(content).partitions == 8
 
 
@@ -200,7 +198,7 @@ def test_a_control_character_is_named_with_its_line() -> None:
 
 
 @pytest.mark.parametrize("typed", ['"a.yaml"', "a.yaml\r", "'~/../a.yaml' "])
-def test_the_path_of_the_file_as_files_of_variables_leave_it(typed: str) -> None:
+def test_the_config_path_may_have_quotes_and_whitespace(typed: str) -> None:
     Path("home").mkdir()
     Path("a.yaml").write_text(TEXT)
     assert load_config(parse_arguments([], "0"), {"PARTI_CONFIG": typed}).name == "m1"
@@ -214,13 +212,13 @@ def test_a_switch_may_be_given_a_value() -> None:
 
 
 @pytest.mark.parametrize("end", ["", "\n  - b:2\n", "\nzone: z\n"])
-def test_an_address_that_yaml_takes_apart_is_quoted_as_typed(end: str) -> None:
+def test_an_address_that_yaml_reads_as_a_mapping_is_quoted_in_the_error(end: str) -> None:
     assert refused(f"join:\n  - a: 5101{end}").endswith("not 'a: 5101' (from parti.yaml)")
 
 
 @pytest.mark.parametrize(("first", "warnings"), [("--join=a:1", 1), ("--zone=z", 0)])
-def test_a_repeated_join_is_warned_of(first: str, warnings: int) -> None:
-    doubts: list[str] = []
+def test_a_repeated_join_flag_gives_a_warning(first: str, warnings: int) -> None:
+    notes: list[str] = []
     arguments = parse_arguments(["--data-dir", "d", first, "--join", "b:2"], "0")
-    assert load_config(arguments, {}, doubts).join == ("b:2",)
-    assert ["only the last one counts" in doubt for doubt in doubts] == [True] * warnings
+    assert load_config(arguments, {}, notes).join == ("b:2",)
+    assert ["only the last one counts" in note for note in notes] == [True] * warnings

@@ -1,4 +1,4 @@
-"""`worker_url` as people write it."""
+"""Parsing of `worker_url` and the worker's paths."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from parti_sidecar.config.worker_url import UrlPath, WorkerUrl
 
 
 @pytest.mark.parametrize(
-    ("typed", "meant"),
+    ("typed", "normalized"),
     [
         ("", ""),
         ("127.0.0.1:8080", "http://127.0.0.1:8080/messages"),
@@ -20,13 +20,13 @@ from parti_sidecar.config.worker_url import UrlPath, WorkerUrl
         ("unix:///run/app.sock:/in", "unix:/run/app.sock:/in"),
     ],
 )
-def test_urls_are_read_and_read_again(typed: str, meant: str) -> None:
-    assert WorkerUrl().parse(typed) == meant
-    assert WorkerUrl().parse(meant) == meant
+def test_urls_are_normalized_idempotently(typed: str, normalized: str) -> None:
+    assert WorkerUrl().parse(typed) == normalized
+    assert WorkerUrl().parse(normalized) == normalized
 
 
 @pytest.mark.parametrize(
-    ("typed", "says"),
+    ("typed", "reason"),
     [
         ("https://localhost:8080", "plain http"),
         ("http://a:8080", "loopback"),
@@ -36,8 +36,8 @@ def test_urls_are_read_and_read_again(typed: str, meant: str) -> None:
         ("unix:", "must name a socket"),
     ],
 )
-def test_other_urls_are_refused(typed: str, says: str) -> None:
-    with pytest.raises(BadValueError, match=says):
+def test_other_urls_are_refused(typed: str, reason: str) -> None:
+    with pytest.raises(BadValueError, match=reason):
         WorkerUrl().parse(typed)
 
 

@@ -19,7 +19,7 @@ from parti_shard.ids import BY_KEY
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.exchange import HttpRequest, failure_response
-from parti_sidecar.http_api.local_callers import why_stranger
+from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.http_api.server import CONNECTIONS_MAX, HttpServer
 from parti_sidecar.kv_api.calls import KvCalls
 from tests.parti_sidecar.driver_harness import drivers, until
@@ -30,17 +30,17 @@ Reply = tuple[int, dict[str, str], bytes]
 
 
 class Sends(UnarySends):
-    """Answers messages instead of routing them."""
+    """A fake that records messages and answers them without routing."""
 
     def __init__(self) -> None:
         self.sent: list[SendRequest] = []
 
-    def submit(self, message: SendRequest, tell: Callable[[Outcome | Failure], None]) -> int:
+    def submit(self, message: SendRequest, on_outcome: Callable[[Outcome | Failure], None]) -> int:
         self.sent.append(message)
         if message.payload == b"fail":
-            tell(Failure(Reason.NO_WORKER, Executed.NO, "nobody there"))
+            on_outcome(Failure(Reason.NO_WORKER, Executed.NO, "no worker"))
         elif message.payload != b"slow":
-            tell(Outcome(7, b"reply to " + message.payload))
+            on_outcome(Outcome(7, b"reply to " + message.payload))
         return len(self.sent)
 
     def partition_of(self, key: bytes, epoch: int) -> int:
@@ -65,8 +65,8 @@ class Bench:
         try:
             connection.request(method, path, body or None, headers)
             reply = connection.getresponse()
-            told = {name.lower(): value for name, value in reply.getheaders()}
-            return reply.status, told, reply.read()
+            fields = {name.lower(): value for name, value in reply.getheaders()}
+            return reply.status, fields, reply.read()
         finally:
             connection.close()
 
@@ -157,7 +157,7 @@ async def test_a_write_only_if_the_key_exists(bench: Bench) -> None:
     assert bench.store.get(b"a") is None
 
 
-async def test_the_paths_of_other_stores(bench: Bench) -> None:
+async def test_query_only_set_and_get(bench: Bench) -> None:
     status, _, body = await bench.ask("GET", "/set?key=k%20y&value=v%20w")
     assert (status, json.loads(body)) == (200, {"ok": True, "revision": 1})
     assert (await bench.ask("GET", "/get?key=k%20y"))[2] == b"v w"
@@ -167,20 +167,20 @@ async def test_the_paths_of_other_stores(bench: Bench) -> None:
         assert (await bench.ask("GET", path))[0] == 400
 
 
-async def test_messages(bench: Bench) -> None:
+async def test_send_routes_pass_on_the_target_and_options(bench: Bench) -> None:
     status, headers, body = await bench.ask("POST", "/v1/send?key=k&idempotent=true", b"hello")
     assert (status, body, headers["parti-epoch"]) == (200, b"reply to hello", "7")
     await bench.ask("POST", "/v1/send?partition=3&timeout_ms=200", b"hello")
     status, _, body = await bench.ask("GET", "/send?partition=3&message=hello")
     assert json.loads(body) == {"partition": 3, "epoch": 7, "message": "reply to hello"}
-    by_key, by_partition, seed = bench.sends.sent
+    by_key, by_partition, by_get = bench.sends.sent
     assert (by_key.partition, by_key.key, by_key.idempotent) == (BY_KEY, b"k", True)
     assert (by_partition.partition, by_partition.timeout_ms) == (3, 200)
-    assert (seed.partition, seed.payload, seed.idempotent) == (3, b"hello", False)
+    assert (by_get.partition, by_get.payload, by_get.idempotent) == (3, b"hello", False)
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "says"),
+    ("method", "path", "reason"),
     [
         ("POST", "/v1/send", "either key or partition"),
         ("POST", "/v1/send?key=a&partition=1", "either key or partition"),
@@ -190,10 +190,12 @@ async def test_messages(bench: Bench) -> None:
         ("PUT", "/v1/kv/", "a key of 0 bytes"),
     ],
 )
-async def test_bad_requests(bench: Bench, method: str, path: str, says: str) -> None:
+async def test_an_invalid_request_gets_400_with_the_reason(
+    bench: Bench, method: str, path: str, reason: str
+) -> None:
     status, _, body = await bench.ask(method, path, b"x")
     assert status == 400
-    assert says in json.loads(body)["message"]
+    assert reason in json.loads(body)["message"]
 
 
 async def test_a_key_has_a_limit(bench: Bench) -> None:
@@ -201,21 +203,21 @@ async def test_a_key_has_a_limit(bench: Bench) -> None:
     assert (status, json.loads(body)["reason"]) == (413, "PAYLOAD_TOO_LARGE")
 
 
-async def test_failures_say_whether_it_ran(bench: Bench) -> None:
+async def test_a_failure_reports_whether_the_message_ran(bench: Bench) -> None:
     status, _, body = await bench.ask("POST", "/v1/send?key=k", b"fail")
     assert status == 503
     assert json.loads(body) == {
         "reason": "NO_WORKER",
         "executed": "NO",
-        "message": "nobody there",
+        "message": "no worker",
     }
 
 
-async def test_a_leaving_sidecar_takes_no_more_requests(bench: Bench) -> None:
+async def test_a_stopping_sidecar_refuses_new_requests(bench: Bench) -> None:
     await bench.paths.leave(asyncio.Event().wait)
     status, _, body = await bench.ask("POST", "/v1/send?key=k", b"hello")
-    told = json.loads(body)
-    assert (status, told["reason"], told["executed"]) == (503, "DRAINING", "NO")
+    fields = json.loads(body)
+    assert (status, fields["reason"], fields["executed"]) == (503, "DRAINING", "NO")
     assert not bench.sends.sent
 
 
@@ -267,7 +269,7 @@ async def test_the_largest_value_fits_and_a_larger_one_does_not(bench: Bench) ->
     assert json.loads(body) == {
         "reason": "PAYLOAD_TOO_LARGE",
         "executed": "NO",
-        "message": "a body of more than 1048576 bytes",
+        "message": "the request body exceeds the limit of 1048576 bytes",
     }
 
 
@@ -278,7 +280,7 @@ async def test_other_methods_are_refused_and_counted_by_route(bench: Bench) -> N
     assert bench.server.answers["/v1/kv/", 404] == 1
 
 
-# --- who may ask ------------------------------------------------------------------------------
+# --- access control ---
 
 
 def request_from(peer: str, host: str = "localhost:5103", **headers: str) -> HttpRequest:
@@ -294,28 +296,28 @@ def request_from(peer: str, host: str = "localhost:5103", **headers: str) -> Htt
         ("::ffff:127.0.0.1", "127.0.0.1"),
     ],
 )
-def test_this_machine_may_ask(peer: str, host: str) -> None:
-    assert why_stranger(request_from(peer, host)) == ""
+def test_loopback_clients_are_local(peer: str, host: str) -> None:
+    assert why_not_local(request_from(peer, host)) == ""
 
 
 @pytest.mark.parametrize("peer", ["10.0.0.7", "::ffff:10.0.0.7", "fe80::1", "", "nonsense"])
-def test_nobody_else_may_ask(peer: str) -> None:
-    assert "only for this machine" in why_stranger(request_from(peer))
+def test_other_addresses_are_not_local(peer: str) -> None:
+    assert "only for this machine" in why_not_local(request_from(peer))
 
 
 @pytest.mark.parametrize("host", ["a.b", "", "10.0.0.7:5103", "[bad"])
-def test_another_name_of_this_machine_is_refused(host: str) -> None:
-    """A page may have its own name resolve to the loopback address."""
-    assert "Host header" in why_stranger(request_from("127.0.0.1", host))
+def test_a_non_loopback_host_header_is_refused(host: str) -> None:
+    """With DNS rebinding, another site's name can resolve to the loopback address."""
+    assert "Host header" in why_not_local(request_from("127.0.0.1", host))
 
 
-def test_pages_of_other_sites_may_not_ask() -> None:
+def test_cross_site_requests_are_not_local() -> None:
     for headers in ({"origin": "https://a"}, {"sec_fetch_site": "cross-site"}):
-        assert "other sites" in why_stranger(request_from("127.0.0.1", **headers))
-    assert not why_stranger(request_from("127.0.0.1", sec_fetch_site="none"))
+        assert "other sites" in why_not_local(request_from("127.0.0.1", **headers))
+    assert not why_not_local(request_from("127.0.0.1", sec_fetch_site="none"))
 
 
-async def test_strangers_get_403(bench: Bench) -> None:
+async def test_a_cross_site_write_gets_403_and_changes_nothing(bench: Bench) -> None:
     status, _, body = await bench.ask("GET", "/set?key=k&value=v", origin="https://a")
     assert status == 403
     assert "other sites" in json.loads(body)["message"]
@@ -323,7 +325,7 @@ async def test_strangers_get_403(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("revision", ["*", '"1"'])
-async def test_no_key_is_both_there_and_absent(bench: Bench, revision: str) -> None:
+async def test_contradictory_conditions_fail_the_write(bench: Bench, revision: str) -> None:
     both = {"if_match": revision, "if_none_match": "*"}
     assert (await bench.ask("PUT", "/v1/kv/a", b"1", **both))[0] == 412
     assert (await bench.ask("PUT", "/v1/kv/a", b"1", if_match='"0"', if_none_match="*"))[0] == 200
@@ -333,7 +335,7 @@ async def test_no_key_is_both_there_and_absent(bench: Bench, revision: str) -> N
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "says"),
+    ("method", "path", "reason"),
     [
         ("POST", "/v1/send?key=a&key=b", "key is given twice"),
         ("POST", "/v1/send?partition=1&partition=2", "partition is given twice"),
@@ -342,12 +344,12 @@ async def test_no_key_is_both_there_and_absent(bench: Bench, revision: str) -> N
         ("POST", f"/v1/send?partition={BY_KEY}", "BAD_PARTITION"),
     ],
 )
-async def test_an_unclear_query_does_nothing(
-    bench: Bench, method: str, path: str, says: str
+async def test_an_ambiguous_query_is_refused_without_effect(
+    bench: Bench, method: str, path: str, reason: str
 ) -> None:
     status, _, body = await bench.ask(method, path)
     assert (status, bench.sends.sent, bench.store.revision) == (400, [], 0)
-    assert says in body.decode()
+    assert reason in body.decode()
 
 
 async def test_a_query_may_repeat_its_key_and_override_an_option(bench: Bench) -> None:

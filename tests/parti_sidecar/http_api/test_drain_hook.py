@@ -1,4 +1,4 @@
-"""`GET /wait-for-drain` always ends, and begins no drain."""
+"""`GET /wait-for-drain` always responds, and never starts a drain."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Member:
         await self.begun.wait()
 
     async def hand_over_partitions(self) -> None:
-        assert self.begun.is_set(), "anybody may call the hook"
+        assert self.begun.is_set(), "an unauthenticated hook must not start a drain"
         await self.ended.wait()
 
 
@@ -33,7 +33,7 @@ async def ask(member: Member, drain_ms: int, times: int = 1) -> list[HttpRespons
     return answers
 
 
-async def test_it_says_how_far_the_drain_came(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_hook_reports_the_state_of_the_drain(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(drain_hook, "BEGIN_S", 0.01)
     member = Member()
     answers = await ask(member, 3_600_000)
@@ -41,10 +41,10 @@ async def test_it_says_how_far_the_drain_came(monkeypatch: pytest.MonkeyPatch) -
     answers += await ask(member, 20)
     member.ended.set()
     answers += await ask(member, 3_600_000)
-    told = [(each.status, json.loads(each.body)["drain"]) for each in answers]
-    assert told == [(200, "not begun"), (200, "running"), (200, "ended")]
+    states = [(each.status, json.loads(each.body)["drain"]) for each in answers]
+    assert states == [(200, "not begun"), (200, "running"), (200, "ended")]
 
 
-async def test_few_may_wait() -> None:
+async def test_waiting_hook_requests_are_limited() -> None:
     answers = await ask(Member(), 1, drain_hook.WAITING_MAX + 1)
     assert Counter(each.status for each in answers) == {200: drain_hook.WAITING_MAX, 429: 1}

@@ -1,4 +1,4 @@
-"""Who may watch the live page and give orders on it, and which moves it finds."""
+"""The live page: access to events and controls, and the list of recent moves."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.parti_sidecar.fake_host import FakeCluster
 WAITING = ClusterPage("", "m1", "waiting", 0, 0, 0, 0, 0, ())
 OWN = {"origin": "http://localhost:5103", "content-type": "application/json"}
 DRAIN = b'{"action": "drain", "member": "000000000000000a"}'
-STRANGERS = [
+NOT_LOCAL = [
     {"peer": "192.0.2.1"},
     {"host": "a", "origin": "http://a"},
     {"sec-fetch-site": "same-site"},
@@ -37,17 +37,17 @@ def leader(monkeypatch: pytest.MonkeyPatch) -> AsyncMock:
     return order
 
 
-async def ask(said: dict[str, str], body: bytes = b"", *, controls: bool = True) -> HttpResponse:
+async def ask(given: dict[str, str], body: bytes = b"", *, controls: bool = True) -> HttpResponse:
     host = Mock(member=None, me=1)
     routes = LivePage(host, lambda: WAITING, Survey(host), controls=controls).routes
     method, path = ("POST", "/live/order") if body else ("GET", "/live/events")
-    headers, peer = {"host": "localhost:5103"} | said, said.get("peer", "::1")
+    headers, peer = {"host": "localhost:5103"} | given, given.get("peer", "::1")
     return await routes[path][method](HttpRequest(method, path, "", headers, body, peer))
 
 
-@pytest.mark.parametrize("said", STRANGERS)
-async def test_strangers_get_no_events(said: dict[str, str]) -> None:
-    answer = await ask(said)
+@pytest.mark.parametrize("given", NOT_LOCAL)
+async def test_non_local_clients_get_no_events(given: dict[str, str]) -> None:
+    answer = await ask(given)
     assert (answer.status, answer.stream) == (403, None)
 
 
@@ -66,7 +66,7 @@ async def test_viewers_are_limited() -> None:
     assert (await watch(request)).status == 200
 
 
-async def test_a_member_without_a_cluster_has_events_that_say_so() -> None:
+async def test_events_report_that_the_member_has_no_cluster() -> None:
     async with aclosing((await ask({})).stream) as events:
         data = json.loads((await anext(events)).removeprefix(b"data: "))
     assert data["rates"] is None
@@ -74,11 +74,13 @@ async def test_a_member_without_a_cluster_has_events_that_say_so() -> None:
 
 
 @pytest.mark.parametrize(
-    "said",
-    [*STRANGERS, {"origin": ""}, {"origin": "http://localhost:80"}, {"content-type": "text/plain"}],
+    "given",
+    [*NOT_LOCAL, {"origin": ""}, {"origin": "http://localhost:80"}, {"content-type": "text/plain"}],
 )
-async def test_only_the_page_itself_gives_orders(said: dict[str, str], leader: AsyncMock) -> None:
-    assert (await ask(OWN | said, DRAIN)).status == 403
+async def test_only_the_page_itself_may_send_commands(
+    given: dict[str, str], leader: AsyncMock
+) -> None:
+    assert (await ask(OWN | given, DRAIN)).status == 403
     leader.assert_not_called()
 
 
@@ -86,11 +88,11 @@ async def test_only_the_page_itself_gives_orders(said: dict[str, str], leader: A
     ("setting", "tls_dir", "status"),
     [("auto", "", 200), ("auto", "tls", 403), ("on", "tls", 200), ("off", "", 403)],
 )
-async def test_controls_do_not_bypass_roles_unasked(
+async def test_controls_are_off_by_default_with_tls(
     setting: str, tls_dir: str, status: int, leader: AsyncMock
 ) -> None:
     config = SidecarConfig(data_dir=Path(), tls_dir=tls_dir, page_controls=PageControls(setting))
-    assert (await ask(OWN, DRAIN, controls=config.page_takes_orders)).status == status
+    assert (await ask(OWN, DRAIN, controls=config.page_accepts_commands)).status == status
     assert leader.called == (status == 200)
 
 
@@ -105,12 +107,12 @@ async def test_controls_do_not_bypass_roles_unasked(
         (b"}", b""),
     ],
 )
-async def test_bad_orders_are_refused(old: bytes, new: bytes, leader: AsyncMock) -> None:
+async def test_invalid_commands_are_refused(old: bytes, new: bytes, leader: AsyncMock) -> None:
     assert (await ask(OWN, DRAIN.replace(old, new))).status == 400
     leader.assert_not_called()
 
 
-async def test_an_order_that_may_have_been_carried_out_is_called_unknown(leader: AsyncMock) -> None:
+async def test_a_command_that_may_have_run_reports_an_unknown_outcome(leader: AsyncMock) -> None:
     leader.side_effect = PartiError(Failure(Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN, "late"))
     assert b"outcome unknown" in (await ask(OWN, DRAIN)).body
 

@@ -1,4 +1,4 @@
-"""Queries as people type them."""
+"""Parsing of URL query options."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from parti_sidecar.http_api.queries import flag, parse_query
 
 
 @pytest.mark.parametrize(("on", "off"), [("True", "false"), ("YES", "no"), ("on", "off"), (1, 0)])
-def test_a_flag_takes_the_words_that_settings_take(on: object, off: object) -> None:
+def test_a_query_flag_accepts_the_same_booleans_as_settings(on: object, off: object) -> None:
     query = parse_query(f"idempotent={on}&stale={off}")
     assert flag(query, "idempotent")
     assert not flag(query, "stale")

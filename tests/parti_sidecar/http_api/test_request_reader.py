@@ -1,4 +1,4 @@
-"""The reader against h11, with which release 0.1 read requests: both take and refuse the same."""
+"""The request reader accepts and refuses the same input as h11, which release 0.1 used."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from parti_sidecar.http_api.request_reader import HEAD_BYTES_MAX, RequestReader
 POST = b"POST /v1/send?key=a HTTP/1.1\r\nHost: x\r\n"
 CHUNKS = POST + b"Transfer-Encoding: Chunked\r\n\r\n"
 NEXT = b"GET /next HTTP/1.1\r\nHost: x\r\n\r\n"
-TAKEN = {
+ACCEPTED = {
     "plain": POST + b"Content-Length: 5\r\n\r\nhello",
     "empty lines first": b"\r\n\n" + NEXT,
     "folded": POST + b"A: b \r\n \tc\r\n\td\r\n \r\n\r\n",
@@ -64,7 +64,7 @@ def _seen(method: str, target: str, fields: dict[str, str], body: bytes) -> obje
 
 
 def ours(pieces: list[bytes]) -> list[object]:
-    """The requests of a connection, and then how it stands."""
+    """Return the requests that the reader parses, followed by the connection's final state."""
     reader, seen = RequestReader("", 1 << 20), []
     for piece in pieces:
         reader.feed(piece)
@@ -106,9 +106,9 @@ def released(raw: bytes) -> list[object]:
     return [*seen, "open"]
 
 
-@pytest.mark.parametrize("form", TAKEN)
-def test_a_form_that_was_taken_is_taken_wherever_it_is_cut(form: str) -> None:
-    raw = NEXT + TAKEN[form] + NEXT
+@pytest.mark.parametrize("form", ACCEPTED)
+def test_requests_that_h11_accepts_are_accepted_however_they_are_split(form: str) -> None:
+    raw = NEXT + ACCEPTED[form] + NEXT
     expected = released(raw)
     assert "refused" not in expected
     for cut in range(len(raw)):
@@ -117,13 +117,13 @@ def test_a_form_that_was_taken_is_taken_wherever_it_is_cut(form: str) -> None:
 
 
 @pytest.mark.parametrize("form", REFUSED)
-def test_a_form_that_was_refused_is_refused(form: str) -> None:
+def test_requests_that_h11_refuses_are_refused(form: str) -> None:
     assert ours([REFUSED[form]]) == released(REFUSED[form]) == ["refused"]
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_damaged_requests_are_read_as_they_were(seed: int) -> None:
-    rng, forms = random.Random(seed), list(TAKEN.values())
+def test_mutated_requests_are_parsed_like_h11(seed: int) -> None:
+    rng, forms = random.Random(seed), list(ACCEPTED.values())
     lines = b"".join(forms).splitlines(keepends=True)
     for _ in range(2_000):
         raw = b"".join(rng.choices(forms, k=2))
@@ -137,7 +137,7 @@ def test_damaged_requests_are_read_as_they_were(seed: int) -> None:
 
 
 @pytest.mark.parametrize(("version", "awaits"), [(b"1.1", True), (b"1.0", False)])
-def test_only_a_caller_that_knows_interim_answers_gets_one(version: bytes, *, awaits: bool) -> None:
+def test_only_http_1_1_clients_get_100_continue(version: bytes, *, awaits: bool) -> None:
     reader = RequestReader("", 1)
     reader.feed(POST.replace(b"1.1", version) + b"Expect: a, 100-Continue\nContent-Length: 1\n\n")
     assert reader.awaits_continue is awaits
@@ -146,13 +146,13 @@ def test_only_a_caller_that_knows_interim_answers_gets_one(version: bytes, *, aw
 @pytest.mark.parametrize("form", ["plain", "chunks"])
 def test_a_body_that_comes_with_its_head_is_limited_too(form: str) -> None:
     reader = RequestReader("", 4)
-    reader.feed(TAKEN[form])
+    reader.feed(ACCEPTED[form])
     assert reader.refusal is not None
     assert (reader.refusal.status, len(reader.requests)) == (413, 0)
 
 
 @pytest.mark.parametrize("key", ["café", "a b"])
-def test_a_key_that_was_typed_into_the_url_is_refused_with_the_cause(key: str) -> None:
+def test_an_unencoded_key_in_the_url_is_refused_with_the_cause(key: str) -> None:
     reader = RequestReader("", 1)
     reader.feed(POST.replace(b"=a", f"={key}".encode()) + b"\r\n")
     assert reader.refusal is not None

@@ -1,4 +1,4 @@
-"""Messages from the HTTP entry through a real router to an HTTP server, singly and in batches."""
+"""Single and batched messages from the HTTP API through a real router to an HTTP worker."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ POST = b"POST /v1/send?key=a HTTP/1.1\r\nHost: localhost\r\n"
 TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
-async def test_headers_travel_and_answers_say_where_it_ran() -> None:
+async def test_headers_are_forwarded_and_the_response_names_the_partition() -> None:
     async with running(8) as rig, asyncio.TaskGroup() as group:
         headers = (
             f"Content-Type: text/csv\r\nTraceParent: {TRACE}\r\nbaggage: a=1\r\nbaggage: b=%20\r\n"
@@ -30,25 +30,25 @@ async def test_headers_travel_and_answers_say_where_it_ran() -> None:
         posted = group.create_task(rig.post("/v1/send?key=b+%C3%B6", b"hi", headers))
         request = await rig.app.next()
         request.answer()
-        travelled = {
+        forwarded = {
             "content-type": "text/csv",
             "traceparent": TRACE,
             "baggage": "a=1,b=%20",
             "parti-h-city": "K%C3%B6ln %25",
             "parti-key": "b%20%C3%B6",
         }
-        assert travelled.items() <= request.headers.items()
+        assert forwarded.items() <= request.headers.items()
         assert "mine" not in request.headers.values()
         assert (await posted).headers["parti-partition"] == request.headers["parti-partition"]
 
 
-async def test_large_baggage_is_left_behind_but_large_headers_are_refused() -> None:
+async def test_large_baggage_is_dropped_but_large_headers_are_refused() -> None:
     async with running() as rig:
         rig.app.echoes = True
         large = "a" * 8_000
         assert (await rig.post("/v1/send?key=a", b"", f"baggage: {large}\r\n")).line == "200 OK"
-        told = (await rig.post("/v1/send?key=a", b"", f"parti-h-a: {large}\r\n")).headers
-        assert (told["parti-reason"], told["parti-executed"]) == ("PAYLOAD_TOO_LARGE", "no")
+        received = (await rig.post("/v1/send?key=a", b"", f"parti-h-a: {large}\r\n")).headers
+        assert (received["parti-reason"], received["parti-executed"]) == ("PAYLOAD_TOO_LARGE", "no")
 
 
 @pytest.mark.parametrize(
@@ -59,13 +59,13 @@ async def test_large_baggage_is_left_behind_but_large_headers_are_refused() -> N
         POST.replace(b"\r", b"") + b"Content-Length: 2\n\nhi",
     ],
 )
-async def test_requests_as_clients_write_them(raw: bytes) -> None:
+async def test_upgrade_chunked_and_bare_lf_requests_are_served(raw: bytes) -> None:
     async with running() as rig:
         rig.app.echoes = True
         assert [each.body for each in await rig.talk(raw * 2, 2)] == [b"hi", b"hi"]
 
 
-async def test_pipelined_requests_are_answered_in_order_up_to_a_wrong_one() -> None:
+async def test_pipelined_requests_are_answered_in_order_up_to_an_invalid_one() -> None:
     async with running() as rig:
         rig.app.echoes = True
         missing = b"GET /none HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -81,7 +81,7 @@ async def test_pages_of_other_sites_cannot_send(path: str) -> None:
         assert answer.line == "403 Forbidden"
 
 
-async def test_a_caller_that_writes_far_too_much_still_reads_why() -> None:
+async def test_a_client_that_sends_an_oversized_body_can_read_the_refusal() -> None:
     async with running() as rig:
         answer = await rig.post("/v1/send?key=a", bytes(16 << 20))
         assert answer.headers["parti-reason"] == "PAYLOAD_TOO_LARGE"
@@ -98,7 +98,7 @@ async def test_unanswered_requests_share_a_limit_of_bytes(monkeypatch: pytest.Mo
         await until(lambda: rig.server.local.unanswered_bytes == 0)
 
 
-async def test_a_stranded_sidecar_answers_those_who_wait() -> None:
+async def test_a_stopping_sidecar_without_peers_fails_pending_requests() -> None:
     async with running() as rig, asyncio.TaskGroup() as group:
         posted = group.create_task(rig.post("/v1/send?key=a"))
         await rig.app.next()
@@ -133,12 +133,12 @@ async def test_lines_have_the_headers_of_their_request_and_their_own() -> None:
         group.create_task(rig.post("/v1/send-many", line, "Parti-H-A: 1\r\nContent-Type: x/y\r\n"))
         request = await rig.app.next()
         request.answer()
-        travelled = {"parti-h-a": "1", "parti-h-b": "2", "content-type": "application/json"}
-        assert travelled.items() <= request.headers.items()
+        forwarded = {"parti-h-a": "1", "parti-h-b": "2", "content-type": "application/json"}
+        assert forwarded.items() <= request.headers.items()
 
 
 @pytest.mark.parametrize(
-    ("second", "says"),
+    ("second", "reason"),
     [
         (b"{", "line 2"),
         (b"{}", "either key or partition"),
@@ -149,14 +149,14 @@ async def test_lines_have_the_headers_of_their_request_and_their_own() -> None:
         pytest.param(b'{"key": "a"}\n' * batches.LINES_MAX, "more than 4096", id="many"),
     ],
 )
-async def test_a_wrong_line_refuses_the_whole_batch(second: bytes, says: str) -> None:
+async def test_an_invalid_line_fails_the_whole_batch(second: bytes, reason: str) -> None:
     async with running() as rig:
         answer = await rig.post("/v1/send-many", b'{"key": "a"}\n' + second)
-        assert says in answer.json_lines[0]["message"]
+        assert reason in answer.json_lines[0]["message"]
         assert (answer.headers["parti-executed"], rig.router.stats.accepted) == ("no", 0)
 
 
-async def test_the_answers_of_batches_have_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_buffered_batch_replies_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(batches, "ANSWER_BYTES_MAX", 10)
     async with running() as rig:
         rig.app.echoes = True
@@ -165,20 +165,20 @@ async def test_the_answers_of_batches_have_a_limit(monkeypatch: pytest.MonkeyPat
             assert (kept["data"], dropped["executed"]) == ("", "YES")
 
 
-async def test_callers_of_this_machine_cannot_shut_out_the_kubelet() -> None:
+async def test_local_clients_cannot_use_up_the_kubelets_connections() -> None:
     server = HttpServer(1)
     groups = (True, True, False)
-    taken = [server.admit(Mock(owes_a_request=False), local=each) is not None for each in groups]
+    admitted = [server.admit(Mock(is_idle=False), local=each) is not None for each in groups]
     await server.stop()
-    assert taken == [True, False, True]
+    assert admitted == [True, False, True]
 
 
-def test_callers_get_the_open_files_that_are_left() -> None:
+def test_http_connections_are_limited_to_the_remaining_file_descriptors() -> None:
     assert http_connections_for(65_536, Connections()) == LOCAL_CONNECTIONS_MAX
     assert http_connections_for(1_024, connections_for(1_024, 1_024)) == CONNECTIONS_MAX
 
 
-async def test_a_chain_with_an_endless_number_leaves_no_message_unanswered() -> None:
+async def test_a_huge_number_in_the_chain_header_does_not_block_other_messages() -> None:
     lines = b'{"key": "a", "headers": {"parti-chain": "%b"}}\n{"key": "b", "data": "fine"}'
     async with running() as rig:
         rig.app.echoes = True
@@ -187,19 +187,21 @@ async def test_a_chain_with_an_endless_number_leaves_no_message_unanswered() -> 
 
 
 @pytest.mark.parametrize(
-    ("path", "own", "told"),
+    ("path", "own", "received"),
     [
         ("/v1/send?key=a", "", "gzip"),
         ("/v1/send?key=a", "Parti-H-Content-Encoding: mine\r\n", "mine"),
         ("/v1/send-many", "", None),
     ],
 )
-async def test_the_encoding_of_a_payload_travels(path: str, own: str, told: str | None) -> None:
+async def test_the_content_encoding_of_a_payload_is_forwarded(
+    path: str, own: str, received: str | None
+) -> None:
     async with running() as rig, asyncio.TaskGroup() as group:
         group.create_task(rig.post(path, b'{"key": "a"}', f"{own}Content-Encoding: gzip\r\n"))
         request = await rig.app.next()
         request.answer()
-    assert request.headers.get("parti-h-content-encoding") == told
+    assert request.headers.get("parti-h-content-encoding") == received
 
 
 async def test_a_compressed_batch_is_refused_with_the_cause() -> None:

@@ -1,4 +1,4 @@
-"""The HTTP port over real sockets: what is answered, and what ends a connection."""
+"""The HTTP server over real sockets: responses, limits and the closing of connections."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CLOSE = "Host: x\r\nConnection: close\r\n"
 
 
 class View:
-    """What a driver tells, as a test likes it."""
+    """A fake `SidecarView` whose state the test sets."""
 
     def __init__(self) -> None:
         self.missing: tuple[str, ...] = ()
@@ -44,8 +44,8 @@ class View:
 
 
 async def echo(request: HttpRequest) -> HttpResponse:
-    told = f"{request.method} {request.query} {len(request.body)}"
-    return HttpResponse(200, told.encode())
+    text = f"{request.method} {request.query} {len(request.body)}"
+    return HttpResponse(200, text.encode())
 
 
 async def crash(_request: HttpRequest) -> HttpResponse:
@@ -62,7 +62,7 @@ async def page(_request: HttpRequest) -> HttpResponse:
 
 async def sleep(_request: HttpRequest) -> HttpResponse:
     await asyncio.Event().wait()
-    raise AssertionError("nobody sets it")
+    raise AssertionError("the event is never set")
 
 
 @asynccontextmanager
@@ -86,7 +86,7 @@ async def serving(view: View | None = None) -> AsyncIterator[tuple[HttpServer, s
 
 
 async def talk(address: str, raw: bytes) -> tuple[int, dict[str, str], bytes]:
-    """Send bytes, read to the end of the connection; the first answer."""
+    """Send raw bytes, read until the connection closes, and return the first response."""
     async with asyncio.timeout(DEADLINE_S):
         reader, writer = await asyncio.open_connection(*split_address(address))
         writer.write(raw)
@@ -103,7 +103,7 @@ async def get(address: str, path: str, method: str = "GET") -> tuple[int, dict[s
     return await talk(address, f"{method} {path} HTTP/1.1\r\n{CLOSE}\r\n".encode())
 
 
-async def test_probes_tell_why_not() -> None:
+async def test_probes_list_their_unmet_conditions() -> None:
     view = View()
     async with serving(view) as (_, address):
         for path in ("/startupz", "/healthz", "/readyz"):
@@ -142,7 +142,7 @@ async def test_the_page_shows_members_and_escapes_their_names() -> None:
     assert "64 partitions, 1 free, 2 on the move" in text
 
 
-async def test_the_page_of_a_waiting_member_says_so() -> None:
+async def test_the_page_shows_that_a_member_has_no_cluster() -> None:
     view = View()
     view.page = ClusterPage("", "m1", "waiting", 0, 0, 0, 0, 0, ())
     async with serving(view) as (_, address):
@@ -186,7 +186,7 @@ async def test_bodies_are_read_up_to_the_limit() -> None:
         assert (status, headers["connection"]) == (413, "close")
 
 
-async def test_a_caller_that_asks_first_is_told_to_go_on() -> None:
+async def test_expect_100_continue_is_answered() -> None:
     async with serving() as (_, address), asyncio.timeout(DEADLINE_S):
         reader, writer = await asyncio.open_connection(*split_address(address))
         head = f"PUT /echo HTTP/1.1\r\n{CLOSE}Expect: 100-continue\r\nContent-Length: 1\r\n\r\n"
@@ -208,14 +208,16 @@ async def test_a_caller_that_asks_first_is_told_to_go_on() -> None:
         (b"GET / HTTP/1.1\r\nHost: x\r\nA: " + b"b" * (32 << 10), 431),
     ],
 )
-async def test_what_is_no_http_is_refused_and_the_server_goes_on(raw: bytes, status: int) -> None:
+async def test_malformed_requests_are_refused_and_the_server_continues(
+    raw: bytes, status: int
+) -> None:
     async with serving() as (_, address):
         found, headers, _ = await talk(address, raw)
         assert (found, headers["connection"]) == (status, "close")
         assert (await get(address, "/healthz"))[0] == 200
 
 
-async def test_a_failing_handler_tells_nothing_and_the_server_goes_on(
+async def test_a_handler_exception_is_logged_and_hidden_from_the_client(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with serving() as (_, address):
@@ -225,19 +227,20 @@ async def test_a_failing_handler_tells_nothing_and_the_server_goes_on(
         assert (await get(address, "/healthz"))[0] == 200
 
 
-async def test_a_slow_handler_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_slow_handler_gets_504(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http, "HANDLER_TIMEOUT_S", 0.01)
     async with serving() as (_, address):
         assert (await get(address, "/sleep"))[0] == 504
 
 
-async def test_a_slow_request_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http_connection, "REQUEST_TIMEOUT_S", 1.0)  # its start must arrive
+async def test_a_slow_request_gets_408(monkeypatch: pytest.MonkeyPatch) -> None:
+    # long enough for the first bytes
+    monkeypatch.setattr(http_connection, "REQUEST_TIMEOUT_S", 1.0)
     async with serving() as (_, address):
         assert (await talk(address, b"GET / HTTP/1.1\r\nHost:"))[0] == 408
 
 
-async def test_an_answer_nobody_takes_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_unread_response_is_aborted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_connection, "ANSWER_TIMEOUT_S", 0.05)
     async with serving() as (server, address), asyncio.timeout(DEADLINE_S):
         reader, writer = await asyncio.open_connection(*split_address(address), limit=1)
@@ -252,7 +255,7 @@ async def test_an_answer_nobody_takes_is_given_up(monkeypatch: pytest.MonkeyPatc
         writer.close()
 
 
-async def test_unread_answers_are_limited_in_bytes_and_the_oldest_goes(
+async def test_unread_responses_are_limited_in_bytes_and_the_oldest_is_dropped(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(http_connection, "ANSWER_TIMEOUT_S", 600.0)
@@ -288,10 +291,10 @@ async def test_a_slow_caller_gets_the_rest_of_the_last_answer() -> None:
     assert len(received.partition(b"\r\n\r\n")[2]) == 60_000
 
 
-async def test_the_rest_of_an_answer_nobody_takes_holds_no_socket(
+async def test_an_unread_remainder_of_a_response_does_not_leak_the_socket(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """What is left is little enough for the server to go on, and more than the kernel takes."""
+    """The remainder is too small to pause writing, but too large for the kernel's buffer."""
     monkeypatch.setattr(http_connection, "ANSWER_TIMEOUT_S", 0.05)
     with socket.socket() as caller:
         caller.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
@@ -319,7 +322,7 @@ async def test_connections_are_bounded() -> None:
         server.local.connections_max = 1
         _, first = await asyncio.open_connection(*split_address(address))
         first.write(b"GET /sleep HTTP/1.1\r\nHost: x\r\n\r\n")
-        await until(lambda: any(not each.owes_a_request for each in server.connections))
+        await until(lambda: any(not each.is_idle for each in server.connections))
         reader, second = await asyncio.open_connection(*split_address(address))
         assert await reader.read() == b""
         assert server.connections_refused == 1
@@ -331,19 +334,19 @@ async def test_connections_are_bounded() -> None:
         assert (await get(address, "/healthz"))[0] == 200
 
 
-async def test_whoever_says_nothing_makes_room_for_a_probe() -> None:
+async def test_an_idle_connection_is_evicted_for_a_probe() -> None:
     async with serving() as (server, address), asyncio.timeout(DEADLINE_S):
         server.local.connections_max = 2
         silent = [await asyncio.open_connection(*split_address(address)) for _ in range(2)]
         await until(lambda: len(server.connections) == 2)
         assert (await get(address, "/healthz"))[0] == 200
-        assert await silent[0][0].read() == b"", "the oldest went"
+        assert await silent[0][0].read() == b"", "the oldest is evicted"
         for _, writer in silent:
             writer.close()
         assert server.connections_refused == 0
 
 
-async def test_where_many_are_held_an_answer_ends_its_connection() -> None:
+async def test_keep_alive_is_disabled_near_the_connection_limit() -> None:
     async with serving() as (server, address):
         server.local.connections_max = 2
         _, idle = await asyncio.open_connection(*split_address(address))

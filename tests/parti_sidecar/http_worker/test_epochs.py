@@ -1,4 +1,4 @@
-"""Order, leases, moves and splits, as an HTTP server sees them."""
+"""Ordering, leases, moves and splits, as an HTTP worker sees them."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ async def test_a_move_waits_for_a_long_request_and_the_next_runs_after_it() -> N
 
 
 @pytest.mark.parametrize("answered_first", [True, False])
-async def test_a_busy_message_moves_along_in_its_place(*, answered_first: bool) -> None:
+async def test_a_busy_message_keeps_its_position_across_a_move(*, answered_first: bool) -> None:
     async with running(1, worker_order=WorkerOrder.KEY) as rig:
         sent = [rig.send(b"a", b"%d" % n) for n in range(3)]
         (await rig.app.next()).answer(429, b"", "Retry-After: 60\r\n")
@@ -40,7 +40,7 @@ async def test_a_busy_message_moves_along_in_its_place(*, answered_first: bool) 
             assert await sent[n] == Outcome(2, b"%d" % n)
 
 
-async def test_keys_run_side_by_side_each_in_order_and_only_under_a_lease() -> None:
+async def test_keys_run_concurrently_each_in_order_and_only_under_a_lease() -> None:
     async with running(1, worker_order=WorkerOrder.KEY) as rig:
         rig.lease(2_000)
         sent = rig.send(b"a", b"a1")
@@ -67,7 +67,7 @@ async def test_without_order_a_partition_gets_half_of_the_connections() -> None:
             await rig.app.gets_nothing()
 
 
-async def test_after_a_timeout_nothing_begins_and_the_others_may_finish() -> None:
+async def test_after_a_timeout_no_request_starts_and_running_ones_may_finish() -> None:
     async with running(
         1, worker_order=WorkerOrder.KEY, worker_timeout_ms=6_000, worker_concurrency=4
     ) as rig:
@@ -101,7 +101,7 @@ async def test_put_comes_before_the_messages_and_delete_after_them() -> None:
         assert await rig.grant_again() == [0]
 
 
-async def test_a_partition_that_cannot_be_loaded_is_given_back_with_the_reason() -> None:
+async def test_a_partition_that_fails_to_load_is_released_with_the_reason() -> None:
     async with running(1, worker_partitions_path="/p") as rig:
         (await rig.app.next()).answer(503)
         await until(lambda: rig.verdicts["busy"])
@@ -115,7 +115,7 @@ async def test_a_partition_that_cannot_be_loaded_is_given_back_with_the_reason()
         assert errors == ["PUT: HTTP 500: no database"]
 
 
-async def test_an_epoch_that_is_cut_off_is_hung_up_on_and_not_saved() -> None:
+async def test_a_cut_off_epoch_aborts_its_requests_and_sends_no_delete() -> None:
     async with running(1, worker_partitions_path="/p") as rig:
         (await rig.app.next()).answer()
         sent = rig.send(0)
@@ -127,7 +127,7 @@ async def test_an_epoch_that_is_cut_off_is_hung_up_on_and_not_saved() -> None:
         await rig.app.gets_nothing()
 
 
-async def test_children_of_a_split_are_told_their_ancestors() -> None:
+async def test_children_of_a_split_receive_their_ancestors() -> None:
     async with running(1, worker_partitions_path="/p") as rig:
         await rig.app.next()
         if rig.table.level < 2:
@@ -146,7 +146,7 @@ async def test_children_of_a_split_are_told_their_ancestors() -> None:
         assert (await rig.app.next()).headers["parti-ancestors"] == ancestors
 
 
-async def test_keys_and_headers_of_senders_stay_text() -> None:
+async def test_keys_and_headers_of_senders_are_escaped() -> None:
     async with running(1) as rig:
         values = {"Parti-Epoch": "9", "a b": "ä\r\n100%", "content-type": "x/y\nz", "ce-id": "%20"}
         rig.send(b"a/\r\n\xff+", b"hi", headers=app_pb2.Headers(values=values).SerializeToString())

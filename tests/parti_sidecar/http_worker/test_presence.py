@@ -1,4 +1,4 @@
-"""When an HTTP server counts as there, and which connections to it are used."""
+"""Attaching and detaching an HTTP worker by its health, and reuse of connections."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from parti_sidecar.http_worker.attachment import FINISH_MS
 from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import failure_of, running
 
-SILENT, WELL = Answer(Verdict.TIMED_OUT, 0, b""), Answer(Verdict.OK, 200, b"")
+SILENT, HEALTHY = Answer(Verdict.TIMED_OUT, 0, b""), Answer(Verdict.OK, 200, b"")
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
@@ -34,7 +34,7 @@ async def test_messages_may_be_sent_before_the_application_listens(host: str) ->
         assert rig.app.probes == []
 
 
-async def test_a_unix_socket(tmp_path: Path) -> None:
+async def test_the_worker_may_listen_on_a_unix_socket(tmp_path: Path) -> None:
     async with running(listens=False, worker_url=f"unix:{tmp_path}/s:/in") as rig:
         await rig.app.listen(f"{tmp_path}/s")
         await rig.attached()
@@ -42,7 +42,7 @@ async def test_a_unix_socket(tmp_path: Path) -> None:
         assert (await rig.app.next()).line == "POST /in"
 
 
-async def test_the_end_of_the_process_is_noticed_without_a_message() -> None:
+async def test_the_workers_exit_is_detected_without_traffic() -> None:
     async with running() as rig:
         await rig.app.aclose()
         await until(lambda: rig.router.stats.workers_lost)
@@ -69,7 +69,7 @@ async def test_a_server_that_shuts_down_has_some_time_to_answer() -> None:
         assert not not_begun.done()
 
 
-async def test_a_message_at_the_idle_limit_of_a_server_takes_a_new_connection() -> None:
+async def test_a_connection_near_the_servers_idle_limit_is_not_reused() -> None:
     async with running(worker_concurrency=1) as rig:
         used = []
         for idle_ms in (0, 400, 1_000):
@@ -80,11 +80,11 @@ async def test_a_message_at_the_idle_limit_of_a_server_takes_a_new_connection() 
             await sent
             used.append(request.writer)
         assert used[0] is used[1] is not used[2]
-        request.answer(408)  # nobody has asked
+        request.answer(408)  # an unsolicited response
         await until(request.writer.is_closing)
 
 
-async def test_the_health_path_decides(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_health_path_controls_attachment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bridge, "PROBE_S_MAX", 0.2)
     async with running(worker_health_path="/healthz") as rig:
         rig.app.health = 500
@@ -97,7 +97,7 @@ async def test_the_health_path_decides(monkeypatch: pytest.MonkeyPatch) -> None:
         assert set(rig.app.probes) == {"GET /healthz"}
 
 
-async def test_a_silent_server_is_given_up_until_it_answers(
+async def test_an_unresponsive_worker_is_detached_until_it_responds(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(bridge, "PROBE_S_MAX", 0.2)
@@ -113,9 +113,9 @@ async def test_a_silent_server_is_given_up_until_it_answers(
         assert set(rig.app.probes) == {"OPTIONS *"}
 
 
-async def test_only_failures_in_a_row_count(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_only_consecutive_probe_failures_count(monkeypatch: pytest.MonkeyPatch) -> None:
     """None stands for a probe that is not answered while messages are."""
-    script = [SILENT, SILENT, WELL, SILENT, SILENT, None, SILENT, SILENT, SILENT]
+    script = [SILENT, SILENT, HEALTHY, SILENT, SILENT, None, SILENT, SILENT, SILENT]
     attachment = Mock()
 
     async def probe(_bridge: bridge.Bridge, *, asks: bool) -> Answer:

@@ -1,4 +1,4 @@
-"""Every row of the table of statuses, and answers as different servers write them."""
+"""How each status and response framing of an HTTP worker maps to a message's outcome."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def test_2xx_is_success(status: int, body: bytes) -> None:
 
 
 @pytest.mark.parametrize("status", [429, 503])
-async def test_busy_keeps_its_place_and_is_asked_again(status: int) -> None:
+async def test_a_busy_message_keeps_its_position_and_is_retried(status: int) -> None:
     async with running() as rig:
         first, _ = rig.send(0, b"1"), rig.send(0, b"2")
         for count, (header, pause_ms) in enumerate(
@@ -113,7 +113,7 @@ def test_retry_after_is_seconds_or_a_date(header: bytes, ms: int) -> None:
 
 
 @pytest.mark.parametrize("status", [502, 504])
-async def test_what_a_proxy_says_is_unknown(status: int) -> None:
+async def test_a_gateway_error_is_an_unknown_outcome(status: int) -> None:
     async with running() as rig:
         sent = rig.send(0)
         (await rig.app.next()).answer(status)
@@ -136,9 +136,9 @@ async def test_refused_connections_execute_nothing_and_messages_wait() -> None:
         waiting = [rig.send(0, b"2"), rig.send(0, b"3")]
         await rig.app.stop_listening()
         first.answer(headers="Connection: close\r\n")
-        rig.passes(1_000)  # no other connection is used any more
+        rig.passes(1_000)  # lets the idle connections expire
         await until(lambda: rig.router.stats.workers_lost)
-        assert rig.router.worker_ready, "for the grace"
+        assert rig.router.worker_ready, "during the grace period"
         assert not rig.router.worker_attached
         await rig.app.listen()
         await rig.grant_again()
@@ -148,7 +148,7 @@ async def test_refused_connections_execute_nothing_and_messages_wait() -> None:
 
 
 @pytest.mark.parametrize(
-    "said",
+    "raw",
     [
         b"",
         b"HTTP/1.1 200 OK\r\n",
@@ -158,11 +158,11 @@ async def test_refused_connections_execute_nothing_and_messages_wait() -> None:
         b"hello\r\n",
     ],
 )
-async def test_a_connection_that_ends_before_the_whole_answer_is_unknown(said: bytes) -> None:
+async def test_a_connection_that_ends_before_the_whole_answer_is_unknown(raw: bytes) -> None:
     async with running() as rig:
         sent = rig.send(0)
         request = await rig.app.next()
-        request.writer.write(said)
+        request.writer.write(raw)
         request.writer.close()
         assert (await failure_of(sent))[:2] == UNKNOWN
 
@@ -190,7 +190,7 @@ async def test_a_hanging_handler_ends_its_epoch_and_no_other_partition_waits() -
         assert await behind == Outcome(2, b"behind")
 
 
-async def test_an_impatient_sender_costs_no_epoch_and_no_order() -> None:
+async def test_a_senders_deadline_affects_neither_epoch_nor_order() -> None:
     async with running() as rig:
         impatient, behind = rig.send(0, timeout_ms=10), rig.send(0)
         request = await rig.app.next()
@@ -204,7 +204,7 @@ async def test_an_impatient_sender_costs_no_epoch_and_no_order() -> None:
 
 
 @pytest.mark.parametrize(
-    "said",
+    "raw",
     [
         b"HTTP/1.0 200 OK\r\n\r\nhi",
         b"HTTP/1.1 200 OK\nContent-Length: 2\n\nhi",
@@ -213,16 +213,16 @@ async def test_an_impatient_sender_costs_no_epoch_and_no_order() -> None:
         b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhiHTTP/1.1 204 Twice\r\n\r\n",
     ],
 )
-async def test_answers_in_every_framing(said: bytes) -> None:
+async def test_responses_are_read_in_every_framing(raw: bytes) -> None:
     async with running() as rig:
         sent = rig.send(0)
         request = await rig.app.next()
-        request.writer.write(said)
+        request.writer.write(raw)
         request.writer.close()
         assert await sent == Outcome(1, b"hi")
 
 
-async def test_answers_have_limits() -> None:
+async def test_oversized_response_bodies_and_headers_fail_the_message() -> None:
     async with running(payload_bytes_max=100) as rig:
         sent = rig.send(0)
         (await rig.app.next()).answer(body=bytes(101))
@@ -233,10 +233,11 @@ async def test_answers_have_limits() -> None:
 
 
 def body_follows_at_once(listener: socket.socket) -> bool:
-    """Whether the kernel holds the body back until the head is read, and no longer than that."""
+    """Return whether a body that waits for the head's ACK arrives as soon as the head is read."""
     head = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n"
     with socket.create_connection(listener.getsockname()) as ours, listener.accept()[0] as theirs:
-        ours.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)  # as after some requests
+        # delayed ACKs, as after some requests
+        ours.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
         reader = Connection(Mock(), 100)
         reader.connection_made(Mock(get_extra_info=lambda _name: ours))
         reader.ask(b"")
@@ -249,6 +250,6 @@ def body_follows_at_once(listener: socket.socket) -> bool:
 
 
 def test_a_body_in_a_second_packet_waits_for_no_delayed_acknowledgement() -> None:
-    """A connection shows nothing if this process stood still for the whole delay."""
+    """Retried, because an attempt is inconclusive if this process stalls for the whole delay."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         assert any(body_follows_at_once(listener) for _ in range(50))

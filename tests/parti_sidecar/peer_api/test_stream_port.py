@@ -39,7 +39,7 @@ def test_the_default_stream_port_depends_on_the_other_addresses(
     settings: dict[str, str], usual: str
 ) -> None:
     config = SidecarConfig(data_dir=Path("unused"), **settings)  # type: ignore[arg-type]
-    assert config.usual_stream_address == usual
+    assert config.preferred_stream_address == usual
 
 
 async def test_another_port_is_used_if_the_default_is_taken() -> None:

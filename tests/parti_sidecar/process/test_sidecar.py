@@ -87,5 +87,5 @@ async def test_the_last_member_of_a_cluster_fails_pending_requests_at_shutdown(
         await sidecar.stop()
         answer = await reader.read()
         assert answer.startswith(b"HTTP/1.1 503")
-        assert b"nobody is left" in answer
+        assert b"no other member can answer" in answer
         writer.close()

@@ -1,4 +1,4 @@
-"""The exporter beside a collector that refuses, hangs or breaks off; and the collector's URL."""
+"""The span exporter against collectors that refuse, hang or disconnect, and the collector's URL."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ SPAN = Span("a", 2, Parent("a1" * 16, "b2" * 8, 1), "c3" * 8, "", {}, 1, 2)
 
 @pytest.fixture(autouse=True)
 def _no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Spans leave in pairs or at the end, never by the clock."""
+    """Export in batches of two or at close, never on a timer."""
     changed = {"BATCH_MAX": 2, "QUEUED_MAX": 4, "RETRY_PAUSES_S": (0, 0)}
     for name, value in (changed | dict.fromkeys(("EVERY_S", "FLUSH_S", "TIMEOUT_S"), 60)).items():
         monkeypatch.setattr(exporter, name, value)
@@ -63,7 +63,7 @@ async def exporting(
         ([200], b"\xff<html>", 2, 0),
     ],
 )
-async def test_what_the_collector_answers(
+async def test_the_collectors_status_decides_retries_counts_and_log_lines(
     statuses: list[int], body: bytes, exported: int, lines: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -73,30 +73,30 @@ async def test_what_the_collector_answers(
         return HttpResponse(left.pop(0), body)
 
     async with exporting(answer) as (_, counts, server):
-        await eventually(lambda: counts.exported + counts.failed == 2, "an end")
+        await eventually(lambda: counts.exported + counts.failed == 2, "the export to finish")
     assert (counts.exported, sum(server.answers.values())) == (exported, len(statuses))
     assert sum(record.name == exporter.__name__ for record in caplog.records) == lines
 
 
-async def test_a_collector_that_hangs_costs_spans_and_the_rest_leaves_at_the_end() -> None:
-    asked, go_on = asyncio.Event(), asyncio.Event()
+async def test_a_hanging_collector_drops_excess_spans_and_close_flushes_the_rest() -> None:
+    asked, resume = asyncio.Event(), asyncio.Event()
 
     async def answer(_request: HttpRequest) -> HttpResponse:
         asked.set()
-        await go_on.wait()
+        await resume.wait()
         return HttpResponse(200, b"{}")
 
     async with exporting(answer) as (export, counts, _):
         await asked.wait()
         for _ in range(7):
             export.add(SPAN)
-        go_on.set()
-        await eventually(lambda: counts.exported == 6, "those that had room")
+        resume.set()
+        await eventually(lambda: counts.exported == 6, "the queued spans")
         export.add(SPAN)
     assert counts == SpanCounts(exported=7, dropped=3)
 
 
-async def test_a_collector_that_goes_away_is_named_in_the_log(
+async def test_a_collector_outage_is_logged(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exporter, "RETRY_PAUSES_S", ())
@@ -110,7 +110,7 @@ async def test_a_collector_that_goes_away_is_named_in_the_log(
         await asked.wait()
         await server.stop()
         await eventually(lambda: counts.failed == 2, "the loss")
-    assert "the collector takes no spans" in caplog.messages
+    assert any("collector failed" in message for message in caplog.messages)
 
 
 async def test_retry_after_delays_retries_and_the_next_batch(
@@ -185,7 +185,7 @@ def test_over_https_only_the_named_collector_gets_spans(
 
 
 @pytest.mark.parametrize(
-    ("typed", "meant"),
+    ("typed", "normalized"),
     [
         ("", ""),
         ("localhost:4318", "http://localhost:4318/v1/traces"),
@@ -193,15 +193,15 @@ def test_over_https_only_the_named_collector_gets_spans(
         ("http://[::1]:1/otlp/v1/traces", "http://[::1]:1/otlp/v1/traces"),
     ],
 )
-def test_urls_as_people_type_them(typed: str, meant: str) -> None:
-    assert CollectorUrl().parse(typed) == meant == CollectorUrl().parse(meant)
+def test_collector_urls_are_normalized(typed: str, normalized: str) -> None:
+    assert CollectorUrl().parse(typed) == normalized == CollectorUrl().parse(normalized)
 
 
 @pytest.mark.parametrize(
     "typed",
     ["grpc://a:4317", "a:x", "a:0", "[::1", ":4318", "a..b", "a/b c", "a/ü", "u:secret@a", 1],
 )
-def test_what_is_no_url_is_refused(typed: object) -> None:
+def test_invalid_collector_urls_are_refused_without_leaking_secrets(typed: object) -> None:
     with pytest.raises(BadValueError) as refused:
         CollectorUrl().parse(typed)
     assert "secret" not in str(refused.value)

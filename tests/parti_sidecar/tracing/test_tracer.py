@@ -1,4 +1,6 @@
-"""Spans of a real router: each stage has one, each of them ends, and no header can do harm."""
+"""The tracer on a real router: one span per stage, every span ends, and bad headers are
+harmless.
+"""
 
 from __future__ import annotations
 
@@ -26,9 +28,9 @@ def headers(**values: str) -> bytes:
 TRACED = headers(traceparent=SAMPLED)
 
 
-def message(said: bytes = TRACED, **how: int) -> SendBatch:
+def message(serialized: bytes = TRACED, **how: int) -> SendBatch:
     batch = fakes.send(b"x", **how)
-    batch.headers[0] = said
+    batch.headers[0] = serialized
     return batch
 
 
@@ -63,7 +65,7 @@ def test_each_span_is_the_parent_of_what_follows(name: str, value: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "said",
+    "serialized",
     [
         headers(traceparent=f"00-{TRACE}-{ROOT}-02"),
         headers(traceparent=f"ff-{TRACE}-{ROOT}-01"),
@@ -76,15 +78,15 @@ def test_each_span_is_the_parent_of_what_follows(name: str, value: str) -> None:
         TRACED + b"\xff",
     ],
 )
-def test_other_headers_pass_untouched(said: bytes) -> None:
+def test_unsampled_or_invalid_trace_headers_pass_unchanged(serialized: bytes) -> None:
     traced = Traced(bench := fakes.serving())
-    bench.send(message(said))
-    assert bench.orders().deliver.headers == {0: said}
+    bench.send(message(serialized))
+    assert bench.orders().deliver.headers == {0: serialized}
     bench.router.close_client(fakes.CLIENT, bench.now_ms)
     assert traced.spans == []
 
 
-def test_the_time_parked_is_told_whether_or_not_an_owner_comes() -> None:
+def test_parked_time_is_recorded_with_or_without_an_owner() -> None:
     traced = Traced(bench := fakes.linked())
     bench.send(message(partition=1))
     bench.send(message(partition=2, first=2, timeout_ms=500))
@@ -93,11 +95,11 @@ def test_the_time_parked_is_told_whether_or_not_an_owner_comes() -> None:
     bench.results(fakes.ok(bench.forwarded()[0][0]))
     bench.tick(400)
     bench.outcomes()
-    told = {each.attributes["parti.parked_ms"]: bool(each.error) for each in traced.spans}
-    assert told == {300: False, 700: True}
+    parked = {each.attributes["parti.parked_ms"]: bool(each.error) for each in traced.spans}
+    assert parked == {300: False, 700: True}
 
 
-def test_spans_end_when_somebody_goes_away() -> None:
+def test_spans_end_when_a_worker_peer_or_client_disconnects() -> None:
     traced = Traced(bench := fakes.serving())
     arriving = fakes.forward(b"x", epoch=1, first=1)
     arriving.headers[0] = TRACED
@@ -132,7 +134,7 @@ def test_open_spans_are_limited_in_number_and_age(monkeypatch: pytest.MonkeyPatc
     assert traced.errors() == [("parti.send", "DEADLINE_EXCEEDED"), ("parti.send", "BAD_PARTITION")]
 
 
-def test_a_malformed_frame_is_still_only_refused() -> None:
+def test_a_malformed_frame_is_refused_as_without_tracing() -> None:
     Traced(bench := fakes.serving())
     arriving = fakes.forward(b"x", epoch=1, first=1)
     arriving.headers[5] = TRACED
@@ -140,7 +142,7 @@ def test_a_malformed_frame_is_still_only_refused() -> None:
         bench.arrive(arriving)
 
 
-def test_a_call_gives_its_trace_unless_the_message_has_one_or_no_room() -> None:
+def test_grpc_metadata_supplies_the_trace_unless_the_message_has_one_or_no_room() -> None:
     call = Mock(invocation_metadata=lambda: (("traceparent", SAMPLED), ("authorization", "x")))
     own = Headers(values={"traceparent": "own"})
     assert headers_of(Headers(), call, len(TRACED)) == TRACED

@@ -1,4 +1,4 @@
-"""Figures of traffic against traffic that is known, in virtual time; and who is asked for them."""
+"""Traffic sampling against known traffic in virtual time, and the polling of members."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def test_members_are_summed_by_their_messages() -> None:
     assert [(each.sent_per_s, each.top_sender) for each in total.top_keys] == [(100, "busy")]
 
 
-def test_messages_that_nobody_waits_for_are_forgotten() -> None:
+def test_abandoned_messages_are_no_longer_tracked() -> None:
     sampled = Sampled()
     sampled.bench.send(fakes.send(b"a", b"b"))
     sampled.bench.router.abandon(fakes.CLIENT, 1, 1_000)
@@ -81,16 +81,18 @@ def test_messages_that_nobody_waits_for_are_forgotten() -> None:
     assert not sampled.sampler._timed
 
 
-async def test_nothing_is_measured_while_nobody_asks(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_sampling_stops_without_reads(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(meter, "PERIOD_S", 0.001)
     router, traffic = fakes.make_bench().router, meter.TrafficMeter()
     for _ in range(2):
         assert traffic.read(router).measured_ms == traffic.read(router).measured_ms == 0
         assert len(router.observers) == 1
-        await eventually(lambda: not router.observers, "rest")
+        await eventually(lambda: not router.observers, "sampling to stop")
 
 
-async def test_only_the_member_itself_speaks_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_reply_from_another_member_at_the_address_is_ignored(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     for name, value in {"ASK_TIMEOUT_S": 30, "FRESH_S": 60, "MEMBERS_MAX": 3}.items():
         monkeypatch.setattr(survey, name, value)
     cluster = FakeCluster(4)
@@ -103,15 +105,15 @@ async def test_only_the_member_itself_speaks_for_it(monkeypatch: pytest.MonkeyPa
         assert await asking.cluster() is await asking.cluster()
     finally:
         await cluster.stop()
-    heard = [(each.name, each.HasField("traffic")) for each in reply.members]
-    assert heard == [("m1", True), ("m2", True), ("m3", False), ("m4", False)]
+    reported = [(each.name, each.HasField("traffic")) for each in reply.members]
+    assert reported == [("m1", True), ("m2", True), ("m3", False), ("m4", False)]
 
 
-def test_keys_are_not_for_readers() -> None:
+def test_listing_keys_needs_the_admin_role() -> None:
     assert needed_role("Admin.GetTraffic", admin_pb2.GetTrafficRequest(keys=True)) is Role.ADMIN
 
 
-def test_figures_and_keys_as_text() -> None:
+def test_rates_latencies_and_keys_are_formatted() -> None:
     assert list(map(rate_text, (0, 0.33, 12_345.6))) == ["0", "0.3", "12,346"]
     assert list(map(latency_text, (0, 431, 123_000, 999_999))) == ["-", "0.43 ms", "120 ms", "1 s"]
     assert key_text("Köln\x1b[2J\n\u202e".encode() + b"\xff") == r"Köln\x1b[2J\n\u202e\xff"

@@ -1,1 +1,1 @@
-"""The page for browsers: its markup, its stream of events and its controls."""
+"""The live page for browsers: its markup, its event stream and its controls."""

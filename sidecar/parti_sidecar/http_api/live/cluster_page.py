@@ -1,4 +1,4 @@
-"""What the page shows of the table; the driver fills it."""
+"""The cluster data that the live page displays; the driver fills it in."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import msgspec
 
 
 class MemberRow(msgspec.Struct, frozen=True):
-    """A member as people see it."""
+    """One row of the page's member table."""
 
     name: str
     member_id: str
@@ -18,7 +18,7 @@ class MemberRow(msgspec.Struct, frozen=True):
 
 
 class ClusterPage(msgspec.Struct, frozen=True):
-    """What this member knows of its cluster at this moment."""
+    """A snapshot of the cluster as this member sees it."""
 
     cluster_id: str  # empty: not in a cluster yet
     name: str

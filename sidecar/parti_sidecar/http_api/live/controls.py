@@ -1,7 +1,7 @@
-"""The page's controls: drain, uncordon, move and unpin, as calls of the leader's admin API.
+"""The page's controls: drain, uncordon, move and unpin, sent to the leader's admin API.
 
-Only the page itself may give an order. A browser says in `Origin` where a request comes from, and
-the page of another site cannot send JSON without asking first, which is never granted.
+Only the page itself may send commands. The `Origin` header must match, and the body must be JSON,
+which other sites cannot send without a CORS preflight that this server never grants.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from parti_proto import admin_pb2
 from parti_shard.errors import Executed, PartiError
 from parti_sidecar.host.host import Host
 from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, json_response
-from parti_sidecar.http_api.local_callers import why_stranger
+from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 
 _INTENTS: Final = {"drain": admin_pb2.INTENT_DRAIN, "uncordon": admin_pb2.INTENT_NONE}
@@ -27,7 +27,7 @@ _log = logging.getLogger(__name__)
 
 
 class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a button sends."""
+    """The JSON command that a button on the page sends."""
 
     action: Literal["drain", "uncordon", "move", "unpin"]
     member: Annotated[str, msgspec.Meta(pattern=r"\A(?!0{16})[0-9a-f]{16}\Z")]
@@ -39,7 +39,7 @@ class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Controls:
-    """Takes orders if it is `enabled`; each one leaves a line in the log here and at the leader."""
+    """Executes the page's commands if `enabled`. Each is logged here and at the leader."""
 
     def __init__(self, host: Host, *, enabled: bool) -> None:
         self.enabled = enabled
@@ -47,33 +47,35 @@ class Controls:
         self._leader = LeaderCalls(host)
 
     async def answer(self, request: HttpRequest) -> HttpResponse:
-        why = self._why_not(request)
+        why = self._refusal_reason(request)
         if why:
-            return _said(HTTPStatus.FORBIDDEN, why)
+            return _message_response(HTTPStatus.FORBIDDEN, why)
         try:
             order = msgspec.json.decode(request.body, type=Order)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            return _said(HTTPStatus.BAD_REQUEST, str(error))
+            return _message_response(HTTPStatus.BAD_REQUEST, str(error))
         try:
-            await self._carry_out(order, f"page of member {self._host.me:016x} ({request.peer})")
+            await self._execute(order, f"page of member {self._host.me:016x} ({request.peer})")
         except PartiError as error:
             if error.failure.executed is Executed.NO:
-                return _said(HTTPStatus.CONFLICT, f"refused: {error.failure.message}")
-            return _said(HTTPStatus.GATEWAY_TIMEOUT, f"outcome unknown: {error.failure.message}")
-        return _said(HTTPStatus.OK, "accepted")
+                return _message_response(HTTPStatus.CONFLICT, f"refused: {error.failure.message}")
+            return _message_response(
+                HTTPStatus.GATEWAY_TIMEOUT, f"outcome unknown: {error.failure.message}"
+            )
+        return _message_response(HTTPStatus.OK, "accepted")
 
-    def _why_not(self, request: HttpRequest) -> str:
+    def _refusal_reason(self, request: HttpRequest) -> str:
         headers = dict(request.headers)
         origin = headers.pop("origin", "")
-        if why := why_stranger(msgspec.structs.replace(request, headers=headers)):
+        if why := why_not_local(msgspec.structs.replace(request, headers=headers)):
             return why
         own = f"http://{headers['host']}"
         if origin != own or headers.get("content-type") != "application/json":
-            return "only the sidecar's own page gives orders: use the command `parti`"
+            return "only the sidecar's own page may send commands: use the `parti` CLI"
         return "" if self.enabled else "the controls are off: see the setting page_controls"
 
-    async def _carry_out(self, order: Order, caller: str) -> None:
-        method, request, reply = _call_of(order)
+    async def _execute(self, order: Order, caller: str) -> None:
+        method, request, reply = _admin_call(order)
         outcome = "CANCELLED"
         try:
             await self._leader.order(method, request, reply, caller)
@@ -93,7 +95,7 @@ class Controls:
             )
 
 
-def _call_of(order: Order) -> tuple[str, Message, type[Message]]:
+def _admin_call(order: Order) -> tuple[str, Message, type[Message]]:
     member = int(order.member, 16)
     if order.action in _INTENTS:
         intent = admin_pb2.SetIntentRequest(member_id=member, intent=_INTENTS[order.action])
@@ -103,5 +105,5 @@ def _call_of(order: Order) -> tuple[str, Message, type[Message]]:
     return "/parti.v1.Admin/Move", move, admin_pb2.MoveReply
 
 
-def _said(status: HTTPStatus, text: str) -> HttpResponse:
+def _message_response(status: HTTPStatus, text: str) -> HttpResponse:
     return json_response(status, {"message": text})

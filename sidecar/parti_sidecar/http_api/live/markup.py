@@ -1,6 +1,6 @@
-"""The page's HTML, in parts that the script replaces by their ids.
+"""Render the page's HTML, as fragments that the script replaces by element id.
 
-Names and keys are other people's text. Whatever is not `_Html` is escaped on its way into a tag.
+Names and keys are untrusted. `_tag` escapes every value that is not `_Html`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from parti_sidecar.http_api.live.moves import Move
 
 TOP_SHOWN: Final = 8
 _TONES: Final = {"ready": "good", "has a session": "", "no session": "bad"}
-# Titles with their classes: `n` is a number, and a phone leaves out what is `wide`.
+# Column titles and their CSS classes: `n` marks numbers, and `wide` is hidden on phones.
 _MEMBERS: Final = {
     "Member": "",
     "Id": "wide dim",
@@ -43,26 +43,26 @@ _MOVES: Final = {
 
 
 class _Html(str):
-    """Markup that is finished."""
+    """Markup that is already escaped."""
 
     __slots__ = ()
 
 
 def escape(text: str) -> str:
-    """Text for an element or a quoted attribute."""
-    import html  # noqa: PLC0415 - its table of entities takes half a MB, and most never look
+    """Escape text for use in an element or a quoted attribute."""
+    import html  # noqa: PLC0415 - costs 0.5 MB, and the page is rarely opened
 
     return html.escape(text)
 
 
 @cache
 def asset(name: str) -> str:
-    """A file of this folder."""
+    """Return the text of a static file in this package."""
     return (Path(__file__).parent / name).read_text(encoding="utf-8")
 
 
 def document(page: ClusterPage) -> str:
-    """The page as it first loads: what the table says, and nothing about traffic."""
+    """Render the initial page, with cluster data but no traffic figures."""
     first = parts(page, admin_pb2.GetTrafficReply(), (), 0)
     return Template(asset("page.html")).substitute(first, name=escape(page.name))
 
@@ -70,9 +70,9 @@ def document(page: ClusterPage) -> str:
 def parts(
     page: ClusterPage, traffic: admin_pb2.GetTrafficReply, moves: Sequence[Move], unix_ms: int
 ) -> dict[str, str]:
-    """All that changes, by the id of its element."""
+    """Render the dynamic fragments, keyed by element id."""
     total = traffic.total
-    heard = {f"{each.member_id:016x}": each for each in traffic.members}
+    reported = {f"{each.member_id:016x}": each for each in traffic.members}
     members = sorted(page.members, key=lambda each: (len(each.name), each.name))  # m2, then m10
     partitions = [
         (each.partition, each.owner or UNKNOWN, *_sending(each, total))
@@ -82,7 +82,7 @@ def parts(
         (key_text(each.key), each.partition, *_sending(each, total))
         for each in total.top_keys[:TOP_SHOWN]
     ]
-    rows = [_member(each, heard.get(each.member_id)) for each in members]
+    rows = [_member(each, reported.get(each.member_id)) for each in members]
     return {
         "summary": escape(_summary(page)),
         "figures": _figures(page, total),
@@ -127,28 +127,28 @@ def _notes(traffic: admin_pb2.GetTrafficReply) -> Iterable[str]:
         yield "Errors: " + ", ".join(f"{reason} {rate_text(rate)}/s" for reason, rate in failed)
     silent = [each.name for each in traffic.members if not each.traffic.measured_ms]
     if silent and traffic.total.measured_ms:
-        yield f"The sums lack the figures of {', '.join(silent)}."
+        yield f"The totals exclude {', '.join(silent)}: no figures were reported."
 
 
-def _member(row: MemberRow, heard: admin_pb2.MemberTraffic | None) -> Sequence[object]:
+def _member(row: MemberRow, reported: admin_pb2.MemberTraffic | None) -> Sequence[object]:
     name, rates = row.name, (UNKNOWN, UNKNOWN, UNKNOWN)
-    if heard is not None and heard.http_port:
+    if reported is not None and reported.http_port:
         host = row.address.rpartition(":")[0]
-        name = _tag("a", row.name, href=f"http://{host}:{heard.http_port}/")
-    if heard is not None and heard.traffic.measured_ms:
-        own = heard.traffic
+        name = _tag("a", row.name, href=f"http://{host}:{reported.http_port}/")
+    if reported is not None and reported.traffic.measured_ms:
+        own = reported.traffic
         rates = rate_text(own.sent_per_s), rate_text(own.delivered_per_s), latency_text(own.p99_us)
-    state = _state(row, heard)
+    state = _state(row, reported)
     badge = _tag("span", state, class_=f"badge {_TONES.get(state, 'warn')}")
     role = "leader" if row.is_leader else row.role
     return name, row.member_id, row.address, role, badge, row.partitions_owned, *rates
 
 
-def _state(row: MemberRow, heard: admin_pb2.MemberTraffic | None) -> str:
-    """Only the leader hears who is ready; any other member takes each one's own word."""
-    if row.state != "has a session" or heard is None or not heard.HasField("traffic"):
+def _state(row: MemberRow, reported: admin_pb2.MemberTraffic | None) -> str:
+    """Return a member's displayed state. Off the leader, readiness is the member's own report."""
+    if row.state != "has a session" or reported is None or not reported.HasField("traffic"):
         return row.state
-    return "ready" if heard.worker_attached else "no worker"
+    return "ready" if reported.worker_attached else "no worker"
 
 
 def _sending(entry: admin_pb2.TopEntry, total: admin_pb2.Traffic) -> Sequence[object]:
@@ -176,8 +176,8 @@ def _table(columns: dict[str, str], rows: Sequence[Sequence[object]], empty: str
 
 
 def _tag(name: str, *children: object, **attributes: str) -> _Html:
-    said = "".join(
+    rendered = "".join(
         f' {key.rstrip("_")}="{escape(each)}"' for key, each in attributes.items() if each
     )
     inside = "".join(each if isinstance(each, _Html) else escape(str(each)) for each in children)
-    return _Html(f"<{name}{said}>{inside}</{name}>")
+    return _Html(f"<{name}{rendered}>{inside}</{name}>")

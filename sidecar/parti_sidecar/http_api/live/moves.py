@@ -1,4 +1,4 @@
-"""The last moves of partitions, found in the histories of the table."""
+"""Find the most recent partition moves in the table's partition histories."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from parti_shard.state_machine.table import Table
 from parti_sidecar.app_api.table_messages import member_name
 
 MOVES_SHOWN: Final = 10
-_PARTITIONS_PER_TURN: Final = 1_024  # all of a large table at once would hold up the event loop
+_PARTITIONS_PER_STEP: Final = 1_024  # scanning a large table at once would block the event loop
 
 # The index of a grant, its partition, the grant, and the change before it.
 _Grant = tuple[int, int, PartitionChange, PartitionChange | None]
 
 
 class Move(NamedTuple):
-    """One grant; `source` is empty for the first one of a partition."""
+    """One change of owner; `source` is empty for a partition's first grant."""
 
     at_unix_ms: int
     partition: int
@@ -31,18 +31,18 @@ class Move(NamedTuple):
 
 
 class LastMoves:
-    """Searches again only after a grant, each of which raises an epoch."""
+    """Caches the latest moves, and rescans only when a grant has raised an epoch."""
 
     def __init__(self) -> None:
         self._epochs = 0
         self._moves: list[Move] = []
 
     async def of(self, table: Table) -> list[Move]:
-        """The newest first."""
+        """Return the latest moves, newest first."""
         epochs = sum(table.epoch)
         if epochs != self._epochs:
             newest: list[_Grant] = []
-            for first in range(0, table.partitions, _PARTITIONS_PER_TURN):
+            for first in range(0, table.partitions, _PARTITIONS_PER_STEP):
                 found = (*newest, *_grants(table, first))
                 newest = heapq.nlargest(MOVES_SHOWN, found)
                 await asyncio.sleep(0)
@@ -51,10 +51,10 @@ class LastMoves:
 
 
 def _grants(table: Table, first: int) -> Iterator[_Grant]:
-    for partition, changes in enumerate(table.history[first : first + _PARTITIONS_PER_TURN], first):
+    for partition, changes in enumerate(table.history[first : first + _PARTITIONS_PER_STEP], first):
         before = None
         for change in changes:
-            # Of the oldest change in a full history nobody knows what came before.
+            # Skip the oldest change of a truncated history: its predecessor is unknown.
             if change.change is Change.GRANTED and (before or len(changes) < CHANGES_KEPT):
                 yield change.at_index, partition, change, before
             before = change

@@ -1,6 +1,6 @@
-// Shows what the sidecar sends each second. The sidecar writes, and escapes, all markup.
+// Displays the sidecar's server-sent events. The sidecar renders and escapes all markup.
 const CHART_S = 120;
-const SILENCE_S = 12; // after it the figures count as old: a frozen sidecar closes no connection
+const SILENCE_S = 12; // reconnect after this long without an event: a frozen sidecar keeps the connection open
 
 const element = (id) => document.getElementById(id);
 let points = [];
@@ -30,7 +30,7 @@ function draw(rates) {
   const most = Math.max(1, ...points.flatMap((point) => [point.sent, point.failed]));
   const step = 10 ** Math.floor(Math.log10(most));
   const top = Math.ceil(most / step) * step;
-  const runs = []; // a time without figures stays a gap
+  const runs = []; // split the line where data is missing, to show a gap
   points.forEach((point, at) => {
     if (!at || point.at - points[at - 1].at > SILENCE_S) runs.push([]);
     runs.at(-1).push(point);
@@ -54,7 +54,7 @@ function update({ parts, rates, controls }) {
     template.innerHTML = html;
     patch(element(id), template.content);
   }
-  if (hadMembers && members.value !== chosen) members.value = chosen; // never another, unasked
+  if (hadMembers && members.value !== chosen) members.value = chosen; // do not silently select another member
   if (rates) draw(rates);
   element("controls").hidden = !controls;
   element("off").hidden = controls;
@@ -66,7 +66,7 @@ function lost() {
   if (document.body.dataset.state === "live") setState("disconnected");
 }
 
-// A hidden tab lets go: the cluster stops measuring, and browsers allow only six connections.
+// Reconnects, unless the tab is hidden: that stops sampling and frees one of the browser's six connections.
 function connect() {
   source?.close();
   clearTimeout(watchdog);
@@ -98,8 +98,8 @@ async function order(action) {
     unpin: `Unpin partition ${partition}`,
   }[action];
   if (!confirm(`${what}?`)) return;
-  const say = (text, className) => Object.assign(element("outcome"), { textContent: `${what}: ${text}`, className });
-  say("waiting", "dim");
+  const report = (text, className) => Object.assign(element("outcome"), { textContent: `${what}: ${text}`, className });
+  report("waiting", "dim");
   try {
     const answer = await fetch("live/order", {
       method: "POST",
@@ -107,9 +107,9 @@ async function order(action) {
       body: JSON.stringify({ action, member, partition }),
       signal: AbortSignal.timeout(30_000),
     });
-    say((await answer.json()).message, answer.ok ? "good" : "bad");
+    report((await answer.json()).message, answer.ok ? "good" : "bad");
   } catch {
-    say("outcome unknown: the sidecar did not answer", "bad");
+    report("outcome unknown: the sidecar did not answer", "bad");
   }
 }
 

@@ -1,7 +1,7 @@
-"""What the page loads below `/live/`: style, script, an event each second, and its orders.
+"""Routes below `/live/`: style sheet, script, server-sent events and commands.
 
-The events name the applications' keys, so like messages and the store they are for this machine
-alone. Nothing is measured or asked while nobody looks.
+The events contain application keys, so they are served only to local clients. Traffic is measured
+only while the page has viewers.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.http_api.live.controls import Controls
 from parti_sidecar.http_api.live.markup import asset, parts
 from parti_sidecar.http_api.live.moves import LastMoves
-from parti_sidecar.http_api.local_callers import why_stranger
+from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.traffic.survey import Survey
 
 EVERY_S: Final = 1.0
@@ -31,7 +31,7 @@ VIEWERS_MAX: Final = 16
 
 
 class LivePage:
-    """All viewers share one event a second."""
+    """Serves the live page's routes. One event per second is built and shared by all viewers."""
 
     def __init__(
         self, host: Host, page: Callable[[], ClusterPage], survey: Survey, *, controls: bool
@@ -41,7 +41,7 @@ class LivePage:
         self._survey = survey
         self._controls = Controls(host, enabled=controls)
         self._moves = LastMoves()
-        self._making = asyncio.Lock()
+        self._building = asyncio.Lock()
         self._event = b""
         self._due_s = 0.0
         self._viewers = 0
@@ -56,7 +56,7 @@ class LivePage:
         }
 
     async def _watch(self, request: HttpRequest) -> HttpResponse:
-        why = why_stranger(request)
+        why = why_not_local(request)
         if why:
             return HttpResponse(HTTPStatus.FORBIDDEN, f"{why}\n".encode())
         if self._viewers >= VIEWERS_MAX:
@@ -68,8 +68,8 @@ class LivePage:
         loop, sent = asyncio.get_running_loop(), None
         self._viewers += 1
         try:
-            while self._viewers <= VIEWERS_MAX:  # several may have come in one turn
-                async with self._making:
+            while self._viewers <= VIEWERS_MAX:  # several may be admitted in one loop iteration
+                async with self._building:
                     now_s = loop.time()
                     if self._event is sent or now_s >= self._due_s:
                         self._event, self._due_s = await self._new_event(), now_s + EVERY_S
@@ -81,7 +81,7 @@ class LivePage:
 
     async def _new_event(self) -> bytes:
         traffic, moves = admin_pb2.GetTrafficReply(), []
-        with suppress(PartiError):  # not in a cluster yet, which the page says
+        with suppress(PartiError):  # not in a cluster yet; the page shows that
             traffic = await self._survey.cluster()
             moves = await self._moves.of(table_of(self._host))
         total = traffic.total
