@@ -187,7 +187,7 @@ async def test_send_routes_pass_on_the_target_and_options(bench: Bench) -> None:
         ("POST", "/v1/send?partition=x", "partition must be a number"),
         ("POST", "/v1/send?key=a&timeout_ms=-1", "timeout_ms must be a number"),
         ("GET", "/send?message=x", "missing partition"),
-        ("PUT", "/v1/kv/", "a key of 0 bytes"),
+        ("PUT", "/v1/kv/", "bytes, not 0"),
     ],
 )
 async def test_an_invalid_request_gets_400_with_the_reason(

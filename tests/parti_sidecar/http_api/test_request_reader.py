@@ -165,8 +165,8 @@ def test_an_unencoded_key_in_the_url_is_refused_with_the_cause(key: str) -> None
     [
         ("http://localhost:1/v1/kv/a?b=c", ("localhost:1", "/v1/kv/a", "b=c")),
         ("HTTPS://[::1]", ("[::1]", "/", "")),
-        ("http://shop.example?a=/b", ("shop.example", "/", "a=/b")),
-        ("http://user@localhost/a", ("x", "http://user@localhost/a", "")),
+        ("http://127.0.0.1?a=/b", ("127.0.0.1", "/", "a=/b")),
+        ("http://localhost:1@a/b", ("x", "http://localhost:1@a/b", "")),
     ],
 )
 def test_an_absolute_target_supplies_the_path_and_overrides_the_host(
