@@ -1,4 +1,4 @@
-"""A fake sidecar for every test that asks for one, and proof that nothing is left behind."""
+"""Fixtures of the SDK's tests: a fake sidecar, and waiting for a condition."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ async def sidecar() -> AsyncIterator[FakeSidecar]:
 
 @pytest.fixture
 def eventually() -> Callable[[Callable[[], bool]], Awaitable[None]]:
-    """Wait until a condition holds, looking again at every turn of the loop."""
+    """Return a function that polls a condition until it holds, with a deadline."""
 
     async def wait(condition: Callable[[], bool]) -> None:
         async with asyncio.timeout(WAIT_S):

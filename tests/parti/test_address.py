@@ -20,7 +20,7 @@ MAKERS = [Client, SyncClient, make_worker]
 
 
 @pytest.mark.parametrize("make", MAKERS)
-def test_a_host_alone_means_the_port_of_sidecars(
+def test_a_host_without_a_port_gets_the_default_port(
     make: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PARTI_ADDRESS", "localhost")
@@ -44,7 +44,7 @@ def test_a_wrong_address_is_refused_when_it_is_given(
         make(b"localhost:5100")  # type: ignore[arg-type]
 
 
-async def test_the_form_of_a_link_is_dialled() -> None:
+async def test_an_address_written_as_a_url_is_dialled() -> None:
     async with FakeSidecar() as sidecar, Client(f"http://{sidecar.address}/") as client:
         await client.ready(5)
         assert (await client.locate(partition=1)).owner_name == "fake-0"

@@ -1,4 +1,4 @@
-"""Arguments as people really pass them: understood, or refused in words at the call."""
+"""Arguments as users really pass them are accepted, or rejected at the call with a clear error."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from parti.nats import NatsStream
 from parti.redis import RedisStreams
 from parti.testing import FakeSidecar, run_handler
 
-HALF = "\ud83d"  # of a character, as JSON may hold
-NO_TEXT: list[Any] = [None, 7, 1.5, UUID(int=1), ["k"], {"k": 1}, HALF]
+SURROGATE = "\ud83d"  # a lone surrogate, which JSON allows
+NO_TEXT: list[Any] = [None, 7, 1.5, UUID(int=1), ["k"], {"k": 1}, SURROGATE]
 NO_SECONDS: list[Any] = ["5", math.nan, [5], b"5"]
 NO_NUMBER: list[Any] = ["3", 3.0, b"3", [3], -1, 1 << 70]
 Call = Callable[[Client, Any], Any]
@@ -45,7 +45,7 @@ _PACKAGE = Path(parti.__file__).parent
 
 
 def was_refused(error: BaseException) -> bool:
-    """Whether parti raised it itself, and not something that it handed the argument to."""
+    """Return whether parti raised the error itself, rather than a library that it called."""
     trace = error.__traceback__
     assert trace is not None
     while trace.tb_next is not None:
@@ -75,7 +75,7 @@ CALLS: list[tuple[str, Call, list[Any]]] = [
     (
         "send headers",
         lambda c, v: c.send(key="k", headers=v),
-        [{"n": 1}, {1: "n"}, "n", 7, {"n": HALF}, {"n": b"\xff"}],
+        [{"n": 1}, {1: "n"}, "n", 7, {"n": SURROGATE}, {"n": b"\xff"}],
     ),
     ("send_many", lambda c, v: c.send_many(v), [None, 7, Outgoing(key="k")]),
     ("send_many timeout", lambda c, v: c.send_many([], timeout=v), [*NO_SECONDS, None, 0]),
@@ -115,7 +115,7 @@ CALLS: list[tuple[str, Call, list[Any]]] = [
     ("worker credits", lambda _, v: Worker(echo, credits=v), [None, "9", 1.5, 0, 1 << 63]),
     ("worker partition_credits", lambda _, v: Worker(echo, partition_credits=v), ["9", 1.5, 0]),
     ("worker concurrency", lambda _, v: Worker(echo, concurrency=v), [None, "keys", ["key"]]),
-    ("worker name", lambda _, v: Worker(echo, name=v), [7, b"\xff", HALF]),
+    ("worker name", lambda _, v: Worker(echo, name=v), [7, b"\xff", SURROGATE]),
     ("worker drain_timeout", lambda _, v: Worker(echo, drain_timeout=v), NO_SECONDS),
     ("fake partitions", lambda _, v: FakeSidecar(partitions=v), [None, 0, *NO_NUMBER]),
     ("fake move", lambda _, v: FakeSidecar().move(v), [None, 16, *NO_NUMBER]),
@@ -140,7 +140,7 @@ CALLS: list[tuple[str, Call, list[Any]]] = [
 @pytest.mark.parametrize(
     ("call", "values"), [each[1:] for each in CALLS], ids=[c[0] for c in CALLS]
 )
-async def test_what_has_no_meaning_is_refused_in_words(
+async def test_invalid_arguments_raise_parti_s_own_error(
     client: Client, call: Call, values: list[Any]
 ) -> None:
     for value in values:
@@ -149,8 +149,8 @@ async def test_what_has_no_meaning_is_refused_in_words(
         assert was_refused(caught.value), f"{value!r}: {caught.value!r} comes from inside"
 
 
-async def test_what_the_first_release_took_is_taken(client: Client) -> None:
-    """Not as the annotations say; programs rely on it all the same."""
+async def test_arguments_that_release_0_1_accepted_are_still_accepted(client: Client) -> None:
+    """The annotations exclude these, but released programs rely on them."""
     reply = await client.send(key="k", headers={b"h": "\xe9".encode()})  # type: ignore[dict-item]
     assert reply.payload.decode() == "\xe9"
     assert (await client.locate(partition=1, timeout=None)).partition == 1  # type: ignore[arg-type]
@@ -158,7 +158,7 @@ async def test_what_the_first_release_took_is_taken(client: Client) -> None:
     assert Worker(echo, name=b"w").name == "w"  # type: ignore[arg-type]
 
 
-async def test_what_is_meant_is_done(client: Client) -> None:
+async def test_equivalent_argument_types_are_accepted(client: Client) -> None:
     for key in (b"k", "k", bytearray(b"k"), memoryview(b"k")):
         reply = await client.send(
             key=key, payload=key, headers={"h": "!"}, timeout=timedelta(seconds=5)
@@ -171,7 +171,7 @@ async def test_what_is_meant_is_done(client: Client) -> None:
         assert lock.held
 
 
-async def test_one_bad_message_of_many_costs_no_other(client: Client) -> None:
+async def test_one_invalid_message_of_send_many_fails_no_other(client: Client) -> None:
     messages: list[Any] = [Outgoing(key="k", payload="x"), {"key": "k"}, Outgoing(key=7)]  # type: ignore[arg-type]
     good, no_message, no_key = await client.send_many(messages)
     assert good == (b"x", 1)
@@ -183,7 +183,7 @@ async def test_one_bad_message_of_many_costs_no_other(client: Client) -> None:
 
 
 @pytest.mark.parametrize("long", [math.inf, sys.maxsize, timedelta.max])
-async def test_a_time_without_end_is_not_over_at_once(sidecar: FakeSidecar, long: Any) -> None:
+async def test_an_infinite_timeout_does_not_expire_at_once(sidecar: FakeSidecar, long: Any) -> None:
     async with Worker(echo, sidecar.address, blocked_after=long), Client(sidecar.address) as client:
         await sidecar.wait_started()
         assert (await client.locate(partition=1, timeout=long)).partition == 1
@@ -192,7 +192,7 @@ async def test_a_time_without_end_is_not_over_at_once(sidecar: FakeSidecar, long
         assert await run_handler(echo, "x", timeout=long) == b"x"
 
 
-async def test_a_blocking_client_wants_a_list_of_messages_too(sidecar: FakeSidecar) -> None:
+async def test_the_blocking_send_many_rejects_a_single_message(sidecar: FakeSidecar) -> None:
     with parti.SyncClient(sidecar.address) as client, pytest.raises(TypeError, match="a list of"):
         client.send_many(Outgoing(key="k"))  # type: ignore[arg-type]
 

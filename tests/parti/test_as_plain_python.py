@@ -40,7 +40,7 @@ class Blob(bytes):
 
 
 class One:
-    """As an integer of NumPy: it is no `int`."""
+    """An integer type that is not an `int`, like NumPy's."""
 
     def __index__(self) -> int:
         return 1

@@ -26,7 +26,7 @@ class WordlessError(Exception):
 
 
 @pytest.mark.parametrize("error", [OSError("cannot read caf\udce9"), WordlessError()])
-async def test_an_error_of_on_assigned_whose_text_cannot_be_sent_ends_no_worker(
+async def test_an_on_assigned_error_with_unencodable_text_does_not_stop_the_worker(
     sidecar: FakeSidecar, eventually: Eventually, error: Exception, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("CRITICAL", "parti.worker")  # a test report cannot hold that text either

@@ -1,4 +1,4 @@
-"""The client against a real gRPC server that does what the test says."""
+"""The client against a real gRPC server that the test controls."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def echo(message: Message) -> bytes:
 
 
 class Counting:
-    """A handler that counts, and holds messages back until told."""
+    """A handler that counts messages and holds them until released."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -78,9 +78,9 @@ async def test_many_messages_come_back_in_order_with_their_errors(sidecar: FakeS
 
     items = [Outgoing(partition=n % 8, payload=str(n)) for n in range(1_000)]
     items[7] = Outgoing(payload=b"no target")
-    items[8] = Outgoing(partition=0, payload="\ud83d")  # half a character, as JSON may hold
+    items[8] = Outgoing(partition=0, payload="\ud83d")  # a lone surrogate
     items[9] = Outgoing(partition=1, payload=9)  # type: ignore[arg-type]
-    items[10] = Outgoing(partition=True, payload="10")  # which is 1, though no number in a frame
+    items[10] = Outgoing(partition=True, payload="10")  # equals 1, but protobuf rejects a bool
     async with Worker(handle, sidecar.address), Client(sidecar.address) as client:
         outcomes = await client.send_many(items)
     failed = {n: one for n, one in enumerate(outcomes) if isinstance(one, PartiError)}
@@ -117,7 +117,7 @@ async def test_cancelled_send_many_sends_nothing_more(sidecar: FakeSidecar) -> N
         assert sidecar.received_count == 4_096
 
 
-async def test_no_more_in_flight_than_welcomed_and_first_come_first_served() -> None:
+async def test_messages_in_flight_stay_within_the_welcome_s_limit_in_fifo_order() -> None:
     order: list[bytes] = []
 
     async def handle(message: Message) -> None:
@@ -183,7 +183,7 @@ async def test_timeout_without_any_sidecar_is_not_executed() -> None:
     assert time.monotonic() - started < 5
 
 
-async def test_passing_refusals_are_tried_again(sidecar: FakeSidecar) -> None:
+async def test_transient_refusals_are_retried(sidecar: FakeSidecar) -> None:
     sidecar.refuse(Reason.NO_WORKER, times=3, retry_after_ms=1)
     async with Worker(echo, sidecar.address), Client(sidecar.address) as client:
         assert (await client.send(partition=0, payload=b"x")).payload == b"x"
@@ -213,7 +213,7 @@ async def test_refusals_until_the_deadline_name_the_last_one(sidecar: FakeSideca
 
 
 @pytest.mark.parametrize("executed", [Executed.NO, Executed.UNKNOWN])
-async def test_lasting_refusals_are_never_tried_again(
+async def test_permanent_refusals_are_never_retried(
     sidecar: FakeSidecar, executed: Executed
 ) -> None:
     sidecar.refuse(Reason.INTERNAL, executed=executed)
@@ -266,7 +266,7 @@ async def test_unsent_messages_wait_for_the_sidecar_to_come_back(
         await sidecar.stop()
         link = client._link
         assert link is not None
-        await eventually(lambda: link.welcome is None)  # what is sent before that is unknown
+        await eventually(lambda: link.welcome is None)  # messages sent earlier would be unknown
         sent = asyncio.create_task(client.send(partition=0, payload=b"patient"))
         with pytest.raises(NotExecuted):
             await client.send(partition=0, timeout=0.1)
@@ -342,7 +342,7 @@ async def test_cancelled_send_is_forgotten(sidecar: FakeSidecar) -> None:
         ({"partition": 0, "timeout": 1e9}, Reason.INVALID_ARGUMENT),
     ],
 )
-async def test_bad_messages_are_refused_and_the_rest_goes_on(
+async def test_invalid_messages_are_refused_and_the_client_continues(
     sidecar: FakeSidecar, arguments: dict[str, object], reason: Reason
 ) -> None:
     async with Worker(echo, sidecar.address), Client(sidecar.address) as client:
@@ -366,7 +366,7 @@ async def test_wrong_types_are_type_errors(
 
 
 async def test_limits_are_those_of_the_sidecar(sidecar: FakeSidecar) -> None:
-    """Older ones say none for keys and headers: the constants count."""
+    """Older sidecars report no limits for keys and headers, so the defaults apply."""
     async with Client(sidecar.address) as client:
         await client.ready(5)
         with pytest.raises(NotExecuted, match="the limit is 1024"):
@@ -381,7 +381,7 @@ async def test_limits_are_those_of_the_sidecar(sidecar: FakeSidecar) -> None:
     assert sidecar.received_count == 0
 
 
-async def test_locate_says_where_a_partition_lives(sidecar: FakeSidecar) -> None:
+async def test_locate_returns_a_partition_s_owner(sidecar: FakeSidecar) -> None:
     async with Worker(echo, sidecar.address), Client(sidecar.address) as client:
         await sidecar.wait_started()
         place = await client.locate(key="user")
@@ -392,7 +392,7 @@ async def test_locate_says_where_a_partition_lives(sidecar: FakeSidecar) -> None
         assert caught.value.reason is Reason.BAD_PARTITION
 
 
-async def test_reading_without_a_sidecar_changed_nothing(tmp_path: Path) -> None:
+async def test_a_failed_read_without_a_sidecar_is_not_executed(tmp_path: Path) -> None:
     async with Client(f"unix:{tmp_path}/parti.sock") as client:
         for reading in (client.locate(partition=1, timeout=0.05), client.kv.get("a", timeout=0.05)):
             with pytest.raises(NotExecuted) as caught:
@@ -435,13 +435,13 @@ def test_address_comes_from_the_argument_then_the_environment(
     assert resolve_address("unix:/x") == "unix:/x"
 
 
-async def test_closed_client_says_so() -> None:
+async def test_closed_client_raises() -> None:
     client = Client("127.0.0.1:1")
     with pytest.raises(RuntimeError, match="not open"):
         await client.send(partition=0)
 
 
-async def test_bug_in_the_link_fails_what_waits(
+async def test_a_bug_in_the_link_fails_pending_messages(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def broken(*_: object) -> None:
@@ -457,7 +457,7 @@ async def test_bug_in_the_link_fails_what_waits(
         assert caught.value.reason is Reason.INTERNAL
 
 
-async def test_nothing_is_left_running(sidecar: FakeSidecar) -> None:
+async def test_closing_leaves_no_task_running(sidecar: FakeSidecar) -> None:
     before = asyncio.all_tasks()
     async with Worker(echo, sidecar.address), Client(sidecar.address) as client:
         await asyncio.gather(*[client.send(key=f"{n}") for n in range(100)])

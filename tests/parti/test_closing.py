@@ -1,4 +1,4 @@
-"""What a client that is closed tells those who still wait."""
+"""The errors that pending calls get when their client is closed."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ Wait = Callable[[Client], Coroutine[Any, Any, object]]
 
 
 async def last_of(stream: AsyncGenerator[object, None]) -> object:
-    """Read a stream to its end, which it does not have."""
+    """Iterate over an endless stream."""
     return [each async for each in stream]
 
 
 async def outcome(client: Client, wait: Wait) -> object:
     """Close a client while a task waits."""
     waiting = asyncio.ensure_future(wait(client))
-    await asyncio.sleep(0)  # it begins
+    await asyncio.sleep(0)  # let the task start
     await client.close()
     (result,) = await asyncio.gather(waiting, return_exceptions=True)
     return result
@@ -44,7 +44,7 @@ async def outcome(client: Client, wait: Wait) -> object:
     ],
 )
 @pytest.mark.parametrize("served", [False, True])
-async def test_who_waits_is_told_that_the_client_is_closed(
+async def test_pending_calls_raise_when_the_client_is_closed(
     sidecar: FakeSidecar, wait: Wait, *, served: bool
 ) -> None:
     if not served:
@@ -66,7 +66,7 @@ async def test_a_store_that_outlives_its_client_opens_nothing(sidecar: FakeSidec
     assert asyncio.all_tasks() <= before
 
 
-async def test_a_close_that_is_cancelled_tells_it_as_well(sidecar: FakeSidecar) -> None:
+async def test_a_cancelled_close_also_fails_pending_calls(sidecar: FakeSidecar) -> None:
     sidecar.hold()
     client = await Client(sidecar.address).__aenter__()
     sending = asyncio.ensure_future(client.send(partition=0, idempotent=True))
@@ -79,7 +79,9 @@ async def test_a_close_that_is_cancelled_tells_it_as_well(sidecar: FakeSidecar) 
             await sending
 
 
-async def test_who_is_cancelled_is_not_told_of_a_closed_client(sidecar: FakeSidecar) -> None:
+async def test_a_cancelled_caller_gets_cancelled_error_not_a_closed_client(
+    sidecar: FakeSidecar,
+) -> None:
     async with Client(sidecar.address) as client:
         waiting = asyncio.ensure_future(last_of(client.kv.watch()))
         await asyncio.sleep(0)

@@ -1,4 +1,4 @@
-"""The client in the programs that people embed it in: each runs as a process beside a sidecar."""
+"""The SDK inside notebooks, gevent, web servers and forks; each program runs as a process."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def address() -> AsyncIterator[str]:
 
 
 async def run(script: str, address: str, *arguments: str) -> str:
-    """Run a program that has to end by itself, without a complaint; gives what it printed."""
+    """Run a program that must exit by itself without a traceback; return its output."""
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-c", script, *arguments),
         env=import_path_environment() | {"PARTI_ADDRESS": address},
@@ -84,12 +84,12 @@ async def test_a_notebook_opens_and_closes_clients_and_keeps_no_files_open(addre
     assert int(await run(NOTEBOOK, address)) < 6
 
 
-async def test_a_notebook_is_told_how_a_worker_runs_there() -> None:
+async def test_run_forever_in_a_running_loop_names_the_alternative() -> None:
     with pytest.raises(RuntimeError, match=r"use `await worker.run\(\)`"):
         Worker(answer, "127.0.0.1:1").run_forever()
 
 
-async def test_a_thread_is_told_how_a_worker_runs_there() -> None:
+async def test_run_forever_in_a_thread_names_the_alternative() -> None:
     with pytest.raises(RuntimeError, match=r"use `asyncio.run\(worker.run\(\)\)`"):
         await asyncio.to_thread(Worker(answer, "127.0.0.1:1").run_forever)
 
@@ -145,7 +145,7 @@ print("done")
 
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
 @pytest.mark.parametrize("patched", ["all", "all but threads"])
-async def test_greenlets_share_a_client_and_run_on_while_one_waits(
+async def test_greenlets_share_a_client_and_keep_running_while_one_waits(
     address: str, patched: str, loop: str
 ) -> None:
     by_name = address.replace("127.0.0.1", "localhost")
@@ -175,7 +175,7 @@ except RuntimeError as error:
 """
 
 
-async def test_a_worker_under_gevent_is_refused_in_words(address: str) -> None:
+async def test_a_worker_under_gevent_is_refused_with_a_remedy(address: str) -> None:
     assert "run the worker in a process of its own" in await run(GEVENT_WORKER, address)
 
 
@@ -197,7 +197,7 @@ asyncio.run(main())
 """
 
 
-async def test_plain_handlers_run_where_gevent_has_spared_the_threads(tmp_path: Path) -> None:
+async def test_plain_handlers_run_when_gevent_leaves_threads_unpatched(tmp_path: Path) -> None:
     """So do plain callbacks and the store of entities: each has a pool of its own."""
     async with FakeSidecar(partitions=1) as sidecar:
         printed = await run(GEVENT_PLAIN_HANDLER, sidecar.address, str(tmp_path / "entities.db"))
@@ -230,12 +230,12 @@ except RuntimeError as error:
 """
 
 
-async def test_eventlet_is_refused_in_words(address: str) -> None:
-    """A stand-in for its module says what the real one says after `monkey_patch()`."""
+async def test_eventlet_is_refused_with_a_remedy(address: str) -> None:
+    """A stub of eventlet's module behaves like the real one after `monkey_patch()`."""
     assert "use gevent or ordinary threads" in await run(EVENTLET, address)
 
 
-async def test_a_process_pool_is_told_that_it_cannot_take_an_open_client(address: str) -> None:
+async def test_pickling_an_open_client_raises_with_a_remedy(address: str) -> None:
     with SyncClient(address) as client, pytest.raises(TypeError, match="pass its address"):
         pickle.dumps(client.send)
 
@@ -269,7 +269,7 @@ with parti.SyncClient() as client:
 """
 
 
-async def test_a_forked_process_may_open_clients_or_is_told_why_not(address: str) -> None:
+async def test_a_forked_process_can_open_clients_only_if_none_was_open(address: str) -> None:
     after_closing, inherited, beside_open, parent = (await run(FORK, address)).splitlines()
     assert after_closing == "b'x'"
     assert inherited == beside_open
@@ -307,7 +307,7 @@ print("main is over", flush=True)
 
 
 @pytest.mark.parametrize(
-    ("how", "last_words"),
+    ("how", "last_line"),
     [
         ("without closing", "main is over"),
         ("waiting", "main is over"),
@@ -315,10 +315,10 @@ print("main is over", flush=True)
         ("destructor", "the interpreter is ending"),
     ],
 )
-async def test_a_script_ends_whatever_its_client_does(
-    address: str, how: str, last_words: str
+async def test_a_script_exits_whatever_its_client_does(
+    address: str, how: str, last_line: str
 ) -> None:
-    assert (await run(ENDING, address, how)).splitlines()[-1] == last_words
+    assert (await run(ENDING, address, how)).splitlines()[-1] == last_line
 
 
 SITE = """
@@ -407,7 +407,7 @@ worker.run_forever()
 
 
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
-async def test_a_signal_to_a_forked_process_ends_that_and_not_the_worker(loop: str) -> None:
+async def test_a_signal_to_a_forked_child_stops_the_child_and_not_the_worker(loop: str) -> None:
     async with FakeSidecar(partitions=1) as sidecar:
         assert await run(CHILDREN, sidecar.address, loop) == "True False\n"
 

@@ -1,4 +1,4 @@
-"""Errors answer whether a message ran, and mirror the protocol's lists."""
+"""Error classes show whether a message ran, and the enums mirror the protocol's."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def test_reason_of_a_newer_sidecar_is_unknown_not_failed() -> None:
         Message(partition=1, epoch=2, payload=b"e"),
     ],
 )
-def test_another_process_can_have_it(value: object) -> None:
+def test_errors_survive_pickling(value: object) -> None:
     """A pool whose job raises what cannot be unpickled waits for ever."""
     came = pickle.loads(pickle.dumps(value))
     assert type(came) is type(value)

@@ -1,4 +1,4 @@
-"""The smallest application, as a person starts it."""
+"""The hello example, started as a user starts it."""
 
 from __future__ import annotations
 
@@ -44,13 +44,13 @@ async def test_hello_counts_visits_and_hands_over_at_sigterm() -> None:
             )
             assert "visit 2 of alice" in await output(await start(sidecar.address, "alice"))
             server.send_signal(signal.SIGTERM)
-            said = await output(server)
+            sent = await output(server)
         finally:
             if server.returncode is None:
                 server.kill()
                 await server.wait()
     assert server.returncode == 0
-    assert said.count("is mine") == said.count("goes elsewhere") == 2
+    assert sent.count("is mine") == sent.count("goes elsewhere") == 2
 
 
 def test_hello_can_be_split_without_force() -> None:

@@ -1,4 +1,4 @@
-"""`send_many` in a client that holds as much as it may."""
+"""`send_many` in a client that has reached its limit of pending messages."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ async def test_in_a_client_that_others_have_filled_a_slow_partition_holds_up_no_
         await filling
 
 
-async def test_when_others_fill_the_client_for_longer_its_messages_are_late(
+async def test_send_many_times_out_if_other_callers_keep_the_client_full(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch, eventually: Eventually
 ) -> None:
     monkeypatch.setattr(limits, "UNSETTLED_ITEMS_MAX", 8)

@@ -29,7 +29,9 @@ async def test_a_message_that_is_given_back_keeps_its_place(sidecar: FakeSidecar
     assert (worker.counts.given_back, worker.counts.handler_failures) == (2, 0)
 
 
-async def test_a_pause_past_the_deadline_is_not_executed_and_says_why(sidecar: FakeSidecar) -> None:
+async def test_a_pause_past_the_deadline_gives_not_executed_with_the_reason(
+    sidecar: FakeSidecar,
+) -> None:
     async def handle(message: parti.Message) -> None:
         raise parti.GiveBack("the database is away", after=60)
 
@@ -39,7 +41,9 @@ async def test_a_pause_past_the_deadline_is_not_executed_and_says_why(sidecar: F
 
 
 @pytest.mark.parametrize("waits", [True, False])
-async def test_a_move_takes_it_to_the_next_epoch(sidecar: FakeSidecar, *, waits: bool) -> None:
+async def test_a_move_carries_a_returned_message_to_the_next_epoch(
+    sidecar: FakeSidecar, *, waits: bool
+) -> None:
     arrived = asyncio.Event()
 
     async def handle(message: parti.Message) -> None:

@@ -33,7 +33,7 @@ async def for_ever(_item: parti.Item | None = None) -> None:
 
 
 class App:
-    """A worker that notes which items run, and a client."""
+    """A client, and a worker that records which items run."""
 
     def __init__(self, client: parti.Client) -> None:
         self.client = client
@@ -110,7 +110,7 @@ async def test_new_data_starts_an_item_again_and_a_new_weight_does_not(
 
 
 def beside(name: str, sidecar: FakeSidecar) -> str:
-    """Another name of the same partition."""
+    """Return another name that belongs to the same partition."""
     names = (f"n{number}" for number in range(1_000))
     return next(one for one in names if sidecar.partition_of(one) == sidecar.partition_of(name))
 
@@ -331,7 +331,7 @@ async def test_a_read_that_fails_is_repeated(
     await eventually(lambda: "a" in app.running)
 
 
-async def test_one_wrong_item_is_named_and_nothing_is_written(app: App) -> None:
+async def test_one_invalid_item_is_named_and_nothing_is_written(app: App) -> None:
     wrong: list[tuple[Any, str]] = [
         ("", "1 to 512 bytes"),
         ("é" * 257, "not 514"),
@@ -362,7 +362,7 @@ async def test_the_largest_items_fit_until_the_store_is_full() -> None:
     assert refused.value.reason is parti.Reason.STORE_FULL
 
 
-async def test_wrong_uses_of_each_are_named(app: App) -> None:
+async def test_misuse_of_each_raises_a_clear_error(app: App) -> None:
     worker: Any = parti.Worker()
     with pytest.raises(TypeError, match="needs a handler"):
         await worker.run()
@@ -394,7 +394,7 @@ async def test_the_blocking_client_has_the_same_calls(sidecar: FakeSidecar) -> N
     await asyncio.to_thread(use)
 
 
-async def test_the_programs_of_the_page_run(sidecar: FakeSidecar, tmp_path: Path) -> None:
+async def test_the_examples_of_the_items_page_run(sidecar: FakeSidecar, tmp_path: Path) -> None:
     worker, client = tmp_path / "worker.py", tmp_path / "client.py"
     for path, code in zip((worker, client), blocks(ROOT / "docs/items.md", "python"), strict=True):
         path.write_text(code)

@@ -1,4 +1,4 @@
-"""The SDK's streams against sidecars that refuse, lie, are silent, or listen on a unix socket."""
+"""The SDK's streams against sidecars that refuse, misbehave, are silent, or use a unix socket."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from parti._transport.connection import SIDE, Sidecar, detail_of
 from parti_common.net.listening_sockets import stop_listening
 from parti_common.streams.sockets import Make, dial
 from parti_proto import app_pb2, errors_pb2, kv_pb2, stream_pb2
-from tests.parti.stories import echo
+from tests.parti.recording import echo
 from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.fake_host import ANY_PORTS, FakeCluster
 from tests.parti_sidecar.raw_streams import ACCEPTED, DATA, DONE, END, HELLO, RawStream, frame
@@ -42,7 +42,7 @@ STORE = frame(
 
 @asynccontextmanager
 async def _sidecar(monkeypatch: pytest.MonkeyPatch, *scripts: Script) -> AsyncIterator[list[bytes]]:
-    """A sidecar whose n-th stream is played by the n-th script, the last one again and again."""
+    """A sidecar whose n-th stream runs the n-th script; the last script repeats."""
     hellos: list[bytes] = []
     playing: set[asyncio.Task[Any]] = set()
 
@@ -87,7 +87,7 @@ def _says(*frames: bytes) -> Script:
 
 
 async def _answers(stream: RawStream) -> None:
-    """A client's stream as it should be."""
+    """Serve a client's stream correctly."""
     await stream.send(CLIENT)
     while True:
         kind, body = await stream.read(60)
@@ -112,7 +112,7 @@ BAD_SIDECARS = {
 
 
 @pytest.mark.parametrize("bad", BAD_SIDECARS.values(), ids=BAD_SIDECARS.keys())
-async def test_a_client_outlives_a_sidecar_that_speaks_wrongly(
+async def test_a_client_survives_a_sidecar_that_violates_the_protocol(
     monkeypatch: pytest.MonkeyPatch, bad: Script
 ) -> None:
     async with _sidecar(monkeypatch, bad, _answers) as hellos, parti.Client("x:1") as client:
@@ -126,18 +126,20 @@ async def test_a_client_outlives_a_sidecar_that_speaks_wrongly(
                     await asyncio.sleep(0.01)
         assert reply.epoch == 1
         assert len(hellos) == 2
-        said = stream_pb2.AppStreamHello.FromString(hellos[0])
-        assert said == stream_pb2.AppStreamHello(kind=stream_pb2.APP_STREAM_KIND_SEND)
+        sent = stream_pb2.AppStreamHello.FromString(hellos[0])
+        assert sent == stream_pb2.AppStreamHello(kind=stream_pb2.APP_STREAM_KIND_SEND)
 
 
-async def test_a_sidecar_that_does_not_answer_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_sidecar_that_sends_no_welcome_is_disconnected(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(limits, "CONNECT_MS_MAX", 50)
     async with _sidecar(monkeypatch, _says(), _answers), parti.Client("x:1") as client:
         assert (await client.send(partition=1)).epoch == 1
 
 
-async def test_a_silent_sidecar_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As a frozen one: its kernel confirms, it says nothing."""
+async def test_a_silent_sidecar_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Like a frozen process: its kernel acknowledges data, but it sends nothing."""
     monkeypatch.setattr("parti_common.streams.frame_stream.CHECK_EVERY_MS", 10)
     monkeypatch.setattr("parti_common.streams.frame_stream.PING_AFTER_MS", 30)
     monkeypatch.setattr("parti._transport.connection.SIDE", dataclasses.replace(SIDE, answer_ms=30))
@@ -146,7 +148,7 @@ async def test_a_silent_sidecar_is_given_up(monkeypatch: pytest.MonkeyPatch) -> 
             await client.send(partition=1)
 
 
-async def test_a_worker_says_hello_first_and_outlives_a_stream_that_breaks(
+async def test_a_worker_sends_hello_first_and_survives_a_broken_stream(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def breaks(stream: RawStream) -> None:
@@ -155,13 +157,13 @@ async def test_a_worker_says_hello_first_and_outlives_a_stream_that_breaks(
     worker = parti.Worker(echo, "x:1", credits=7, partition_credits=3, name="w", drain_timeout=0.05)
     async with _sidecar(monkeypatch, breaks, _says(WORKER)) as hellos, worker:
         await until(lambda: worker.counts.attaches == 2, "another stream")
-    said = stream_pb2.AppStreamHello.FromString(hellos[0])
-    assert said.kind == stream_pb2.APP_STREAM_KIND_WORKER
-    hello = app_pb2.WorkerFrame.FromString(said.first).hello
+    sent = stream_pb2.AppStreamHello.FromString(hellos[0])
+    assert sent.kind == stream_pb2.APP_STREAM_KIND_WORKER
+    hello = app_pb2.WorkerFrame.FromString(sent.first).hello
     assert (hello.name, hello.credits, hello.partition_credits) == ("w", 7, 3)
 
 
-async def test_a_worker_that_handed_everything_over_says_so_and_does_not_wait_for_ever(
+async def test_a_drained_worker_sends_done_and_closes_after_a_deadline(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(limits, "CLOSE_MS_MAX", 50)
@@ -180,7 +182,7 @@ async def test_a_worker_that_handed_everything_over_says_so_and_does_not_wait_fo
     assert heard[1] == (DONE, b"")
 
 
-async def test_what_the_store_was_asked_is_asked_again_on_the_next_stream(
+async def test_unanswered_store_requests_are_resent_on_the_next_stream(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def breaks(stream: RawStream) -> None:
@@ -197,8 +199,8 @@ async def test_what_the_store_was_asked_is_asked_again_on_the_next_stream(
         await stream.ends()
 
     async def serve(stream: RawStream) -> None:
-        said = stream_pb2.AppStreamHello.FromString(hellos[-1])
-        if said.kind == stream_pb2.APP_STREAM_KIND_SEND:
+        sent = stream_pb2.AppStreamHello.FromString(hellos[-1])
+        if sent.kind == stream_pb2.APP_STREAM_KIND_SEND:
             await _answers(stream)
         else:
             stores.append(stream)
@@ -212,14 +214,14 @@ async def test_what_the_store_was_asked_is_asked_again_on_the_next_stream(
     assert len(stores) == 2
 
 
-async def test_the_end_is_told_and_the_words_of_a_bug_are_not(
+async def test_a_bug_ends_the_stream_without_revealing_its_text(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    told: list[tuple[int, bytes]] = []
+    reported: list[tuple[int, bytes]] = []
 
     async def listen(stream: RawStream) -> None:
         await stream.send(CLIENT, frame(DATA, app_pb2.ResultFrame(id=[1]).SerializeToString()))
-        told.append(await stream.read())
+        reported.append(await stream.read())
 
     async with _sidecar(monkeypatch, listen), parti.Client("x:1") as client:
         link = client._link
@@ -230,13 +232,13 @@ async def test_the_end_is_told_and_the_words_of_a_bug_are_not(
 
         monkeypatch.setattr(link.pending, "answer", break_down)
         waiting = asyncio.create_task(client.send(partition=1))
-        await until(lambda: told, "the end")
+        await until(lambda: reported, "the end")
         with pytest.raises(parti.PartiError):
             await waiting
         with pytest.raises(NotExecuted, match="the client is broken") as caught:
             await client.send(partition=1)
         assert caught.value.reason is Reason.INTERNAL
-    kind, body = told[0]
+    kind, body = reported[0]
     assert kind == END
     detail = errors_pb2.ErrorDetail.FromString(body)
     assert detail.reason == errors_pb2.REASON_INTERNAL
@@ -244,7 +246,7 @@ async def test_the_end_is_told_and_the_words_of_a_bug_are_not(
     assert "died of a bug" in caplog.text
 
 
-def test_reasons_are_written_as_the_protocol_has_them() -> None:
+def test_reasons_are_encoded_as_in_the_protocol() -> None:
     error = NotExecuted("x" * 5_000, Reason.CONFLICT)
     detail = detail_of(error)
     assert detail.reason == errors_pb2.REASON_CONFLICT
@@ -253,13 +255,13 @@ def test_reasons_are_written_as_the_protocol_has_them() -> None:
 
 
 @pytest.mark.parametrize("prefix", ["unix:", "unix://"])
-async def test_a_sidecar_behind_a_unix_socket(tmp_path: Path, prefix: str) -> None:
+async def test_client_and_worker_connect_through_a_unix_socket(tmp_path: Path, prefix: str) -> None:
     cluster = FakeCluster(partitions=2)
     node = cluster.nodes[0]
     await node.start(replace(ANY_PORTS, app_socket=str(tmp_path / "app.sock")))
     cluster.open_session(node.host)
     address = f"{prefix}{tmp_path}/app.sock"
-    worker = parti.Worker(echo, address, drain_timeout=0.05)  # nobody takes anything back here
+    worker = parti.Worker(echo, address, drain_timeout=0.05)  # this sidecar revokes nothing
     async with worker, parti.Client(address) as client:
         await worker.ready(5)
         for partition in range(2):
@@ -280,7 +282,7 @@ async def test_streams_are_dialled_at_the_host_of_the_address(host: str) -> None
     await node.stop()
 
 
-async def test_a_sidecar_older_than_the_sdk_is_named() -> None:
+async def test_a_sidecar_older_than_the_sdk_gives_a_clear_error() -> None:
     server = grpc.aio.server()
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()

@@ -1,4 +1,4 @@
-"""What a worker is told in a split, and the recipe of docs/split.md against a former owner."""
+"""A worker's lineage in a split, and the fencing recipe of docs/split.md."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def nothing(_message: parti.Message) -> None:
 
 
 def page() -> dict[str, Any]:
-    """Run all Python of the page."""
+    """Run all Python blocks of the page."""
     names: dict[str, Any] = {}
     for code in re.findall(r"```python\n(.*?)```", (DOCS / "split.md").read_text(), re.DOTALL):
         exec(code, names)
@@ -48,32 +48,34 @@ async def test_the_recipe_fences_every_former_owner_and_no_present_one() -> None
         assert [recipe["raise_fence"](*one) for one in writers] == [False, False, True, True]
 
 
-async def test_a_plain_callback_is_told_the_lineage(sidecar: FakeSidecar) -> None:
-    told: dict[int, parti.Lineage] = {}
+async def test_a_plain_callback_receives_the_lineage(sidecar: FakeSidecar) -> None:
+    reported: dict[int, parti.Lineage] = {}
 
     def on_assigned(partition: int, _epoch: int, lineage: parti.Lineage) -> None:
-        told[partition] = lineage
+        reported[partition] = lineage
 
     async with parti.Worker(nothing, sidecar.address, on_assigned=on_assigned) as worker:
         await sidecar.wait_started()
         await sidecar.split(16)
         await sidecar.split(48, only=[11])
         ancestors = (parti.Ancestor(11, 3, 16), parti.Ancestor(3, 2, 8))
-        assert told[43] == worker.lineage(43) == parti.Lineage(43, (8, 16, 48), ancestors)
-        assert (told[3], worker.partition_count) == (parti.Lineage(3, (8, 16)), 48)
+        assert reported[43] == worker.lineage(43) == parti.Lineage(43, (8, 16, 48), ancestors)
+        assert (reported[3], worker.partition_count) == (parti.Lineage(3, (8, 16)), 48)
         for key in map(str, range(200)):
-            assert [p for p, one in told.items() if one.owns(key)] == [sidecar.partition_of(key)]
+            assert [p for p, one in reported.items() if one.owns(key)] == [
+                sidecar.partition_of(key)
+            ]
         with pytest.raises(ValueError, match="not over"):
             await sidecar.split(96)
 
 
 def test_only_a_callback_that_names_the_lineage_follows_splits() -> None:
     callbacks: list[Any] = [None, lambda _p, _e, lineage: lineage, lambda _p, _e, own=1: own, max]
-    said = [parti.Worker(nothing, on_assigned=one)._hello().follows_splits for one in callbacks]
-    assert said == [True, True, False, False]
+    sent = [parti.Worker(nothing, on_assigned=one)._hello().follows_splits for one in callbacks]
+    assert sent == [True, True, False, False]
 
 
-def test_a_released_sidecar_names_the_count_in_its_welcome_only() -> None:
+def test_a_0_1_sidecar_reports_the_count_only_in_its_welcome() -> None:
     assert lineage_of(app_pb2.Assign(partition=3, epoch=1), 64) == parti.Lineage(3, (64,))
 
 
@@ -89,7 +91,7 @@ async def test_a_child_waits_for_its_parent_that_was_cut_off(sidecar: FakeSideca
         await sidecar.split(16, only=[])
         sidecar.cut_off(0)
         assigning = asyncio.create_task(sidecar.assign(0))
-        await sidecar.move(1)  # its assignment comes behind that of partition 0
+        await sidecar.move(1)  # its assignment follows that of partition 0
         serving, winding_up = worker.partitions, worker.lineage(0)
         may_end.set()
         await assigning
@@ -98,7 +100,9 @@ async def test_a_child_waits_for_its_parent_that_was_cut_off(sidecar: FakeSideca
         assert (winding_up.partitions, worker.lineage(0).partitions) == (8, 16)
 
 
-async def test_the_fake_hands_parked_messages_down_in_order(sidecar: FakeSidecar) -> None:
+async def test_the_fake_passes_parked_messages_to_the_children_in_order(
+    sidecar: FakeSidecar,
+) -> None:
     seen: list[parti.Message] = []
 
     async def handle(message: parti.Message) -> None:

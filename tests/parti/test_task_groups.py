@@ -1,4 +1,4 @@
-"""What a handler does to its task does not reach the next message."""
+"""A handler's changes to its task do not affect the next message."""
 
 from __future__ import annotations
 

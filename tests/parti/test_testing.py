@@ -1,4 +1,4 @@
-"""What applications test with."""
+"""The test tools of `parti.testing`."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def needs_a_loop(_message: Message) -> None:
     ],
     ids=["async call", "partial", "lambda", "partial of async call", "plain"],
 )
-async def test_run_handler_takes_what_a_worker_takes(
+async def test_run_handler_accepts_what_a_worker_accepts(
     sidecar: FakeSidecar, handler: Handler, outcome: bytes | str
 ) -> None:
     async def in_test() -> bytes:

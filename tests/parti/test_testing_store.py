@@ -1,4 +1,4 @@
-"""The store of the fake sidecar: the rules of the real one, and what tests may do to it."""
+"""The fake sidecar's store: the real store's rules, and the controls for tests."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from parti_shard.kv.session_keeper import SCAN_EVERY_MS
 from parti_shard.leases.lease import keeper_term_ms
 
 
-async def test_what_was_written_is_seen_by_tests_and_outlives_the_sidecar() -> None:
+async def test_written_values_are_visible_to_tests_and_survive_a_restart() -> None:
     async with FakeSidecar() as sidecar, Client(sidecar.address) as client:
         assert await client.kv.put("a", "1") == 1
         assert (sidecar.store.value("a"), sidecar.store.value(b"b")) == (b"1", None)
@@ -41,7 +41,7 @@ def test_the_limit_is_the_real_default() -> None:
     assert FakeSidecar().store.store.bytes_max == STORE_BYTES_MAX
 
 
-async def test_a_watch_that_is_behind_hears_of_the_compaction() -> None:
+async def test_a_lagging_watch_raises_compacted() -> None:
     async with FakeSidecar() as sidecar, Client(sidecar.address) as client:
         await client.kv.put("a", "1")
         sidecar.store.forget_changes()
@@ -50,7 +50,7 @@ async def test_a_watch_that_is_behind_hears_of_the_compaction() -> None:
         assert caught.value.reason is Reason.COMPACTED
 
 
-async def test_expired_sessions_lose_their_locks_to_who_waits() -> None:
+async def test_an_expired_session_s_lock_passes_to_the_next_waiter() -> None:
     async with FakeSidecar() as sidecar, Client(sidecar.address) as client:
         first, second = client.lock("one", ttl=1), client.lock("one")
         assert await first.acquire()
@@ -77,7 +77,7 @@ async def test_a_silent_session_expires_by_itself(monkeypatch: pytest.MonkeyPatc
         lock = client.lock("one", ttl=3600)
         await lock.acquire()
         now_ms += SCAN_EVERY_MS
-        sidecar.store.sweep()  # it is counted as heard from here on
+        sidecar.store.sweep()  # its TTL counts from here
         now_ms += 3_600_000
         sidecar.store.sweep()
         assert lock.held, "the bound of the keeper is later than that of the client"

@@ -20,14 +20,14 @@ from parti import (
     Worker,
 )
 from parti.testing import FakeSidecar
-from tests.parti.stories import Story, echo, send_and_let_expire
+from tests.parti.recording import Recorder, echo, send_and_let_expire
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
 
 
 @pytest.fixture
-def story() -> Story:
-    return Story()
+def recorder() -> Recorder:
+    return Recorder()
 
 
 async def test_partition_mode_runs_one_after_the_other(sidecar: FakeSidecar) -> None:
@@ -48,25 +48,27 @@ async def test_partition_mode_runs_one_after_the_other(sidecar: FakeSidecar) -> 
     assert order == {partition: [b"%d" % n for n in range(100)] for partition in range(4)}
 
 
-async def test_slow_partition_does_not_hold_another(sidecar: FakeSidecar, story: Story) -> None:
+async def test_slow_partition_does_not_hold_another(
+    sidecar: FakeSidecar, recorder: Recorder
+) -> None:
     async def handle(message: Message) -> bytes:
-        return await story.handle(message) if message.partition == 0 else b"quick"
+        return await recorder.handle(message) if message.partition == 0 else b"quick"
 
     async with Worker(handle, sidecar.address), Client(sidecar.address) as client:
         slow = [asyncio.create_task(client.send(partition=0)) for _ in range(5)]
         await sidecar.wait_until(lambda: sidecar.running_count == 5, 5)
         assert (await client.send(partition=1)).payload == b"quick"
-        assert story.running == 1
-        story.go.set()
+        assert recorder.running == 1
+        recorder.go.set()
         await asyncio.gather(*slow)
 
 
 async def test_key_mode_runs_keys_side_by_side_each_in_order(
-    story: Story, eventually: Eventually
+    recorder: Recorder, eventually: Eventually
 ) -> None:
     async with (
         FakeSidecar(partitions=1) as sidecar,
-        story.worker(sidecar, "key"),
+        recorder.worker(sidecar, "key"),
         Client(sidecar.address) as client,
     ):
         sends = [
@@ -74,49 +76,51 @@ async def test_key_mode_runs_keys_side_by_side_each_in_order(
             for n in range(2)
             for key in ("a", "b")
         ]
-        await eventually(lambda: story.running == 2)
-        assert [one for one in story.events if "enter" in one] == ["enter 0:a0", "enter 0:b0"]
-        story.go.set()
+        await eventually(lambda: recorder.running == 2)
+        assert [one for one in recorder.events if "enter" in one] == ["enter 0:a0", "enter 0:b0"]
+        recorder.go.set()
         await asyncio.gather(*sends)
     for key in ("a", "b"):
-        mine = [one for one in story.events if f":{key}" in one]
+        mine = [one for one in recorder.events if f":{key}" in one]
         assert mine == [f"{word} 0:{key}{n}" for n in range(2) for word in ("enter", "exit")]
 
 
-async def test_free_mode_runs_everything_side_by_side(story: Story, eventually: Eventually) -> None:
+async def test_free_mode_runs_everything_side_by_side(
+    recorder: Recorder, eventually: Eventually
+) -> None:
     async with (
         FakeSidecar(partitions=1) as sidecar,
-        story.worker(sidecar, "free"),
+        recorder.worker(sidecar, "free"),
         Client(sidecar.address) as client,
     ):
         sends = [asyncio.create_task(client.send(partition=0)) for _ in range(200)]
-        await eventually(lambda: story.running == 200)
-        story.go.set()
+        await eventually(lambda: recorder.running == 200)
+        recorder.go.set()
         await asyncio.gather(*sends)
 
 
-async def test_credits_bound_what_is_delivered(sidecar: FakeSidecar, story: Story) -> None:
-    worker = Worker(story.handle, sidecar.address, credits=6, partition_credits=4)
+async def test_credits_bound_what_is_delivered(sidecar: FakeSidecar, recorder: Recorder) -> None:
+    worker = Worker(recorder.handle, sidecar.address, credits=6, partition_credits=4)
     async with worker, Client(sidecar.address) as client:
         sends = [asyncio.create_task(client.send(partition=n // 10)) for n in range(20)]
         await sidecar.wait_until(lambda: sidecar.running_count == 6, 5)
         assert sidecar.parked_count == 14
-        story.go.set()
+        recorder.go.set()
         await asyncio.gather(*sends)
 
 
-async def test_message_whose_time_is_over_does_not_start(
-    sidecar: FakeSidecar, story: Story, eventually: Eventually
+async def test_timed_out_message_does_not_start(
+    sidecar: FakeSidecar, recorder: Recorder, eventually: Eventually
 ) -> None:
-    async with story.worker(sidecar), Client(sidecar.address) as client:
+    async with recorder.worker(sidecar), Client(sidecar.address) as client:
         first = asyncio.create_task(client.send(partition=0, payload=b"a"))
         await sidecar.wait_until(lambda: sidecar.running_count == 1, 5)
         await send_and_let_expire(client, sidecar)
         assert sidecar.running_count == 2
-        story.go.set()
+        recorder.go.set()
         await first
         await eventually(lambda: sidecar.running_count == 0)
-    assert "enter 0:late" not in story.events
+    assert "enter 0:late" not in recorder.events
 
 
 async def test_handler_failure_reaches_the_sender(
@@ -168,7 +172,7 @@ async def test_results_are_bytes_str_or_nothing_and_not_too_large(
                 await client.send(partition=0)
 
 
-async def test_text_that_cannot_be_sent_is_the_failure_of_its_message_only(
+async def test_unencodable_text_fails_only_its_message(
     sidecar: FakeSidecar,
 ) -> None:
     class SilentError(Exception):
@@ -229,7 +233,7 @@ async def test_plain_functions_run_in_threads_side_by_side(sidecar: FakeSidecar)
     assert all(name.startswith("parti-handler") for name in threads[8:])
 
 
-async def test_context_variables_of_a_message_are_not_the_next_ones(sidecar: FakeSidecar) -> None:
+async def test_context_variables_do_not_leak_to_the_next_message(sidecar: FakeSidecar) -> None:
     tenant = ContextVar("tenant", default="-")
     tenant.set("of the application")
     seen = []
@@ -264,10 +268,10 @@ async def test_plain_function_that_raises_stop_iteration_fails_as_any_other(
 
 
 async def test_more_messages_than_credits_are_refused(
-    sidecar: FakeSidecar, story: Story, monkeypatch: pytest.MonkeyPatch
+    sidecar: FakeSidecar, recorder: Recorder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with (
-        Worker(story.handle, sidecar.address, credits=2, partition_credits=2),
+        Worker(recorder.handle, sidecar.address, credits=2, partition_credits=2),
         Client(sidecar.address, retry=False) as client,
     ):
         await sidecar.wait_started()
@@ -277,11 +281,11 @@ async def test_more_messages_than_credits_are_refused(
         with pytest.raises(NotExecuted) as caught:
             await sends[2]
         assert caught.value.reason is Reason.OVERLOADED
-        story.go.set()
+        recorder.go.set()
         await asyncio.gather(*sends[:2])
 
 
-async def test_handlers_that_never_suspend_let_the_loop_turn(sidecar: FakeSidecar) -> None:
+async def test_handlers_that_never_suspend_still_yield_to_the_loop(sidecar: FakeSidecar) -> None:
     turns = 0
 
     async def count_turns() -> None:

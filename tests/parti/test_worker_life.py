@@ -1,4 +1,4 @@
-"""The life of an epoch at the worker: assigned, revoked, cut off, out of lease."""
+"""The life cycle of an epoch at the worker: assigned, revoked, cut off, without a lease."""
 
 from __future__ import annotations
 
@@ -14,36 +14,36 @@ from parti import Client, Message, NotExecuted, Outgoing, Reason, Reply, Unknown
 from parti._serving import lanes as _lanes
 from parti.testing import FakeSidecar
 from parti_proto import app_pb2
-from tests.parti.stories import Story, echo, send_and_let_expire
+from tests.parti.recording import Recorder, echo, send_and_let_expire
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
 
 
 @pytest.fixture
-def story() -> Story:
-    return Story()
+def recorder() -> Recorder:
+    return Recorder()
 
 
-async def test_assigned_before_messages_and_revoked_after(story: Story) -> None:
-    story.go.set()
+async def test_assigned_before_messages_and_revoked_after(recorder: Recorder) -> None:
+    recorder.go.set()
     async with FakeSidecar(partitions=1) as sidecar, Client(sidecar.address) as client:
-        async with story.worker(sidecar) as worker:
+        async with recorder.worker(sidecar) as worker:
             await client.send(partition=0, payload=b"a")
             assert worker.partitions == {0: 1}
             assert await sidecar.move(0) == 2
             await client.send(partition=0, payload=b"b")
         assert worker.partitions == {}
-    assert story.events == [
+    assert recorder.events == [
         *["assigned 0 1", "enter 0:a", "exit 0:a", "revoked 0 1"],
         *["assigned 0 2", "enter 0:b", "exit 0:b", "revoked 0 2"],
     ]
 
 
-async def test_revoke_finishes_what_runs_and_gives_back_what_waits(
-    sidecar: FakeSidecar, story: Story
+async def test_revoke_finishes_running_messages_and_returns_queued_ones(
+    sidecar: FakeSidecar, recorder: Recorder
 ) -> None:
-    """A move would take as long as all that was delivered."""
-    async with story.worker(sidecar), Client(sidecar.address) as client:
+    """Otherwise a move would wait for every delivered message."""
+    async with recorder.worker(sidecar), Client(sidecar.address) as client:
         await sidecar.wait_started()
         sends = [asyncio.create_task(client.send(partition=0, payload=p)) for p in (b"a", b"b")]
         await sidecar.wait_until(lambda: sidecar.running_count == 2, 5)
@@ -51,12 +51,12 @@ async def test_revoke_finishes_what_runs_and_gives_back_what_waits(
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.05):
                 await asyncio.shield(revoking)
-        assert "revoked 0 1" not in story.events
-        story.go.set()
+        assert "revoked 0 1" not in recorder.events
+        recorder.go.set()
         await revoking
         assert await sidecar.assign(0) == 2
         assert [reply.epoch for reply in await asyncio.gather(*sends)] == [1, 2]
-    mine = [one for one in story.events if one.split()[1].startswith("0")]
+    mine = [one for one in recorder.events if one.split()[1].startswith("0")]
     assert mine[:8] == [
         *["assigned 0 1", "enter 0:a", "exit 0:a", "revoked 0 1"],
         *["assigned 0 2", "enter 0:b", "exit 0:b", "revoked 0 2"],
@@ -64,7 +64,7 @@ async def test_revoke_finishes_what_runs_and_gives_back_what_waits(
 
 
 async def test_a_revoke_between_two_slices_gives_back_the_rest(sidecar: FakeSidecar) -> None:
-    """Handlers that never suspend let the loop turn now and then."""
+    """Handlers that never suspend still yield to the loop between time slices."""
 
     async def handle(_message: Message) -> None:
         time.sleep(0.001)  # noqa: ASYNC251 - as bad handlers do
@@ -80,9 +80,9 @@ async def test_a_revoke_between_two_slices_gives_back_the_rest(sidecar: FakeSide
 
 
 async def test_cut_off_epoch_is_cancelled_and_its_queue_refused(
-    sidecar: FakeSidecar, story: Story
+    sidecar: FakeSidecar, recorder: Recorder
 ) -> None:
-    async with story.worker(sidecar), Client(sidecar.address) as client:
+    async with recorder.worker(sidecar), Client(sidecar.address) as client:
         await sidecar.wait_started()
         sends = [asyncio.create_task(client.send(partition=0, payload=p)) for p in (b"a", b"b")]
         other = asyncio.create_task(client.send(partition=1, payload=b"c"))
@@ -91,10 +91,10 @@ async def test_cut_off_epoch_is_cancelled_and_its_queue_refused(
         for outcome in await asyncio.gather(*sends, return_exceptions=True):
             assert isinstance(outcome, UnknownOutcome)
         assert await sidecar.assign(0) == 2
-        story.go.set()
+        recorder.go.set()
         assert (await client.send(partition=0, payload=b"d")).epoch == 2
         await other
-    mine = [one for one in story.events if one.split()[1].startswith("0")]
+    mine = [one for one in recorder.events if one.split()[1].startswith("0")]
     assert mine == [
         *["assigned 0 1", "enter 0:a", "cancelled 0:a", "revoked 0 1"],
         *["assigned 0 2", "enter 0:d", "exit 0:d", "revoked 0 2"],
@@ -130,31 +130,31 @@ async def test_new_epoch_waits_for_a_handler_that_ignores_its_cancellation(
 
 
 async def test_nothing_starts_after_the_lease_and_all_in_order_with_the_next(
-    sidecar: FakeSidecar, story: Story
+    sidecar: FakeSidecar, recorder: Recorder
 ) -> None:
-    """What is delivered with the new lease must not overtake what waited for it."""
-    async with story.worker(sidecar), Client(sidecar.address, retry=False) as client:
+    """Messages delivered with the new lease must not overtake those that waited for it."""
+    async with recorder.worker(sidecar), Client(sidecar.address, retry=False) as client:
         await sidecar.wait_started()
         sends = [asyncio.create_task(client.send(partition=0, payload=p)) for p in (b"a", b"b")]
         await sidecar.wait_until(lambda: sidecar.running_count == 2, 5)
         sidecar.set_lease(-1)
         assert await sidecar.move(7) == 2  # whose Assign follows the lease on the same stream
-        story.go.set()
+        recorder.go.set()
         assert (await sends[0]).payload == b"a"
         sends.append(asyncio.create_task(client.send(partition=0, payload=b"c")))
         await sidecar.wait_until(lambda: sidecar.running_count == 2, 5)
         assert await sidecar.move(7) == 3
-        assert "enter 0:b" not in story.events
+        assert "enter 0:b" not in recorder.events
         sidecar.set_lease(60_000)
         assert [reply.payload for reply in await asyncio.gather(*sends)] == [b"a", b"b", b"c"]
-    entered = [event for event in story.events if event.startswith("enter 0")]
+    entered = [event for event in recorder.events if event.startswith("enter 0")]
     assert entered == ["enter 0:a", "enter 0:b", "enter 0:c"]
 
 
-async def test_what_waits_for_a_lease_ends_with_its_epoch(
-    sidecar: FakeSidecar, story: Story
+async def test_messages_waiting_for_a_lease_are_refused_when_their_epoch_ends(
+    sidecar: FakeSidecar, recorder: Recorder
 ) -> None:
-    async with story.worker(sidecar), Client(sidecar.address, retry=False) as client:
+    async with recorder.worker(sidecar), Client(sidecar.address, retry=False) as client:
         await sidecar.wait_started()
         sidecar.set_lease(-1)
         sending = asyncio.create_task(client.send(partition=0, payload=b"a"))
@@ -164,20 +164,20 @@ async def test_what_waits_for_a_lease_ends_with_its_epoch(
         with pytest.raises(UnknownOutcome):
             await sending
         assert await sidecar.assign(0) == 2  # only after the cut epoch was released
-    assert "enter 0:a" not in story.events
+    assert "enter 0:a" not in recorder.events
 
 
-async def test_what_waited_for_a_lease_beyond_its_deadline_does_not_start(
-    sidecar: FakeSidecar, story: Story
+async def test_a_message_that_timed_out_waiting_for_a_lease_does_not_start(
+    sidecar: FakeSidecar, recorder: Recorder
 ) -> None:
-    story.go.set()
-    async with story.worker(sidecar), Client(sidecar.address, retry=False) as client:
+    recorder.go.set()
+    async with recorder.worker(sidecar), Client(sidecar.address, retry=False) as client:
         await sidecar.wait_started()
         sidecar.set_lease(-1)
         await send_and_let_expire(client, sidecar)
         sidecar.set_lease(60_000)
         await client.send(partition=0, payload=b"in time")
-    assert "enter 0:late" not in story.events
+    assert "enter 0:late" not in recorder.events
 
 
 async def test_cut_off_thread_is_waited_for_before_the_release(sidecar: FakeSidecar) -> None:
@@ -237,7 +237,7 @@ async def test_plain_on_assigned_that_returns_after_the_cut_is_revoked(
 async def test_failing_on_assigned_gives_the_partition_back(
     sidecar: FakeSidecar, eventually: Eventually, error: BaseException
 ) -> None:
-    """Also if it waited for a task that somebody else cancelled."""
+    """This includes a callback that awaited a task which other code cancelled."""
 
     async def on_assigned(partition: int, epoch: int) -> None:
         if partition == 3 and epoch == 1:
@@ -272,23 +272,23 @@ async def test_failing_on_revoked_is_counted_and_the_partition_released(
 
 async def test_revoke_while_assigning_never_starts(
     sidecar: FakeSidecar,
-    story: Story,
+    recorder: Recorder,
     eventually: Eventually,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def on_assigned(partition: int, epoch: int) -> None:
-        await story.on_assigned(partition, epoch)
+        await recorder.on_assigned(partition, epoch)
         if partition == 0 and epoch == 2:
-            await story.go.wait()
+            await recorder.go.wait()
 
     worker = Worker(
-        story.handle, sidecar.address, on_assigned=on_assigned, on_revoked=story.on_revoked
+        recorder.handle, sidecar.address, on_assigned=on_assigned, on_revoked=recorder.on_revoked
     )
     async with worker:
         await sidecar.wait_started()
         await sidecar.revoke(0)
         assigning = asyncio.create_task(sidecar.assign(0))
-        await eventually(lambda: "assigned 0 2" in story.events)
+        await eventually(lambda: "assigned 0 2" in recorder.events)
         assigning.cancel()
         attachment = worker._attachment
         assert attachment is not None
@@ -301,10 +301,10 @@ async def test_revoke_while_assigning_never_starts(
 
         monkeypatch.setattr(attachment.outbox, "start", start)
         attachment.assignments.revoke(0, 2)
-        story.go.set()
+        recorder.go.set()
         assert await sidecar.assign(0) == 3
         assert started == [(0, 3)]
-    mine = [one for one in story.events if one.split()[1] == "0"]
+    mine = [one for one in recorder.events if one.split()[1] == "0"]
     assert mine[:5] == [
         "assigned 0 1",
         "revoked 0 1",
@@ -330,17 +330,17 @@ async def test_delivery_to_an_epoch_that_is_not_served_is_refused(
         monkeypatch.undo()
 
 
-async def test_lease_is_looked_at_again_after_letting_others_run(
-    sidecar: FakeSidecar, story: Story, monkeypatch: pytest.MonkeyPatch
+async def test_lease_is_checked_again_after_yielding_to_the_loop(
+    sidecar: FakeSidecar, recorder: Recorder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    story.go.set()
-    async with story.worker(sidecar), Client(sidecar.address, retry=False) as client:
+    recorder.go.set()
+    async with recorder.worker(sidecar), Client(sidecar.address, retry=False) as client:
         await sidecar.wait_started()
         monkeypatch.setattr(_lanes, "boottime_ms", lambda: 1 << 62)
         sending = asyncio.create_task(client.send(partition=0, payload=b"a"))
         await sidecar.wait_until(lambda: sidecar.running_count == 1, 5)
         assert await sidecar.move(7) == 2
-        assert "enter 0:a" not in story.events
+        assert "enter 0:a" not in recorder.events
         monkeypatch.undo()
         sidecar.set_lease(60_000)
         await sending
@@ -377,9 +377,9 @@ async def test_epoch_cut_while_it_waits_does_not_let_its_successor_pass(
         await eventually(lambda: worker.partitions.get(0) == 3)
 
 
-async def test_delivery_before_started_is_refused(sidecar: FakeSidecar, story: Story) -> None:
+async def test_delivery_before_started_is_refused(sidecar: FakeSidecar, recorder: Recorder) -> None:
     async def on_assigned(partition: int, epoch: int) -> None:
-        await story.go.wait()
+        await recorder.go.wait()
 
     async with (
         Worker(echo, sidecar.address, on_assigned=on_assigned),
@@ -391,5 +391,5 @@ async def test_delivery_before_started_is_refused(sidecar: FakeSidecar, story: S
         with pytest.raises(NotExecuted) as caught:
             await client.send(partition=0)
         assert caught.value.reason is Reason.STALE_EPOCH
-        story.go.set()
+        recorder.go.set()
         await sidecar.wait_started()

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from parti import Client, Message, Worker
 from parti._limits import HANDLER_THREADS
 from parti.testing import FakeSidecar
-from tests.parti.stories import send_and_let_expire
+from tests.parti.recording import send_and_let_expire
 
 WAIT_S = 10.0
 
@@ -18,7 +18,7 @@ Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
 
 
 class Busy:
-    """A worker each of whose threads runs a message, until told to go on."""
+    """Run a worker whose threads are all busy with messages until released."""
 
     def __init__(self) -> None:
         self.started: list[bytes] = []
@@ -81,7 +81,7 @@ async def test_a_partition_moves_while_others_keep_all_threads_busy(
         assert not busy.go.is_set()
 
 
-async def test_a_move_does_not_wait_for_what_waits_for_a_thread(
+async def test_a_move_does_not_wait_for_messages_queued_for_a_thread(
     sidecar: FakeSidecar, eventually: Eventually
 ) -> None:
     busy = Busy()

@@ -22,7 +22,7 @@ import parti
 from parti_cli.lock import exec_child as tether
 from parti_cli.lock.exec_child import CANNOT_RUN
 from parti_cli.main import root
-from tests.parti.kv_world import Sidecar, sidecar
+from tests.parti.real_sidecar import Sidecar, sidecar
 from tests.support.layout import SOURCE_FOLDERS
 
 ROOT = Path(__file__).parents[2]

@@ -1,4 +1,4 @@
-"""Handlers that send to others: what would wait for itself fails at once, and nothing else does."""
+"""A handler's send that would deadlock fails at once; all other sends are accepted."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ Handle = Callable[[Client, Message], Awaitable[object]]
 async def serving(
     sidecar: FakeSidecar, handle: Handle, concurrency: str = "partition"
 ) -> AsyncIterator[Client]:
-    """A worker whose handler has a client."""
+    """Run a worker whose handler gets a client, and yield that client."""
     async with Client(sidecar.address) as client:
 
         async def handler(message: Message) -> str:
@@ -64,12 +64,12 @@ async def many(client: Client, message: Message) -> None:
 
 
 @pytest.mark.parametrize("way", [direct, bounded, many])
-@pytest.mark.parametrize("said_by", ["sidecar", "worker"])
+@pytest.mark.parametrize("refused_by", ["sidecar", "worker"])
 async def test_a_message_that_would_wait_for_itself_fails_at_once(
-    sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch, way: Handle, said_by: str
+    sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch, way: Handle, refused_by: str
 ) -> None:
-    """Sidecars of version 0.1 do not look at the chain; then the worker does."""
-    if said_by == "worker":
+    """A 0.1 sidecar ignores the chain; then the worker refuses the message."""
+    if refused_by == "worker":
         monkeypatch.setattr(chains, "waiting_partitions", lambda _headers: {})
     async with serving(sidecar, way) as client:
         with pytest.raises(PartiError) as caught:
@@ -86,7 +86,7 @@ async def test_a_self_send_from_an_awaited_child_task_times_out(sidecar: FakeSid
             await client.send(partition=0, payload="go")
 
 
-async def test_the_refusal_says_that_it_did_not_run_and_what_to_do(sidecar: FakeSidecar) -> None:
+async def test_the_refusal_is_not_executed_and_names_a_remedy(sidecar: FakeSidecar) -> None:
     refused: list[NotExecuted] = []
 
     async def handle(client: Client, message: Message) -> None:
@@ -102,7 +102,7 @@ async def test_the_refusal_says_that_it_did_not_run_and_what_to_do(sidecar: Fake
     assert "Worker(concurrency='key')" in error.message
 
 
-async def test_a_circle_of_partitions_is_broken_where_it_closes(sidecar: FakeSidecar) -> None:
+async def test_a_cycle_of_partitions_fails_at_the_send_that_closes_it(sidecar: FakeSidecar) -> None:
     ran: list[int] = []
 
     async def handle(client: Client, message: Message) -> None:
@@ -116,7 +116,7 @@ async def test_a_circle_of_partitions_is_broken_where_it_closes(sidecar: FakeSid
     assert ran == [0, 1, 2]
 
 
-async def test_a_plain_handler_with_a_blocking_client_is_told_too(sidecar: FakeSidecar) -> None:
+async def test_a_plain_handler_s_blocking_self_send_is_refused(sidecar: FakeSidecar) -> None:
     with SyncClient(sidecar.address) as inner:
 
         def handle(message: Message) -> None:
@@ -129,14 +129,14 @@ async def test_a_plain_handler_with_a_blocking_client_is_told_too(sidecar: FakeS
                     await client.send(partition=0, payload="go")
 
 
-async def test_what_nobody_awaits_runs_after_the_handler(
+async def test_a_background_self_send_runs_after_the_handler(
     sidecar: FakeSidecar, eventually: Eventually
 ) -> None:
     tasks: list[asyncio.Task[object]] = []
 
     async def handle(client: Client, message: Message) -> None:
         tasks.append(asyncio.create_task(client.send(partition=message.partition)))
-        await asyncio.sleep(0.05)  # it is on its way meanwhile
+        await asyncio.sleep(0.05)  # the message is sent meanwhile
 
     async with serving(sidecar, handle) as client:
         await client.send(partition=0, payload="go")
@@ -145,7 +145,7 @@ async def test_what_nobody_awaits_runs_after_the_handler(
 
 
 @pytest.mark.parametrize(("concurrency", "same_key"), [("key", False), ("free", True)])
-async def test_what_runs_independently_may_wait_for_each_other(
+async def test_independent_lanes_may_wait_for_each_other(
     sidecar: FakeSidecar, concurrency: str, *, same_key: bool
 ) -> None:
     keys = (f"key {number}" for number in range(1_000))
@@ -158,7 +158,7 @@ async def test_what_runs_independently_may_wait_for_each_other(
         await client.send(key="a", payload="go", timeout=AT_ONCE_S)
 
 
-async def test_a_key_that_waits_for_itself_is_told(sidecar: FakeSidecar) -> None:
+async def test_a_self_send_to_the_same_key_is_refused(sidecar: FakeSidecar) -> None:
     async def handle(client: Client, message: Message) -> None:
         await client.send(key=message.key)
 
@@ -178,7 +178,7 @@ async def test_on_assigned_cannot_wait_for_its_own_partition(sidecar: FakeSideca
                 refused.append(error)
 
         async def handle(_message: Message) -> None:
-            """Nothing."""
+            """Do nothing."""
 
         begun = time.monotonic()
         async with Worker(handle, sidecar.address, on_assigned=on_assigned):
@@ -200,7 +200,7 @@ async def test_the_application_sees_only_its_own_headers(sidecar: FakeSidecar) -
     assert seen == [{}, {"a": "b"}]
 
 
-async def test_a_thread_that_nobody_awaits_may_send(
+async def test_a_background_thread_may_send_to_the_handler_s_partition(
     sidecar: FakeSidecar, eventually: Eventually
 ) -> None:
     tasks: list[asyncio.Task[object]] = []
@@ -215,7 +215,7 @@ async def test_a_thread_that_nobody_awaits_may_send(
             await tasks[0]
 
 
-async def test_an_async_handler_with_a_blocking_client_is_told(sidecar: FakeSidecar) -> None:
+async def test_an_async_handler_s_blocking_self_send_is_refused(sidecar: FakeSidecar) -> None:
     async def program(inner: SyncClient) -> None:
         async def handle(message: Message) -> None:
             if message.payload:
@@ -240,7 +240,7 @@ async def test_background_sends_of_a_plain_handler_run_in_order(sidecar: FakeSid
     def handle(message: Message) -> None:
         if message.payload == b"go":
             for number in range(20):
-                send(1).result()  # so those before have left while the handler runs
+                send(1).result()  # flushes the earlier sends while the handler runs
                 sends.append(send(0, number))
         elif message.payload:
             ran.append(int(message.payload))

@@ -29,7 +29,7 @@ def seen(message: Message) -> str:
     )
 
 
-def told(reply: object, what: str) -> object:
+def reported(reply: object, what: str) -> object:
     assert isinstance(reply, Reply)
     return json.loads(reply.payload)[what]
 
@@ -41,7 +41,7 @@ def ids(span: trace.Span) -> list[int]:
 
 @pytest.fixture
 async def client(sidecar: FakeSidecar) -> AsyncIterator[Client]:
-    """Its worker says what it sees, and sends a message with a payload on to partition 1."""
+    """Yield a client whose worker replies with its trace and forwards payloads to partition 1."""
 
     async def handle(message: Message) -> bytes | str:
         return (await made.send(partition=1)).payload if message.payload else seen(message)
@@ -56,8 +56,8 @@ async def test_the_current_span_reaches_its_handler_and_no_other(client: Client)
         replies = [await client.send(key="a"), *await client.send_many([Outgoing(key="a")])]
         context.detach(token)
     for reply in replies:
-        assert told(reply, "span") == ids(span)
-        assert told(reply, "baggage") == {"city": "Köln, Süd"}
+        assert reported(reply, "span") == ids(span)
+        assert reported(reply, "baggage") == {"city": "Köln, Süd"}
     after = await client.send(key="a")
     assert json.loads(after.payload) == {"span": [0, 0, 0], "baggage": {}, "headers": {}}
 
@@ -65,7 +65,7 @@ async def test_the_current_span_reaches_its_handler_and_no_other(client: Client)
 async def test_the_span_crosses_the_threads_of_blocking_programs(sidecar: FakeSidecar) -> None:
     def send() -> None:
         with SyncClient(sidecar.address) as blocking, TRACER.start_as_current_span("a") as span:
-            assert told(blocking.send(key="a"), "span") == ids(span)
+            assert reported(blocking.send(key="a"), "span") == ids(span)
 
     async with Worker(seen, sidecar.address):
         await asyncio.to_thread(send)
@@ -78,7 +78,7 @@ async def test_a_handler_passes_its_trace_on(
     if not imported:
         monkeypatch.delitem(sys.modules, "opentelemetry.trace")
     reply = await client.send(partition=0, payload="on", headers=TRACED | {"secret": "stays"})
-    assert told(reply, "headers") == TRACED
+    assert reported(reply, "headers") == TRACED
     assert ("opentelemetry.trace" in sys.modules) == imported
 
 
@@ -87,14 +87,14 @@ async def test_a_header_that_the_sender_gives_wins(client: Client, name: str) ->
     headers = {name: TRACED["traceparent"]}
     with TRACER.start_as_current_span("another"):
         reply = await client.send(key="a", headers=headers)
-    assert told(reply, "headers") == headers
-    assert told(reply, "span") == [int("a1" * 16, 16), int("b2" * 8, 16), 1]
+    assert reported(reply, "headers") == headers
+    assert reported(reply, "span") == [int("a1" * 16, 16), int("b2" * 8, 16), 1]
 
 
 async def test_a_trace_never_makes_a_message_fail(client: Client) -> None:
     full = {"a": "x" * 4_080}
     with TRACER.start_as_current_span("no room"):
-        assert told(await client.send(key="a", headers=full), "headers") == full
-    assert told(await client.send(key="a", headers={"traceparent": "ü"}), "span") == [0, 0, 0]
+        assert reported(await client.send(key="a", headers=full), "headers") == full
+    assert reported(await client.send(key="a", headers={"traceparent": "ü"}), "span") == [0, 0, 0]
     broken = TRACED | {"tracestate": "=,ü=\n", "baggage": ";;=%,ü"}
-    assert told(await client.send(key="a", headers=broken), "headers") == broken
+    assert reported(await client.send(key="a", headers=broken), "headers") == broken

@@ -12,19 +12,19 @@ import parti
 from parti import _limits as limits
 from parti import kv
 from parti._kv.sessions import Session
-from tests.parti.kv_world import Sidecar, sidecar
+from tests.parti.real_sidecar import Sidecar, sidecar
 from tests.parti_sidecar.driver_harness import until
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Sidecar]:
+async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Sidecar]:
     async with sidecar(monkeypatch) as made:
         yield made
 
 
 @pytest.fixture
-async def client(world: Sidecar) -> AsyncIterator[parti.Client]:
-    async with parti.Client(world.address) as opened:
+async def client(harness: Sidecar) -> AsyncIterator[parti.Client]:
+    async with parti.Client(harness.address) as opened:
         yield opened
 
 
@@ -48,7 +48,7 @@ async def test_compare_and_set(client: parti.Client) -> None:
 
 
 @pytest.mark.parametrize("expect", [-1, 1 << 64])
-async def test_a_revision_that_cannot_be_fails_nobody_else(
+async def test_an_invalid_revision_fails_only_its_own_write(
     client: parti.Client, expect: int
 ) -> None:
     with pytest.raises(parti.NotExecuted, match="invalid revision"):
@@ -72,7 +72,7 @@ async def test_transactions(client: parti.Client) -> None:
     assert created.actions[0].value == b"2"
 
 
-def test_a_compare_names_one_thing() -> None:
+def test_a_compare_needs_one_operand_and_a_valid_relation() -> None:
     with pytest.raises(ValueError, match="exactly one"):
         kv.Compare("a").message()
     with pytest.raises(ValueError, match="invalid relation"):
@@ -128,7 +128,7 @@ async def test_values_have_bounds(client: parti.Client) -> None:
         ({"otherwise": [kv.Get("k")] * 129}, parti.Reason.INVALID_ARGUMENT),
     ],
 )
-async def test_a_transaction_over_the_limits_fails_nobody_else(
+async def test_an_oversized_transaction_fails_only_itself(
     client: parti.Client, txn: dict[str, Any], reason: parti.Reason
 ) -> None:
     revision, failed = await asyncio.gather(
@@ -148,93 +148,95 @@ async def test_the_largest_transaction_shares_a_frame(client: parti.Client) -> N
     assert done
 
 
-async def test_a_full_store_says_so(world: Sidecar, client: parti.Client) -> None:
+async def test_a_full_store_refuses_writes(harness: Sidecar, client: parti.Client) -> None:
     await client.kv.put("k", "v")
-    world.kv._bytes_max = 0
-    await until(lambda: world.store.bytes_max == 0)
+    harness.kv._bytes_max = 0
+    await until(lambda: harness.store.bytes_max == 0)
     with pytest.raises(parti.NotExecuted) as raised:
         await client.kv.put("other", "v")
     assert raised.value.reason is parti.Reason.STORE_FULL
 
 
-async def test_operations_of_one_moment_share_a_frame(world: Sidecar, client: parti.Client) -> None:
+async def test_concurrent_operations_share_a_frame(harness: Sidecar, client: parti.Client) -> None:
     await client.kv.put("k", "v")
-    frames = world.meter.frames["KV.Stream", "in"]
+    frames = harness.meter.frames["KV.Stream", "in"]
     await asyncio.gather(*(client.kv.put(f"k{n}", "v") for n in range(200)))
-    assert world.meter.frames["KV.Stream", "in"] - frames < 5
+    assert harness.meter.frames["KV.Stream", "in"] - frames < 5
 
 
 async def test_writes_outlive_the_connection_and_count_once(
-    world: Sidecar, client: parti.Client
+    harness: Sidecar, client: parti.Client
 ) -> None:
     await client.kv.put("count", "0")
 
     async def add_one() -> None:
         await client.kv.txn(then=[kv.Get("count"), kv.Put("count", "x")])
 
-    revision = world.store.revision
+    revision = harness.store.revision
     for _ in range(5):
         adding = [asyncio.ensure_future(add_one()) for _ in range(40)]
-        await until(lambda: world.meter.messages["KV.Stream", "in"])
-        await world.close()
-        await world.open()
+        await until(lambda: harness.meter.messages["KV.Stream", "in"])
+        await harness.close()
+        await harness.open()
         await asyncio.gather(*adding)
-    assert world.store.revision == revision + 200
+    assert harness.store.revision == revision + 200
 
 
 async def test_when_its_session_expired_a_client_opens_another(
-    world: Sidecar, client: parti.Client
+    harness: Sidecar, client: parti.Client
 ) -> None:
     await client.kv.put("k", "1")
-    (session,) = world.store.sessions.open
-    world.kv.keeper._ending[session] = 0  # as if it had been silent
-    world.kv.close_session(object(), session, world.driver.now_ms(), 1_000)
-    world.driver.touch()
-    await until(lambda: not world.store.sessions.open)
+    (session,) = harness.store.sessions.open
+    harness.kv.keeper._ending[session] = 0  # as if it had not been renewed
+    harness.kv.close_session(object(), session, harness.driver.now_ms(), 1_000)
+    harness.driver.touch()
+    await until(lambda: not harness.store.sessions.open)
     await client.kv.put("k", "2")
-    assert world.value(b"k") == b"2"
-    assert list(world.store.sessions.open) == [session + 1]
+    assert harness.value(b"k") == b"2"
+    assert list(harness.store.sessions.open) == [session + 1]
 
 
-async def test_answers_are_acknowledged_at_rest(world: Sidecar, client: parti.Client) -> None:
+async def test_an_idle_client_acknowledges_its_answers(
+    harness: Sidecar, client: parti.Client
+) -> None:
     await asyncio.gather(*(client.kv.put(f"k{n}", "v") for n in range(50)))
-    await until(lambda: world.store.sessions.answers_kept == 0)
+    await until(lambda: harness.store.sessions.answers_kept == 0)
 
 
-async def test_closing_ends_the_session(world: Sidecar, client: parti.Client) -> None:
+async def test_closing_ends_the_session(harness: Sidecar, client: parti.Client) -> None:
     await client.kv.put("k", "1")
-    assert world.store.sessions.open
+    assert harness.store.sessions.open
     await client.close()
-    await until(lambda: not world.store.sessions.open)
+    await until(lambda: not harness.store.sessions.open)
 
 
-async def test_without_a_sidecar_calls_end_in_time(world: Sidecar, client: parti.Client) -> None:
+async def test_without_a_sidecar_calls_end_in_time(harness: Sidecar, client: parti.Client) -> None:
     await client.kv.put("k", "1")
-    await world.close()
+    await harness.close()
     for call in (client.kv.get("k", timeout=0.3), client.kv.page(timeout=0.3)):
         with pytest.raises(parti.NotExecuted):
             await call
     with pytest.raises(parti.PartiError) as raised:
         await client.kv.put("k", "2", timeout=0.3)
     assert raised.value.reason is parti.Reason.DEADLINE_EXCEEDED
-    await world.open()
+    await harness.open()
 
 
-async def test_a_watch_goes_on_after_a_lost_connection(
-    world: Sidecar, client: parti.Client
+async def test_a_watch_resumes_after_a_lost_connection(
+    harness: Sidecar, client: parti.Client
 ) -> None:
     await client.kv.put("a", "0")
     seen: list[kv.Change] = []
 
     async def watch() -> None:
         async for change in client.kv.watch("a", after=0):
-            seen.append(change)  # noqa: PERF401 - looked at meanwhile
+            seen.append(change)  # noqa: PERF401  # read while the watch runs
 
     watching = asyncio.ensure_future(watch())
     await until(lambda: seen)
     await client.kv.put("a/1", "1")
-    await world.close()
-    await world.open()
+    await harness.close()
+    await harness.open()
     await client.kv.delete("a")
     await client.kv.put("b", "not seen")
     await until(lambda: len(seen) == 3)
@@ -247,11 +249,11 @@ async def test_a_watch_goes_on_after_a_lost_connection(
 
 
 @pytest.mark.parametrize("prefix_bytes", [1, limits.GRPC_MESSAGE_BYTES_MAX + 1])
-async def test_a_watch_says_when_changes_are_gone(
-    world: Sidecar, client: parti.Client, prefix_bytes: int
+async def test_a_watch_raises_when_changes_were_discarded(
+    harness: Sidecar, client: parti.Client, prefix_bytes: int
 ) -> None:
     await client.kv.put("a", "0")
-    world.store.history.begin_after(world.store.revision)
+    harness.store.history.begin_after(harness.store.revision)
     with pytest.raises(parti.PartiError) as raised:
         await asyncio.wait_for(anext(client.kv.watch("a" * prefix_bytes, after=0)), 10)
     assert raised.value.reason is parti.Reason.COMPACTED
@@ -260,7 +262,7 @@ async def test_a_watch_says_when_changes_are_gone(
 # --- locks ------------------------------------------------------------------------------------
 
 
-async def test_one_holds_a_lock_at_a_time_with_rising_tokens(client: parti.Client) -> None:
+async def test_a_lock_has_one_holder_at_a_time_with_rising_tokens(client: parti.Client) -> None:
     holders = 0
     tokens: list[int] = []
 
@@ -277,18 +279,20 @@ async def test_one_holds_a_lock_at_a_time_with_rising_tokens(client: parti.Clien
     assert tokens == sorted(set(tokens))
 
 
-async def test_trying_and_waiting_with_a_limit(world: Sidecar, client: parti.Client) -> None:
+async def test_acquire_without_waiting_and_with_a_timeout(
+    harness: Sidecar, client: parti.Client
+) -> None:
     async with client.lock("l") as first:
         other = client.lock("l")
         assert not await other.acquire(wait=False)
         assert not await other.acquire(timeout=0.2)
         assert not other.held
-        await until(lambda: world.store.lock(b"l").waiting == 0)
+        await until(lambda: harness.store.lock(b"l").waiting == 0)
         with pytest.raises(RuntimeError, match="taken already"):
             await first.acquire()
     assert await other.acquire(wait=False)
     await other.release()
-    await until(lambda: not world.store.locks.queues)
+    await until(lambda: not harness.store.locks.queues)
 
 
 async def test_a_timeout_of_zero_takes_a_free_lock(
@@ -301,10 +305,10 @@ async def test_a_timeout_of_zero_takes_a_free_lock(
     await first.release()
 
 
-async def test_a_timeout_of_zero_does_not_wait_for_a_sidecar_that_is_away(
-    client: parti.Client, world: Sidecar
+async def test_a_timeout_of_zero_does_not_wait_for_an_unreachable_sidecar(
+    client: parti.Client, harness: Sidecar
 ) -> None:
-    await world.close()
+    await harness.close()
     assert not await client.lock("l").acquire(timeout=0)  # a longer wait ends in an error
 
 
@@ -319,37 +323,37 @@ async def test_a_released_lock_is_not_held(client: parti.Client) -> None:
 
 
 async def test_a_lock_that_cannot_be_kept_alive_is_lost_before_the_cluster_ends_it(
-    world: Sidecar, client: parti.Client
+    harness: Sidecar, client: parti.Client
 ) -> None:
     async with client.lock("l", ttl=1.0) as lock:
         assert lock.token
-        await world.close()
+        await harness.close()
         async with asyncio.timeout(5):
             await lock.lost.wait()
-        assert world.store.lock(b"l").session, "the cluster counts longer"
+        assert harness.store.lock(b"l").session, "the cluster counts longer"
         with pytest.raises(parti.LockLost):
             _ = lock.token
-        await world.open()
-    await until(lambda: not world.store.lock(b"l").session)
+        await harness.open()
+    await until(lambda: not harness.store.lock(b"l").session)
 
 
-async def test_a_lock_whose_session_ended_is_lost(world: Sidecar, client: parti.Client) -> None:
+async def test_a_lock_whose_session_ended_is_lost(harness: Sidecar, client: parti.Client) -> None:
     async with client.lock("l", ttl=1.0) as lock:
-        session = world.store.lock(b"l").session
-        world.kv.close_session(object(), session, world.driver.now_ms(), 1_000)
-        world.driver.touch()
+        session = harness.store.lock(b"l").session
+        harness.kv.close_session(object(), session, harness.driver.now_ms(), 1_000)
+        harness.driver.touch()
         async with asyncio.timeout(5):
             await lock.lost.wait()
 
 
-async def test_a_lock_is_kept_alive(world: Sidecar, client: parti.Client) -> None:
+async def test_a_lock_is_kept_alive(harness: Sidecar, client: parti.Client) -> None:
     async with client.lock("l", ttl=4.0) as lock:
         session = lock._session
         assert isinstance(session, Session)
         until_ms = session.until_ms
         await until(lambda: session.until_ms > until_ms + session.ttl_ms)
         assert lock.held
-        assert world.store.lock(b"l").token == lock.token
+        assert harness.store.lock(b"l").token == lock.token
 
 
 async def test_a_ttl_has_bounds(client: parti.Client) -> None:
@@ -357,7 +361,7 @@ async def test_a_ttl_has_bounds(client: parti.Client) -> None:
         await client.lock("l", ttl=0.1).acquire()
 
 
-async def test_an_election_is_observed(world: Sidecar, client: parti.Client) -> None:
+async def test_an_election_is_observed(harness: Sidecar, client: parti.Client) -> None:
     watcher = client.elect("main")
     assert (await watcher.leader()).token == 0
     seen: list[tuple[bytes, bool]] = []
@@ -374,7 +378,7 @@ async def test_an_election_is_observed(world: Sidecar, client: parti.Client) -> 
         second = client.elect("main", "two")
         waiting = asyncio.ensure_future(second.acquire())
         await until(lambda: any(value == b"one" for value, _ in seen))
-        await until(lambda: world.store.lock(b"main").waiting)
+        await until(lambda: harness.store.lock(b"main").waiting)
     assert await waiting
     await second.release()
     await until(lambda: seen[-1] == (b"", False))

@@ -1,4 +1,4 @@
-"""Writes and reads between call and outcome, without a loop's clock or a stream."""
+"""Pending writes and reads of the store, tested without a clock or a stream."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def error(write: Write | Read) -> tuple[Reason, Executed]:
     return raised.reason, raised.executed
 
 
-async def test_what_is_queued_goes_out_as_one_frame(pending: Pending) -> None:
+async def test_queued_operations_are_sent_as_one_frame(pending: Pending) -> None:
     writes = [offer(pending, b"%d" % number) for number in range(3)]
     read = ask(pending)
     sent = frame(pending)
@@ -106,7 +106,7 @@ async def test_a_write_sent_again_keeps_its_number(pending: Pending) -> None:
     assert frame(pending).acknowledged_below == 2
 
 
-async def test_a_write_whose_outcome_is_open_is_not_repeated_twice(pending: Pending) -> None:
+async def test_a_write_with_an_unknown_outcome_is_resent_only_once(pending: Pending) -> None:
     offer(pending)
     frame(pending)
     pending.stream_lost()
@@ -114,7 +114,7 @@ async def test_a_write_whose_outcome_is_open_is_not_repeated_twice(pending: Pend
     assert list(frame(pending).seq) == [0]
 
 
-async def test_the_window_is_kept(pending: Pending) -> None:
+async def test_unacknowledged_writes_stay_within_the_window(pending: Pending) -> None:
     pending.window = 2
     writes = [offer(pending) for _ in range(4)]
     assert list(frame(pending).seq) == [0, 1]
@@ -137,7 +137,7 @@ async def test_frames_are_bounded(pending: Pending) -> None:
     assert len(frame(pending).seq) == 1
 
 
-async def test_no_more_reads_than_the_sidecar_takes(pending: Pending) -> None:
+async def test_reads_in_flight_stay_within_the_sidecar_s_limit(pending: Pending) -> None:
     pending.reads_max = 2
     for _ in range(3):
         ask(pending)
@@ -145,13 +145,13 @@ async def test_no_more_reads_than_the_sidecar_takes(pending: Pending) -> None:
     assert pending.take_frame(0.0) is None
 
 
-async def test_nothing_goes_out_before_the_session_is_open(pending: Pending) -> None:
+async def test_no_write_is_sent_before_the_session_is_open(pending: Pending) -> None:
     pending.all_writes[0].session = 0
     offer(pending)
     assert pending.take_frame(0.0) is None
 
 
-async def test_a_passing_refusal_is_followed_by_a_pause_and_another_attempt(
+async def test_a_transient_refusal_is_retried_after_a_pause(
     pending: Pending,
 ) -> None:
     offer(pending)
@@ -183,7 +183,7 @@ async def test_pauses_grow_until_something_is_answered(pending: Pending) -> None
     assert pending.paused_until - now == pytest.approx(limits.RETRY_DELAY_MS / 1000)
 
 
-async def test_a_lasting_refusal_of_the_first_attempt_was_not_executed(pending: Pending) -> None:
+async def test_a_permanent_refusal_of_the_first_attempt_is_not_executed(pending: Pending) -> None:
     write = offer(pending)
     read = ask(pending)
     frame(pending)
@@ -193,7 +193,7 @@ async def test_a_lasting_refusal_of_the_first_attempt_was_not_executed(pending: 
 
 
 @pytest.mark.parametrize("status", [kv_pb2.KV_STATUS_STORE_FULL, kv_pb2.KV_STATUS_LOCKS_FULL])
-async def test_after_an_earlier_attempt_a_refusal_leaves_the_outcome_open(
+async def test_a_refusal_after_an_earlier_attempt_is_an_unknown_outcome(
     pending: Pending, status: kv_pb2.KvStatus
 ) -> None:
     first = offer(pending)
@@ -215,7 +215,7 @@ async def test_a_full_window_is_tried_again(pending: Pending) -> None:
     assert list(frame(pending, pending.paused_until).seq) == [0]
 
 
-async def test_a_session_that_is_over_gives_back_what_was_sent_once_and_refused(
+async def test_writes_refused_once_by_an_expired_session_move_to_the_next(
     pending: Pending,
 ) -> None:
     writes = pending.all_writes[0]
@@ -239,7 +239,7 @@ async def test_a_session_that_is_over_gives_back_what_was_sent_once_and_refused(
     assert pending.all_writes == []
 
 
-async def test_what_waits_for_another_session_has_an_outcome_too(pending: Pending) -> None:
+async def test_writes_waiting_for_the_next_session_also_get_an_outcome(pending: Pending) -> None:
     late, at_the_end = offer(pending, deadline=1.0), offer(pending)
     frame(pending)
     pending.answer(refused(kv_pb2.KV_STATUS_SESSION_OVER, 0, 1), 0.0)
@@ -249,7 +249,7 @@ async def test_what_waits_for_another_session_has_an_outcome_too(pending: Pendin
     assert error(at_the_end) == (Reason.DRAINING, Executed.NO)
 
 
-async def test_a_lock_goes_into_no_other_session(pending: Pending) -> None:
+async def test_a_lock_request_never_moves_to_another_session(pending: Pending) -> None:
     write = offer(pending)
     write.op = int(kv_pb2.KV_OP_ACQUIRE)
     frame(pending)
@@ -257,7 +257,7 @@ async def test_a_lock_goes_into_no_other_session(pending: Pending) -> None:
     assert error(write) == (Reason.SESSION_OVER, Executed.NO)
 
 
-async def test_what_is_too_late_is_given_up(pending: Pending) -> None:
+async def test_timed_out_operations_fail(pending: Pending) -> None:
     sent, read_sent = offer(pending, deadline=1.0), ask(pending, deadline=1.0)
     frame(pending)
     unsent, read = offer(pending, deadline=1.0), ask(pending, deadline=1.0)
@@ -272,20 +272,20 @@ async def test_what_is_too_late_is_given_up(pending: Pending) -> None:
     assert frame(pending, 2.0).acknowledged_below == 1
 
 
-async def test_who_waits_for_ever_asks_for_the_longest_time_there_is(pending: Pending) -> None:
+async def test_an_infinite_timeout_is_sent_as_the_maximum(pending: Pending) -> None:
     offer(pending, deadline=float("inf"))
     ask(pending, deadline=float("inf"))
     assert frame(pending).timeout_ms == limits.TIMEOUT_MS_MAX
 
 
-async def test_what_is_too_late_is_not_sent(pending: Pending) -> None:
+async def test_timed_out_operations_are_not_sent(pending: Pending) -> None:
     write, read = offer(pending, deadline=1.0), ask(pending, deadline=1.0)
     assert pending.take_frame(2.0) is None
     assert error(write)[1] is Executed.NO
     assert error(read)[1] is Executed.NO
 
 
-async def test_who_has_stopped_waiting_blocks_nobody(pending: Pending) -> None:
+async def test_a_cancelled_operation_blocks_no_other(pending: Pending) -> None:
     write = offer(pending)
     frame(pending)
     write.future.cancel()
@@ -293,7 +293,7 @@ async def test_who_has_stopped_waiting_blocks_nobody(pending: Pending) -> None:
     assert pending.all_writes[0].acknowledged_below == 1
 
 
-async def test_at_rest_the_last_answers_are_acknowledged_once(pending: Pending) -> None:
+async def test_the_last_answers_are_acknowledged_once_when_idle(pending: Pending) -> None:
     writes = pending.all_writes[0]
     offer(pending)
     frame(pending)
@@ -305,7 +305,7 @@ async def test_at_rest_the_last_answers_are_acknowledged_once(pending: Pending) 
     assert pending.take_frame(0.0) is None
 
 
-async def test_sessions_take_turns(pending: Pending) -> None:
+async def test_sessions_are_served_round_robin(pending: Pending) -> None:
     other = Writes()
     other.session = 8
     pending.all_writes.append(other)
@@ -316,7 +316,7 @@ async def test_sessions_take_turns(pending: Pending) -> None:
     assert {frame(pending).session, frame(pending).session} == {7, 8}
 
 
-async def test_at_the_end_everything_has_an_outcome(pending: Pending) -> None:
+async def test_closing_gives_every_operation_an_outcome(pending: Pending) -> None:
     sent, read_sent = offer(pending), ask(pending)
     frame(pending)
     unsent, read = offer(pending), ask(pending)

@@ -1,4 +1,4 @@
-"""Sessions of the store that end, or are opened, while something is under way."""
+"""Sessions of the store that expire or open while operations are in flight."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WAIT_S = 10.0
 
 
 class Held:
-    """Calls of the fake store's methods that wait until they are let through."""
+    """Intercepts calls of the fake store's methods and holds them until released."""
 
     def __init__(self, sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
         self._store = sidecar.store
@@ -30,7 +30,7 @@ class Held:
         monkeypatch.setattr(sidecar.store, name, lambda *call: self._calls.put_nowait(call))
 
     async def next(self) -> Callable[[], None]:
-        """Wait for a call; gives what lets it through."""
+        """Wait for a call and return the function that releases it."""
         async with asyncio.timeout(WAIT_S):
             call = await self._calls.get()
 
@@ -41,7 +41,7 @@ class Held:
         return go
 
 
-async def test_a_write_refused_after_its_session_was_given_up_goes_into_the_next(
+async def test_a_write_refused_by_an_abandoned_session_moves_to_the_next(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch, eventually: Eventually
 ) -> None:
     async with parti.Client(sidecar.address) as client, asyncio.timeout(WAIT_S):
@@ -53,13 +53,13 @@ async def test_a_write_refused_after_its_session_was_given_up_goes_into_the_next
             sidecar.store.expire_sessions()
             session, before = client.kv._session, client.kv._writes
             assert session is not None
-            session.lost.set()  # as a keep-alive finds out, before the write is answered
+            session.lost.set()  # a keep-alive notices the expiry before the write is answered
             await eventually(lambda: client.kv._writes is not before)
         go()
         assert await putting == 2
 
 
-async def test_a_lock_whose_session_ends_before_it_is_asked_for_fails_at_once(
+async def test_a_lock_whose_session_expires_before_the_request_fails_at_once(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with parti.Client(sidecar.address) as client, asyncio.timeout(WAIT_S):
@@ -73,7 +73,7 @@ async def test_a_lock_whose_session_ends_before_it_is_asked_for_fails_at_once(
         assert raised.value.reason is parti.Reason.SESSION_OVER
 
 
-async def test_a_lock_is_asked_for_once_at_a_time(sidecar: FakeSidecar) -> None:
+async def test_concurrent_acquires_of_one_lock_object_are_refused(sidecar: FakeSidecar) -> None:
     async with parti.Client(sidecar.address) as client, asyncio.timeout(WAIT_S):
         lock = client.lock("l")
         first = asyncio.ensure_future(lock.acquire())
@@ -101,7 +101,7 @@ async def test_a_release_ends_the_waiting_for_a_lock(
         assert await lock.acquire(wait=False)
 
 
-async def test_no_block_runs_with_a_lock_that_was_lost_before_it_was_got(
+async def test_a_block_does_not_run_if_its_lock_was_lost_while_acquiring(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def enter(lock: parti.Lock) -> None:
@@ -119,7 +119,7 @@ async def test_no_block_runs_with_a_lock_that_was_lost_before_it_was_got(
             await entering
 
 
-async def test_a_lock_is_not_held_beyond_its_time_even_if_the_loop_was_blocked(
+async def test_a_lock_is_not_held_past_its_ttl_even_if_the_loop_was_blocked(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with parti.Client(sidecar.address) as client, client.lock("l", ttl=10) as lock:
@@ -133,7 +133,7 @@ async def test_a_lock_is_not_held_beyond_its_time_even_if_the_loop_was_blocked(
             lock.check()
 
 
-async def test_a_session_whose_opening_was_not_answered_is_left_alone(
+async def test_a_session_whose_opening_was_not_answered_is_not_reused(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store = sidecar.store
@@ -151,10 +151,10 @@ async def test_a_session_whose_opening_was_not_answered_is_left_alone(
             assert store.store.locks.view(b"l").session == newer, "its time would be overrated"
 
 
-async def test_what_needs_a_session_waits_while_the_cluster_has_no_quorum(
+async def test_opening_a_session_is_retried_while_the_cluster_has_no_quorum(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A sidecar that could not ask in time says so; there may be a leader the next time."""
+    """The sidecar reports its own deadline; the next attempt may find a leader."""
     store = sidecar.store
     open_session = store.open_session
     refusals = iter(range(4))
@@ -167,7 +167,7 @@ async def test_what_needs_a_session_waits_while_the_cluster_has_no_quorum(
             tag.set_exception(PartiError(late))
 
     monkeypatch.setattr(store, "open_session", refused)
-    monkeypatch.setattr(_locks, "TIMEOUT_S", 0.001)  # for those that do not wait
+    monkeypatch.setattr(_locks, "TIMEOUT_S", 0.001)  # applies only to calls that do not wait
     async with parti.Client(sidecar.address) as client, asyncio.timeout(WAIT_S):
         putting = asyncio.ensure_future(client.kv.put("k", "v"))
         async with client.lock("l") as lock:

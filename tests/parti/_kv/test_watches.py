@@ -10,7 +10,7 @@ import pytest
 import parti
 from parti.testing import FakeSidecar
 from parti_sidecar.kv_api import service
-from tests.parti import kv_world
+from tests.parti import real_sidecar
 from tests.parti_sidecar.driver_harness import until
 
 WAIT_S = 10.0
@@ -86,7 +86,7 @@ async def test_a_watch_from_a_revision_ahead_of_the_store_raises(sidecar) -> Non
 
 
 async def test_a_watch_raises_after_a_forced_quorum_whatever_the_revision(monkeypatch) -> None:
-    async with kv_world.sidecar(monkeypatch) as real, parti.Client(real.address) as client:
+    async with real_sidecar.sidecar(monkeypatch) as real, parti.Client(real.address) as client:
         changes = client.kv.watch(after=0)
         await client.kv.put("a", "1")
         await anext(changes)
@@ -101,7 +101,7 @@ async def test_a_watch_raises_after_a_forced_quorum_whatever_the_revision(monkey
 
 async def test_a_quiet_watch_survives_a_graceful_restart_with_a_snapshot(monkeypatch) -> None:
     monkeypatch.setattr(service, "WATCH_PROGRESS_S", 3600)
-    async with kv_world.sidecar(monkeypatch) as real, parti.Client(real.address) as client:
+    async with real_sidecar.sidecar(monkeypatch) as real, parti.Client(real.address) as client:
         change = asyncio.ensure_future(anext(client.kv.watch("quiet", after=0)))
         await until(lambda: real.driver.store_watchers.watchers)
         await client.kv.put("busy", "1")

@@ -1,4 +1,4 @@
-"""The book of unsettled messages, without loop, clock or stream."""
+"""Pending messages, tested without a loop, clock or stream."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def sent_one(*, idempotent: bool = False, retry: bool = True) -> tuple[Pending, 
     return pending, outcomes
 
 
-def test_frame_carries_every_side_of_its_messages() -> None:
+def test_frame_carries_every_field_of_its_messages() -> None:
     pending, outcomes = Pending(retry=True), Outcomes()
     pending.offer(outcomes.item(0, deadline=1.5))
     pending.offer(outcomes.item(1, key=b"k", headers=b"h", idempotent=True))
@@ -104,7 +104,7 @@ def test_frame_is_closed_by_items_and_by_bytes() -> None:
 @pytest.mark.parametrize(
     ("waiting", "frames"), [(1, [1]), (32, [32]), (33, [32, 1]), (64, [32, 32]), (100, [50, 50])]
 )
-def test_a_frame_takes_half_of_what_is_unsettled_unless_that_is_little(
+def test_a_frame_takes_half_of_the_pending_messages_unless_they_are_few(
     waiting: int, frames: list[int]
 ) -> None:
     pending, outcomes = Pending(retry=True), Outcomes()
@@ -116,7 +116,7 @@ def test_a_frame_takes_half_of_what_is_unsettled_unless_that_is_little(
     assert sizes == frames
 
 
-def test_no_more_in_flight_than_the_sidecar_takes() -> None:
+def test_messages_in_flight_stay_within_the_sidecar_s_limit() -> None:
     pending, outcomes = Pending(retry=True), Outcomes()
     for index in range(3):
         pending.offer(outcomes.item(index))
@@ -131,7 +131,7 @@ def test_no_more_in_flight_than_the_sidecar_takes() -> None:
     assert list(third.id) == [3]
 
 
-def test_message_given_up_keeps_its_slot_until_answered() -> None:
+def test_abandoned_message_keeps_its_slot_until_answered() -> None:
     pending, outcomes = Pending(retry=True), Outcomes()
     pending.offer(outcomes.item(0, deadline=1.0))
     pending.offer(outcomes.item(1))
@@ -161,7 +161,7 @@ def test_unsent_message_is_not_executed_after_its_deadline() -> None:
     assert not pending.queued
 
 
-def test_unsent_message_that_is_due_is_not_sent_any_more() -> None:
+def test_timed_out_message_is_not_sent() -> None:
     pending, outcomes = Pending(retry=True), Outcomes()
     pending.offer(outcomes.item(0, deadline=1.0))
     assert pending.take_frame(1.0, 10) is None
@@ -176,7 +176,7 @@ def test_abandoned_message_is_not_sent() -> None:
     assert (pending.items_count, pending.bytes_count) == (0, 0)
 
 
-def test_passing_refusal_is_sent_again_after_its_hint() -> None:
+def test_transient_refusal_is_retried_after_its_hint() -> None:
     pending, outcomes = sent_one()
     again = pending.answer(refusal(errors_pb2.REASON_NO_WORKER, retry_after_ms=40), 0.0)
     ((item, pause_s),) = again
@@ -189,14 +189,14 @@ def test_passing_refusal_is_sent_again_after_its_hint() -> None:
     assert pending.retries_count == 1
 
 
-def test_refusal_that_time_cannot_outlast_is_raised_with_its_reason() -> None:
+def test_refusal_whose_pause_exceeds_the_deadline_is_raised_with_its_reason() -> None:
     pending, outcomes = sent_one()
     assert pending.answer(refusal(errors_pb2.REASON_NO_WORKER, retry_after_ms=40_000), 0.0) == []
     assert outcomes.error(0).reason is Reason.NO_WORKER
 
 
 @pytest.mark.parametrize("reason", [errors_pb2.REASON_EMPTY_KEY, errors_pb2.REASON_INTERNAL])
-def test_lasting_refusal_is_not_sent_again(reason: errors_pb2.Reason) -> None:
+def test_permanent_refusal_is_not_retried(reason: errors_pb2.Reason) -> None:
     pending, outcomes = sent_one(idempotent=True)
     assert pending.answer(refusal(reason), 0.0) == []
     assert isinstance(outcomes.error(0), NotExecuted)
@@ -239,7 +239,7 @@ def test_lost_stream_settles_sent_ones_and_keeps_order_of_the_rest() -> None:
     assert [item.index for item in pending.queued] == [1, 2, 3]
 
 
-def test_a_stream_ended_by_a_leaving_sidecar_has_executed_nothing_unanswered() -> None:
+def test_messages_unanswered_by_a_draining_sidecar_were_not_executed() -> None:
     leaving = NotExecuted("this sidecar ends", Reason.DRAINING)
     pending, outcomes = sent_one()
     pending.stream_lost(leaving)
@@ -284,7 +284,7 @@ def test_malformed_result_frame_is_refused() -> None:
         pending.answer(app_pb2.ResultFrame(id=[1], epoch=[1, 2]), 0.0)
 
 
-def test_answer_to_nobody_is_ignored() -> None:
+def test_answer_with_an_unknown_id_is_ignored() -> None:
     pending, outcomes = sent_one()
     pending.answer(app_pb2.ResultFrame(id=[99], payload=[b"?"]), 0.0)
     assert outcomes.by_index == {}

@@ -1,4 +1,4 @@
-"""A blocked event loop is named: how long, and in what."""
+"""A blocked event loop is logged with its duration and stack."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ import pytest
 from parti import Client, Message, Worker
 from parti._serving.loop_monitor import LoopWatch
 from parti.testing import FakeSidecar
-from tests.parti.stories import echo
+from tests.parti.recording import echo
 
 
-async def test_a_handler_that_blocks_the_loop_is_shown(
+async def test_a_handler_that_blocks_the_loop_is_logged_with_its_stack(
     caplog: pytest.LogCaptureFixture, eventually: Callable[[Callable[[], bool]], Awaitable[None]]
 ) -> None:
     def shown() -> list[str]:
@@ -27,7 +27,7 @@ async def test_a_handler_that_blocks_the_loop_is_shown(
 
     async def a_call_that_blocks(message: Message) -> None:
         while message.remaining and not shown():
-            time.sleep(0.6)  # noqa: ASYNC251 - what people do by mistake
+            time.sleep(0.6)  # noqa: ASYNC251  # the mistake under test
 
     async with (
         FakeSidecar() as sidecar,
@@ -42,8 +42,8 @@ async def test_a_handler_that_blocks_the_loop_is_shown(
     assert __file__ in during
 
 
-async def test_the_watch_can_be_switched_off() -> None:
-    before = set(threading.enumerate())  # the watch of another test may still be ending
+async def test_the_monitor_can_be_switched_off() -> None:
+    before = set(threading.enumerate())  # another test's monitor may still be exiting
     async with FakeSidecar() as sidecar:
         async with Worker(echo, sidecar.address, blocked_after=None) as worker:
             await worker.ready(5)
@@ -57,7 +57,7 @@ async def test_the_watch_can_be_switched_off() -> None:
         Worker(echo, blocked_after=0)
 
 
-async def test_a_lost_sidecar_is_explained_by_the_loop_that_stood_still(
+async def test_the_disconnect_warning_mentions_a_recent_stall(
     caplog: pytest.LogCaptureFixture, eventually: Callable[[Callable[[], bool]], Awaitable[None]]
 ) -> None:
     async with (
@@ -66,14 +66,14 @@ async def test_a_lost_sidecar_is_explained_by_the_loop_that_stood_still(
     ):
         await worker.ready(5)
         sidecar.drop_worker()
-        time.sleep(0.5)  # noqa: ASYNC251 - the loop stands still meanwhile
+        time.sleep(0.5)  # noqa: ASYNC251  # blocks the loop
         await eventually(lambda: "detached" in caplog.text)
         await worker.ready(5)
     detached = next(one.getMessage() for one in caplog.records if "detached" in one.message)
     assert re.search(r"the event loop was blocked for \d+\.\d s", detached)
 
 
-async def test_nothing_is_explained_by_a_loop_that_ran() -> None:
+async def test_a_loop_without_a_stall_adds_nothing_to_the_warning() -> None:
     watch = LoopWatch(30)
     watch.start()
     await asyncio.sleep(0.05)

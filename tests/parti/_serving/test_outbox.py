@@ -1,4 +1,4 @@
-"""What a worker says leaves in the right order and in frames of a good size."""
+"""A worker's output is sent in the right order and in frames of bounded size."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from parti._serving.outbox import Outbox
 from parti_proto import errors_pb2
 
 
-async def test_released_leaves_after_the_last_result() -> None:
+async def test_released_is_sent_after_the_last_result() -> None:
     outbox = Outbox(lambda: None)
     outbox.start(1, 1)
     for message_id in (1, 2):
@@ -26,7 +26,7 @@ async def test_released_leaves_after_the_last_result() -> None:
     assert outbox.take() is None
 
 
-async def test_results_of_one_turn_share_a_frame_until_it_is_full() -> None:
+async def test_results_of_one_loop_iteration_share_a_frame_until_it_is_full() -> None:
     outbox = Outbox(lambda: None)
     part = limits.FRAME_BYTES_TARGET // 4
     for message_id in range(6):

@@ -1,4 +1,4 @@
-"""Worker and sidecar with different boot clocks: leases end at the right moment all the same."""
+"""Leases end on time even if worker and sidecar have different boot clocks."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import pytest
 from parti import Client, Worker
 from parti._serving.sidecar_clock import SAMPLES, SidecarClock
 from parti.testing import FakeSidecar, _fake
-from tests.parti.stories import echo
+from tests.parti.recording import echo
 
 HOUR_MS = 3_600_000
-WAY_MS = 3  # of a frame from the sidecar to the worker
+TRANSIT_MS = 3  # transit time of a frame from the sidecar to the worker
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
 
 
@@ -21,12 +21,12 @@ Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
 def test_a_lease_is_never_over_later_than_the_sidecar_says(
     caplog: pytest.LogCaptureFixture, ahead_ms: int
 ) -> None:
-    clock, now_ms = SidecarClock(), 10 * HOUR_MS  # of the sidecar
-    clock.welcomed(now_ms, now_ms + WAY_MS + ahead_ms, 0.010)
+    clock, now_ms = SidecarClock(), 10 * HOUR_MS  # the sidecar's time
+    clock.welcomed(now_ms, now_ms + TRANSIT_MS + ahead_ms, 0.010)
     for _ in range(2 * SAMPLES):
         now_ms += 400
-        ends_ms = clock.here(now_ms + 2_000, now_ms, now_ms + WAY_MS + ahead_ms) - ahead_ms
-        assert now_ms + 2_000 - 15 <= ends_ms <= now_ms + 2_000 + WAY_MS
+        ends_ms = clock.here(now_ms + 2_000, now_ms, now_ms + TRANSIT_MS + ahead_ms) - ahead_ms
+        assert now_ms + 2_000 - 15 <= ends_ms <= now_ms + 2_000 + TRANSIT_MS
     assert "different boot clocks" in caplog.text
 
 
@@ -36,25 +36,25 @@ def test_a_clock_that_drifts_is_followed() -> None:
     for step in range(10_000):
         now_ms += 400
         ahead_ms = 5_000 - step  # 0.25 %
-        ends_ms = clock.here(now_ms + 2_000, now_ms, now_ms + WAY_MS + ahead_ms) - ahead_ms
-    assert now_ms + 2_000 - 100 <= ends_ms <= now_ms + 2_000 + WAY_MS
+        ends_ms = clock.here(now_ms + 2_000, now_ms, now_ms + TRANSIT_MS + ahead_ms) - ahead_ms
+    assert now_ms + 2_000 - 100 <= ends_ms <= now_ms + 2_000 + TRANSIT_MS
 
 
 @pytest.mark.parametrize("took_s", [0.001, 30.0])
-def test_the_same_clock_is_taken_as_it_is(took_s: float) -> None:
+def test_a_shared_clock_needs_no_conversion(took_s: float) -> None:
     clock = SidecarClock()
     clock.welcomed(HOUR_MS, HOUR_MS + int(took_s * 1_000), took_s)
     assert clock.here(HOUR_MS + 2_000, HOUR_MS + 50, HOUR_MS + 90) == HOUR_MS + 2_000
 
 
-def test_an_old_sidecar_says_nothing_of_its_clock() -> None:
+def test_leases_of_a_sidecar_that_reports_no_clock_are_not_converted() -> None:
     clock = SidecarClock()
     clock.welcomed(0, HOUR_MS, 0.010)
     assert clock.here(7_000, 0, HOUR_MS) == 7_000
 
 
 @pytest.mark.parametrize("ahead_ms", [HOUR_MS, -HOUR_MS])
-async def test_messages_run_as_long_as_the_lease_on_whatever_clock(
+async def test_messages_run_until_the_lease_ends_with_any_clock_offset(
     monkeypatch: pytest.MonkeyPatch, eventually: Eventually, ahead_ms: int
 ) -> None:
     ours = _fake.boottime_ms

@@ -83,14 +83,14 @@ async def test_errors_are_raised_in_the_calling_thread() -> None:
     assert (await beside(script)).reason is Reason.EMPTY_KEY
 
 
-def test_closed_client_says_so() -> None:
+def test_closed_client_raises() -> None:
     client = SyncClient("127.0.0.1:1")
     with pytest.raises(RuntimeError, match="not open"):
         client.send(partition=0)
     client.close()
 
 
-async def test_loops_one_after_the_other_leave_nothing_to_each_other(
+async def test_consecutive_clients_leave_no_state_behind(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """A gRPC stream that is open at the end would report to a loop that is closed."""

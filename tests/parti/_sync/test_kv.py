@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 async def beside(script: Callable[[SyncClient], T]) -> T:
-    """Run a blocking script with a client of a sidecar of its own."""
+    """Run a blocking script with a client of a new fake sidecar."""
 
     def run(address: str) -> T:
         with SyncClient(address) as client:
@@ -60,7 +60,7 @@ async def test_a_watch_yields_changes_until_it_is_closed() -> None:
     assert await beside(script) == [kv.Change(b"a", b"1", 1), kv.Change(b"a", b"2", 2)]
 
 
-async def test_closing_the_client_wakes_who_still_waits() -> None:
+async def test_closing_the_client_interrupts_a_waiting_watch() -> None:
     def script(client: SyncClient) -> None:
         waits = threading.Event()
 
@@ -104,7 +104,7 @@ async def test_one_lock_is_held_by_one_thread_at_a_time() -> None:
     assert tokens == sorted(set(tokens))
 
 
-async def test_a_lock_that_is_held_is_not_given() -> None:
+async def test_a_held_lock_cannot_be_acquired() -> None:
     def script(client: SyncClient) -> None:
         with client.lock("one") as first:
             second = client.lock("one")
@@ -120,7 +120,7 @@ async def test_a_lock_that_is_held_is_not_given() -> None:
     await beside(script)
 
 
-async def test_a_lost_lock_says_so() -> None:
+async def test_a_lost_lock_reports_the_loss() -> None:
     def run(address: str, lose: Callable[[], None]) -> bool:
         with SyncClient(address) as client, client.lock("one", ttl=1) as lock:
             lose()
@@ -148,7 +148,7 @@ async def test_no_block_runs_without_the_lock(monkeypatch: pytest.MonkeyPatch) -
     await beside(script)
 
 
-async def test_an_election_tells_who_leads() -> None:
+async def test_an_election_reports_its_leader() -> None:
     def script(client: SyncClient) -> None:
         election = client.elect("main", "pod-1")
         assert election.leader().token == 0

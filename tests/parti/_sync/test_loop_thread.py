@@ -1,4 +1,4 @@
-"""The loop in a background thread, and callers that leave in unusual ways."""
+"""The background loop, and callers that are interrupted or garbage-collected."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def loop() -> Iterator[LoopThread]:
 
 
 class TimeLimitError(Exception):
-    """What a program raises in the handler of a signal."""
+    """The exception that a program's signal handler raises."""
 
 
 def test_a_call_ends_when_the_handler_of_a_signal_raises(
@@ -51,7 +51,7 @@ def test_a_call_ends_when_the_handler_of_a_signal_raises(
 
 
 class Numbers:
-    """A stream that says when it is closed."""
+    """An async generator that records when it is closed."""
 
     def __init__(self) -> None:
         self.closed = threading.Event()
@@ -103,8 +103,8 @@ except RuntimeError as error:
 """
 
 
-def test_a_forked_process_is_told_that_it_has_no_client() -> None:
-    """Its thread stayed in the other one: nobody would ever answer."""
+def test_a_call_in_a_forked_process_raises() -> None:
+    """The loop's thread exists only in the parent, so the call would hang."""
     assert (
         subprocess.run([sys.executable, "-c", _FORKED], timeout=WAIT_S, check=False).returncode == 7
     )

@@ -68,8 +68,8 @@ def once(session: int, seq: int) -> kv_pb2.KvOnce:
 
 @pytest.fixture
 async def bench(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bench]:
-    async with drivers(monkeypatch) as world:
-        run = await world.found()
+    async with drivers(monkeypatch) as harness:
+        run = await harness.found()
         meter = RpcMeter()
         servers, bound = await ApiServers.start(run.driver, ANY_PORTS, ApiSettings(), meter)
         try:
@@ -162,7 +162,7 @@ async def test_ranges_come_in_pages(bench: Bench) -> None:
         ),
     ],
 )
-async def test_what_makes_no_sense_is_refused(bench: Bench, name: str, request_: object) -> None:
+async def test_malformed_requests_are_refused(bench: Bench, name: str, request_: object) -> None:
     failure = await bench.client.fails(f"KV.{name}", request_)
     assert (failure.reason, failure.executed) == (Reason.INVALID_ARGUMENT, Executed.NO)
 
@@ -181,7 +181,7 @@ LONG_KEY, LARGE_VALUE = b"k" * (limits.KEY_BYTES_MAX + 1), bytes(limits.VALUE_BY
         ("Txn", kv_pb2.KvTxnRequest(compare=[kv_pb2.KvCompare(key=b"k", value=LARGE_VALUE)])),
     ],
 )
-async def test_what_is_too_large_is_refused(bench: Bench, name: str, request_: object) -> None:
+async def test_oversized_requests_are_refused(bench: Bench, name: str, request_: object) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as raised:
         await bench.client.open(f"KV.{name}", request_)
     assert raised.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
@@ -189,7 +189,7 @@ async def test_what_is_too_large_is_refused(bench: Bench, name: str, request_: o
     assert (failure.reason, failure.executed) == (Reason.PAYLOAD_TOO_LARGE, Executed.NO)
 
 
-async def test_a_full_store_says_so(bench: Bench) -> None:
+async def test_a_full_store_refuses_writes(bench: Bench) -> None:
     assert bench.driver.member is not None
     store = bench.driver.member.store
     bench.driver.member.kv._bytes_max = 0
@@ -201,7 +201,7 @@ async def test_a_full_store_says_so(bench: Bench) -> None:
     assert raised.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
-async def test_a_session_that_is_over_says_so(bench: Bench) -> None:
+async def test_a_write_in_a_closed_session_is_refused(bench: Bench) -> None:
     session = await bench.session()
     await bench.client.open("KV.CloseSession", kv_pb2.KvCloseSessionRequest(session=session))
     request = kv_pb2.KvPutRequest(key=b"k", once=once(session, 1))
@@ -214,21 +214,21 @@ async def test_a_session_that_is_over_says_so(bench: Bench) -> None:
 # --- watches ----------------------------------------------------------------------------------
 
 
-async def test_a_watch_begins_where_it_is_asked_to(bench: Bench) -> None:
+async def test_a_watch_starts_after_the_requested_revision(bench: Bench) -> None:
     await bench.put(b"a/1", b"1")
     await bench.put(b"a/2", b"2")
     call = bench.client.open("KV.Watch", kv_pb2.KvWatchRequest(prefix=b"a/", after=1))
     assert (await call.read()).reached == 1
-    told = await call.read()
-    assert [(change.key, change.revision) for change in told.changes] == [(b"a/2", 2)]
+    reported = await call.read()
+    assert [(change.key, change.revision) for change in reported.changes] == [(b"a/2", 2)]
     await bench.put(b"b", b"3")
     await bench.client.open("KV.Delete", kv_pb2.KvDeleteRequest(key=b"a/1"))
-    told = await call.read()
-    assert told.reached == 4
-    assert told.changes[0] == kv_pb2.KvChange(key=b"a/1", revision=4, deleted=True)
+    reported = await call.read()
+    assert reported.reached == 4
+    assert reported.changes[0] == kv_pb2.KvChange(key=b"a/1", revision=4, deleted=True)
 
 
-async def test_a_watch_from_now_on(bench: Bench) -> None:
+async def test_a_watch_without_a_revision_starts_now(bench: Bench) -> None:
     await bench.put(b"k", b"1")
     call = bench.client.open("KV.Watch", kv_pb2.KvWatchRequest())
     assert (await call.read()).reached == 1
@@ -236,7 +236,7 @@ async def test_a_watch_from_now_on(bench: Bench) -> None:
     assert [change.value for change in (await call.read()).changes] == [b"2"]
 
 
-async def test_a_quiet_watch_hears_how_far_it_has_come(
+async def test_a_quiet_watch_gets_progress_reports(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(service, "WATCH_PROGRESS_S", 0.05)
@@ -246,24 +246,24 @@ async def test_a_quiet_watch_hears_how_far_it_has_come(
     assert await call.read() == kv_pb2.KvWatchReply(reached=1)
 
 
-async def test_a_watch_hears_how_far_it_has_come_also_while_others_write(
+async def test_a_watch_gets_progress_reports_while_other_keys_change(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Else it has to begin anew after a break: the changes that it never heard of are gone."""
+    """Otherwise it could not resume after a disconnect: the skipped changes may be discarded."""
     monkeypatch.setattr(service, "WATCH_PROGRESS_S", 0.5)
     call = bench.client.open("KV.Watch", kv_pb2.KvWatchRequest(prefix=b"a/"))
     await call.read()
-    told = asyncio.ensure_future(call.read())
+    reported = asyncio.ensure_future(call.read())
     async with asyncio.timeout(5):
-        while not told.done():
+        while not reported.done():
             await bench.put(b"b", b"1")
-    assert told.result().reached > 0
+    assert reported.result().reached > 0
 
 
-async def test_a_lock_has_a_revision_and_is_no_change_to_watch(
+async def test_a_lock_takes_a_revision_without_a_change_for_watches(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A watch that looked for one would never rest, nor let the process do anything else."""
+    """A watch that searched for that change would spin and block the process."""
     call = bench.client.open("KV.Watch", kv_pb2.KvWatchRequest())
     await call.read()
     monkeypatch.setattr(service, "WATCH_PROGRESS_S", 0.05)
@@ -273,7 +273,7 @@ async def test_a_lock_has_a_revision_and_is_no_change_to_watch(
     assert [change.key for change in (await call.read()).changes] == [b"k"]
 
 
-async def test_a_watch_whose_changes_are_gone_says_so(bench: Bench) -> None:
+async def test_a_watch_whose_changes_were_discarded_fails(bench: Bench) -> None:
     assert bench.driver.member is not None
     await bench.put(b"k", b"1")
     bench.driver.member.store.history.begin_after(bench.driver.member.store.revision)
@@ -299,7 +299,7 @@ async def test_watchers_are_bounded(bench: Bench, monkeypatch: pytest.MonkeyPatc
 # --- locks ------------------------------------------------------------------------------------
 
 
-async def test_who_waits_for_a_lock_gets_it_when_it_is_given_back(bench: Bench) -> None:
+async def test_a_waiter_gets_the_lock_when_it_is_released(bench: Bench) -> None:
     one, two = await bench.session(), await bench.session()
     held = await bench.client.open("KV.Lock", lock(b"l", one, 0))
     assert held.held
@@ -324,7 +324,7 @@ async def test_waiting_ends_with_the_deadline_of_the_call(bench: Bench) -> None:
     assert not reply.held  # it is still in the queue
 
 
-async def test_who_cannot_watch_a_lock_waits_in_its_queue_all_the_same(
+async def test_a_lock_request_above_the_watcher_limit_stays_queued(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(service, "WATCHERS_MAX", 0)
@@ -343,7 +343,7 @@ async def test_trying_a_lock_that_is_held(bench: Bench) -> None:
     assert not (await bench.client.open("KV.Unlock", unlock)).released
 
 
-async def test_a_session_that_ends_while_it_waits_is_told(bench: Bench) -> None:
+async def test_a_waiter_whose_session_closes_gets_an_error(bench: Bench) -> None:
     one, two = await bench.session(), await bench.session()
     await bench.client.open("KV.Lock", lock(b"l", one, 0))
     waiting = asyncio.ensure_future(bench.client.fails("KV.Lock", lock(b"l", two, 0)))

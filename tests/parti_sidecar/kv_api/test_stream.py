@@ -1,4 +1,4 @@
-"""One stream to the store by itself: what waits for a client, and when he is read no further."""
+"""One stream to the store: how answers are framed, and when it stops reading from the client."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from parti_sidecar.kv_api.stream import KvStream
 from parti_sidecar.rpc.meter import RpcMeter
 
 LARGE = bytes(VALUE_BYTES_MAX)
-FRAME_BYTES_MAX = 4 << 20  # what a gRPC client takes that was told nothing else
+FRAME_BYTES_MAX = 4 << 20  # the default receive limit of a gRPC client
 
 
 class Wire:
-    """Takes nothing by itself."""
+    """A transport that takes no frames unless the test does."""
 
     def __init__(self) -> None:
         self.held = False
@@ -69,7 +69,7 @@ async def bench() -> Bench:
 
 
 @pytest.mark.parametrize("stale", [False, True], ids=["latest", "stale"])
-async def test_large_values_that_are_read_at_once_come_in_frames_that_anybody_takes(
+async def test_large_read_results_are_split_into_frames_within_the_default_limit(
     bench: Bench, *, stale: bool
 ) -> None:
     keys = [b"large"] * 17 + [b"small", b"absent"] * 2
@@ -82,7 +82,7 @@ async def test_large_values_that_are_read_at_once_come_in_frames_that_anybody_ta
     assert len(frames) == 18
 
 
-async def test_what_many_transactions_have_read_comes_in_frames_that_anybody_takes(
+async def test_large_transaction_results_are_split_into_frames_within_the_default_limit(
     bench: Bench,
 ) -> None:
     keys = [b"large"] * 17 + [b"small"] * 2
@@ -126,14 +126,14 @@ async def test_a_client_that_does_not_take_its_answers_is_not_read_any_further(
     for _ in range(frames_max):
         assert not bench.wire.held
         await bench.ask(frame)
-    await bench.ask(frame)  # was on its way
+    await bench.ask(frame)  # already in flight
     assert bench.wire.held
     for _ in bench.answers():
         pass
     assert not bench.wire.held
 
 
-async def test_nothing_waits_for_a_client_that_is_gone(bench: Bench) -> None:
+async def test_a_closed_stream_keeps_no_answers(bench: Bench) -> None:
     """Its stream may stay in memory until the next full collection."""
     frames = [
         kv_pb2.KvFrame(seq=[2], key=[b"k"]),

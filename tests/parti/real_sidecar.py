@@ -21,7 +21,7 @@ from tests.process.ports import HOST, claimed_base_port
 
 @dataclass
 class Sidecar:
-    """One member and its servers, which may go and come back at the same address."""
+    """One member and its servers, which can be stopped and restarted at the same address."""
 
     driver: Driver
     meter: RpcMeter
@@ -59,9 +59,9 @@ class Sidecar:
 
 @asynccontextmanager
 async def sidecar(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Sidecar]:
-    async with drivers(monkeypatch) as world:
-        run = await world.found()
-        with claimed_base_port() as port:  # no other test takes it while the servers are away
+    async with drivers(monkeypatch) as harness:
+        run = await harness.found()
+        with claimed_base_port() as port:  # reserved while the servers are stopped
             made = Sidecar(run.driver, RpcMeter(), replace(ANY_PORTS, app=f"{HOST}:{port}"))
             await made.open()
             try:

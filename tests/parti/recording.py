@@ -15,7 +15,7 @@ async def echo(message: Message) -> bytes:
     return message.payload
 
 
-class Story:
+class Recorder:
     """Records what the worker calls, in order; handlers wait for `go`."""
 
     def __init__(self) -> None:
@@ -54,11 +54,11 @@ class Story:
 
 
 async def send_and_let_expire(client: Client, sidecar: FakeSidecar) -> None:
-    """Send "late" to partition 0, and return when its time is over at the worker, too."""
+    """Send "late" to partition 0, and return once its deadline has also passed at the worker."""
     timeout_s = 1.0
     await client.ready()
     with pytest.raises(UnknownOutcome) as caught:  # the fake cannot know that it will not start
         await client.send(partition=0, payload=b"late", timeout=timeout_s)
     assert caught.value.reason is Reason.DEADLINE_EXCEEDED
-    await sidecar.move(7)  # it follows the message, whose time the worker counts from its arrival
+    await sidecar.move(7)  # arrives after the message, whose timeout counts from its arrival
     await asyncio.sleep(timeout_s)
