@@ -75,7 +75,7 @@ def test_a_secret_that_was_deleted_too_early_is_reported() -> None:
         data = rig.secret("mine")["data"]
         rig.kube.remove(SECRET, "shop", "mine")
         rig.change(tls={"secretName": None, "enabled": False})
-        await rig.until(lambda: rig.condition() == ("False", "SecretMissing"), "said")
+        await rig.until(lambda: rig.condition() == ("False", "SecretMissing"), "reported")
         rig.kube.put({**user_secret(), "data": data})
         await rig.until(lambda: rig.harness.modes[-1] == "prefer", "on its way")
 

@@ -32,10 +32,10 @@ def test_invalid_settings_exit_with_code_2(
     argv: list[str], environ: dict[str, str], words: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert start(argv, environ) == 2
-    said = capsys.readouterr().err
-    assert said.startswith("parti-operator: ")
-    assert words in said
-    assert said.count("\n") == 1
+    stderr = capsys.readouterr().err
+    assert stderr.startswith("parti-operator: ")
+    assert words in stderr
+    assert stderr.count("\n") == 1
 
 
 def _run(

@@ -109,7 +109,7 @@ def _shrunk(value: Any, key: str = "") -> Any:
         kept = {
             name: _shrunk(field, key if key in {"limits", "requests"} else name)
             for name, field in value.items()
-            if not _says_nothing(name, field)
+            if not _is_dropped(name, field)
         }
         if key in {"limits", "requests"}:
             return {name: _canonical(field) for name, field in kept.items()}
@@ -119,7 +119,7 @@ def _shrunk(value: Any, key: str = "") -> Any:
     return value
 
 
-def _says_nothing(name: str, field: Any) -> bool:
+def _is_dropped(name: str, field: Any) -> bool:
     return (
         field is None
         or field == []

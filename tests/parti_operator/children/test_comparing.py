@@ -239,7 +239,7 @@ def test_any_object_tolerates_additions_but_not_changes(
     for at in [(), *paths(tree)]:
         inner = look_up(more, at)
         if isinstance(inner, dict):
-            inner["added"] = {"by": "somebody else"}
+            inner["added"] = {"by": "another client"}
     assert not differs(tree, more)
     assert differs(tree, edited(more, path, change))
     assert differs(tree, edited(more, path, remove))

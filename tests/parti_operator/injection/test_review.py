@@ -128,7 +128,7 @@ def test_pods_without_the_annotation_or_with_a_sidecar_are_not_patched() -> None
 def test_a_pod_that_cannot_have_a_sender_is_refused_with_the_cause() -> None:
     member = pod_template(cluster_spec(template=pod()))
     port = pod(containers=[{"name": "web", "ports": [{"containerPort": 5100}]}])
-    for words, said in {
+    for words, response in {
         "other has no PartiCluster 'orders'": answer(running(), pod(), "other"),
         "not running yet": answer(running(ip=""), pod()),
         "0.2 or later": answer(running(version="0.1.0"), pod()),
@@ -136,5 +136,5 @@ def test_a_pod_that_cannot_have_a_sender_is_refused_with_the_cause() -> None:
         "5100 is a port of the sidecar": answer(running(), port),
         "already has a sidecar": answer(running(), member),
     }.items():
-        assert not said["allowed"]
-        assert words in said["status"]["message"]
+        assert not response["allowed"]
+        assert words in response["status"]["message"]

@@ -103,8 +103,8 @@ def user_of(kind: str, folder: Path) -> dict[str, Any]:
         (folder / "token").write_text("secret\n")
         return {"tokenFile": str(folder / "token")}
     version = "client.authentication.k8s.io/v1"
-    told = {"apiVersion": version, "kind": "ExecCredential", "status": {"token": "secret"}}
-    program = f"print({json.dumps(told)!r})"
+    credential = {"apiVersion": version, "kind": "ExecCredential", "status": {"token": "secret"}}
+    program = f"print({json.dumps(credential)!r})"
     return {
         "exec": {
             "apiVersion": version,

@@ -303,8 +303,8 @@ def test_leader_and_standby_both_report_the_end_of_an_outage() -> None:
         second.away = False
         back_ms = now_ms()
         await asyncio.sleep(30)
-        [told_ms] = second.returns_ms
-        assert told_ms - back_ms <= _TIMES.attempt_ms + _TIMES.retry_ms
+        [noticed_ms] = second.returns_ms
+        assert noticed_ms - back_ms <= _TIMES.attempt_ms + _TIMES.retry_ms
         assert len(first.returns_ms) == 1
         await _cancel(*tasks)
 

@@ -350,5 +350,5 @@ def test_children_are_the_objects_controlled_by_the_clusters_uid() -> None:
 def test_possible_children_lists_every_child() -> None:
     spec = parse(particluster(networkPolicy={"enabled": True}), SIDECAR_IMAGE)
     made = children(spec, replicas=3, optional_kinds={"PodMonitor"}, tls_mode="require")
-    looked_for = set(facts.possible_children("orders", spec.child_names))
-    assert {(KINDS[child["kind"]], child["metadata"]["name"]) for child in made} == looked_for
+    possible = set(facts.possible_children("orders", spec.child_names))
+    assert {(KINDS[child["kind"]], child["metadata"]["name"]) for child in made} == possible

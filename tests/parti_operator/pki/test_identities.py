@@ -36,6 +36,6 @@ def test_a_sidecars_tls_state_is_converted() -> None:
     state = admin_pb2.TlsState(
         mode="prefer", certificate_sha256="a", trusted_sha256="b", plain_connections=2
     )
-    said = sidecar_seen(admin_pb2.Status(tls=state)).tls
-    assert said == SidecarTls("prefer", "a", "b", outdated=False, plain=True)
+    reported = sidecar_seen(admin_pb2.Status(tls=state)).tls
+    assert reported == SidecarTls("prefer", "a", "b", outdated=False, plain=True)
     assert sidecar_seen(admin_pb2.Status()).tls is None

@@ -51,11 +51,11 @@ HAVE_STATE = {
 }
 
 
-@pytest.mark.parametrize("said", HAVE_STATE.values(), ids=HAVE_STATE.keys())
-def test_a_sidecar_that_may_have_state_is_not_blank(said: SidecarSeen) -> None:
-    made = begin({"bootstrap": RECORD}, sidecars=BLANK | {"orders-2": said})
+@pytest.mark.parametrize("reported", HAVE_STATE.values(), ids=HAVE_STATE.keys())
+def test_a_sidecar_that_may_have_state_is_not_blank(reported: SidecarSeen) -> None:
+    made = begin({"bootstrap": RECORD}, sidecars=BLANK | {"orders-2": reported})
     assert not made.actions
-    assert begin(sidecars=BLANK | {"orders-2": said}).record is None
+    assert begin(sidecars=BLANK | {"orders-2": reported}).record is None
 
 
 def test_an_observed_cluster_is_recorded_and_never_bootstrapped_again() -> None:

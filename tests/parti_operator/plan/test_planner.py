@@ -190,8 +190,8 @@ def test_the_requeue_delay_depends_on_activity() -> None:
 def test_a_force_request_is_cleared_before_children_are_written() -> None:
     """If a rejected child blocked that, the request would fire at the next quorum loss."""
     order = {names.FORCE_NEW_QUORUM_ANNOTATION: UID}
-    made_anew = plan(observed(annotations=order), NOW_MS)
-    assert names_of(made_anew)[:2] == ["ClearAnnotation", "ApplyChild"]
+    first = plan(observed(annotations=order), NOW_MS)
+    assert names_of(first)[:2] == ["ClearAnnotation", "ApplyChild"]
 
 
 @pytest.mark.parametrize(

@@ -43,7 +43,7 @@ def with_pods(*pods: PodSeen, **changes: Any) -> Observed:
 
 
 @pytest.mark.parametrize(
-    ("problem", "says"),
+    ("problem", "advice"),
     [
         (ROOT, "template.spec.securityContext.runAsUser"),
         (ROOT, "runAsNonRoot: false"),
@@ -54,12 +54,12 @@ def with_pods(*pods: PodSeen, **changes: Any) -> Observed:
         (EVICTED, "low on memory"),
     ],
 )
-def test_conditions_show_the_reason_and_a_remedy(problem: PodProblem, says: str) -> None:
+def test_conditions_show_the_reason_and_a_remedy(problem: PodProblem, advice: str) -> None:
     found = conditions(with_pods(pod(0), pod(1), failing(2, problem)))
     for kind, status in (("Ready", "False"), ("Degraded", "True")):
         assert found[kind][:2] == (status, problem.reason)
         assert problem.message in found[kind][2]
-        assert says in found[kind][2]
+        assert advice in found[kind][2]
 
 
 @pytest.mark.parametrize("number", range(1, len(FROM_BAD_TO_WORSE)))

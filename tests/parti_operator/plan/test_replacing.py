@@ -120,7 +120,7 @@ def test_damaged_state_is_replaced_while_the_rest_has_a_quorum() -> None:
 def test_a_disk_of_the_former_incarnation_is_replaced() -> None:
     seen = observed()
     assert seen.view is not None
-    sidecars = {name: replace(said, incarnation=1) for name, said in seen.sidecars.items()}
+    sidecars = {name: replace(reported, incarnation=1) for name, reported in seen.sidecars.items()}
     sidecars["orders-2"] = sidecar(2, incarnation=0)
     view = replace(seen.view, incarnation=1)
     made = plan_replacing(ClusterState(replace(seen, view=view, sidecars=sidecars), NOW_MS))

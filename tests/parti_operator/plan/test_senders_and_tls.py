@@ -13,7 +13,7 @@ from parti_operator.plan.rollout.encryption import Encryption, plan_encryption
 from tests.parti_operator.plan.observations import NOW_MS, observed
 
 
-def said(mode: str, trusted: str = "ca") -> SidecarTls:
+def loaded(mode: str, trusted: str = "ca") -> SidecarTls:
     return SidecarTls(mode, "certificate", trusted)
 
 
@@ -24,7 +24,7 @@ def step(mode: str, sender: SidecarTls | None, *, enabled: bool = True) -> Encry
     seen = replace(
         seen,
         children={ChildKey(each["kind"], each["metadata"]["name"]): each for each in made},
-        sidecars={name: replace(each, tls=said(mode)) for name, each in seen.sidecars.items()},
+        sidecars={name: replace(each, tls=loaded(mode)) for name, each in seen.sidecars.items()},
         view=replace(seen.view, senders_tls={"web-1": sender}),
         tls=TlsSeen(
             ("ca",), SecretSeen("orders-tls"), SecretSeen("orders-admin"), mounted="orders-tls"
@@ -33,7 +33,7 @@ def step(mode: str, sender: SidecarTls | None, *, enabled: bool = True) -> Encry
     return plan_encryption(ClusterState(seen, NOW_MS))
 
 
-@pytest.mark.parametrize("sender", [None, said("accept", trusted="another")])
+@pytest.mark.parametrize("sender", [None, loaded("accept", trusted="another")])
 def test_senders_without_the_certificate_are_named_and_waited_for(
     sender: SidecarTls | None,
 ) -> None:
@@ -43,7 +43,7 @@ def test_senders_without_the_certificate_are_named_and_waited_for(
 
 
 def test_each_mode_change_waits_until_senders_have_loaded_the_last_one() -> None:
-    assert step("accept", said("accept")).mode == "prefer"
-    assert step("prefer", said("accept")).mode == "prefer"
-    assert step("prefer", said("require"), enabled=False).mode == "prefer"
-    assert step("prefer", said("prefer"), enabled=False).mode == "accept"
+    assert step("accept", loaded("accept")).mode == "prefer"
+    assert step("prefer", loaded("accept")).mode == "prefer"
+    assert step("prefer", loaded("require"), enabled=False).mode == "prefer"
+    assert step("prefer", loaded("prefer"), enabled=False).mode == "accept"

@@ -186,21 +186,21 @@ def test_a_second_pass_gives_the_same_conditions(situation: str) -> None:
     seen = SITUATIONS[situation]
     first = plan(seen, NOW_MS).status
     second = plan(replace(seen, status=first), NOW_MS + 1_000).status
-    told = [(row["type"], row["status"], row["reason"]) for row in first["conditions"]]
-    assert [(row["type"], row["status"], row["reason"]) for row in second["conditions"]] == told
+    before = [(row["type"], row["status"], row["reason"]) for row in first["conditions"]]
+    assert [(row["type"], row["status"], row["reason"]) for row in second["conditions"]] == before
     assert second["phase"] == first["phase"]
 
 
 def test_manual_moves_are_listed() -> None:
     status = plan(manual(), NOW_MS).status
-    [said] = [row["message"] for row in status["conditions"] if row["type"] == "Rebalancing"]
-    assert "5 partitions wait" in said
-    assert "0 from orders-0 to orders-2, 1 from orders-0 to orders-2" in said
-    assert "kubectl parti move orders PARTITION POD" in said
+    [message] = [row["message"] for row in status["conditions"] if row["type"] == "Rebalancing"]
+    assert "5 partitions wait" in message
+    assert "0 from orders-0 to orders-2, 1 from orders-0 to orders-2" in message
+    assert "kubectl parti move orders PARTITION POD" in message
     assert status["rebalance"] == {"state": "Manual", "waiting": 5}
 
 
 def test_partitions_without_an_owner_are_explained_by_the_missing_workers() -> None:
     status = plan(SITUATIONS["no worker is attached anywhere"], NOW_MS).status
-    [said] = [row["message"] for row in status["conditions"] if row["type"] == "Ready"]
-    assert "no worker of the application is attached" in said
+    [message] = [row["message"] for row in status["conditions"] if row["type"] == "Ready"]
+    assert "no worker of the application is attached" in message

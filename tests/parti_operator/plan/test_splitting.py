@@ -35,8 +35,8 @@ def reasons(seen: Observed) -> dict[str, str]:
 
 def test_a_multiple_is_a_split_and_changes_no_child() -> None:
     assert plan(wanting(256), NOW_MS).actions == (Split(256),)
-    said = reasons(wanting(256))
-    assert (said["Progressing"], said["Degraded"]) == ("Splitting", "AsExpected")
+    reported = reasons(wanting(256))
+    assert (reported["Progressing"], reported["Degraded"]) == ("Splitting", "AsExpected")
 
 
 def test_a_young_cluster_does_not_wait_an_hour_for_its_level() -> None:
@@ -75,23 +75,23 @@ def test_no_split_starts_unless_the_cluster_is_at_rest(case: str) -> None:
 
 
 def test_the_status_follows_a_split_and_the_next_one_waits() -> None:
-    said = admin_pb2.Status(
+    reported = admin_pb2.Status(
         partitions=256, former_partitions=[16, 64], partitions_unsplit=10, partitions_revoking=4
     )
-    counts = cluster_view(said, admin_pb2.ListMembersReply()).partitions
+    counts = cluster_view(reported, admin_pb2.ListMembersReply()).partitions
     made = plan(with_view(wanting(512), partitions=counts), NOW_MS)
     assert made.actions == ()
     assert made.status["split"].items() >= {"from": 64, "to": 256, "remaining": 10}.items()
     assert made.status["partitions"] == {"total": 256, "owned": 222, "moving": 4, "unowned": 0}
 
 
-@pytest.mark.parametrize(("to", "told"), [(64, ["SplitCompleted"]), (128, [])])
+@pytest.mark.parametrize(("to", "emitted"), [(64, ["SplitCompleted"]), (128, [])])
 def test_split_completed_is_reported_unless_the_split_was_cancelled(
-    to: int, told: list[str]
+    to: int, emitted: list[str]
 ) -> None:
     made = plan(wanting(64, status={"clusterID": UID, "split": {"to": to}}), NOW_MS)
     assert "split" not in made.status
-    assert [event.reason for event in made.events] == told
+    assert [event.reason for event in made.events] == emitted
 
 
 def test_retained_disks_are_split_only_after_the_spec_has_matched_their_count() -> None:

@@ -91,7 +91,7 @@ def test_a_quota_error_degrades_the_cluster_with_its_message(
         refuse(rig, f"create Pod orders-3 in StatefulSet orders failed error: {QUOTA}")
         rig.change(replicas=4)
         await rig.until(
-            lambda: conditions(rig)["Degraded"]["reason"] == "FailedCreate", "told", within_s=15
+            lambda: conditions(rig)["Degraded"]["reason"] == "FailedCreate", "reported", within_s=15
         )
         assert QUOTA in conditions(rig)["Degraded"]["message"]
         assert conditions(rig)["Ready"]["status"] == "True"
