@@ -34,9 +34,7 @@ E = TypeVar("E", bound="Entity")
 P = ParamSpec("P")
 Ts = TypeVarTuple("Ts")
 
-_assign = (
-    object.__setattr__
-)  # faster than `Entity.__setattr__`, and an application may override that
+_assign = object.__setattr__  # bypasses `Entity.__setattr__`, which is slower
 
 
 class Surroundings(NamedTuple):

@@ -13,7 +13,8 @@ from xxhash import xxh3_64_digest
 
 from parti.entities._model.answers import answer
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec
-from parti.entities._model.values.plain import to_builtin, to_json
+from parti.entities._model.values.compare import SCALARS
+from parti.entities._model.values.plain import pack, to_builtin, to_json
 from parti.entities._model.wire import Call, ExactForms, Plan
 
 F = TypeVar("F", bound=Callable[..., Awaitable[object]])
@@ -70,6 +71,8 @@ class Method:
         """Encode arguments; raise TypeError if they do not fit the signature or cannot be sent."""
         self._bind(args, kwargs)
         exact: ExactForms = {}
+        if not kwargs and SCALARS.issuperset(map(type, args)):
+            return [*map(Raw, map(pack, args))], {}, exact
 
         def encode(name: int | str, value: object) -> Raw:
             data, form = self._codec(name).send(value, checked=False)
@@ -83,8 +86,11 @@ class Method:
     def read(self, call: Call | Plan, *, packed: bool) -> Arguments:
         """Decode the arguments of a call; raise TypeError if they do not fit the annotations."""
         self._bind(call.args, call.kwargs)
-        if not (call.args or call.kwargs):
-            return [], {}
+        if packed and not (call.kwargs or call.exact) and len(call.args) <= len(self._by_position):
+            try:
+                return [x.unpack(y) for x, y in zip(self._by_position, call.args, strict=False)], {}
+            except msgspec.DecodeError:
+                pass  # it is raised again below, with the name of the argument
 
         def decode(name: int | str, data: Raw) -> Any:
             codec, exact = self._codec(name), call.exact.get(str(name), b"")

@@ -22,6 +22,7 @@ from parti.entities._model.values.compare import Comparison, same
 from parti.entities._model.values.conform import Conformer
 from parti.entities._model.values.decoding import Reader, build
 from parti.entities._model.values.hints import mentioned
+from parti.entities._model.values.ordinary import NotOrdinaryError, check_of_fields
 from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.wire import within_limit
 
@@ -51,9 +52,14 @@ class StateCodec:
         self._defaults = defaults
         self._codecs = {field: Codec(hint, f"{name}.{field}") for field, hint in hints.items()}
         self._struct = Reader(msgspec.defstruct(name, list(hints.items())))
-        # Only records can run application code when they are decoded.
+        self._is_ordinary = None
+        if self._struct.is_native:
+            with contextlib.suppress(NotOrdinaryError):
+                self._is_ordinary = check_of_fields(hints.values())
+        # Only records can run application code when they are decoded, and ordinary ones do not.
         classes = (cls for hint in hints.values() for cls in mentioned(hint))
-        self._has_records = any(records.fields(cls) is not None for cls in classes)
+        has_records = any(records.fields(cls) is not None for cls in classes)
+        self._has_hooks = has_records and self._is_ordinary is None
 
     def defaults(self) -> Values:
         """Return new default values."""
@@ -63,6 +69,8 @@ class StateCodec:
         """Return bytes that decode to the same values. Converts `values` to their annotations."""
         try:
             state = pack(values)
+            if self._is_ordinary is not None and self._is_ordinary(values.values()):
+                return within_limit(state, "state")
             decoded = msgspec.structs.astuple(self._struct.unpack(state))
             comparison = Comparison()
             if comparison.same([*values.values()], [*decoded]):
@@ -79,7 +87,7 @@ class StateCodec:
         if _EXACT_MARK not in state:
             try:
                 values = msgspec.structs.asdict(self._struct.unpack(state))
-                if not self._has_records or pack(values) == state:
+                if not self._has_hooks or pack(values) == state:
                     return values
             except msgspec.DecodeError:
                 pass  # it is raised again below, with the name of the field

@@ -35,10 +35,10 @@ class Reader:
 
     def __init__(self, hint: Any) -> None:
         self.hint = hint
-        self._native = _is_native(hint)
+        self.is_native = _is_native(hint)
         self.unpack: Callable[[bytes | Raw], Any] = (
             msgspec.msgpack.Decoder(hint, dec_hook=_custom).decode
-            if self._native
+            if self.is_native
             else lambda data: build(unpack(data), hint)
         )
 
@@ -46,7 +46,7 @@ class Reader:
         """Decode MessagePack if `packed`, else JSON."""
         if packed:
             return self.unpack(data)
-        if self._native:
+        if self.is_native:
             return msgspec.json.decode(data, type=self.hint, dec_hook=_custom)
         return build(msgspec.json.decode(data), self.hint)
 

@@ -1,0 +1,119 @@
+"""A fast proof that values survive their plain form, without decoding them.
+
+A value is *ordinary* if it has exactly its annotated types, and these are scalars, built-in
+containers and dataclasses without hooks. Most state is. Anything else takes the full comparison.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Iterable
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from enum import Enum
+from itertools import chain
+from operator import attrgetter
+from typing import Any, Final, get_origin
+from uuid import UUID
+
+from parti.entities._model.values import records
+from parti.entities._model.values.compare import SCALARS
+from parti.entities._model.values.hints import Option, options
+
+# Checks a column of values, and appends the mutable ones to the list, for the detection of aliases.
+Check = Callable[[Iterable[Any], list[Any]], bool]
+
+_LEAVES: Final = frozenset({*SCALARS, Decimal, UUID, date, timedelta})
+_DEPTH_MAX: Final = 8  # ends recursive annotations
+_CLOCK: Final = attrgetter("tzinfo", "fold")
+_flat: Final = chain.from_iterable
+
+
+class NotOrdinaryError(Exception):
+    """The annotation has constraints, hooks or types that only the full comparison covers."""
+
+
+def check_of_fields(hints: Iterable[Any]) -> Callable[[Iterable[Any]], bool]:
+    """Return a function that reports whether the values of fields with these hints are ordinary."""
+    rules = [(_leaves(hint), _check(hint, 0)) for hint in hints]
+
+    def check(values: Iterable[Any]) -> bool:
+        mutable: list[Any] = []
+        for value, (leaves, rule) in zip(values, rules, strict=True):
+            if type(value) not in leaves and not rule((value,), mutable):
+                return False
+        return len(mutable) < 2 or len({*map(id, mutable)}) == len(mutable)  # noqa: PLR2004
+
+    return check
+
+
+def _leaves(hint: Any) -> frozenset[type]:
+    """Return the classes of an annotation whose instances need no further check."""
+    classes = [option.cls for option in options(hint)]
+    if object in classes:
+        return SCALARS
+    return frozenset(cls for cls in classes if cls in _LEAVES or _is_simple_enum(cls))
+
+
+def _is_simple_enum(cls: type) -> bool:
+    return issubclass(cls, Enum) and all(type(member.value) in (str, int) for member in cls)
+
+
+def _check(hint: Any, depth: int) -> Check:
+    if depth > _DEPTH_MAX or not _is_bare(hint):
+        raise NotOrdinaryError
+    leaves = _leaves(hint)
+    rules = {x.cls: _rule(x, depth + 1) for x in options(hint) if x.cls not in {*leaves, object}}
+    if not rules:
+        return lambda column, _: leaves.issuperset(map(type, column))
+
+    def check(values: Iterable[Any], mutable: list[Any]) -> bool:
+        column = [*values]
+        classes = {*map(type, column)}
+        for cls in classes - leaves:
+            some = column if len(classes) == 1 else [x for x in column if type(x) is cls]
+            if cls not in rules or not rules[cls](some, mutable):
+                return False
+        return True
+
+    return check
+
+
+def _is_bare(hint: Any) -> bool:
+    """Return whether an annotation consists of classes only, without `Annotated` or `Literal`."""
+    parts = [option.hint for option in options(hint)]
+    wrapped = any(hasattr(one, "__metadata__") for one in (hint, *getattr(hint, "__args__", ())))
+    return not wrapped and all(x is None or isinstance(get_origin(x) or x, type) for x in parts)
+
+
+def _rule(option: Option, depth: int) -> Check:
+    cls = option.cls
+    if cls is datetime:
+        return lambda column, _: {*map(_CLOCK, column)} <= {(None, 0), (UTC, 0)}
+    if cls in (list, set, dict) and (get_origin(option.hint) or option.hint) is cls:
+        first, second = (_check(hint, depth) for hint in (*option.args, Any, Any)[:2])
+
+        def container(column: Any, mutable: list[Any]) -> bool:
+            mutable += column
+            return first(_flat(column), mutable) and (
+                cls is not dict or second(_flat(map(dict.values, column)), mutable)
+            )
+
+        return container
+    if dataclasses.is_dataclass(cls) and not option.args and not hasattr(cls, "__post_init__"):
+        return _dataclass(cls, depth)
+    raise NotOrdinaryError
+
+
+def _dataclass(cls: Any, depth: int) -> Check:
+    declared = records.fields(cls) or {}
+    if any("__slots__" in vars(base) for base in cls.__mro__) or hasattr(cls, "__getattr__"):
+        raise NotOrdinaryError
+    rules = [(attrgetter(name), _check(field.hint, depth)) for name, field in declared.items()]
+
+    def check(column: Any, mutable: list[Any]) -> bool:
+        mutable += column
+        sizes = {*map(len, map(vars, column))}
+        return sizes == {len(rules)} and all(rule(map(get, column), mutable) for get, rule in rules)
+
+    return check
