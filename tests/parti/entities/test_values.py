@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any, Literal
 
 import msgspec
 import pydantic
@@ -139,11 +139,23 @@ def test_post_init_recreates_locks_and_indexes(extra):
     assert (value.extra, value.lock.locked()) == (extra, False)
 
 
+def test_a_field_that_only_has_its_class_default_is_saved():
+    late = dataclasses.make_dataclass("Late", [("count", int, field(init=False, default=3))])
+    assert loaded(late, saved(late, late())).count == 3
+
+
+def test_constraints_and_literals_are_checked_before_saving():
+    for hint in (list[Annotated[int, msgspec.Meta(gt=5)]], list[Literal[7]]):
+        with pytest.raises(TypeError, match=r"Box\.value"):
+            saved(hint, [1])
+
+
 def test_a_value_is_converted_to_its_annotation_with_a_warning(caplog):
     assert saved(list[float], [1]) == pack({"value": [1.0]})
     assert not caplog.text
     assert loaded(list[Line], saved(list[Line], (NotedLine("a"),))) == [NotedLine("a")]
     assert "tuple to list" in caplog.text
+    assert loaded(set[int], saved(set[int], [1, 1])) == {1}
 
 
 def _with_lock():

@@ -1,4 +1,4 @@
-"""Entities in unit tests: a fake sidecar, the real worker, and a clock that the test moves.
+"""Entities in unit tests: a fake sidecar, the real worker, and a clock that the test controls.
 
 async with Sandbox(Cart) as sandbox:
     cart = sandbox.entity(Cart, "alice")
@@ -28,7 +28,7 @@ E = TypeVar("E", bound=Entity)
 
 
 class Sandbox:
-    """A cluster of one member in this process; `options` go to `EntityWorker`."""
+    """A cluster of one member in this process. `options` are passed to `EntityWorker`."""
 
     client: Client
     worker: EntityWorker
@@ -69,20 +69,22 @@ class Sandbox:
         call_id: str | None = None,
         timeout: float | timedelta = 30.0,
     ) -> E:
-        """Stand for an entity, as `Client.entity` does."""
+        """Return a proxy for an entity, as `Client.entity` does."""
         return self.client.entity(kind, key, call_id=call_id, timeout=timeout)
 
     async def advance(self, span: float | timedelta = 0) -> None:
-        """Move the clock in one jump, and wait for all reminders and tells that are due then."""
+        """Advance the clock in one step, and wait until all due reminders and tells have run."""
         self._now_s += seconds(span, "span")
         await self.worker.settle()
 
     async def move(self, key: str) -> None:
-        """Move the partition of a key: its entities lose what is not saved."""
+        """Move the partition of a key, so that its entities are loaded from the store again."""
         await self.sidecar.move(self.sidecar.partition_of(key))
 
     async def restart(self, *kinds: type[Entity], after: float | timedelta = 0) -> None:
-        """Replace the worker, `after` so much time on the clock; with other classes, if given."""
+        """Stop the worker, advance the clock by `after`, and start one with the given or same
+        kinds.
+        """
         await self.worker.stop()
         self._kinds = kinds or self._kinds
         self._now_s += seconds(after, "span")

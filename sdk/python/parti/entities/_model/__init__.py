@@ -1,1 +1,1 @@
-"""What an entity is and how it is called: all that callers and workers have in common."""
+"""The definition of entities and the encoding of their calls, shared by callers and workers."""

@@ -1,4 +1,4 @@
-"""What an entity answers, and errors that reach the caller as what they are."""
+"""The reply format of entities, and errors that are raised again at the caller."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ _DECLARED: Final[dict[str, dict[str, type[EntityError]]]] = {}  # by name, then 
 
 
 class EntityError(Exception):
-    """Base of errors that are answers: the turn changes nothing, and the caller gets the error.
+    """Base class of expected errors: the turn changes nothing, and the caller gets the same error.
 
-    Its arguments and attributes travel as plain values. A caller that has not imported the class
+    Its arguments and attributes are sent as plain values. A caller that has not imported the class
     gets an `EntityError` with the class's name as its first argument.
     """
 
@@ -25,19 +25,19 @@ class EntityError(Exception):
 
 
 class Answer(msgspec.Struct):
-    """The payload of a reply; it has one of the first five fields."""
+    """The payload of a reply. Exactly one of the first five fields is set."""
 
     ok: Raw = Raw()
     error: tuple[str, list[Any]] | None = None
-    refused: str = ""  # it did not run, and never will
-    busy: str = ""  # it did not run: try again
-    unknown: str = ""  # it may have run: try again under the same id
-    attributes: dict[str, Any] = {}  # of the error
-    module: str = ""  # of the error, for classes of the same name
+    refused: str = ""  # why the call did not run; a retry would be refused, too
+    busy: str = ""  # why the call did not run; the caller retries
+    unknown: str = ""  # why the outcome is unknown; the caller retries with the same id
+    attributes: dict[str, Any] = {}  # the attributes of the error
+    module: str = ""  # the module of the error's class, to distinguish classes of one name
     exact: bytes = b""  # the exact form of the result, if it needs one
 
     def raised(self, called: type) -> EntityError:
-        """Make the error again, without its constructor, whose arguments nobody knows."""
+        """Return the error to raise. Its constructor is not called, as its signature is unknown."""
         assert self.error is not None
         name, arguments = self.error
         known = _DECLARED.get(name, {})
@@ -60,11 +60,12 @@ ANSWERS: Final = Reader(Answer)
 
 
 def answer(*, packed: bool, **fields: object) -> bytes:
-    """Encode an answer in the format of its call."""
+    """Encode an answer: as MessagePack if `packed`, else as JSON."""
     return within_limit(pack(fields) if packed else to_json(fields), "answer")
 
 
 def error_answer(error: EntityError, *, packed: bool) -> bytes:
+    """Encode an error with its class name, arguments and attributes."""
     more: dict[str, object] = {"module": type(error).__module__} if packed else {}
     if vars(error):
         more["attributes"] = vars(error)

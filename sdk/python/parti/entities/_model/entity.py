@@ -1,4 +1,4 @@
-"""The base class of entities: what their methods can ask for."""
+"""The base class of entities, with the functions that their methods can use."""
 
 from __future__ import annotations
 
@@ -38,27 +38,28 @@ _assign = object.__setattr__  # bypasses `Entity.__setattr__`, which is slower
 
 
 class Surroundings(NamedTuple):
-    """What a worker gives its entities."""
+    """The clock and the send function that a worker provides to its entities."""
 
     now_ms: Callable[[], int]
     send: Send
 
 
 def field(factory: Callable[[], T]) -> T:
-    """Declare a field whose default is made by a function, such as `list`."""
+    """Declare a field whose default is created by a function, such as `list`."""
     return dataclasses.field(default_factory=factory)
 
 
 class Entity:
     """An object per key. Its annotated fields are saved; its public async methods can be called.
 
-    A method is a *turn* unless it is marked `@shared`. Turns of one entity run one after the
-    other. The state, the answer, the tells and the reminders of a turn are saved in one
-    transaction, or none of them if it raises.
+    A method is a *turn* unless it is marked `@shared`. Turns of one entity run one at a time. A
+    turn's state, answer, tells and reminders are saved in one transaction; if it raises, none of
+    them is saved.
 
-    Attributes that begin with an underscore are not saved and last until the entity goes to sleep;
-    tasks among them are cancelled then. `class Cart(Entity, name="cart")` sets the name under which
-    it is called and saved; the default is that of the class.
+    Attributes that begin with an underscore are not saved. They and the entity's tasks last until
+    the entity leaves memory, or until a turn fails after changing a field. `class Cart(Entity,
+    name="cart")` sets the name under which the entity is called and saved; the default is the class
+    name.
     """
 
     __slots__ = ("__dict__", "_parti_key", "_parti_surroundings", "_parti_writable")
@@ -78,7 +79,7 @@ class Entity:
 
     def __new__(cls, *_args: object, **_kwargs: object) -> Self:
         text = f"use client.entity({cls.__name__}, key), or parti.entities.testing.Sandbox"
-        raise TypeError(f"only its worker makes an entity: {text}")
+        raise TypeError(f"an entity cannot be created directly: {text}")
 
     if not TYPE_CHECKING:  # type checkers would otherwise accept assignments to any name
 
@@ -92,22 +93,24 @@ class Entity:
 
     @classmethod
     def upgrade(cls, raw: dict[str, Any], version: int) -> dict[str, Any]:  # noqa: ARG003
-        """Return fields that were saved under an older `version` in today's form."""
+        """Convert the fields saved by an older `version`, given as a dict, to the current ones."""
         return raw
 
     @property
     def key(self) -> str:
-        """Which entity of its kind this is."""
+        """The key that identifies this entity within its kind."""
         return self._parti_key
 
     @property
     def now(self) -> datetime:
-        """The time on the clock of reminders, which tests can set."""
+        """The current time on the clock that reminders use, which tests can set."""
         return datetime.fromtimestamp(self._parti_surroundings.now_ms() / 1000, UTC)
 
     @property
     def missed_ticks(self) -> int:
-        """In the turn of a periodic reminder: how many more periods have passed without one."""
+        """In the turn of a periodic reminder, the number of runs that were skipped before this
+        one.
+        """
         return _turn("missed_ticks").missed_ticks
 
     def entity(
@@ -118,7 +121,7 @@ class Entity:
         call_id: str | None = None,
         timeout: float | timedelta = 30.0,
     ) -> E:
-        """Stand for an entity, as `Client.entity` does. A turn cannot call it."""
+        """Return a proxy for an entity, as `Client.entity` does. A turn cannot await its calls."""
         return cast("E", Proxy(self._parti_surroundings.send, kind, key, call_id, timeout))
 
     def tell(
@@ -129,7 +132,9 @@ class Entity:
         *args: P.args,
         **kwargs: P.kwargs,
     ) -> None:
-        """Have a turn of an entity run once, after this turn is saved; nobody gets its result."""
+        """Schedule a turn of any entity to run once after this turn is saved; discard its
+        result.
+        """
         turn, target = _turn("tell"), _method(method)
         plan = _plan(turn, target, args, kwargs, self._parti_surroundings.now_ms())
         turn.tells.append((target.kind, entity_key(key), plan))
@@ -146,17 +151,17 @@ class Entity:
         timezone: str | ZoneInfo | None = None,
         name: str | None = None,
     ) -> None:
-        """Have a turn of this entity run later, wherever the entity lives then.
+        """Schedule a turn of this entity, which runs at whichever worker owns it by then.
 
         Args:
-            method: as in `Cart.expire`.
-            *args: for the method.
+            method: the method to run, named by its class, as in `Cart.expire`.
+            *args: the method's arguments.
             after: seconds from now.
             at: a time with a time zone, instead of `after`.
-            every: seconds between repeats; also until the first run, if nothing else says that.
+            every: seconds between repeats; without `after` or `at`, also until the first run.
             cron: a schedule such as `0 9 * * MON-FRI`, instead of `after`, `at` and `every`.
             timezone: the time zone of `cron`, such as `Europe/Berlin`.
-            name: a reminder replaces the one of the same name; default the method's name.
+            name: replaces the reminder of the same name; defaults to the method's name.
         """
         turn, target = _turn("remind"), _method(method, type(self))
         name = checked_name(target.name if name is None else name, "name of a reminder")
@@ -180,7 +185,7 @@ class Entity:
         _turn("cancel_reminder").reminders[checked_name(name, "name of a reminder")] = None
 
     def delete_state(self) -> None:
-        """Set all fields to their defaults and delete the entity's row; its reminders stay."""
+        """Reset all fields to their defaults and delete the entity's row. Its reminders remain."""
         turn, kind = _turn("delete_state"), kind_for(type(self))
         turn.deleted = [*turn.deleted, *(vars(self).get(name) for name in kind.fields)]
         vars(self).update(kind.state.defaults())
@@ -248,7 +253,7 @@ def _plan(
 
 def _moment_ms(now_ms: int, after: float | timedelta | None, at: object) -> int:
     if (after is None) == (at is None):
-        raise TypeError("a reminder needs `after`, `at` or `every`, and not both of the first two")
+        raise TypeError("a reminder needs `after`, `at` or `every`; `after` excludes `at`")
     if after is not None:
         return now_ms + _milliseconds(after, "delay")
     if not isinstance(at, datetime) or at.utcoffset() is None:

@@ -1,4 +1,4 @@
-"""The methods of entities: which are shared, and their arguments and results as bytes."""
+"""Describes the methods of entities, and encodes their arguments and results."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _SHARED: Final = "_parti_shared"
 
 
 def shared(method: F) -> F:
-    """Mark a method that runs beside others, changes nothing, and may wait for other entities."""
+    """Mark a method as read-only: it runs concurrently with others and may call entities."""
     if not inspect.iscoroutinefunction(inspect.unwrap(method)):
         raise TypeError(f"a shared method must be `async def`, and {method.__name__} is not")
     setattr(method, _SHARED, True)
@@ -34,7 +34,10 @@ def shared(method: F) -> F:
 
 
 class Declared:
-    """Stands for a method in its class, so that an inherited `Truck.start` still names `Truck`."""
+    """Descriptor that records the class through which a method was accessed.
+
+    `Truck.start` then names the kind `Truck` even if `start` is inherited.
+    """
 
     def __init__(self, name: str, function: Any) -> None:
         self.name = name
@@ -49,7 +52,7 @@ class Declared:
 
 
 class Method:
-    """One method of one kind."""
+    """The signature and the codecs of one method of one kind."""
 
     def __init__(self, kind: str, name: str, function: Any) -> None:
         self.kind = kind
@@ -62,7 +65,7 @@ class Method:
         self._by_position: list[Codec] = []
         self._by_name: dict[str, Codec] = {}
         self._more_by_position = self._more_by_name = Codec(Any, f"an argument of {self.title}")
-        self._fitting_counts: set[int] = set()  # `bind` costs more than the rest of a call
+        self._fitting_counts: set[int] = set()  # valid argument counts, as `bind` is slow
         for parameter in list(self._signature.parameters.values())[1:]:
             title = f"the argument {parameter.name} of {self.title}"
             self._add(parameter, Codec(hints.get(parameter.name, Any), title))

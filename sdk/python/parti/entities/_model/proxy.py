@@ -1,6 +1,6 @@
-"""The caller's side: a stand-in for an entity, which sends each call until it is answered.
+"""The caller's proxy for an entity. It sends each call until it is answered or times out.
 
-Every call has an id, so it is safe to send again whatever became of it.
+Every call has an id, so sending it again is safe whatever happened to an earlier attempt.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ from parti.entities._model.methods import Method
 from parti.entities._model.values.codec import warn_once
 from parti.entities._model.wire import Call, entity_key, is_packed, pack
 
-Send = Callable[..., Awaitable[Reply]]  # as `Client.send`
+Send = Callable[..., Awaitable[Reply]]  # the signature of `Client.send`
 
 
 class Proxy:
-    """Stands for one entity. With `block`, its methods return results instead of coroutines."""
+    """Calls one entity. With `block`, its methods return results instead of coroutines."""
 
     __slots__ = ("_block", "_call_id", "_key", "_kind", "_send", "_timeout_s")
 
@@ -116,8 +116,8 @@ class Proxy:
             raise
 
     async def _attempt(self, payload: bytes, left_s: float) -> tuple[Answer, bool]:
-        # Not `idempotent`: the client and the sidecar would repeat it unseen, and a "busy" or
-        # "refused" for their repeat would hide that the first copy may have run.
+        # Not `idempotent`: the client and the sidecar would retry on their own, and a "busy"
+        # or "refused" for their retry would hide that the first copy may have run.
         try:
             reply = await self._send(key=self._key, payload=payload, timeout=left_s)
         except UnknownOutcome as error:
@@ -160,17 +160,17 @@ async def _pause(answer: Answer, pause_s: float, deadline: float) -> float:
     left_s = deadline - time.monotonic()
     if left_s <= 0:
         reason = Reason.OVERLOADED if answer.busy else Reason.DEADLINE_EXCEEDED
-        raise NotExecuted(answer.busy or "the timeout was over", reason)
+        raise NotExecuted(answer.busy or "the call timed out before it was sent again", reason)
     return left_s
 
 
 def _derive(call: Call, key: str, outer: activity.SharedCall) -> None:
-    """Give a call the id that it will have again when the shared call around it is repeated."""
+    """Set a nested call's depth, and an id that is the same when the outer call is retried."""
     if not outer.call_counts:
         outer.on_first_call()
     count = outer.call_counts[call.call, key] = outer.call_counts.get((call.call, key), 0) + 1
     call.depth = outer.call.depth + 1
-    call.until_ms = max(call.until_ms, outer.call.until_ms)  # so long it may come again
+    call.until_ms = max(call.until_ms, outer.call.until_ms)  # a retry may come until then
     if not call.id and outer.call.id != "":
         origin = pack((outer.call.call, outer.key, str(outer.call.id), count))
         call.id = hashlib.blake2b(origin, digest_size=16).hexdigest()

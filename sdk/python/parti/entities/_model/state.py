@@ -22,7 +22,7 @@ from parti.entities._model.values.compare import Comparison, same
 from parti.entities._model.values.conform import Conformer
 from parti.entities._model.values.decoding import Reader, build
 from parti.entities._model.values.hints import mentioned
-from parti.entities._model.values.ordinary import NotOrdinaryError, check_of_fields
+from parti.entities._model.values.ordinary import check_of
 from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.wire import within_limit
 
@@ -52,10 +52,7 @@ class StateCodec:
         self._defaults = defaults
         self._codecs = {field: Codec(hint, f"{name}.{field}") for field, hint in hints.items()}
         self._struct = Reader(msgspec.defstruct(name, list(hints.items())))
-        self._is_ordinary = None
-        if self._struct.is_native:
-            with contextlib.suppress(NotOrdinaryError):
-                self._is_ordinary = check_of_fields(hints.values())
+        self._is_ordinary = check_of(hints.values()) if self._struct.is_native else None
         # Only records can run application code when they are decoded, and ordinary ones do not.
         classes = (cls for hint in hints.values() for cls in mentioned(hint))
         has_records = any(records.fields(cls) is not None for cls in classes)

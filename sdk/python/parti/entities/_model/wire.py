@@ -1,4 +1,4 @@
-"""Calls and values as bytes: MessagePack from the SDK, JSON from everybody else."""
+"""The formats of calls: MessagePack from the SDK, and JSON from other clients."""
 
 from __future__ import annotations
 
@@ -26,27 +26,27 @@ class Call(msgspec.Struct, omit_defaults=True):
     args: list[Raw] = []
     kwargs: dict[str, Raw] = {}
     id: str | int = ""
-    generated: bool = False  # nobody knows the id, so nobody repeats it after the deadline
+    generated: bool = False  # the SDK chose the id, so it is not retried after the deadline
     until_ms: int = 0  # the deadline on the caller's wall clock
     depth: int = 0  # how many shared calls wait for this one
-    due: str | None = None  # of a worker to itself: run the entity's claimed rows
-    bell_ms: int | None = None  # of a worker to another: a row with this time was stored
+    due: str | None = None  # sent by a worker to itself: run the entity's claimed rows
+    bell_ms: int | None = None  # sent to another worker: a row that is due then was stored
     exact: ExactForms = {}
 
 
 class Plan(msgspec.Struct, omit_defaults=True):
-    """The call of a reminder or a tell, as it is stored."""
+    """The stored form of a reminder's or tell's call."""
 
     # The method's name, or "name|cron expression|time zone". A worker of 0.2 would ignore a new
     # field and delete the reminder after one run; it keeps a reminder whose method it cannot find.
     method: str
-    at_ms: int  # retries do not move it, so a period keeps its rhythm
+    at_ms: int  # the scheduled time; retries do not change it, so a period does not drift
     args: list[Raw] = []
     kwargs: dict[str, Raw] = {}
     every_ms: int = 0
     failures: int = 0
     exact: ExactForms = {}
-    attempts: int = 0  # that were recorded before the turn began, and did not finish
+    attempts: int = 0  # attempts that were recorded before the turn began and did not finish
 
     @property
     def name(self) -> str:
@@ -71,12 +71,12 @@ _CALLS: Final = Reader(Call)
 
 
 def is_packed(data: bytes) -> bool:
-    """Tell a small map of MessagePack from JSON in any encoding."""
+    """Return whether the data starts like a small MessagePack map, which JSON never does."""
     return b"\x80" <= data < b"\x90"
 
 
 def read_call(payload: bytes) -> Call:
-    """Decode a call; raises ValueError or msgspec's errors."""
+    """Decode a call; raise ValueError or `msgspec.DecodeError` if it is invalid."""
     packed = is_packed(payload)
     if not packed:
         payload = payload.decode(json.detect_encoding(payload)).encode()
@@ -88,7 +88,7 @@ def read_call(payload: bytes) -> Call:
 
 
 def entity_key(key: object) -> str:
-    """Return a key that can be routed and that every database can hold."""
+    """Return the key as text; raise if it cannot be routed or stored in every database."""
     text = as_text(key, "key of an entity")
     if b"\0" in checked_key(text):
         raise ValueError("the key of an entity cannot hold the character NUL")
@@ -96,7 +96,7 @@ def entity_key(key: object) -> str:
 
 
 def checked_name(name: object, what: str) -> str:
-    """Return the name of a kind or a reminder."""
+    """Return the name of a kind or a reminder; raise ValueError if it cannot be stored."""
     text = as_text(name, what)
     if not 0 < len(text.encode()) <= limits.NAME_BYTES_MAX or "\0" in text:
         raise ValueError(f"the {what} must have 1 to {limits.NAME_BYTES_MAX} bytes, and no NUL")

@@ -1,7 +1,7 @@
-"""The way of a message to an entity: whether it may run, when, and when it is answered.
+"""Handles each message to an entity: validates it, runs it in order, and answers it.
 
-The next turn begins before the last one is saved, but no answer leaves before the state that it
-has seen is saved.
+The next turn may begin before the previous one is saved, but no answer is sent before the state
+that it was computed from is saved.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from parti.entities.stores import Due, DueId, StoreRefusedError
 
 
 class Target(NamedTuple):
-    """What a call runs."""
+    """The method that a call runs, with its decoded arguments."""
 
     kind: Kind
     method: Method
@@ -46,7 +46,7 @@ class Target(NamedTuple):
 
 @dataclass
 class Calls:
-    """The handler of a worker of entities."""
+    """The message handler of an `EntityWorker`."""
 
     kinds: dict[str, Kind]
     remember_ms: int
@@ -58,7 +58,7 @@ class Calls:
     scheduler: Scheduler
     has_lease: Callable[[], bool]
     _shared_count: int = 0
-    _refused: dict[DueId, str] = field(default_factory=dict)  # the store would not save its turn
+    _refused: dict[DueId, str] = field(default_factory=dict)  # why the store refused its turn
 
     async def handle(self, message: Message) -> bytes:
         packed = wire.is_packed(message.payload)
@@ -84,13 +84,13 @@ class Calls:
 
     def _read(self, message: Message, *, packed: bool) -> tuple[wire.Call, str, Target | None]:
         if not message.key:
-            raise ValueError("a call of an entity is sent by its key, not by partition")
+            raise ValueError("send a call of an entity by key, not by partition")
         call, key = wire.read_call(message.payload), wire.entity_key(message.key)
         if call.due is not None or call.bell_ms is not None:
             return call, key, None
-        # A copy that has lain in a frozen process may have outlived the receipt of its twin.
+        # A duplicate that waited in a frozen process may have outlived the original's receipt.
         if 0 < call.until_ms < time.time() * 1000 - limits.CLOCKS_APART_MS_MAX:
-            raise ValueError("the call's deadline is long past: are the machines' clocks right?")
+            raise ValueError("the call's deadline is long past: check the machines' clocks")
         kind, _, name = call.call.rpartition(".")
         target = self._target(kind, name, call, packed=packed)
         if target.method.shared and not 0 <= call.depth <= limits.DEPTH_MAX:
@@ -113,7 +113,7 @@ class Calls:
         self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
     ) -> bytes:
         name = b"" if call.id == "" else receipt_id(message.key, call)
-        # Before the turn, which may change its arguments. Only an application can reuse an id.
+        # Hash now, as the turn may modify its arguments. Generated ids are never reused.
         digest = target.method.digest(target.arguments) if name and not call.generated else b""
         try:
             await acquire_turn(cell)  # before loading, so that no later call overtakes this one
@@ -175,7 +175,7 @@ class Calls:
         return effect, reply
 
     async def _prepare(self, message: Message, cell: Cell, kind: Kind) -> None:
-        """Load the entity, and give back a turn that should not begin after its wait."""
+        """Load the entity; raise GiveBack if the turn must not begin any more."""
         if not cell.state and not message.ending and message.remaining:
             await self.memory.load(cell, kind)
         await self._until_leased(message, cell)
@@ -183,12 +183,12 @@ class Calls:
             raise GiveBack(self.committer.trouble, after=limits.GIVE_BACK_S)
 
     async def _until_leased(self, message: Message, cell: Cell) -> None:
-        """Return when a method may begin, or give its message back."""
-        # It waits in its place: given back, it could be overtaken.
+        """Wait until the worker has a lease; raise GiveBack on a move or at the deadline."""
+        # The message waits here to keep its place: if given back, it could be overtaken.
         while not (self.has_lease() or message.ending) and message.remaining:  # noqa: ASYNC110 - three causes
             await asyncio.sleep(limits.LEASE_PAUSE_S)
         if message.ending or cell.holding.dropped or not message.remaining:
-            raise GiveBack("it was still waiting for its entity")
+            raise GiveBack("the call was still waiting for its entity")
 
     def _receipt_until_ms(self, message: Message, call: wire.Call) -> int:
         left_ms = max(message.remaining * 1000, call.until_ms - time.time() * 1000)
@@ -262,7 +262,10 @@ class Calls:
         *,
         packed: bool,
     ) -> bytes:
-        """Run it. If it calls entities, a move ends it: its calls may be waiting for that move."""
+        """Run a shared method. Once it calls entities, a move interrupts it.
+
+        Its calls may be waiting for that move, which would otherwise wait for them.
+        """
         limit = asyncio.timeout(min(message.remaining, TIMEOUT_MS_MAX / 1000))
         watch: list[asyncio.Task[None]] = []
 
@@ -277,7 +280,7 @@ class Calls:
         try:
             async with limit:
                 return await self.turns.shared(cell, state, *target, shared, packed=packed)
-        except (TimeoutError, asyncio.CancelledError):  # the latter as in `within`
+        except (TimeoutError, asyncio.CancelledError):  # `within` explains the second
             if not limit.expired():
                 raise
             return answer(packed=packed, unknown=f"a move or its deadline interrupted {call.call}")
@@ -287,11 +290,11 @@ class Calls:
 
 
 async def _until_saved(cell: Cell) -> None:
-    """Wait until the store has what memory holds of an entity now, or give the message back."""
+    """Wait until the entity's current state is saved; raise GiveBack if saving fails."""
     if cell.unsaved is not None:
         await cell.unsaved.outcome()
     if cell.holding.dropped:
-        raise GiveBack("the state that it saw was not saved")
+        raise GiveBack("the state that the call read was not saved")
 
 
 def _concluded(outcome: Outcome, effect: Effect, reply: bytes, *, packed: bool) -> bytes:

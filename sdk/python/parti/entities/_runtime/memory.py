@@ -1,4 +1,4 @@
-"""Entities wake at their first call, and sleep when they are idle or the least recently used."""
+"""Loads entities on their first call, and evicts those that are idle or least recently used."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from parti.entities.stores import EntityId, Store, revision_of
 
 
 class Memory:
-    """The entities that are awake. One that has a user stays so."""
+    """The entities in memory. An entity is never evicted while a call uses it."""
 
     def __init__(self, common: Common, idle_ms: float, awake_max: int) -> None:
         self._common = common
         self._idle_ms = idle_ms
         self._awake_max = awake_max
         self._loads = Batcher(common, common.store.load)
-        self._idle: OrderedDict[Cell, int] = OrderedDict()  # since when
+        self._idle: OrderedDict[Cell, int] = OrderedDict()  # with the time each became idle
         self._idle_bytes = 0
 
     def enter(self, holding: Holding, name: EntityId) -> Cell:
-        """Begin to use an entity, loaded or not; `leave` must follow."""
+        """Return an entity's cell, loaded or not, and keep it in memory until `leave`."""
         cell = holding.cells.get(name)
         if cell is None:
             cell = holding.cells[name] = Cell(holding, name)
@@ -40,6 +40,7 @@ class Memory:
         return cell
 
     def leave(self, cell: Cell) -> None:
+        """End a use that `enter` began, and evict entities above the limits."""
         cell.users -= 1
         if cell.users:
             return
@@ -72,6 +73,7 @@ class Memory:
             cell.in_store = saved == (kind.version, cell.state)
 
     def tidy(self) -> None:
+        """Evict the entities that have been idle for too long."""
         before_ms = self._common.now_ms() - self._idle_ms
         while self._idle and next(iter(self._idle.values())) <= before_ms:
             self._sleep(next(iter(self._idle)))
@@ -113,4 +115,4 @@ async def warn_of_unserved_kinds(store: Store, served: Collection[str]) -> None:
 
 
 class NewerStateError(Exception):
-    """Newer code has saved an entity; this code would damage it."""
+    """Newer code has saved the entity, and this code could corrupt its state."""

@@ -1,4 +1,4 @@
-"""The answers of recent turns of one partition: a repeated call gets its first answer."""
+"""Remembers the answers of a partition's recent turns, so that a retry gets the first answer."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from xxhash import xxh3_64_digest
 from parti.entities._model.wire import Call, Reader, pack
 from parti.entities._runtime.common import EntityCounts
 
-Receipt = tuple[bytes, bytes, int]  # id, answer, until when it is kept
+Receipt = tuple[bytes, bytes, int]  # id, answer, expiry in milliseconds
 
 _ROWS: Final = Reader(list[Receipt])
 _SLOT_MS: Final = 10_000
@@ -19,7 +19,9 @@ _OVERHEAD_BYTES: Final = 160
 
 
 def receipt_id(key: bytes, call: Call) -> bytes:
-    """Name a call. The key's hash comes first, so that the child of a split finds its own."""
+    """Return a call's receipt id. It starts with the key's hash, so that a split can divide
+    them.
+    """
     name = pack((key, call.call, str(call.id)))
     return xxh3_64_digest(key) + hashlib.blake2b(name, digest_size=16).digest()
 
@@ -33,7 +35,7 @@ def arguments_id(name: bytes) -> bytes:
 
 
 class Receipts:
-    """Answers by id, each at least until its time."""
+    """Answers by receipt id. Each is kept at least until its expiry."""
 
     def __init__(self, counts: EntityCounts) -> None:
         self.answers: dict[bytes, bytes] = {}

@@ -1,4 +1,4 @@
-"""A time limit that costs nothing for work that never waits, as most turns."""
+"""A timeout that creates no timer for a coroutine that never suspends, like most turns."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 
 async def within(timeout_s: float, work: Coroutine[Any, Any, Any], title: str) -> Any:
-    """Await the work; cancel it and raise TimeoutError so long after its first wait."""
+    """Await the work; cancel it and raise TimeoutError `timeout_s` after it first suspends."""
     try:
         waits_for = work.send(None)
     except StopIteration as end:
@@ -19,8 +19,8 @@ async def within(timeout_s: float, work: Coroutine[Any, Any, Any], title: str) -
         async with limit:
             return await _rest(work, waits_for)
     except (TimeoutError, asyncio.CancelledError) as error:
-        # Before Python 3.13 a failed TaskGroup leaves its task marked as being cancelled, and the
-        # limit then takes its own cancellation for somebody else's.
+        # Before Python 3.13, a failed TaskGroup leaves its task marked as cancelling. The timeout
+        # then mistakes its own cancellation for an external one and raises CancelledError.
         if limit.expired():
             raise TimeoutError(f"{title} ran longer than {timeout_s:g} s") from error
         raise
@@ -32,7 +32,7 @@ def _rest(work: Coroutine[Any, Any, Any], waits_for: Any) -> Generator[Any, Any,
         while True:
             try:
                 yield waits_for
-            except BaseException as error:  # noqa: BLE001 - a cancellation is the work's to see
+            except BaseException as error:  # noqa: BLE001  # forwards cancellation to the work
                 waits_for = work.throw(error)
             else:
                 waits_for = work.send(None)

@@ -16,6 +16,7 @@ from parti.entities._model.values.compare import SCALARS, Comparison, same
 from parti.entities._model.values.conform import Conformer
 from parti.entities._model.values.decoding import Reader
 from parti.entities._model.values.hints import mentioned
+from parti.entities._model.values.ordinary import check_of
 from parti.entities._model.values.plain import pack, unpack
 
 # What encoding or decoding raises for a value that it cannot handle.
@@ -44,6 +45,7 @@ class Codec(Reader):
     def __init__(self, hint: Any, title: str) -> None:
         super().__init__(hint)
         self.title = title
+        self._is_ordinary = check_of([hint]) if self.is_native else None
 
     def exact_form(self, value: Any) -> bytes:
         """Return the exact form of a value, after checking that it reads back the same."""
@@ -70,6 +72,8 @@ class Codec(Reader):
             data = pack(value)
         except VALUE_ERRORS as error:
             raise TypeError(f"{self.title} cannot be sent: {error}") from None
+        if self._is_ordinary is not None and self._is_ordinary((value,)):
+            return data, b""
         if not checked and type(value) in SCALARS:
             return data, b""
         try:

@@ -104,11 +104,13 @@ class Comparison:
 
     def _attributes(self, xs: Column, ys: Column) -> bool:
         ours, theirs = records.attributes_of_all(xs), records.attributes_of_all(ys)
-        missing = records.MISSING
-        return all(
-            self.same([x.get(name, missing) for x in ours], [y.get(name, missing) for y in theirs])
-            for name in set().union(*ours, *theirs)
-        )
+        for name in set().union(*ours, *theirs):
+            # A dataclass field with `init=False` may exist only as an attribute of the class.
+            default = getattr(type(xs[0]), name, records.MISSING)
+            columns = [x.get(name, default) for x in ours], [y.get(name, default) for y in theirs]
+            if not self.same(*columns):
+                return False
+        return True
 
     def _times(self, xs: Column, ys: Column) -> bool:
         if xs == ys and [*map(_CLOCK, xs)] == [*map(_CLOCK, ys)]:

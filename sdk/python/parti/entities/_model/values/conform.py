@@ -52,7 +52,8 @@ class Conformer:
             result = build(list(value), hint, saved=True)  # the items keep their types
         else:
             result = build(plain, hint)
-        if not self._may_drop and (lost := unknown.paths(plain, unpack(pack(result)))):
+        may_drop = self._may_drop or isinstance(result, set | frozenset)  # duplicates
+        if not may_drop and (lost := unknown.paths(plain, unpack(pack(result)))):
             raise ValidationError(f"`{type(result).__name__}` has no place for `{lost[0]}`")
         if result != value:
             self.converted = f"{type(value).__name__} to {type(result).__name__}"

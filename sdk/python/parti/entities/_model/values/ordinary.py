@@ -7,13 +7,14 @@ containers and dataclasses without hooks. Most state is. Anything else takes the
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Iterable
+import inspect
+from collections.abc import Callable, Collection, Iterable
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from itertools import chain
-from operator import attrgetter
-from typing import Any, Final, get_origin
+from operator import attrgetter, contains
+from typing import Any, Final, get_args, get_origin
 from uuid import UUID
 
 from parti.entities._model.values import records
@@ -29,20 +30,29 @@ _CLOCK: Final = attrgetter("tzinfo", "fold")
 _flat: Final = chain.from_iterable
 
 
-class NotOrdinaryError(Exception):
+class _NotOrdinaryError(Exception):
     """The annotation has constraints, hooks or types that only the full comparison covers."""
 
 
-def check_of_fields(hints: Iterable[Any]) -> Callable[[Iterable[Any]], bool]:
-    """Return a function that reports whether the values of fields with these hints are ordinary."""
-    rules = [(_leaves(hint), _check(hint, 0)) for hint in hints]
+def check_of(hints: Iterable[Any]) -> Callable[[Collection[Any]], bool] | None:
+    """Return a function that reports whether one value per annotation is ordinary.
 
-    def check(values: Iterable[Any]) -> bool:
+    Returns None if the annotations need the full comparison. msgspec must support them.
+    """
+    try:
+        rules = [(_leaves(hint), _check(hint, 0)) for hint in hints]
+    except _NotOrdinaryError:
+        return None
+    all_leaves = [leaves for leaves, _ in rules]
+
+    def check(values: Collection[Any]) -> bool:
+        if all(map(contains, all_leaves, map(type, values))):
+            return True
         mutable: list[Any] = []
         for value, (leaves, rule) in zip(values, rules, strict=True):
             if type(value) not in leaves and not rule((value,), mutable):
                 return False
-        return len(mutable) < 2 or len({*map(id, mutable)}) == len(mutable)  # noqa: PLR2004
+        return len(mutable) < 2 or len({*map(id, mutable)}) == len(mutable)
 
     return check
 
@@ -61,7 +71,7 @@ def _is_simple_enum(cls: type) -> bool:
 
 def _check(hint: Any, depth: int) -> Check:
     if depth > _DEPTH_MAX or not _is_bare(hint):
-        raise NotOrdinaryError
+        raise _NotOrdinaryError
     leaves = _leaves(hint)
     rules = {x.cls: _rule(x, depth + 1) for x in options(hint) if x.cls not in {*leaves, object}}
     if not rules:
@@ -82,7 +92,7 @@ def _check(hint: Any, depth: int) -> Check:
 def _is_bare(hint: Any) -> bool:
     """Return whether an annotation consists of classes only, without `Annotated` or `Literal`."""
     parts = [option.hint for option in options(hint)]
-    wrapped = any(hasattr(one, "__metadata__") for one in (hint, *getattr(hint, "__args__", ())))
+    wrapped = any(hasattr(one, "__metadata__") for one in (*parts, hint, *get_args(hint)))
     return not wrapped and all(x is None or isinstance(get_origin(x) or x, type) for x in parts)
 
 
@@ -91,24 +101,30 @@ def _rule(option: Option, depth: int) -> Check:
     if cls is datetime:
         return lambda column, _: {*map(_CLOCK, column)} <= {(None, 0), (UTC, 0)}
     if cls in (list, set, dict) and (get_origin(option.hint) or option.hint) is cls:
-        first, second = (_check(hint, depth) for hint in (*option.args, Any, Any)[:2])
-
-        def container(column: Any, mutable: list[Any]) -> bool:
-            mutable += column
-            return first(_flat(column), mutable) and (
-                cls is not dict or second(_flat(map(dict.values, column)), mutable)
-            )
-
-        return container
+        return _container(option, depth)
     if dataclasses.is_dataclass(cls) and not option.args and not hasattr(cls, "__post_init__"):
         return _dataclass(cls, depth)
-    raise NotOrdinaryError
+    raise _NotOrdinaryError
+
+
+def _container(option: Option, depth: int) -> Check:
+    first, second = (_check(hint, depth) for hint in (*option.args, Any, Any)[:2])
+
+    def check(column: Any, mutable: list[Any]) -> bool:
+        mutable += column
+        return first(_flat(column), mutable) and (
+            option.cls is not dict or second(_flat(map(dict.values, column)), mutable)
+        )
+
+    return check
 
 
 def _dataclass(cls: Any, depth: int) -> Check:
     declared = records.fields(cls) or {}
     if any("__slots__" in vars(base) for base in cls.__mro__) or hasattr(cls, "__getattr__"):
-        raise NotOrdinaryError
+        raise _NotOrdinaryError
+    if any(x[0] == "_" or inspect.isdatadescriptor(getattr(cls, x, None)) for x in declared):
+        raise _NotOrdinaryError
     rules = [(attrgetter(name), _check(field.hint, depth)) for name, field in declared.items()]
 
     def check(column: Any, mutable: list[Any]) -> bool:
