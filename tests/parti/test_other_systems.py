@@ -61,6 +61,7 @@ server = threading.Thread(target=asyncio.run, args=(serve(),), daemon=True)
 server.start()
 assert listening.wait(20)
 parti.Worker(lambda message: message.payload, sidecars[0].address).run_forever()
+assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
 stopped.set()
 server.join()
 """

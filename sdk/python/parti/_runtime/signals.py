@@ -25,6 +25,9 @@ def on_stop_signals(stop: Callable[[], None]) -> None:
     if not hasattr(os, "register_at_fork"):  # Windows: no forks, and no `add_signal_handler`
         for number in STOPPING:
             signal.signal(number, lambda *_: loop.call_soon_threadsafe(stop))
+        task = asyncio.current_task()
+        assert task is not None
+        task.add_done_callback(_restore_defaults)
         return
     for number in STOPPING:
         loop.add_signal_handler(number, stop)
@@ -33,6 +36,12 @@ def on_stop_signals(stop: Callable[[], None]) -> None:
             before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_in_child
         )
     _installed[:] = [signal.getsignal(signal.SIGTERM)]
+
+
+def _restore_defaults(_task: object) -> None:
+    """Restore Python's default handlers, as closing the loop does on other systems."""
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def _block_signals() -> None:
