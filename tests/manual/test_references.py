@@ -134,7 +134,7 @@ def test_settings_and_fields_named_on_pages_exist() -> None:
             known |= {field.name for field in message.fields}
     known |= {"on_assigned", "on_revoked", *PACKAGES, *product_strings().splitlines()}
     known |= set(dir(parti.feeds.Source))
-    for call in (parti.Worker, parti.feeds.Feed):
+    for call in (parti.Worker, parti.Client.lock, parti.feeds.Feed):
         known |= set(inspect.signature(call).parameters)
     named = {
         word
