@@ -1,0 +1,65 @@
+"""A worker never builds on a stale read, nor on another database than its cluster's."""
+
+from __future__ import annotations
+
+import pytest
+
+import parti
+from parti.entities._runtime.database_check import KEY
+from parti.entities.stores import Fence
+from parti.entities.stores.sqlite import MemoryStore
+from parti.entities.testing import Sandbox
+from parti.testing import FakeSidecar
+from tests.parti.entities.kinds import Log
+from tests.parti.entities.tapped import until
+
+DATABASES = ["sqlite", pytest.param("postgres", marks=pytest.mark.process)]
+
+
+@pytest.mark.parametrize("url", DATABASES, indirect=True)
+@pytest.mark.parametrize("stale_lines", [0, 1])
+async def test_a_turn_on_a_stale_read_runs_again_on_the_stored_state(box, store, stale_lines):
+    log, copies = box.entity(Log, "a"), []
+    for _ in range(2):
+        copies.append(await store.load([("Log", "a")]))
+        await log.add()
+    await box.restart()
+
+    async def stale(_real):
+        return copies[stale_lines]
+
+    store.once["load"] = stale
+    assert await log.add() == 3
+    assert box.worker.entity_counts.fenced == 1
+
+
+@pytest.mark.parametrize("url", DATABASES, indirect=True)
+async def test_a_second_database_is_rejected_until_the_record_is_deleted(box, caplog):
+    await box.entity(Log, "a").add()
+    await box.restart()
+    await box.worker.stop()
+    async with parti.EntityWorker(Log, store=MemoryStore(), address=box.sidecar.address) as other:
+        await until(lambda: other.counts.callback_failures >= 4)
+        assert not other.partitions
+    assert f"parti kv delete {KEY}" in caplog.text
+    await box.client.kv.delete(KEY)
+    async with parti.EntityWorker(Log, store=MemoryStore(), address=box.sidecar.address):
+        assert await box.entity(Log, "a").add() == 1
+
+
+async def test_the_database_of_another_cluster_is_not_recorded(store):
+    await store.take("other", [Fence(1, 0, 1, 1)])
+    async with (
+        FakeSidecar(partitions=1) as sidecar,
+        parti.EntityWorker(Log, store=store, address=sidecar.address) as worker,
+        parti.Client(sidecar.address) as client,
+    ):
+        await until(lambda: worker.counts.callback_failures)
+        assert await client.kv.get(KEY) is None
+
+
+async def test_a_store_without_an_identity_still_works(store):
+    store.identity = None
+    async with Sandbox(Log, store=store) as box:
+        assert await box.entity(Log, "a").add() == 1
+        assert await box.client.kv.get(KEY) is None

@@ -1,0 +1,62 @@
+"""Turns that never finish, because their worker dies or their partition is cut off."""
+
+from __future__ import annotations
+
+from asyncio import ensure_future
+
+import pytest
+
+from parti.entities.testing import Sandbox
+from tests.parti.entities.kinds import GATES, Log
+from tests.parti.entities.tapped import Gate, until
+
+
+class Report(Log):
+    async def order(self, how: str) -> None:
+        if how == "tell":
+            self.tell(Report.add_slowly, self.key, "g")
+        else:
+            self.remind(Report.add_slowly, "g", after=0, every=86_400)
+
+
+async def interrupt_turn(box):
+    """Wait for the turn to begin, and end it without an outcome, as the death of a worker does."""
+    await GATES["g"].reached.wait()
+    GATES["g"] = Gate()
+    box._now_s += 1
+    attaches = box.worker.counts.attaches
+    box.sidecar.drop_worker()
+    await until(lambda: box.worker.counts.attaches > attaches)
+    await box.sidecar.wait_started(60)
+
+
+@pytest.mark.parametrize("how", ["tell", "reminder"])
+async def test_work_that_keeps_killing_its_worker_backs_off_and_is_not_lost(how, caplog):
+    GATES.clear()
+    async with Sandbox(Report, partitions=1) as box:
+        await box.entity(Report, "a").order(how)
+        for _ in range(3):
+            await interrupt_turn(box)
+        for quiet_s, until_retry_s in ((13, 17), (57, 63)):
+            await box.advance(quiet_s)
+            assert not GATES["g"].reached.is_set()
+            box._now_s += until_retry_s
+            box.worker._calls.scheduler.rescan()
+            await interrupt_turn(box)
+        assert "Report.add_slowly of 'a' did not finish in 2 attempts" in caplog.text
+        GATES["g"].open.set()
+        await box.advance(480)
+        assert await box.entity(Report, "a").read() == ["g"]
+
+
+@pytest.mark.parametrize("how", ["call", "tell"])
+async def test_a_turn_that_is_cut_off_is_logged(how, caplog):
+    GATES.clear()
+    async with Sandbox(Report, partitions=1) as box:
+        report = box.entity(Report, "a")
+        call = ensure_future(report.add_slowly("g") if how == "call" else report.order(how))
+        await GATES["g"].reached.wait()
+        box.sidecar.cut_off(0)
+        await until(lambda: "Report.add_slowly of 'a' was cut off" in caplog.text)
+        assert "handover_ms" in caplog.text
+        call.cancel()

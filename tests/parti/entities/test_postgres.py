@@ -1,0 +1,145 @@
+"""The PostgreSQL store with standbys, poolers, TLS, restricted roles and several schemas."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import ssl
+import subprocess
+from contextlib import asynccontextmanager
+
+import pytest
+
+from parti.entities.stores import Fence, Saved, Window, Write, store_at
+from parti.entities.stores.postgres import PostgresStore
+from parti.entities.testing import Sandbox
+from tests.parti.entities.kinds import Log
+from tests.parti.entities.tapped import execute, until
+from tests.support.postgres import running_postgres, running_replicated, through_pgbouncer
+
+pytestmark = [pytest.mark.process, pytest.mark.external]
+FENCE = Fence(1, 0, 1, 10)
+WRITE = Write(FENCE, {("K", "a"): Saved(1, b"data")})
+SETTINGS = """SELECT string_agg(name || setting, ',' ORDER BY name),
+    (SELECT count(*) FROM pg_prepared_statements) FROM pg_settings"""
+
+
+async def owner_of(url, cluster="c"):
+    async with opened(url) as store:
+        return (await store.take(cluster, [FENCE])).cluster_id
+
+
+@asynccontextmanager
+async def opened(url):
+    store = store_at(url)
+    try:
+        yield store
+    finally:
+        await store.close()
+
+
+async def test_a_standby_is_never_read_and_a_failover_is_followed():
+    with running_replicated() as pair:
+        url = pair.fresh_url()
+        async with Sandbox(Log, store=url, sleep_after=0) as box:
+            assert await box.entity(Log, "a").add() == 1
+            async with opened(url.replace(f",127.0.0.1:{pair.primary.port}", "")) as standby:
+                with pytest.raises(ConnectionError, match="standby"):
+                    await standby.load([("Log", "a")])
+            await box.advance()
+            await asyncio.to_thread(pair.fail_over)
+            assert await box.entity(Log, "a", timeout=90).add() == 2
+
+
+async def test_every_read_rejects_a_server_that_was_demoted_behind_a_pooler():
+    with running_postgres() as server, through_pgbouncer(server.url) as url:
+        stores = [store_at(url) for _ in range(4)]
+        for store in stores:
+            await store.take("c", [FENCE])
+        server.sql("ALTER SYSTEM SET default_transaction_read_only = on")
+        server.sql("SELECT pg_reload_conf()")
+        await until(lambda: server.sql("SHOW transaction_read_only") == "on")
+        for read in (
+            stores[0].load([("K", "a")]),
+            stores[1].receipts(FENCE, 0),
+            stores[2].due([Window(0, 1, 0, 0, 1)], 0),
+            stores[3].keys("K"),
+        ):
+            with pytest.raises(Exception, match="need the primary"):
+                await read
+
+
+async def test_a_pooler_in_transaction_mode_keeps_no_session_state(postgres):
+    with through_pgbouncer(postgres.fresh_url(), pool_size=1) as url:
+        other_client = ("psql", "-XAt", "-c", SETTINGS, url.partition("&")[0])
+        before = postgres.run(*other_client)
+        async with Sandbox(Log, store=url) as box:
+            await asyncio.gather(*(box.entity(Log, key).pass_on("all") for key in "abcdefgh"))
+            await box.advance()
+            await box.restart()
+            assert await box.entity(Log, "all").add() == 9
+        assert postgres.run(*other_client) == before
+
+
+async def test_a_commit_that_waited_for_a_lock_succeeds_under_a_serializable_default(postgres):
+    url = postgres.fresh_url()
+    store = PostgresStore(url, server_settings={"default_transaction_isolation": "serializable"})
+    await store.take("c", [FENCE])
+    waiting = "SELECT 1 FROM pg_locks WHERE NOT granted"
+    rewrite = f"""UPDATE parti_fence SET epoch = epoch; DO $$ BEGIN
+        WHILE NOT EXISTS ({waiting}) LOOP PERFORM pg_sleep(0.01); END LOOP; END $$"""
+    obstacle = asyncio.ensure_future(execute(url, rewrite))
+    await until(lambda: postgres.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"))
+    assert await store.commit([WRITE]) == {FENCE.token}
+    await asyncio.gather(obstacle, store.close())
+
+
+async def test_tables_further_on_the_search_path_are_used_only_by_their_cluster(postgres):
+    old, new = postgres.fresh_url(), postgres.fresh_url()
+    both, first = f"{new},{old.rpartition('=')[2]}", new.rpartition("=")[2]
+    tables = f"SELECT count(*) FROM pg_tables WHERE schemaname = '{first}'"
+    await owner_of(old, "c")
+    assert (await owner_of(both, "c"), postgres.sql(tables)) == ("c", "0")
+    assert await owner_of(both, "d") == await owner_of(new, "e") == "d"
+
+
+async def test_a_schema_may_have_any_name_but_must_exist(postgres):
+    url = f"{postgres.url}&search_path=%22My%20%7Bshop%7D%22"
+    with pytest.raises(LookupError, match=r"My \{shop\}"):
+        await owner_of(url)
+    postgres.sql('CREATE SCHEMA "My {shop}"')
+    assert await owner_of(url) == "c"
+
+
+async def test_a_role_without_the_right_to_create_needs_the_schema_prepared(postgres):
+    url = postgres.fresh_url()
+    schema, restricted = url.rpartition("=")[2], url.replace("parti@", "worker@")
+    postgres.sql(f"CREATE ROLE worker LOGIN; GRANT USAGE ON SCHEMA {schema} TO worker")
+    with pytest.raises(PermissionError, match=r"postgres_0_3\.sql"):
+        await owner_of(restricted)
+    await owner_of(url)
+    postgres.sql(f"GRANT ALL ON ALL TABLES IN SCHEMA {schema} TO worker")
+    assert await owner_of(restricted) == "c"
+
+
+async def test_tls_urls_of_providers_connect_and_the_system_roots_are_checked(monkeypatch):
+    with running_postgres() as server:
+        certificate = server.folder / "data" / "server.crt"
+        command = "openssl req -x509 -nodes -subj /CN=db -addext subjectAltName=IP:127.0.0.1"
+        command += " -newkey ec -pkeyopt ec_paramgen_curve:prime256v1"
+        command += " -keyout server.key -out server.crt"
+        options = {"cwd": certificate.parent, "check": True, "capture_output": True}
+        await asyncio.to_thread(subprocess.run, command.split(), **options)
+        shutil.chown(certificate.with_suffix(".key"), certificate.parent.owner())
+        server.sql("ALTER SYSTEM SET ssl = on")
+        server.crash()
+        server.start()
+        url = server.url.partition("?")[0]
+        with pytest.raises(ssl.SSLCertVerificationError):
+            await owner_of(f"{url}?sslrootcert=system")
+        monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+        for query in (
+            "sslmode=verify-full&sslrootcert=system",
+            "ssl=require&connect_timeout=60&channel_binding=prefer&keepalives=1&pgbouncer=true",
+        ):
+            assert await owner_of(f"{url}?{query}") == "c"

@@ -1,0 +1,67 @@
+"""Options of PostgreSQL URLs are applied, ignored as harmless, or rejected by name."""
+
+from __future__ import annotations
+
+import pytest
+
+from parti.entities.stores import store_at
+from parti.entities.stores._postgres_url import parse_url
+
+BASE = "postgresql://u:secret@db/shop"
+
+
+@pytest.fixture(autouse=True)
+def _no_defaults(monkeypatch, tmp_path):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    for name in ("PGSSLMODE", "PGSSLROOTCERT"):
+        monkeypatch.delenv(name, raising=False)
+
+
+@pytest.mark.parametrize(
+    ("query", "sent", "search_path"),
+    [
+        ("ssl=require", "sslmode=require", None),
+        ("SSL=True&keepalives_idle=5&pgbouncer=true", "sslmode=require", None),
+        ("application_name=cart&schema=shop", "application_name=cart", "shop"),
+        ("options=-csearch_path%3Dshop%20-cjit%3Doff", "options=-cjit%3Doff", "shop"),
+    ],
+)
+def test_options_are_translated(query, sent, search_path):
+    assert parse_url(f"{BASE}?{query}", {}) == ([f"{BASE}?{sent}"], {}, search_path)
+
+
+@pytest.mark.parametrize(
+    ("url", "hosts"),
+    [
+        ("postgresql://u@a:1,b:2/x?connect_timeout=3", ["@a:1/", "@b:2/"]),
+        ("postgresql://u@/x?host=a,b&port=1,2&connect_timeout=3", ["a&port=1", "b&port=2"]),
+        ("postgresql://u@/x?host=a:1&host=b:2&connect_timeout=3", ["=a%3A1", "=b%3A2"]),
+    ],
+)
+def test_each_host_gets_its_own_url_and_timeout(url, hosts):
+    target = parse_url(url, {})
+    assert all(host in one for host, one in zip(hosts, target.urls, strict=True))
+    assert target.arguments == {"timeout": 3}
+
+
+@pytest.mark.parametrize(
+    ("query", "cause"),
+    [
+        ("sslmode=require&channel_binding=require", "channel_binding=require"),
+        ("gssencmode=require", "gssencmode"),
+        ("require_auth=scram-sha-256", "require_auth"),
+        ("target_session_attrs=standby", "target_session_attrs"),
+        ("sslmode=verify-full", "root certificate"),
+        ("sslmode=verify-ca&sslrootcert=/missing.crt", "/missing.crt"),
+        ("sslmode=require&sslrootcert=system", "verify-full"),
+        ("sslrootcert=system&sslcrl=list.crl", "sslcrl"),
+        ("sslmode=verify-full&ssl=false", "both ssl and sslmode"),
+        ("sslmode=always", "'always'"),
+        ("connect_timeout=soon", "'soon'"),
+        ("secret", "percent-encode"),
+    ],
+)
+def test_an_option_that_cannot_be_honored_is_rejected_at_the_start(query, cause):
+    with pytest.raises(ValueError, match=cause) as raised:
+        store_at(f"{BASE}?{query}")
+    assert "secret" not in str(raised.value)
