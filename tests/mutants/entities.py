@@ -1,4 +1,4 @@
-"""Sabotages. Entities: one effect for each call, whatever is repeated, moved or split."""
+"""Mutants of entities: each call has one effect, despite retries, moves and splits."""
 
 from __future__ import annotations
 
@@ -9,8 +9,27 @@ from tests.mutants.mutant import Mutant
 _TRAPS: Final = "tests/parti/entities/test_traps.py::test_"
 _CALLS: Final = "tests/parti/entities/test_calls.py::test_"
 _STORES: Final = "tests/parti/entities/test_stores.py::test_"
+_DATABASE: Final = "tests/parti/entities/test_database.py::test_"
 
 ENTITIES: Final = (
+    Mutant(
+        "revision-not-checked",
+        "a turn on a stale read overwrites newer state",
+        "parti/entities/_runtime/committer.py",
+        "_merged",
+        "if effect.revision is not None:",
+        "if False:",
+        (_DATABASE + "a_turn_on_a_stale_read_runs_again_on_the_stored_state[1-sqlite]",),
+    ),
+    Mutant(
+        "second-database-accepted",
+        "entities restart from their defaults at a worker with another database",
+        "parti/entities/_runtime/holdings.py",
+        "Holdings._check_database",
+        "raise FencedError(conflict)",
+        "pass",
+        (_DATABASE + "a_second_database_is_rejected_until_the_record_is_deleted[sqlite]",),
+    ),
     Mutant(
         "receipts-not-read",
         "a call that is repeated at the next owner counts twice",
@@ -34,8 +53,8 @@ ENTITIES: Final = (
         "a commit without an answer counts as saved",
         "parti/entities/_runtime/committer.py",
         "Committer._write",
-        "self.trouble, otherwise = str(error), Outcome.UNKNOWN",
-        "self.trouble, otherwise = str(error), Outcome.SAVED",
+        "self.failure, otherwise = str(error), Outcome.UNKNOWN",
+        "self.failure, otherwise = str(error), Outcome.SAVED",
         (_TRAPS + "an_outcome_in_doubt_is_called_unknown[sqlite]",),
     ),
     Mutant(
@@ -49,7 +68,7 @@ ENTITIES: Final = (
     ),
     Mutant(
         "waiting-turns-run",
-        "a move waits for all turns in line",
+        "a move waits for all queued turns",
         "parti/entities/_runtime/calls.py",
         "Calls._until_leased",
         "if message.ending or cell.holding.dropped or not message.remaining:",
@@ -97,9 +116,9 @@ ENTITIES: Final = (
         "the frozen owner of a parent writes after the split",
         "parti/entities/stores/sqlite.py",
         "_take",
-        "database.execute(_END_ANCESTORS, fence._asdict())",
+        "database.execute(_DELETE_ANCESTORS, fence._asdict())",
         "pass",
-        (_STORES + "a_descendant_fences_its_ancestors_and_nobody_else[sqlite]",),
+        (_STORES + "a_descendant_fences_its_ancestors_and_no_other_partition[sqlite]",),
     ),
     Mutant(
         "late-commit-applied",

@@ -1,4 +1,4 @@
-"""A real store whose calls a test can hold, break and read."""
+"""A store wrapper that lets a test pause, fail and inspect the calls to a real store."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Tapped:
     def __init__(self, real: Store) -> None:
         self.real = real
         self.calls: dict[str, list[Any]] = defaultdict(list)
-        self.once: dict[str, Callable[[Real], Awaitable[Any]]] = {}  # instead of the next call
+        self.once: dict[str, Callable[[Real], Awaitable[Any]]] = {}  # replaces the next call
         self.away = False
 
     def __getattr__(self, name: str) -> Any:
@@ -67,7 +67,7 @@ class Tapped:
 
 
 async def execute(url: str, statement: str) -> None:
-    """Run SQL beside the workers, as the database's administrator."""
+    """Run SQL on a separate connection, as a database administrator would."""
     if url.startswith("sqlite"):
 
         def run() -> None:
@@ -85,5 +85,5 @@ async def execute(url: str, statement: str) -> None:
 
 async def until(condition: Callable[[], object]) -> None:
     async with asyncio.timeout(60):
-        while not condition():  # noqa: ASYNC110 - conditions of many objects
+        while not condition():  # noqa: ASYNC110 - polls an arbitrary condition
             await asyncio.sleep(0.001)

@@ -39,7 +39,7 @@ async def test_a_second_database_is_rejected_until_the_record_is_deleted(box, ca
     await box.restart()
     await box.worker.stop()
     async with parti.EntityWorker(Log, store=MemoryStore(), address=box.sidecar.address) as other:
-        await until(lambda: other.counts.callback_failures >= 4)
+        await until(lambda: other.counts.callback_failures >= 4 or other.partitions)
         assert not other.partitions
     assert f"parti kv delete {KEY}" in caplog.text
     await box.client.kv.delete(KEY)

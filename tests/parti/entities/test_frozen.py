@@ -30,7 +30,7 @@ async def awaited(work: Awaitable[Any]) -> Any:
 def test_a_worker_that_is_frozen_in_a_commit_holds_no_lock(postgres: Postgres) -> None:
     url = postgres.fresh_url()
     former, successor = store_at(url), store_at(url)
-    # A loop that nobody runs is as frozen as a stopped process.
+    # An event loop that is not running behaves like a stopped process.
     with (
         asyncio.Runner(loop_factory=asyncio.new_event_loop) as frozen,
         asyncio.Runner(loop_factory=asyncio.new_event_loop) as running,
@@ -39,7 +39,7 @@ def test_a_worker_that_is_frozen_in_a_commit_holds_no_lock(postgres: Postgres) -
         obstacle = running.run(asyncpg.connect(url))
         running.run(obstacle.execute(LOCK))
         commit = frozen.get_loop().create_task(former.commit([WRITE]))
-        frozen.run(until(lambda: postgres.sql(WAITING)))  # it has locked its fence
+        frozen.run(until(lambda: postgres.sql(WAITING)))  # the commit has locked its fence
         running.run(obstacle.close())
         assert running.run(successor.take("c", [SECOND])).tokens
         assert running.run(successor.keys("K")) == ["a"]
@@ -48,7 +48,7 @@ def test_a_worker_that_is_frozen_in_a_commit_holds_no_lock(postgres: Postgres) -
         frozen.run(former.close())
 
 
-async def test_a_commit_that_hangs_can_be_given_up_and_repeated(postgres: Postgres) -> None:
+async def test_a_commit_that_hangs_can_be_cancelled_and_retried(postgres: Postgres) -> None:
     url = postgres.fresh_url()
     store, obstacle = store_at(url), await asyncpg.connect(url)
     await store.take("c", [FIRST])

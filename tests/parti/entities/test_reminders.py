@@ -1,4 +1,4 @@
-"""Reminders and tells: rhythm, failures, and who hears of them."""
+"""Reminders and tells: periods, failures, and how an owner learns of new ones."""
 
 from __future__ import annotations
 
@@ -17,24 +17,24 @@ from tests.parti.entities.tapped import Tapped, until
 
 
 class Ticker(Log):
-    trouble: str = ""
+    failure: str = ""
 
-    async def begin(self, trouble: str = "") -> None:
-        self.trouble = trouble
+    async def begin(self, failure: str = "") -> None:
+        self.failure = failure
         self.remind(Ticker.tick, at=self.now + timedelta(seconds=60), every=60)
 
-    async def mend(self) -> None:
-        self.trouble = ""
+    async def repair(self) -> None:
+        self.failure = ""
 
     async def tick(self) -> None:
         await self.add(f"missed {self.missed_ticks}")
-        if self.trouble == "cancelled":
-            raise CancelledError  # as when it awaits a task that somebody has cancelled
-        if self.trouble:
-            await self.fail(declared=self.trouble == "declared")
+        if self.failure == "cancelled":
+            raise CancelledError  # as if it awaited a cancelled task
+        if self.failure:
+            await self.fail(declared=self.failure == "declared")
 
 
-async def test_missed_ticks_run_once_and_the_rhythm_stays() -> None:
+async def test_missed_ticks_run_once_and_the_schedule_stays() -> None:
     async with Sandbox(Ticker) as box:
         ticker = box.entity(Ticker, "a")
         await ticker.begin()
@@ -46,16 +46,16 @@ async def test_missed_ticks_run_once_and_the_rhythm_stays() -> None:
 
 
 @pytest.mark.parametrize(
-    ("trouble", "failures", "runs"), [("bug", 2, 1), ("cancelled", 2, 1), ("declared", 1, 0)]
+    ("failure", "failures", "runs"), [("bug", 2, 1), ("cancelled", 2, 1), ("declared", 1, 0)]
 )
-async def test_only_an_undeclared_error_is_retried(trouble: str, failures: int, runs: int) -> None:
+async def test_only_an_undeclared_error_is_retried(failure: str, failures: int, runs: int) -> None:
     async with Sandbox(Ticker) as box:
         ticker = box.entity(Ticker, "a")
-        await ticker.begin(trouble)
+        await ticker.begin(failure)
         for span in (60, 1, 1):
             await box.advance(span)
         assert box.worker.entity_counts.due_failures == failures
-        await ticker.mend()
+        await ticker.repair()
         await box.advance(1)
         assert len(await ticker.read()) == runs
         await box.advance(57)
@@ -71,7 +71,7 @@ async def test_a_tell_waits_for_code_that_knows_its_kind() -> None:
         assert await lines_of(box, ["b"]) == [["x"]]
 
 
-async def test_an_inherited_method_is_told_to_the_class_that_was_named(box: Sandbox) -> None:
+async def test_an_inherited_method_is_sent_to_the_class_that_was_named(box: Sandbox) -> None:
     await box.entity(Diary, "a").copy_to("b")
     await box.advance()
     assert await gather(box.entity(Diary, "b").read(), box.entity(Log, "b").read()) == [
@@ -80,19 +80,19 @@ async def test_an_inherited_method_is_told_to_the_class_that_was_named(box: Sand
     ]
 
 
-@pytest.mark.parametrize(("bells", "look_s"), [(100, 3600), (0, 0.01)])
-async def test_a_bell_or_the_next_look_brings_a_tell(
-    monkeypatch: pytest.MonkeyPatch, bells: int, look_s: float
+@pytest.mark.parametrize(("hints", "rescan_s"), [(100, 3600), (0, 0.01)])
+async def test_a_hint_or_the_next_rescan_finds_a_tell(
+    monkeypatch: pytest.MonkeyPatch, hints: int, rescan_s: float
 ) -> None:
-    monkeypatch.setattr(limits, "HINTS_MAX", bells)
-    monkeypatch.setattr(limits, "TIDY_EVERY_S", look_s)
+    monkeypatch.setattr(limits, "HINTS_MAX", hints)
+    monkeypatch.setattr(limits, "TIDY_EVERY_S", rescan_s)
     async with Sandbox(Log) as box:
         for key in "abcdefgh":
             await box.entity(Log, "a").pass_on(key)
         await until(lambda: box.worker.entity_counts.turns == 16)
 
 
-async def test_a_bug_in_a_store_ends_the_worker(box: Sandbox, store: Tapped) -> None:
+async def test_a_bug_in_a_store_stops_the_worker(box: Sandbox, store: Tapped) -> None:
     async def nonsense(_: object) -> list[Page]:
         return []
 

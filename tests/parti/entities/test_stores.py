@@ -1,4 +1,4 @@
-"""What every store promises."""
+"""The contract of `Store`, checked on SQLite and PostgreSQL."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def due_keys(store: Store) -> list[str]:
     return [row.key for row in page.rows]
 
 
-async def test_one_lost_partition_writes_nothing_and_fails_no_other(store: Store) -> None:
+async def test_a_fenced_write_changes_nothing_and_does_not_fail_the_others(store: Store) -> None:
     lost, kept = Fence(2, 0, 1, 100), Fence(2, 1, 1, 200)
     await store.take("c", [lost, kept])
     assert await takes(store, Fence(2, 0, 1 << 33, 300))
@@ -42,22 +42,24 @@ async def test_one_lost_partition_writes_nothing_and_fails_no_other(store: Store
 
 
 async def test_a_repeated_commit_does_not_bring_back_a_tell_that_has_run(store: Store) -> None:
-    teller, told = Fence(2, 0, 1, 100), Fence(2, 1, 1, 200)
-    await store.take("c", [teller, told])
-    await store.commit([write(teller, "a")])
-    await store.commit([Write(told, {("K", "a"): None}, {("K", "a", "n"): None})])
-    assert await store.commit([write(teller, "a")]) == {100}
+    sender, receiver = Fence(2, 0, 1, 100), Fence(2, 1, 1, 200)
+    await store.take("c", [sender, receiver])
+    await store.commit([write(sender, "a")])
+    await store.commit([Write(receiver, {("K", "a"): None}, {("K", "a", "n"): None})])
+    assert await store.commit([write(sender, "a")]) == {100}
     assert await store.keys("K") == await due_keys(store) == []
 
 
-async def test_a_descendant_fences_its_ancestors_and_nobody_else(store: Store) -> None:
+async def test_a_descendant_fences_its_ancestors_and_no_other_partition(store: Store) -> None:
     parent, uncle = Fence(2, 0, 1, 100), Fence(2, 1, 1, 200)
     await store.take("c", [parent, uncle])
     assert await takes(store, Fence(8, 6, 9, 300))
     assert await store.commit([write(parent, "a"), write(uncle, "b")]) == {200}
     assert not await takes(store, parent)
-    assert not await takes(store, Fence(4, 2, 2, 400)), "it was frozen before it ever wrote"
-    assert await takes(store, Fence(4, 0, 2, 500)), "the parent's number lives on"
+    assert not await takes(store, Fence(4, 2, 2, 400)), (
+        "an ancestor that never set a fence is rejected too"
+    )
+    assert await takes(store, Fence(4, 0, 2, 500)), "a child may reuse its parent's number"
 
 
 async def test_another_cluster_is_refused_until_it_adopts(store: Store, url: str) -> None:
@@ -72,7 +74,7 @@ async def test_another_cluster_is_refused_until_it_adopts(store: Store, url: str
     assert await takes(store, new, "d")
 
 
-async def test_times_pages_and_odd_keys(store: Store) -> None:
+async def test_queries_respect_times_and_page_limits_and_accept_any_key(store: Store) -> None:
     keys = ["'); DROP TABLE parti_entity; --", "NULL", "{}?$1", "é" * 512]
     await store.take("c", [Fence(1, 0, 1, 0)])
     for token, key in enumerate(keys):
@@ -86,7 +88,9 @@ async def test_times_pages_and_odd_keys(store: Store) -> None:
         assert len(await store.receipts(Fence(1, 0, 1, 0), 0)) == left
 
 
-async def test_a_url_as_it_comes_from_a_secret_or_sqlalchemy(store: Store, url: str) -> None:
+async def test_a_url_from_a_secret_or_sqlalchemy_opens_the_same_database(
+    store: Store, url: str
+) -> None:
     await takes(store, Fence(1, 0, 1, 0))
     scheme, _, rest = url.partition(":")
     same = store_at(f"\ufeff'{scheme.upper()}+driver:{rest}'\r\n")

@@ -14,7 +14,7 @@ from tests.parti.entities.kinds import GATES, Log
 from tests.parti.entities.tapped import Tapped, until
 
 
-async def test_a_turn_in_line_does_not_begin_without_the_lease(box: Sandbox) -> None:
+async def test_a_queued_turn_does_not_begin_without_the_lease(box: Sandbox) -> None:
     log, attachment = box.entity(Log, "a"), box.worker._attachment
     assert attachment is not None
     first = ensure_future(log.add_slowly("1"))
@@ -53,10 +53,10 @@ async def test_a_shared_call_that_waited_does_not_begin_without_the_lease(
     assert await read == (["x"] if wait == "commit" else [])
 
 
-async def test_a_call_that_has_run_is_not_turned_away_as_busy(
+async def test_a_call_that_has_run_is_not_rejected_as_busy(
     box: Sandbox, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its caller would get `NotExecuted` when the SDK has repeated it after a lost answer."""
+    """Otherwise a retry after a lost reply would report `NotExecuted` for a call that ran."""
     call = '{"call": "Log.add", "id": 7}'
     await box.client.send(key="a", payload=call)
     monkeypatch.setattr(limits, "CALLS_PER_ENTITY_MAX", 1)

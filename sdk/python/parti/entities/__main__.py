@@ -1,4 +1,4 @@
-"""`python -m parti.entities`: maintenance of a database of entities."""
+"""`python -m parti.entities`: maintenance commands for an entity database."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from parti.entities.stores import store_at
 
 @click.group()
 def main() -> None:
-    """Maintain a database of entities."""
+    """Maintain an entity database."""
 
 
 @main.command()
 @click.argument("store")
 @click.argument("cluster_id")
 def adopt(store: str, cluster_id: str) -> None:
-    """Give the database at the URL STORE to a new cluster; the former one can no longer write."""
+    """Transfer the database at the URL STORE to a new cluster; the old one can no longer write."""
     try:
         asyncio.run(_adopt(store, cluster_id.strip()))
     except Exception as error:

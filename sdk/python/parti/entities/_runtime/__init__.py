@@ -1,6 +1,6 @@
-"""Runs entities at their owner.
+"""Runs entities at their partition's owner.
 
-A message goes from `worker` to `calls`, which finds its entity in `memory`, has `turns` run the
-method, and answers when `committer` has saved the effect. `holdings` takes partitions in the
-store; `scheduler` turns stored reminders and tells into messages.
+`worker` passes each message to `calls`, which gets the entity from `memory`, runs the method with
+`turns`, and replies once `committer` has saved the effect. `holdings` takes partitions in the
+store. `scheduler` polls for stored reminders and tells, and `due_runner` runs them.
 """

@@ -179,8 +179,8 @@ class Calls:
         if not cell.state and not message.ending and message.remaining:
             await self.memory.load(cell, kind)
         await self._until_leased(message, cell)
-        if self.committer.trouble:
-            raise GiveBack(self.committer.trouble, after=limits.GIVE_BACK_S)
+        if self.committer.failure:
+            raise GiveBack(self.committer.failure, after=limits.GIVE_BACK_S)
 
     async def _until_leased(self, message: Message, cell: Cell) -> None:
         """Wait until the worker has a lease; raise GiveBack on a move or at the deadline."""

@@ -1,8 +1,8 @@
-"""Group commit: the turns of all partitions that ended during one commit make the next one.
+"""Group commit: all turns that finish during one commit are saved together in the next.
 
-Effects are saved in the order of their turns. A commit with an unknown outcome is repeated
-unchanged until the store answers; the tokens of its fences keep it from counting twice. When an
-effect is not saved, no later one of its holding is.
+Effects are saved in the order of their turns. A commit with an unknown outcome is retried
+unchanged until the store replies; its fence tokens prevent it from being applied twice. If an
+effect is not saved, no later effect of the same holding is saved.
 """
 
 from __future__ import annotations
@@ -13,19 +13,19 @@ from collections.abc import Callable
 
 from parti.entities import _limits as limits
 from parti.entities._model.wire import pack
-from parti.entities._runtime.common import Common, StoreAwayError
+from parti.entities._runtime.common import Common, StoreUnavailableError
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.records import Effect, Holding, Outcome
 from parti.entities.stores import StoreRefusedError, Write
 
 
 class Committer:
-    """Saves effects. Each belongs to a message that waits, so the worker's credits bound them."""
+    """Saves effects. Each belongs to a waiting message, so the worker's credits bound the queue."""
 
     def __init__(
         self, common: Common, holdings: Holdings, on_saved: Callable[[Effect], None]
     ) -> None:
-        self.trouble = ""  # why a commit is being repeated
+        self.failure = ""  # why the current commit is being retried
         self._common = common
         self._holdings = holdings
         self._on_saved = on_saved
@@ -48,7 +48,7 @@ class Committer:
     async def run(self) -> None:
         while True:
             await self._filled.wait()
-            await self._let_others_join()
+            await self._wait_for_batch()
             batch, size_bytes = [], 0
             while self._queue and size_bytes < limits.COMMIT_BYTES_TARGET:
                 batch.append(self._queue.popleft())
@@ -57,8 +57,8 @@ class Committer:
                 self._filled.clear()
             await self._commit(batch)
 
-    async def _let_others_join(self) -> None:
-        """The messages of a frame begin one turn of the loop after the other: wait for the last."""
+    async def _wait_for_batch(self) -> None:
+        """Yield while the queue keeps growing: a frame's messages start one per loop iteration."""
         count = 0
         while count < len(self._queue) < limits.BATCH_ITEMS_MAX:
             count = len(self._queue)
@@ -84,27 +84,27 @@ class Committer:
                 self._lost(group, otherwise, "the store has a later owner or a newer state")
 
     async def _write(self, groups: dict[Holding, list[Effect]]) -> tuple[frozenset[int], Outcome]:
-        """Return the tokens of what is saved, and what is known of the rest."""
+        """Commit with retries; return the saved writes' tokens and the outcome of all others."""
         writes = [_merged(holding, group) for holding, group in groups.items()]
         tokens, otherwise = frozenset[int](), Outcome.NOT_SAVED
         while not all(holding.dropped for holding in groups):
             try:
                 tokens = await self._common.ask(self._common.store.commit(writes))
-            except StoreAwayError as error:
+            except StoreUnavailableError as error:
                 if isinstance(error.__cause__, StoreRefusedError):
                     if otherwise is Outcome.UNKNOWN:
-                        break  # the first attempt may yet arrive, so its tokens are used up
+                        break  # the first attempt may still arrive, so its tokens cannot be reused
                     raise error.__cause__ from None
-                self.trouble, otherwise = str(error), Outcome.UNKNOWN
+                self.failure, otherwise = str(error), Outcome.UNKNOWN
                 await asyncio.sleep(limits.STORE_PAUSE_S)
             else:
                 self._common.counts.commits += 1
                 break
-        self.trouble = ""
+        self.failure = ""
         return tokens, otherwise
 
     async def _isolate(self, effects: list[Effect], why: str) -> None:
-        """Halve a commit that the store refuses, until only the turn that causes it fails."""
+        """Bisect a commit that the store rejected, until only the offending turn fails."""
         if len(effects) == 1:
             self._lost(effects, Outcome.REFUSED, why)
         else:
@@ -122,13 +122,13 @@ class Committer:
             effect.settle(Outcome.SAVED)
 
     def _lost(self, group: list[Effect], outcome: Outcome, why: str) -> None:
-        self._holdings.doubt(group[0].cell.holding, why)
+        self._holdings.reload(group[0].cell.holding, why)
         for effect in group:
             effect.settle(outcome, why)
 
 
 def _merged(holding: Holding, effects: list[Effect]) -> Write:
-    """Keep the last change of each row: one statement cannot change a row twice."""
+    """Merge effects into one write with the last change of each row, as a statement requires."""
     write = Write(holding.fence)
     for effect in effects:
         write.states.update(effect.states)

@@ -1,4 +1,4 @@
-"""What all parts of a worker share: the store, the clock, counters and background tasks."""
+"""The store, clock, counters and background tasks that all parts of an entity worker share."""
 
 from __future__ import annotations
 
@@ -22,27 +22,27 @@ R = TypeVar("R")
 
 @dataclass(slots=True)
 class EntityCounts:
-    """What happened to a worker of entities since it was made, and what it holds now."""
+    """An entity worker's counters since its creation, and its current memory use."""
 
     turns: int = 0  # that were saved
     commits: int = 0
     repeats: int = 0  # calls that were answered from a receipt
-    busy: int = 0  # calls that met a limit and were told to try again
-    due_failures: int = 0  # reminders and tells that raised
+    busy: int = 0  # calls that reached a limit and were answered "busy"
+    due_failures: int = 0  # reminders and tells that raised or repeatedly did not finish
     store_failures: int = 0
-    fenced: int = 0  # writes that the store's fence refused
+    fenced: int = 0  # writes that the store rejected for a stale fence or revision
     awake: int = 0  # entities in memory now
     receipt_bytes: int = 0  # in memory now
     reused_ids: int = 0  # repeats whose arguments differed from those of the first call
 
 
-class StoreAwayError(Exception):
-    """A call of the store failed, with an unknown outcome."""
+class StoreUnavailableError(Exception):
+    """A store call failed or timed out; its outcome is unknown."""
 
 
 @dataclass
 class Common:
-    """The shared parts."""
+    """Gives the parts of a worker access to the store, the clock, the log and tasks."""
 
     store: Store
     clock: Callable[[], float]
@@ -55,7 +55,7 @@ class Common:
         return round(self.clock() * 1000)
 
     async def ask(self, call: Awaitable[T]) -> T:
-        """Wait for a call of the store, but not for ever; raises StoreAwayError."""
+        """Await a store call with a deadline; log any failure and raise StoreUnavailableError."""
         try:
             async with asyncio.timeout(limits.STORE_CALL_S_MAX):
                 return await call
@@ -63,10 +63,10 @@ class Common:
             self.counts.store_failures += 1
             text = f"the store failed: {type(error).__name__}: {error}"
             self.warn("store", text)
-            raise StoreAwayError(text) from error
+            raise StoreUnavailableError(text) from error
 
     def warn(self, subject: str, text: str, error: BaseException | None = None) -> None:
-        """Log, but not the same subject all the time."""
+        """Log a warning, at most once per subject every `LOG_EVERY_S` seconds."""
         now = time.monotonic()
         if now >= self._quiet_until.get(subject, now):
             self._quiet_until[subject] = now + limits.LOG_EVERY_S
@@ -83,10 +83,10 @@ class Common:
             )
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Run work in the background, as part of no message; if it raises, the worker ends."""
+        """Start a background task in an empty context; if it raises, the worker stops."""
         task = asyncio.create_task(work, name="parti-entities", context=contextvars.Context())
         self._tasks.add(task)
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_task_done)
         return task
 
     async def close(self) -> None:
@@ -96,31 +96,33 @@ class Common:
             await asyncio.wait(self._tasks)
         await self.store.close()
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             self.on_bug(error)
 
 
 class Batcher(Generic[T, R]):
-    """Puts the questions of one moment to the store in one call."""
+    """Combines concurrent requests into one store call, and runs one such call at a time."""
 
     def __init__(self, common: Common, call: Callable[[Sequence[T]], Awaitable[R]]) -> None:
         self._common = common
         self._call = call
-        self._waiting: list[tuple[T, asyncio.Future[R | StoreAwayError]]] = []
+        self._waiting: list[tuple[T, asyncio.Future[R | StoreUnavailableError]]] = []
         self._running = False
 
     async def ask(self, item: T) -> R:
-        """Return the result of a call that began after this question; raises StoreAwayError."""
-        future: asyncio.Future[R | StoreAwayError] = asyncio.get_running_loop().create_future()
+        """Add an item to the next batch; return its result or raise StoreUnavailableError."""
+        future: asyncio.Future[R | StoreUnavailableError] = (
+            asyncio.get_running_loop().create_future()
+        )
         self._waiting.append((item, future))
         if not self._running:
             self._running = True
             self._common.spawn(self._run())
         result = await future
-        if isinstance(result, StoreAwayError):
-            raise StoreAwayError(str(result))
+        if isinstance(result, StoreUnavailableError):
+            raise StoreUnavailableError(str(result))
         return result
 
     async def _run(self) -> None:
@@ -129,10 +131,10 @@ class Batcher(Generic[T, R]):
                 wanted[: limits.BATCH_ITEMS_MAX],
                 wanted[limits.BATCH_ITEMS_MAX :],
             )
-            result: R | StoreAwayError
+            result: R | StoreUnavailableError
             try:
                 result = await self._common.ask(self._call([item for item, _ in batch]))
-            except StoreAwayError as error:
+            except StoreUnavailableError as error:
                 result = error
             for _, future in batch:
                 if not future.done():

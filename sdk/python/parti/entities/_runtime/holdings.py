@@ -1,4 +1,4 @@
-"""The partitions of a worker in the store. The fence is set before anything is read."""
+"""Takes and releases a worker's partitions in the store. The fence is set before any read."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
-from parti.entities._runtime.common import Batcher, Common, StoreAwayError
+from parti.entities._runtime.common import Batcher, Common, StoreUnavailableError
 from parti.entities._runtime.database_check import DatabaseCheck
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.receipts import Receipts
@@ -19,17 +19,17 @@ from parti.entities.stores import Fence, Taken
 
 
 class FencedError(Exception):
-    """The store does not give a partition to this worker."""
+    """This worker may not take the partition: it has a later owner, or the database is wrong."""
 
 
 class Holdings:
-    """Takes partitions and lets them go."""
+    """The partitions that this worker holds in the store."""
 
     def __init__(
         self, common: Common, memory: Memory, cluster_id: Callable[[], str], database: DatabaseCheck
     ) -> None:
         self.held: dict[int, Holding] = {}
-        self.changed = asyncio.Event()  # there may be reminders or tells to look for
+        self.changed = asyncio.Event()  # wakes the scheduler to poll for reminders and tells
         self._common = common
         self._memory = memory
         self._cluster_id = cluster_id
@@ -37,29 +37,29 @@ class Holdings:
         self._database = database
         self._checks = Batcher[bool, str](common, lambda x: database.conflict(record=any(x)))
         self._retaking: dict[int, asyncio.Task[None]] = {}
-        self._why_not: dict[int, str] = {}
+        self._unavailable: dict[int, str] = {}
 
     def of(self, partition: int) -> Holding:
-        """Return the holding for a message, or give the message back."""
+        """Return a partition's holding; raise GiveBack while it is not held."""
         holding = self.held.get(partition)
         if holding is None:
-            raise GiveBack(self._why_not.get(partition, ""), after=limits.GIVE_BACK_S)
+            raise GiveBack(self._unavailable.get(partition, ""), after=limits.GIVE_BACK_S)
         return holding
 
     async def take(self, modulus: int, partition: int, epoch: int) -> None:
-        """Take a partition; raises FencedError, or StoreAwayError when that lasts."""
+        """Take a partition; raise FencedError, or StoreUnavailableError after retries."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + limits.TAKE_S_MAX
         while True:
             try:
                 return await self._take(Fence(modulus, partition, epoch, secrets.randbits(62)))
-            except StoreAwayError:
+            except StoreUnavailableError:
                 if loop.time() >= deadline:
                     raise
             await asyncio.sleep(limits.STORE_PAUSE_S)
 
     def release(self, partition: int) -> None:
-        self._why_not.pop(partition, None)
+        self._unavailable.pop(partition, None)
         if retaking := self._retaking.pop(partition, None):
             retaking.cancel()
         if holding := self.held.pop(partition, None):
@@ -67,31 +67,31 @@ class Holdings:
             holding.receipts.forget(math.inf)
             self._memory.drop(holding)
 
-    def doubt(self, holding: Holding, why: str) -> None:
-        """Forget all of a partition, and read it again if the store still lets this worker."""
+    def reload(self, holding: Holding, why: str) -> None:
+        """Drop a partition from memory, and try to take it again in the background."""
         if not holding.dropped:
             partition = holding.fence.partition
-            self._common.warn("doubt", f"partition {partition} is read again: {why}")
+            self._common.warn("reload", f"reloading partition {partition}: {why}")
             self.release(partition)
-            self._why_not[partition] = why
+            self._unavailable[partition] = why
             self._retaking[partition] = self._common.spawn(self._retake(holding.fence))
 
     async def tidy(self) -> None:
-        """Forget what has had its time."""
+        """Evict idle entities, and delete expired receipts from memory and the store."""
         now_ms = self._common.now_ms()
         self._memory.tidy()
         for holding in self.held.values():
             holding.receipts.forget(now_ms)
         if self.held:
-            with contextlib.suppress(StoreAwayError):
+            with contextlib.suppress(StoreUnavailableError):
                 await self._common.ask(self._common.store.prune(now_ms - limits.RECEIPT_MS_MIN))
 
     async def _retake(self, fence: Fence) -> None:
         while True:
             try:
                 return await self.take(*fence[:3])
-            except (StoreAwayError, FencedError) as error:
-                self._why_not[fence.partition] = str(error)
+            except (StoreUnavailableError, FencedError) as error:
+                self._unavailable[fence.partition] = str(error)
             await asyncio.sleep(limits.RETAKE_PAUSE_S)
 
     async def _take(self, fence: Fence) -> None:
@@ -109,7 +109,7 @@ class Holdings:
             for number, row in enumerate(rows, 1):
                 holding.receipts.restore(row, holding.holds, now_ms)
                 if number % limits.BATCH_ITEMS_MAX == 0:
-                    await asyncio.sleep(0)  # millions would keep other partitions waiting
+                    await asyncio.sleep(0)  # millions of receipts would block the event loop
         except BaseException:
             holding.receipts.forget(math.inf)
             raise

@@ -10,7 +10,7 @@ from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._model.kinds import Kind
 from parti.entities._runtime import instances
-from parti.entities._runtime.common import Batcher, Common, StoreAwayError, logger
+from parti.entities._runtime.common import Batcher, Common, StoreUnavailableError, logger
 from parti.entities._runtime.records import Cell, Holding
 from parti.entities._runtime.tasks import track_tasks
 from parti.entities.stores import EntityId, Store, revision_of
@@ -57,7 +57,7 @@ class Memory:
         """Read the state of an entity that has none in memory."""
         try:
             saved = (await self._loads.ask(cell.id)).get(cell.id)
-        except StoreAwayError as error:
+        except StoreUnavailableError as error:
             raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
         if cell.state:
             return  # another call was faster, and turns may have run since

@@ -1,4 +1,4 @@
-"""What a worker keeps of a partition, of an entity, and of a turn that is not saved yet."""
+"""A worker's in-memory records of a partition, an entity, and an unsaved turn."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from parti.entities.stores import Due, DueId, EntityId, Fence, Saved
 
 @dataclass(slots=True, eq=False)
 class Holding:
-    """A partition since it was taken in the store: memory is the store plus the unsaved effects.
+    """A partition that this worker has taken in the store, with its entities in memory.
 
-    When that is in doubt the holding is dropped as a whole, and the partition is taken again.
+    Memory equals the store plus the unsaved effects. When that is no longer certain, the whole
+    holding is dropped and the partition is taken again.
     """
 
     fence: Fence
@@ -34,7 +35,7 @@ class Holding:
 
 @dataclass(slots=True, eq=False)
 class Cell:
-    """An entity that is awake. Its state is kept as bytes, so a failed turn leaves no trace."""
+    """An entity in memory. Its state is also kept as bytes, so that a failed turn can be undone."""
 
     holding: Holding
     id: EntityId
@@ -44,7 +45,7 @@ class Cell:
     is_new: bool = False  # it has no row in the store, or its row is about to be deleted
     instance: Any = None  # only if it has attributes that are not saved
     tasks: dict[asyncio.Task[Any], Any] | None = None  # with the object that started each
-    unsaved: Effect | None = None  # the last one
+    unsaved: Effect | None = None  # the latest effect, until it is saved
     revision: bytes | None = None  # of the loaded state, until a commit checks it
     users: int = 0
     shared_calls: int = 0  # that are running their method
@@ -53,12 +54,12 @@ class Cell:
 
 
 class Outcome(enum.Enum):
-    """What became of an effect."""
+    """The result of trying to save an effect."""
 
     SAVED = enum.auto()
     NOT_SAVED = enum.auto()
     UNKNOWN = enum.auto()
-    REFUSED = enum.auto()  # for its own data
+    REFUSED = enum.auto()  # the store rejected this effect's data
 
 
 @dataclass(slots=True, eq=False)
@@ -72,11 +73,11 @@ class Effect:
     revision: bytes | None = None  # of the loaded state, if this is the first effect based on it
     receipts: Sequence[Receipt] = ()
     size_bytes: int = 0
-    why: str = ""  # it was not saved
+    why: str = ""  # the reason, if it was not saved
     waiters: list[asyncio.Future[Outcome]] = field(default_factory=list)
 
     def outcome(self) -> asyncio.Future[Outcome]:
-        """Return a future of the caller's own: cancelling it touches nobody else."""
+        """Return a new future for the outcome; cancelling it does not affect other waiters."""
         future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         self.waiters.append(future)
         return future

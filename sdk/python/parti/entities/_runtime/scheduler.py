@@ -17,7 +17,7 @@ from parti.entities import _limits as limits
 from parti.entities._model.proxy import Send
 from parti.entities._model.wire import Call, pack
 from parti.entities._runtime.agenda import Poll, Queue, Room
-from parti.entities._runtime.common import Common, StoreAwayError
+from parti.entities._runtime.common import Common, StoreUnavailableError
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.records import Effect, Holding
 from parti.entities.stores import Due, FilteredWindow, Page, Window
@@ -109,7 +109,7 @@ class Scheduler:
         ]
         try:
             pages = await self._read([_window(*query) for query in queries], now_ms)
-        except StoreAwayError:
+        except StoreUnavailableError:
             self.rescan()
             await asyncio.sleep(limits.STORE_PAUSE_S)
             return

@@ -1,4 +1,4 @@
-"""The worker of entities: puts the parts together, and starts and ends them."""
+"""`EntityWorker`: assembles, starts and stops the entity runtime."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from parti.entities.stores import Store, store_at
 
 
 class EntityWorker(Worker):
-    """Serves the entities of this pod's partitions; it is started and stopped as any `Worker`."""
+    """Serves the entities of this pod's partitions; start and stop it like any `Worker`."""
 
     def __init__(  # noqa: PLR0913 - settings, by keyword
         self,
@@ -51,18 +51,18 @@ class EntityWorker(Worker):
         """Prepare a worker.
 
         Args:
-            *kinds: the classes of entities; every worker of a cluster needs all of them.
+            *kinds: the entity classes; every worker of a cluster needs all of them.
             store: `postgresql://...`, `sqlite:///file.db`, or a `Store`.
-            address: of the sidecar; default `$PARTI_ADDRESS`, then 127.0.0.1:5100.
-            sleep_after: seconds without a call after which an entity leaves the memory.
-            awake_max: idle entities in memory; above it the least recently used one leaves.
+            address: the sidecar's address; default `$PARTI_ADDRESS`, then 127.0.0.1:5100.
+            sleep_after: seconds without a call after which an entity is evicted from memory.
+            awake_max: the most idle entities in memory; the least recently used is evicted.
             remember_calls: seconds after its deadline in which a `call_id` is recognized; at
                 least 60.
             turn_timeout: seconds after which a turn is cancelled and fails.
-            clock: gives the seconds since 1970, for reminders.
-            name: as of `Worker`.
-            drain_timeout: as of `Worker`.
-            blocked_after: as of `Worker`.
+            clock: returns the seconds since 1970, for reminders.
+            name: see `Worker`.
+            drain_timeout: see `Worker`.
+            blocked_after: see `Worker`.
         """
         common = self._common = Common(_store(store), clock, self._crashed)
         awake_max = bounded(awake_max, "awake_max", 0, 1 << 40)
@@ -81,7 +81,7 @@ class EntityWorker(Worker):
             scheduler,
             self._has_lease,
         )
-        self._clients: dict[int, Client] | None = {}  # by depth; None at the end
+        self._clients: dict[int, Client] | None = {}  # by call depth; None once stopped
         self._kinds_checked = False
         self._bug: BaseException | None = None
         super().__init__(
@@ -99,11 +99,11 @@ class EntityWorker(Worker):
 
     @property
     def entity_counts(self) -> EntityCounts:
-        """What has happened to entities so far."""
+        """The worker's counters of turns, commits and failures."""
         return self._common.counts
 
     async def settle(self, timeout: float | timedelta = 30.0) -> None:  # noqa: ASYNC109 - a bound
-        """Wait until no reminder or tell is due here: for tests, after a jump of the clock."""
+        """Wait until no reminder or tell is due at this worker; tests use it after a clock jump."""
         async with asyncio.timeout(seconds(timeout)):
             await self._calls.holdings.tidy()
             while not await self._calls.scheduler.is_idle():
@@ -111,8 +111,8 @@ class EntityWorker(Worker):
                 await asyncio.sleep(limits.POLL_PAUSE_S)
 
     async def _run_until_signal(self) -> None:
-        # The process is ours. Calls that wait for a commit outlive young collections of the usual
-        # size, and looking at them again and again takes a fifth of the time.
+        # `run_forever` owns the process, so it may tune the garbage collector. At the default
+        # threshold, rescanning the calls that wait for a commit takes a fifth of the CPU time.
         if 0 < gc.get_threshold()[0] < limits.YOUNG_OBJECTS:
             gc.set_threshold(limits.YOUNG_OBJECTS)
         await super()._run_until_signal()
@@ -123,7 +123,7 @@ class EntityWorker(Worker):
         try:
             await super()._serve()
         finally:
-            await self._ownership.wait_released(CLOSE_MS_MAX / 1000)  # they use the store
+            await self._ownership.wait_released(CLOSE_MS_MAX / 1000)  # handlers use the store
             await self._common.close()
             clients, self._clients = self._clients or {}, None
             for client in clients.values():
@@ -147,9 +147,9 @@ class EntityWorker(Worker):
         self._calls.holdings.release(partition)
 
     async def _send(self, **message: Any) -> Reply:
-        """Each depth has its own stream, so no call queues behind those that wait for it."""
+        """Send on one client per call depth, so that no call queues behind its own callers."""
         if self._clients is None:
-            raise RuntimeError("the worker of this entity has ended")
+            raise RuntimeError("the worker of this entity has stopped")
         outer = activity.current()
         depth = outer.call.depth + 1 if isinstance(outer, activity.SharedCall) else 0
         if depth not in self._clients:
@@ -186,7 +186,7 @@ def _by_name(classes: tuple[type[Entity], ...]) -> dict[str, Kind]:
         raise TypeError("name the classes to serve, as in EntityWorker(Cart, store=...)")
     kinds: dict[str, Kind] = {}
     for kind in map(kind_for, classes):
-        kind.initial()  # a wrong default is found now, not at the first call
+        kind.initial()  # report an invalid default now, not at the first call
         if kinds.setdefault(kind.name, kind) is not kind:
             raise ValueError(f"two kinds are called {kind.name}: give one a `name=` in its class")
     return kinds

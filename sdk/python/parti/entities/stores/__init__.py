@@ -1,4 +1,4 @@
-"""Where entities are saved: the interface `Store`, and the stores that come with parti.
+"""The `Store` interface for entity databases, and the built-in stores.
 
 `SqliteStore` and `MemoryStore` are in `.sqlite`, `PostgresStore` is in `.postgres`. Neither module
 is imported before it is used.

@@ -1,7 +1,7 @@
-"""What a database has to do for entities.
+"""The interface that an entity database implements, and its value types.
 
-A partition is named together with its *modulus*: it holds the keys whose hash leaves it as the
-remainder. A split multiplies the modulus, and no stored row has to change for it.
+A partition is identified together with its *modulus*: it holds the keys for which
+`hash % modulus == partition`. A split multiplies the modulus and changes no stored row.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ DueId = tuple[str, str, str]  # kind, key, name
 
 
 class StoreRefusedError(Exception):
-    """The store changed nothing, and would refuse the same data again."""
+    """The store rejected the data and changed nothing; a retry would fail the same way."""
 
 
 class Fence(NamedTuple):
-    """The right to write for a partition.
+    """An owner's permission to write for a partition.
 
-    The token is random when the partition is taken and rises by one with each commit. So a commit
-    can be repeated when its answer was lost, and one that arrives late has no effect.
+    The token starts at a random value when the partition is taken, and each commit increments it.
+    A commit whose reply was lost can therefore be retried, and a late duplicate has no effect.
     """
 
     modulus: int
@@ -35,13 +35,13 @@ class Fence(NamedTuple):
 class Taken(NamedTuple):
     """The outcome of `Store.take`."""
 
-    cluster_id: str  # to which the database belongs
+    cluster_id: str  # of the cluster that owns the database
     buckets: int  # the modulus of the first fence ever; it never changes
     tokens: frozenset[int]  # of the fences that were set
 
 
 class Saved(NamedTuple):
-    """The state of an entity."""
+    """The stored state of an entity, with the `version` of its class."""
 
     version: int
     data: bytes
@@ -56,7 +56,7 @@ def revision_of(saved: Saved | None) -> bytes:
 
 
 class Due(NamedTuple):
-    """A reminder or a tell."""
+    """A stored reminder or tell."""
 
     kind: str
     key: str
@@ -64,7 +64,7 @@ class Due(NamedTuple):
     at_ms: int
     call: bytes
     bucket: int  # the key's hash modulo `Taken.buckets`
-    hash_high: int  # in halves, because SQL has no unsigned integers of 64 bits
+    hash_high: int  # the key's hash in two halves, because SQL has no unsigned 64-bit integers
     hash_low: int
 
 
@@ -82,7 +82,7 @@ class Write:
 
 
 class Window(NamedTuple):
-    """The reminders and tells of one partition within one bucket, from a time on."""
+    """A query for the reminders and tells of one partition in one bucket, starting at a time."""
 
     bucket: int
     modulus: int
@@ -113,14 +113,14 @@ def filter_of(window: Window) -> EntityFilter:
 
 
 class Page(NamedTuple):
-    """What is due in a window."""
+    """The due rows of a window."""
 
-    rows: list[Due]  # the first ones by time and name
-    later_ms: int | None  # of the first row that is not due yet
+    rows: list[Due]  # at most `rows_max`, ordered by time and name
+    later_ms: int | None  # the time of the first row that is not due yet
 
 
 class Store(Protocol):
-    """A database for entities. It connects when it is used, also after `close`.
+    """A database for entities. It connects on demand, also after `close`.
 
     Calls may overlap and may be cancelled. Every exception but `StoreRefusedError` means that the
     outcome is unknown, and the call is retried.
@@ -133,8 +133,8 @@ class Store(Protocol):
     async def take(self, cluster_id: str, fences: Sequence[Fence]) -> Taken:
         """Set fences and delete those of their ancestors, atomically and durably.
 
-        The first cluster that asks gets the database; no fence of another one is set. Nor is one
-        whose partition has a higher epoch, or a descendant with a fence.
+        The first cluster to call this owns the database. A fence is not set for another cluster, or
+        if its partition has a higher stored epoch or a descendant with a fence.
         """
         ...
 
@@ -167,7 +167,7 @@ class Store(Protocol):
         ...
 
     async def adopt(self, cluster_id: str) -> None:
-        """Give the database to a new cluster and delete all fences, atomically."""
+        """Transfer the database to a new cluster and delete all fences, atomically."""
         ...
 
     async def close(self) -> None:

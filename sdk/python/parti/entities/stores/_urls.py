@@ -1,4 +1,4 @@
-"""The store that a URL names."""
+"""Creates a store from a URL."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ def store_at(url: str | os.PathLike[str]) -> Store:
 
         return PostgresStore(f"postgresql://{rest}")
     if database == "sqlite":
-        from parti.entities.stores.sqlite import SqliteStore  # noqa: PLC0415 - not in every Python
+        from parti.entities.stores.sqlite import SqliteStore  # noqa: PLC0415 - sqlite3 is optional
 
-        if isinstance(url, str) and "?" in rest:  # it would name another, empty database
-            raise ValueError("the URL of SQLite takes no options: leave out ? and what follows")
+        if isinstance(url, str) and "?" in rest:  # options would become part of the file name
+            raise ValueError("the URL of SQLite takes no options: remove ? and what follows")
         return SqliteStore(rest.removeprefix("/"))
-    # The text may hold a password, so it is not repeated.
+    # The URL may contain a password, so the error does not quote it.
     raise ValueError("the store's URL must begin with postgresql:// or sqlite:///")

@@ -114,14 +114,17 @@ class PostgresStore:
             return rows
 
     async def _open_session(self) -> Session:
-        """Return a session at the first host that is the primary; raise the last host's error."""
-        *others, last = self._urls
-        for url in others:
+        """Return a session at the first host that is the primary."""
+        if len(self._urls) == 1:
+            return await self._open_at(self._urls[0])
+        failures = []
+        for url in list(self._urls):
             try:
                 return await self._open_at(url)
-            except Exception:  # noqa: BLE001, S112 - any failure means: try the next host
-                continue
-        return await self._open_at(last)
+            except Exception as error:  # noqa: BLE001 - reported if no other host works
+                number = self._target.urls.index(url) + 1
+                failures.append(f"host {number}: {type(error).__name__}: {error}")
+        raise ConnectionError(f"no host of the URL is a usable primary ({'; '.join(failures)})")
 
     async def _open_at(self, url: str) -> Session:
         try:

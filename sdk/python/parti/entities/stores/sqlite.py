@@ -1,7 +1,7 @@
-"""Entities in SQLite: a file for the workers of one machine, or memory for tests.
+"""The SQLite stores: a file for the workers of one machine, or memory for tests.
 
-Rows are written many to a statement: after each statement the thread has to win the interpreter's
-lock back from the event loop, while other processes wait for the file.
+Each statement writes many rows, because after every statement the thread must reacquire the GIL
+from the event loop while other processes wait for the file lock.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ INSERT INTO parti_fence SELECT :modulus, :partition, :epoch, :token WHERE NOT EX
     SELECT 1 FROM parti_fence WHERE modulus > :modulus AND partition % :modulus = :partition)
 ON CONFLICT (modulus, partition) DO UPDATE SET epoch = :epoch, token = :token WHERE epoch <= :epoch
 """
-_END_ANCESTORS: Final = """
+_DELETE_ANCESTORS: Final = """
 DELETE FROM parti_fence WHERE modulus < :modulus AND partition = :partition % modulus
 """
 _TOKENS: Final = """
@@ -106,7 +106,7 @@ DELETE FROM parti_receipt WHERE rowid IN (
 
 
 class _Tables(ABC):
-    """The calls of `Store`, wherever `_run` executes them."""
+    """Implements `Store` in SQL; a subclass provides the connection through `_run`."""
 
     @abstractmethod
     async def _run(self, work: Callable[[sqlite3.Connection], T]) -> T: ...
@@ -200,7 +200,7 @@ class MemoryStore(_Tables):
         weakref.finalize(self, self._database.close)
 
     async def close(self) -> None:
-        """Keep everything, for the next worker."""
+        """Do nothing, so that the next worker finds the data."""
 
     async def _run(self, work: Callable[[sqlite3.Connection], T]) -> T:
         return work(self._database)
@@ -220,7 +220,7 @@ def _connect(path: str) -> sqlite3.Connection:
 def _with_values(
     database: sqlite3.Connection, statement: str, rows: Sequence[Sequence[object]]
 ) -> list[Any]:
-    """Execute a statement in which `{}` stands for the rows."""
+    """Execute a statement with `{}` replaced by the rows as VALUES; return the result rows."""
     found: list[Any] = []
     for start in range(0, len(rows), _STATEMENT_ROWS_MAX):
         some = rows[start : start + _STATEMENT_ROWS_MAX]
@@ -258,7 +258,7 @@ def _take(database: sqlite3.Connection, cluster_id: str, fences: Sequence[Fence]
     tokens = set()
     for fence in fences:
         if owner == cluster_id and database.execute(_TAKE, fence._asdict()).rowcount:
-            database.execute(_END_ANCESTORS, fence._asdict())
+            database.execute(_DELETE_ANCESTORS, fence._asdict())
             tokens.add(fence.token)
     return Taken(owner, buckets, frozenset(tokens))
 
