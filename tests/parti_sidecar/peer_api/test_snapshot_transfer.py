@@ -131,7 +131,7 @@ async def test_a_damaged_beginning_is_noticed_and_sent_again(cluster: FakeCluste
         )
         await call.done_writing()
         await ends_with(call)
-    assert await _sent(one.host, data), "the second attempt begins anew"
+    assert await _sent(one.host, data), "the second attempt starts over"
     assert two.host.peer_snapshots == [(ONE, _message(), data)]
 
 

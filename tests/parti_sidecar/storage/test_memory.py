@@ -141,7 +141,7 @@ def test_a_decayed_log_is_noticed_below_the_witness_only() -> None:
     assert disk.logged == WITNESS_LAG_COMMITS_MAX + 1
     disk.decay_log(WITNESS_LAG_COMMITS_MAX)
     storage = MemoryStorage(disk, MEMBER)
-    assert storage.load().hard_state.vote == NO_MEMBER, "the vote is lost, and nobody can tell"
+    assert storage.load().hard_state.vote == NO_MEMBER, "the vote is lost undetectably"
     disk.crash()
     disk.decay_log(WITNESS_LAG_COMMITS_MAX - 1)
     with pytest.raises(CorruptState, match="was durable to 64"):

@@ -231,7 +231,7 @@ def test_nothing_is_written_after_a_failure(gated: GatedStorage) -> None:
             run.writer.submit(append(4, 4), 4)
     assert run.groups == []
     assert [str(error) for error in run.failures] == ["asked for"]
-    assert disk.user is gated, "whoever opened it may still need its lock"
+    assert disk.user is gated, "its opener may still need its lock"
     gated.close()
     assert MemoryStorage(disk, MEMBER).load().entries == []
 

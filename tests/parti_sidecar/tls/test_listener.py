@@ -232,7 +232,7 @@ async def test_unusable_new_files_are_ignored(serve: Open, tmp_path: Path, case:
         here.tls.reload_if_changed()
         assert (here.tls.reloads, here.tls.reloads_failed) == (0, 1)
         assert str(here.tls.directory) in here.tls.complaint
-        assert "MEMBER" in await here.ask(member), "the old certificate goes on serving"
+        assert "MEMBER" in await here.ask(member), "the old certificate stays in use"
         folder(here.tls.directory, here.ca, mode="prefer")
         here.tls.reload_if_changed()
         assert (here.tls.reloads, here.tls.complaint) == (1, "")
