@@ -1,4 +1,4 @@
-"""Stores and a sandbox. Tests of real databases name them with `indirect=True`."""
+"""Fixtures for stores and a sandbox. Parametrize `url` indirectly to use a real database."""
 
 from __future__ import annotations
 

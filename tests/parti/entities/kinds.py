@@ -1,4 +1,4 @@
-"""Entities that write down what happens to them."""
+"""Test entities that record each call in a list of lines."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class Log(parti.Entity):
 
     @parti.shared
     async def chain(self, keys: list[str], gate: str = "") -> int:
-        """Ask along the keys; the last one writes."""
+        """Call each key's entity from the previous one; the last entity adds a line."""
         if len(keys) > 1:
             return await self.entity(Log, keys[0], timeout=100).chain(keys[1:])
         count = await self.entity(Log, keys[0], timeout=100).add()

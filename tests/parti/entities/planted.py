@@ -1,4 +1,4 @@
-"""Uses of entities for type checkers, never run. They must complain of the marked lines only."""
+"""Input for type checkers, never run. They must report exactly the marked lines."""
 
 from typing import assert_type
 

@@ -59,14 +59,14 @@ class Clumsy(parti.Entity):
 
 
 @pytest.mark.parametrize("mistake", MISTAKES)
-async def test_a_mistake_is_named_and_changes_nothing(mistake: str) -> None:
+async def test_a_misuse_fails_the_turn_with_its_cause_and_changes_nothing(mistake: str) -> None:
     async with Sandbox(Clumsy, turn_timeout=0.01) as box:
         with pytest.raises(parti.HandlerFailed, match=mistake):
             await box.entity(Clumsy, "a").do(mistake)
         assert await box.entity(Clumsy, "a").do("") == "x"
 
 
-async def test_shared_methods_change_nothing_and_a_circle_is_an_error() -> None:
+async def test_a_shared_method_cannot_write_or_call_in_a_cycle() -> None:
     async with Sandbox(Clumsy) as box:
         clumsy = box.entity(Clumsy, "a")
         with pytest.raises(parti.HandlerFailed, match="is shared and changed the state"):
@@ -105,7 +105,9 @@ async def test_a_slow_second_load_does_not_undo_a_turn(box: Sandbox, store: Tapp
     assert await log.read() == ["1", "2"]
 
 
-async def test_more_chains_than_credits_all_end(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_call_chains_finish_when_they_outnumber_the_credits(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(limits, "PLACES", 8)
     monkeypatch.setattr(limits, "CREDITS", 64)
     monkeypatch.setattr(limits, "BUSY_PAUSE_S_MAX", 0.1)
@@ -116,7 +118,9 @@ async def test_more_chains_than_credits_all_end(monkeypatch: pytest.MonkeyPatch)
         assert box.worker.entity_counts.busy
 
 
-async def test_a_move_ends_a_chain_and_its_repeat_has_no_second_effect(box: Sandbox) -> None:
+async def test_a_chain_interrupted_by_a_move_is_retried_without_a_second_effect(
+    box: Sandbox,
+) -> None:
     chain = ensure_future(box.entity(Log, "a").chain(["a"], "g"))
     await GATES["g"].reached.wait()
     await box.move("a")
@@ -133,7 +137,7 @@ async def test_a_turn_that_is_cut_off_runs_again_from_the_saved_state(box: Sandb
     assert await turn == 1
 
 
-async def test_calls_wait_while_the_store_is_away(box: Sandbox, store: Tapped) -> None:
+async def test_calls_wait_while_the_store_is_unavailable(box: Sandbox, store: Tapped) -> None:
     log = box.entity(Log, "a")
     await log.add()
     store.away = True
@@ -147,7 +151,7 @@ async def test_calls_wait_while_the_store_is_away(box: Sandbox, store: Tapped) -
     assert await gather(first, second) == [2, 3]
 
 
-async def test_a_store_that_stays_away_is_not_executed(
+async def test_a_call_is_not_executed_if_the_store_stays_unavailable(
     box: Sandbox, store: Tapped, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "GIVE_BACK_S", 60)
@@ -156,7 +160,7 @@ async def test_a_store_that_stays_away_is_not_executed(
         await box.entity(Log, "a").add()
 
 
-async def test_a_database_of_another_cluster_is_named(
+async def test_a_worker_logs_that_the_database_belongs_to_another_cluster(
     store: Tapped, sidecar: FakeSidecar, caplog: pytest.LogCaptureFixture
 ) -> None:
     await store.take("other", [Fence(8, 0, 1, 1)])
@@ -167,7 +171,7 @@ async def test_a_database_of_another_cluster_is_named(
 
 
 @pytest.mark.parametrize("limit", ["CALLS_PER_ENTITY_MAX", "RECEIPTS_BYTES_MAX"])
-async def test_past_a_limit_the_caller_waits(box: Sandbox, limit: str) -> None:
+async def test_the_caller_retries_while_a_limit_is_exceeded(box: Sandbox, limit: str) -> None:
     await box.entity(Log, "a").add()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(limits, limit, 0)
@@ -202,7 +206,7 @@ async def test_a_bad_call_is_refused_with_its_cause(box: Sandbox, payload: str, 
     assert cause in json.loads((await box.client.send(key="a", payload=payload)).payload)["refused"]
 
 
-async def test_the_proxy_names_what_cannot_work(box: Sandbox) -> None:
+async def test_the_proxy_rejects_fields_invalid_keys_and_unserved_kinds(box: Sandbox) -> None:
     with pytest.raises(AttributeError, match="fields stay at its owner"):
         _ = box.entity(Log, "a").lines
     with pytest.raises(TypeError, match="must be str, not int"):

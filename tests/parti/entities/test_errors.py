@@ -40,7 +40,7 @@ class Letter(Parcel):
 
 
 async def _fail_in_a_group() -> None:
-    """Before Python 3.13 this leaves the task marked as being cancelled."""
+    """Fail inside a TaskGroup, which before Python 3.13 leaves the task marked as cancelling."""
 
     async def fail() -> None:
         raise ConnectionError
@@ -54,7 +54,7 @@ class Grouped(Log):
     async def hang(self) -> None:
         task = asyncio.current_task()
         assert task is not None
-        task.cancel()  # as a group does, but over before any timer: a group could swallow the limit
+        task.cancel()  # imitates a TaskGroup; a real one could swallow the timeout
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.sleep(0)
         await asyncio.Event().wait()

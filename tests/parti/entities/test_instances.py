@@ -243,8 +243,10 @@ async def test_a_write_or_failure_of_a_task_is_logged(box, caplog, job, logged):
     assert logged in caplog.text
 
 
-async def test_a_failure_that_the_turn_handles_is_not_logged(box, caplog):
+async def test_a_failure_that_a_turn_or_task_handles_is_not_logged(box, caplog):
     await box.entity(Busy, "a").handle_failure()
+    await box.entity(Busy, "a").start("handle_failure")
+    await TASKS[0]
     assert "made-up" not in caplog.text
 
 

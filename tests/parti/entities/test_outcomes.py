@@ -1,4 +1,4 @@
-"""What a caller is told when an answer is lost, or is not that of an entity."""
+"""The outcome that a caller gets when an answer is lost or does not come from an entity."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ async def test_a_call_whose_answer_is_lost_is_repeated(box: Sandbox, loss: str) 
 
 
 @pytest.mark.parametrize("loss", ["drop_clients", "drop_worker"])
-async def test_a_refused_repeat_does_not_deny_the_first_copy(box: Sandbox, loss: str) -> None:
+async def test_a_refused_retry_reports_an_unknown_outcome(box: Sandbox, loss: str) -> None:
     call = ensure_future(box.entity(Log, "a").add_slowly("g"))
     await GATES["g"].reached.wait()
-    del box.worker._calls.kinds["Log"]  # as at an older worker
+    del box.worker._calls.kinds["Log"]  # imitates a worker with older code
     getattr(box.sidecar, loss)()
     GATES["g"].open.set()
     with pytest.raises(parti.UnknownOutcome, match="has no kind"):
         await call
 
 
-async def test_a_call_whose_client_closes_is_unknown(box: Sandbox) -> None:
+async def test_closing_the_client_makes_a_running_call_unknown(box: Sandbox) -> None:
     async with parti.Client(box.sidecar.address) as client:
         call = ensure_future(client.entity(Log, "a").add_slowly("g"))
         await GATES["g"].reached.wait()

@@ -79,7 +79,7 @@ class Restless(parti.Entity):
         return self._calls
 
 
-async def test_values_come_back_as_what_they_are() -> None:
+async def test_typed_values_survive_a_restart() -> None:
     order = Order(Decimal("0.10"), {3, 1}, float("inf"), Address(since=datetime.now(UTC)))
     async with Sandbox(Shop) as box:
         await box.entity(Shop, "a").place(order)
@@ -96,7 +96,9 @@ async def test_older_code_keeps_a_field_that_it_does_not_know(box: Sandbox) -> N
         assert await box.entity(Log, "a").add() == count
 
 
-async def test_deleted_state_loses_unknown_fields_also_if_the_turn_writes_on(box: Sandbox) -> None:
+async def test_delete_state_drops_unknown_fields_even_if_the_turn_writes_again(
+    box: Sandbox,
+) -> None:
     await box.restart(Wider)
     await box.entity(Wider, "a").star()
     await box.restart(Log)
@@ -106,7 +108,7 @@ async def test_deleted_state_loses_unknown_fields_also_if_the_turn_writes_on(box
     assert await box.entity(Wider, "a").star() == 1
 
 
-async def test_state_is_upgraded_and_older_code_leaves_it_to_newer(box: Sandbox) -> None:
+async def test_older_code_waits_for_newer_code_to_serve_upgraded_state(box: Sandbox) -> None:
     await box.entity(Log, "a").add("abc")
     await box.restart(Newer)
     assert await box.entity(Newer, "a").add() == 4
@@ -117,7 +119,7 @@ async def test_state_is_upgraded_and_older_code_leaves_it_to_newer(box: Sandbox)
     assert await call == 5
 
 
-async def test_state_that_does_not_fit_says_what_to_do(box: Sandbox) -> None:
+async def test_the_error_for_incompatible_state_names_the_remedy(box: Sandbox) -> None:
     await box.entity(Log, "a").add()
     await box.restart(Unfit)
     with pytest.raises(parti.HandlerFailed, match="define `upgrade`"):
@@ -132,7 +134,7 @@ async def test_deleted_and_only_read_entities_have_no_row(box: Sandbox, store: T
     assert await log.add() == 1
 
 
-async def test_the_least_recently_used_and_the_idle_go_to_sleep() -> None:
+async def test_least_recently_used_and_idle_entities_are_evicted() -> None:
     TASKS.clear()
     async with Sandbox(Restless, awake_max=2) as box:
         assert [await box.entity(Restless, key).count() for key in "abacab"] == [1, 1, 2, 1, 3, 1]

@@ -1,4 +1,4 @@
-"""Situations in which a call counts twice, is lost or stands still, on both databases."""
+"""Races in which a call could run twice, be lost or stall, tested on SQLite and PostgreSQL."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ NO_POISON = {
 }
 
 
-async def take_away(store: Tapped, key: str) -> None:
-    """Do what the next owner does while this one is frozen."""
+async def fence_owner(store: Tapped, key: str) -> None:
+    """Take the key's partition in the store, as the next owner does while this one is frozen."""
     assert (await store.real.take("fake", [Fence(4, parti.partition_of(key, 4), 2, 7)])).tokens
 
 
@@ -55,29 +55,31 @@ async def test_a_commit_whose_answer_is_lost_counts_once(box: Sandbox, store: Ta
 async def test_a_commit_that_arrives_late_changes_nothing(box: Sandbox, store: Tapped) -> None:
     late: list[Real] = []
 
-    async def stuck_on_the_way(real: Real) -> None:
+    async def delayed_in_transit(real: Real) -> None:
         late.append(real)
         raise TimeoutError
 
-    store.once["commit"] = stuck_on_the_way
+    store.once["commit"] = delayed_in_transit
     assert [await box.entity(Log, "a").add(line) for line in "12"] == [1, 2]
     await late[0]()
     await box.restart()
     assert await lines_of(box, ["a"]) == [["1", "2"]]
 
 
-async def test_a_look_that_overlaps_a_deletion_runs_nothing(box: Sandbox, store: Tapped) -> None:
+async def test_a_scan_that_overlaps_a_deletion_does_not_run_the_reminder(
+    box: Sandbox, store: Tapped
+) -> None:
     log = box.entity(Log, "a")
     await box.advance()
     saved = store.hold_answer("commit")
     setting = ensure_future(log.add_later("too late", 0))
     await saved.reached.wait()
-    look = store.hold_answer("due")
+    scan = store.hold_answer("due")
     saved.open.set()
-    await gather(setting, look.reached.wait())
+    await gather(setting, scan.reached.wait())
     await log.cancel()
     before = await log.read()
-    look.open.set()
+    scan.open.set()
     await log.add_later("next", 0, "next")
     await box.advance()
     assert await log.read() == [*before, "next"]
@@ -91,7 +93,7 @@ async def test_a_backlog_of_reminders_runs_once_each(box: Sandbox) -> None:
     assert [sorted(lines) for lines in await lines_of(box, KEYS)] == [names] * len(KEYS)
 
 
-async def test_each_partition_looks_from_its_own_bound(
+async def test_each_partition_scans_from_its_own_lower_bound(
     box: Sandbox, store: Tapped, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     away = box.sidecar.partition_of("a")
@@ -144,7 +146,7 @@ async def test_a_row_that_the_database_refuses_fails_alone(box: Sandbox, url: st
     assert await lines_of(box, ["poison", *KEYS]) == [[], *[["x", "x"]] * len(KEYS)]
 
 
-async def test_a_tell_that_the_database_refuses_is_put_off(box: Sandbox, url: str) -> None:
+async def test_a_tell_that_the_database_refuses_is_postponed(box: Sandbox, url: str) -> None:
     await execute(url, NO_POISON[url[:6]])
     await box.entity(Log, "a").pass_on("poison")
     await until(lambda: box.worker.entity_counts.due_failures)
@@ -169,7 +171,7 @@ async def test_a_move_waits_only_for_the_turn_that_runs(box: Sandbox) -> None:
 
 
 async def test_a_former_owner_saves_and_answers_nothing(box: Sandbox, store: Tapped) -> None:
-    await take_away(store, "a")
+    await fence_owner(store, "a")
     call = ensure_future(box.entity(Log, "a").add())
     await until(lambda: box.worker.counts.given_back)
     assert not call.done()
@@ -178,24 +180,26 @@ async def test_a_former_owner_saves_and_answers_nothing(box: Sandbox, store: Tap
     assert await call == 1
 
 
-async def test_an_outcome_in_doubt_is_called_unknown(box: Sandbox, store: Tapped) -> None:
+async def test_a_commit_with_a_lost_answer_at_a_fenced_owner_is_unknown(
+    box: Sandbox, store: Tapped
+) -> None:
     gate = store.hold_answer("commit", lose=True)
     sent = ensure_future(box.client.send(key="a", payload='{"call": "Log.add", "id": 7}'))
     await gate.reached.wait()
-    await take_away(store, "a")
+    await fence_owner(store, "a")
     gate.open.set()
     assert (await sent).payload.startswith(b'{"unknown":')
     await box.move("a")
     assert await box.entity(Log, "a", call_id="7").add() == 1
 
 
-async def test_no_answer_shows_what_is_not_saved(box: Sandbox, store: Tapped) -> None:
+async def test_no_answer_reveals_unsaved_state(box: Sandbox, store: Tapped) -> None:
     named, gate = box.entity(Log, "a", call_id="1"), store.hold_call("commit")
     calls = [ensure_future(named.add())]
     await gate.reached.wait()
     calls += [ensure_future(named.read()), ensure_future(named.add())]
     await until(lambda: box.worker.entity_counts.repeats)
-    await lines_of(box, ["b"])  # its answer would come behind theirs
+    await lines_of(box, ["b"])  # this answer would arrive after theirs
     assert not any(call.done() for call in calls)
     gate.open.set()
     assert await gather(*calls) == [1, ["x"], 1]

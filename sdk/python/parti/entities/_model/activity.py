@@ -11,7 +11,7 @@ from typing import Any, Final
 from parti.entities._model.wire import Call
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Turn:
     """A running turn, with the reminders and tells to save beside its state."""
 
@@ -39,7 +39,7 @@ class Turn:
             await self._ended.wait()
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class SharedCall:
     """A running shared call. The ids of the calls that it makes are derived from its id."""
 

@@ -41,7 +41,8 @@ class _Factory:
                 TASK_OWNER.reset(token)
         task = self._create(loop, work, **more)
         owner.tasks[task] = owner.entity
-        task.add_done_callback(functools.partial(_finished, owner, activity.current()))
+        creator = activity.current() or asyncio.current_task(loop)
+        task.add_done_callback(functools.partial(_finished, owner, creator))
         return task
 
 
@@ -52,14 +53,13 @@ def track_tasks() -> None:
         loop.set_task_factory(_Factory(former))
 
 
-def _finished(
-    owner: TaskOwner,
-    started_in: activity.Turn | activity.SharedCall | None,
-    task: asyncio.Task[Any],
-) -> None:
-    """Forget a task and log its failure, unless the call that started it can still handle that."""
+def _finished(owner: TaskOwner, creator: Any, task: asyncio.Task[Any]) -> None:
+    """Forget a task and log its failure, unless the call or task that started it still runs.
+
+    That creator may be awaiting it. If it is not, asyncio logs the failure when the task is freed.
+    """
     del owner.tasks[task]
-    if task.cancelled() or (started_in is not None and started_in.running):
+    if task.cancelled() or creator in owner.tasks or getattr(creator, "running", False):
         return
     if (error := task.exception()) is not None:
         name = getattr(task.get_coro(), "__qualname__", task.get_name())
