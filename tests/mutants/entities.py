@@ -55,7 +55,7 @@ ENTITIES: Final = (
         "Committer._write",
         "self.failure, otherwise = str(error), Outcome.UNKNOWN",
         "self.failure, otherwise = str(error), Outcome.SAVED",
-        (_TRAPS + "an_outcome_in_doubt_is_called_unknown[sqlite]",),
+        (_TRAPS + "a_commit_with_a_lost_answer_at_a_fenced_owner_is_unknown[sqlite]",),
     ),
     Mutant(
         "stale-row-claimed",
@@ -64,7 +64,7 @@ ENTITIES: Final = (
         "Agenda.changing",
         "self._changed[name] = self._turns",
         "pass",
-        (_TRAPS + "a_look_that_overlaps_a_deletion_runs_nothing[sqlite]",),
+        (_TRAPS + "a_scan_that_overlaps_a_deletion_does_not_run_the_reminder[sqlite]",),
     ),
     Mutant(
         "waiting-turns-run",
@@ -82,7 +82,7 @@ ENTITIES: Final = (
         "_until_saved",
         "await cell.unsaved.outcome()",
         "pass",
-        (_TRAPS + "no_answer_shows_what_is_not_saved[sqlite]",),
+        (_TRAPS + "no_answer_reveals_unsaved_state[sqlite]",),
     ),
     Mutant(
         "refusal-fails-all",
@@ -109,7 +109,7 @@ ENTITIES: Final = (
         "_derive",
         'if not call.id and outer.call.id != "":',
         "if False:",
-        (_CALLS + "a_move_ends_a_chain_and_its_repeat_has_no_second_effect",),
+        (_CALLS + "a_chain_interrupted_by_a_move_is_retried_without_a_second_effect",),
     ),
     Mutant(
         "ancestor-not-fenced",
