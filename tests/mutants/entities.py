@@ -10,6 +10,8 @@ _TRAPS: Final = "tests/parti/entities/test_traps.py::test_"
 _CALLS: Final = "tests/parti/entities/test_calls.py::test_"
 _STORES: Final = "tests/parti/entities/test_stores.py::test_"
 _DATABASE: Final = "tests/parti/entities/test_database.py::test_"
+_INSTANCES: Final = "tests/parti/entities/test_instances.py::test_"
+_VALUES: Final = "tests/parti/entities/test_values.py::test_"
 
 ENTITIES: Final = (
     Mutant(
@@ -128,5 +130,32 @@ ENTITIES: Final = (
         "passed = [one for one in writes if one.fence.token in stored]",
         "passed = list(writes)",
         (_TRAPS + "a_commit_that_arrives_late_changes_nothing[sqlite]",),
+    ),
+    Mutant(
+        "exact-form-outlives-change",
+        "an outdated exact form hides what a worker of 0.2 has saved",
+        "parti/entities/_model/state.py",
+        "StateCodec._split",
+        "if name in forms and digest == xxh3_64_digest(forms[name].plain):",
+        "if name in forms:",
+        (_VALUES + "an_exact_form_is_ignored_after_release_0_2_has_changed_its_field",),
+    ),
+    Mutant(
+        "failed-turn-kept",
+        "the changes of a failed turn stay in memory",
+        "parti/entities/_runtime/instances.py",
+        "roll_back",
+        "discard(cell)",
+        "pass",
+        (_INSTANCES + "the_index_is_rebuilt_after_a_failed_turn_and_after_deletion",),
+    ),
+    Mutant(
+        "entity-tasks-untracked",
+        "the tasks of an entity are neither cancelled nor logged",
+        "parti/entities/_runtime/memory.py",
+        "Memory.load",
+        "track_tasks()",
+        "pass",
+        (_INSTANCES + "a_write_or_failure_of_a_task_is_logged[_fail-made-up]",),
     ),
 )

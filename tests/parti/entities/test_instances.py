@@ -145,13 +145,14 @@ async def test_a_change_through_a_private_index_is_saved(box):
     assert await book.paid() == [True, True]
 
 
-async def test_the_index_is_rebuilt_after_a_failed_turn_and_after_deletion(box):
+async def test_the_index_is_rebuilt_after_a_failed_turn_and_after_deletion(box, caplog):
     book = box.entity(Book, "a")
     await book.add("1")
     with pytest.raises(parti.EntityError):
         await book.add("2", fail=True)
     assert [await book.pay(name) for name in "12"] == [True, False]
     assert await book.paid() == [True]
+    assert "outside a turn" not in caplog.text
     await book.erase()
     assert not await book.pay("1")
 
