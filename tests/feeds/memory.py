@@ -101,6 +101,19 @@ class Seen:
         await eventually(lambda: len(self.messages) >= count, f"{count} records have run", 60)
 
 
+async def dead_letter_of_first_record(sidecar: FakeSidecar, source: Source, target: str) -> None:
+    """Run a worker whose handler changes its message and fails, until a dead letter is stored."""
+
+    async def handle(message: parti.Message) -> None:
+        message.payload = b"changed by the handler"
+        message.headers.clear()
+        raise ValueError("failed")
+
+    feed = Feed(source, dead_letters=target, attempts=1)
+    async with parti.Worker(handle, sidecar.address, sources=[feed]):
+        await stored(sidecar, lambda one: one.dead_letters)
+
+
 async def checkpoints(client: parti.Client) -> list[Checkpoint]:
     items = [item async for item in client.kv.range(PREFIX)]
     return [*current({slot_of(one.key): checkpoint_of(one.entry.value) for one in items}).values()]

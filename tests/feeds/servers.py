@@ -2,24 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import itertools
 import os
 import secrets
 import socket
 import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 from aiokafka import TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic, RecordsToDelete
-from nats import connect
+from nats import connect, errors
 from redis.asyncio import Redis
 
+from parti.feeds import SourceError
 from parti.nats import prepare, stream_config
-from parti.nats._server import Server
+from parti.nats._server import ApiError, Server
 from parti_cli.lock import exec_child as tether
 from tests.feeds.sources import source_of
 from tests.process.ports import HOST, claimed_base_port
@@ -191,7 +194,11 @@ class Kafka(Broker):
             ssl.keystore.type=PEM
             ssl.keystore.location={certificate(self.folder)}
             log.dirs={self.folder / "data"}
-            log.cleaner.enable=false
+            log.cleaner.dedupe.buffer.size=4000000
+            log.cleaner.backoff.ms=200
+            transaction.state.log.replication.factor=1
+            transaction.state.log.min.isr=1
+            transaction.state.log.num.partitions=1
             log.index.size.max.bytes=65536
             auto.create.topics.enable=false
             broker.session.timeout.ms=60000
@@ -209,9 +216,9 @@ class Kafka(Broker):
         finally:
             await admin.close()
 
-    async def create(self, name: str, partitions: int) -> None:
+    async def create(self, name: str, partitions: int, settings: Any = None) -> None:
         async with self.admin() as admin:
-            await admin.create_topics([NewTopic(name, partitions, 1)])
+            await admin.create_topics([NewTopic(name, partitions, 1, topic_configs=settings)])
             await self._until_listed(admin, name, listed=True)
         async with self.source(name) as topic:
             await topic.lag(partitions - 1, "")  # waits for its leader
@@ -236,6 +243,21 @@ class Kafka(Broker):
 KINDS = {one.kind: one for one in (Nats, RedisServer, Kafka)}
 
 
+async def insist(call: Callable[[], Awaitable[object]]) -> None:
+    """Repeat a call until NATS accepts it."""
+    patience_s = itertools.count(1)  # a call during an election is never answered
+
+    async def worked() -> bool:
+        try:
+            async with asyncio.timeout(next(patience_s)):
+                await call()
+        except (OSError, errors.Error, ApiError, SourceError):
+            return False
+        return True
+
+    await eventually(worked, "JetStream has a leader", 90)
+
+
 @contextlib.contextmanager
 def running(kind: str, folder: Path, *, secured: bool = False) -> Iterator[Any]:
     with claimed_base_port() as port:
@@ -247,6 +269,38 @@ def running(kind: str, folder: Path, *, secured: bool = False) -> Iterator[Any]:
             yield broker
         finally:
             broker.kill()
+
+
+@contextlib.contextmanager
+def started(server: Broker, *arguments: object) -> Iterator[Any]:
+    """Run a server with further command-line arguments."""
+    server.arguments = arguments
+    try:
+        server.start()
+        yield server
+    finally:
+        server.kill()
+
+
+@contextlib.contextmanager
+def configured_nats(folder: Path, port: int, config: str) -> Iterator[Nats]:
+    """Run a nats-server with the given configuration file."""
+    server = Nats(folder, port)
+    (folder / "nats.conf").write_text(config)
+    with started(server, "-c", folder / "nats.conf"):
+        yield server
+
+
+class RedisSentinel(Broker):
+    """Watches the primary at `arguments[0]` under the service name "shop"."""
+
+    kind = "redis"
+
+    def command(self) -> list[object]:
+        config = self.folder / "sentinel.conf"
+        config.write_text(f"sentinel monitor shop {HOST} {self.arguments[0]} 1\n")
+        own = ["--bind", HOST, "--port", self.port, "--dir", self.folder]
+        return [program("redis-server"), config, "--sentinel", *own]
 
 
 @contextlib.contextmanager

@@ -151,7 +151,7 @@ async def test_records_deleted_ahead_of_a_slow_reader_are_reported(
         await stored(sidecar, lambda one: one.gaps and "last" in fenced.begun)
 
 
-async def test_a_stream_that_was_made_anew_is_noticed(
+async def test_a_stream_that_was_recreated_is_noticed(
     broker: Broker, sidecar: FakeSidecar, seen: Seen
 ) -> None:
     name = await broker.stream()
@@ -165,7 +165,7 @@ async def test_a_stream_that_was_made_anew_is_noticed(
         if broker.kind == "redis":  # its ids go on rising
             await stored(sidecar, lambda one: one.gaps == 1)
         else:
-            await stored(sidecar, lambda one: "made anew" in one.error)
+            await stored(sidecar, lambda one: "recreated" in one.error)
             await parti_command(
                 f"feeds set-position {name} --all --to first --addr {sidecar.address}"
             )

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
 
 import pytest
-from nats import errors
 
 import parti
 from parti.feeds import SourceError
@@ -21,7 +19,7 @@ from parti.testing import FakeSidecar
 from tests.feeds.commands import parti_command
 from tests.feeds.memory import Seen, checkpoints, stored
 from tests.feeds.relay import relay
-from tests.feeds.servers import Nats, three_nats_servers
+from tests.feeds.servers import Nats, insist, three_nats_servers
 from tests.process.world import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
@@ -197,20 +195,6 @@ async def test_a_close_that_is_cancelled_leaves_no_socket(nats: Nats) -> None:
     closing.cancel()
     await asyncio.wait({closing})
     assert client._transport._io_writer.is_closing()
-
-
-async def insist(call: Callable[[], Awaitable[object]]) -> None:
-    patience_s = itertools.count(1)  # a call during an election is never answered
-
-    async def worked() -> bool:
-        try:
-            async with asyncio.timeout(next(patience_s)):
-                await call()
-        except (OSError, errors.Error, ApiError, SourceError):
-            return False
-        return True
-
-    await eventually(worked, "JetStream has a leader", 90)
 
 
 @pytest.mark.timeout(400)

@@ -9,9 +9,9 @@ from typing import Any
 
 import click
 
-from parti_common.text.quantities import SECONDS, AmbiguousNumberError, read_number
+from parti_common.text.quantities import BYTES, SECONDS, AmbiguousNumberError, read_number
 
-__all__ = ["Seconds", "Whole"]
+__all__ = ["Seconds", "Size", "Whole"]
 
 
 class Whole(click.IntRange):
@@ -20,6 +20,14 @@ class Whole(click.IntRange):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """Give the number, or end with the usage."""
         return super().convert(_as_number(self, int, value, {}, param, ctx), param, ctx)
+
+
+class Size(click.IntRange):
+    """A number of bytes: 10000000, 10 MB or 1GiB."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """Return the number of bytes, or fail with a usage error."""
+        return super().convert(_as_number(self, int, value, BYTES, param, ctx), param, ctx)
 
 
 class Seconds(click.FloatRange):

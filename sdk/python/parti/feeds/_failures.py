@@ -10,8 +10,14 @@ from msgspec.structs import replace
 from parti._transport.calls import Backoff
 from parti.feeds._feed import Feed, FeedMessage
 from parti.feeds._retries import described
+from parti.feeds._source import Record
 
 DEAD_LETTER_HEADERS: Final = ("parti-slot", "parti-position", "parti-attempts", "parti-error")
+
+
+def dead_letter_headers(record: Record) -> dict[str, str]:
+    """Return the headers that `put_aside` has added to a record."""
+    return {name: record.headers[name] for name in DEAD_LETTER_HEADERS if name in record.headers}
 
 
 async def pause_after(attempt: int) -> None:

@@ -10,7 +10,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
-from collections.abc import AsyncIterator
+import sys
+from collections.abc import AsyncIterator, Mapping
 from typing import Any, Final
 
 import msgspec
@@ -19,7 +20,7 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 
 from parti.feeds import _limits as limits
-from parti.nats._server import Server
+from parti.nats._server import ApiError, Server
 
 CREATIONS_MAX: Final = 8  # at once
 HEARTBEAT_S: Final = 2.0
@@ -28,6 +29,7 @@ PULL_S: Final = 30.0
 UNUSED_S: Final = 10.0  # then the server deletes the consumer of a worker that died
 _ENVELOPE_BYTES: Final = 16 << 10  # subject and reply count against the bytes of a pull
 _NS: Final = 1_000_000_000
+_CONSUMER_GONE: Final = ("Consumer Deleted", "Leadership Change", "Server Shutdown")
 
 
 class SpentError(Exception):
@@ -72,13 +74,13 @@ class Consumers:
     async def pulling(self, subject: str, after: int) -> AsyncIterator[Pulls]:
         async with self.made(subject, after + 1) as info:
             client = await self._server.client()
-            pulls = Pulls(client, self._server.subject("CONSUMER.MSG.NEXT", info["name"]), after)
+            next_subject = self._server.subject("CONSUMER.MSG.NEXT", info["name"])
+            pulls = Pulls(client, next_subject, after, info["config"])
             subscription = await client.subscribe(pulls.inbox, cb=pulls.arrived)
-            self._server.on_break.add(pulls.woken.set)
             try:
-                yield pulls
+                with self._server.watching(next_subject, pulls.interrupted):
+                    yield pulls
             finally:
-                self._server.on_break.discard(pulls.woken.set)
                 with contextlib.suppress(errors.Error):
                     await subscription.unsubscribe()
 
@@ -89,9 +91,8 @@ class Pulls:
     The library's `fetch` costs several times as much, and can wait although records are there.
     """
 
-    def __init__(self, client: Client, subject: str, after: int) -> None:
+    def __init__(self, client: Client, subject: str, after: int, config: Mapping[str, Any]) -> None:
         self.inbox = client.new_inbox()
-        self.woken = asyncio.Event()
         self.sequence = after  # in the stream: nothing of the partition up to it is missing
         self.records_left = 0  # of the pull
         self.at_end = False  # the server had nothing more when it was heard last
@@ -99,17 +100,27 @@ class Pulls:
         self._subject = subject
         self._delivered = 0
         self._arrived: list[Msg] = []
+        self._woken = asyncio.Event()
+        self._answered = False  # the server has sent a record or a heartbeat
+        self._denial = ""
+        # The consumer's configuration holds the server's `max_request_batch`.
+        self._batch = min(limits.FETCH_RECORDS_MAX, config.get("max_batch") or sys.maxsize)
 
     async def arrived(self, message: Msg) -> None:
         self._arrived.append(message)
-        self.woken.set()
+        self._woken.set()
+
+    def interrupted(self, denial: str) -> None:
+        """Stop waiting, because the connection broke or a permission is missing."""
+        self._denial = denial
+        self._woken.set()
 
     @property
     def caught_up(self) -> bool:
         return self.at_end and self.records_left > 0 and not self._arrived
 
     async def pull(self) -> None:
-        self.records_left = limits.FETCH_RECORDS_MAX
+        self.records_left = self._batch
         request = {
             "batch": self.records_left,
             "max_bytes": max(limits.FETCH_BYTES_MAX, self._client.max_payload) + _ENVELOPE_BYTES,
@@ -119,13 +130,16 @@ class Pulls:
         await self._client.publish(self._subject, msgspec.json.encode(request), self.inbox)
 
     async def take(self) -> list[Msg]:
-        if not self._arrived and self._client.is_connected:
-            self.woken.clear()
+        """Wait for deliveries and status messages, and return all that have arrived."""
+        if not self._arrived and not self._denial and self._client.is_connected:
+            self._woken.clear()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(SILENCE_S):
-                    await self.woken.wait()
+                    await self._woken.wait()
+        if self._denial:
+            raise ApiError(self._denial)
         if not self._arrived:
-            raise SpentError
+            raise self._lost()
         taken, self._arrived = self._arrived, []
         return taken
 
@@ -142,6 +156,7 @@ class Pulls:
             raise SpentError
         self.sequence = sequence
         self.records_left -= 1
+        self._answered = True
         self.at_end = tokens[at + 3] == "0"
         return True
 
@@ -149,10 +164,22 @@ class Pulls:
         status, text = headers.get("Status"), headers.get("Description", "")
         if status == "100" and int(headers["Nats-Last-Consumer"]) == self._delivered:
             self.sequence = max(self.sequence, int(headers["Nats-Last-Stream"]))
-            self.at_end = True
+            self.at_end = self._answered = True
         elif text == "Batch Completed" and headers.get("Nats-Pending-Messages", "0") == "0":
             return  # follows the last record of a pull that has bytes left
-        elif status == "408" or "MaxBytes" in text or text == "Batch Completed":
+        elif status == "408" or text == "Batch Completed":
             self.records_left = 0
-        else:
+        elif text == "Message Size Exceeds MaxBytes" and self.records_left < self._batch:
+            self.records_left = 0  # the record fits into the next pull
+        elif status == "503":
+            raise self._lost()
+        elif status == "100" or text in _CONSUMER_GONE:
             raise SpentError
+        else:
+            raise ApiError(f"NATS has refused a pull from {self._subject}: {status} {text}")
+
+    def _lost(self) -> Exception:
+        """Return the error for a consumer that does not answer; it is reported if it never did."""
+        if self._answered:
+            return SpentError()
+        return ConnectionError(f"NATS has not answered a pull from {self._subject}")

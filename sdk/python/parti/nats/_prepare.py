@@ -8,10 +8,12 @@ from typing import Any, Final, Literal
 from parti.feeds import SourceError
 from parti.feeds._hashes import KeyHash
 from parti.nats._layout import Layout, noted_layout
-from parti.nats._server import NoStreamError, Server, checked_name
+from parti.nats._server import ApiError, NoStreamError, Server, checked_name
 
 CONSUMERS_MIN: Final = 4_096
 CONSUMERS_PER_PARTITION: Final = 16  # two feeds, split by four, all moving
+_TOO_MANY_CONSUMERS: Final = 10_026
+_MAX_BYTES_REQUIRED: Final = 10_113
 
 
 def stream_config(
@@ -39,7 +41,7 @@ def stream_config(
         "name": checked_name(stream),
         "retention": "limits",
         "storage": "file",
-        "max_consumers": max(CONSUMERS_MIN, CONSUMERS_PER_PARTITION * partitions),
+        "max_consumers": _default_consumers(partitions),
         **settings,
         "metadata": {**settings.get("metadata", {}), **layout.metadata()},
     }
@@ -55,18 +57,22 @@ def stream_config(
 
 
 async def prepare(
-    config: Mapping[str, Any], servers: str | Sequence[str] | None = None, **options: Any
+    config: Mapping[str, Any],
+    servers: str | Sequence[str] | None = None,
+    *,
+    domain: str | None = None,
+    **options: Any,
 ) -> Literal["created", "updated", "unchanged"]:
     """Make the stream of a `stream_config`. One that exists keeps its other settings.
 
     Raises SourceError if it exists and does not fit; `options` are those of `nats.connect`.
     """
-    server = Server(config["name"], servers, options)
+    server = Server(config["name"], servers, options, domain)
     try:
         try:
             info = await server.info()
         except NoStreamError:
-            await server.call("STREAM.CREATE", config)
+            await _create(server, config)
             return "created"
         changed = _adapted(info, config)
         if changed == info["config"]:
@@ -75,6 +81,40 @@ async def prepare(
         return "updated"
     finally:
         await server.close()
+
+
+def _default_consumers(partitions: int) -> int:
+    return max(CONSUMERS_MIN, CONSUMERS_PER_PARTITION * partitions)
+
+
+async def _create(server: Server, config: Mapping[str, Any]) -> None:
+    """Create the stream. If the account allows fewer consumers than the default, use its limit."""
+    try:
+        await server.call("STREAM.CREATE", config)
+    except ApiError as error:
+        if error.code == _MAX_BYTES_REQUIRED:
+            text = f"this account requires a size limit for stream {server.stream}: set --max-bytes"
+            raise SourceError(text) from None
+        layout = noted_layout(config)
+        if error.code != _TOO_MANY_CONSUMERS or layout is None:
+            raise
+        allowed = _consumer_limit(await server.account_info(), config.get("num_replicas") or 1)
+        if not 0 < allowed < config["max_consumers"]:
+            raise
+        is_default = config["max_consumers"] == _default_consumers(layout.partitions)
+        needed = 2 * layout.partitions if is_default else config["max_consumers"]
+        if allowed < needed:
+            raise SourceError(
+                f"this account allows {allowed} consumers, and stream {server.stream} needs "
+                f"{needed}: raise the account's max_consumers, or use fewer partitions"
+            ) from None
+        await _create(server, {**config, "max_consumers": allowed})
+
+
+def _consumer_limit(account: Mapping[str, Any], replicas: int) -> int:
+    """Return the account's limit of consumers, which may depend on the number of replicas."""
+    tier = (account.get("tiers") or {}).get(f"R{replicas}", account)
+    return int(tier["limits"]["max_consumers"])
 
 
 def _adapted(info: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any]:

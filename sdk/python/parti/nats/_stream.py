@@ -1,8 +1,4 @@
-"""The source for a stream of JetStream.
-
-A position is `SEQUENCE@CREATED`. A stream that was deleted and made anew counts from 1 again, and a
-consumer behind its end would wait without a word.
-"""
+"""The source for a JetStream stream."""
 
 from __future__ import annotations
 
@@ -13,18 +9,22 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from nats import errors
+from nats.aio.msg import Msg
 
 from parti._arguments import as_bytes, as_text, checked_key, header_texts
 from parti.feeds import Gap, Progress, Record, Source, SourceError
 from parti.feeds._hashes import KeyHash
 from parti.feeds._source import NotOpenError
+from parti.feeds._tasks import SharedCall
 from parti.nats._consumer import Consumers, Pulls, SpentError
+from parti.nats._dead_letters import SUBJECT_HEADER, headers_for
 from parti.nats._layout import Layout, hash_in_subjects, noted_layout
-from parti.nats._server import ANSWER_S, Server
+from parti.nats._positions import Positions, deleted_between
+from parti.nats._server import ApiError, Server
 from parti.nats._subjects import KEY, is_token, token_of
 
 CONSUMERS_BY_DEFAULT: Final = 1_000  # of a stream, since nats-server 2.15; -1 does not lift it
-_POSITION: Final = re.compile(r"([0-9]+)(?:@([0-9]+))?")
+DELETED_LISTED_MAX: Final = 100_000  # above this, the list of deleted sequences is not fetched
 
 
 class NatsStream(Source):
@@ -38,6 +38,7 @@ class NatsStream(Source):
         subject: str | None = None,
         partitions: int | None = None,
         key_hash: KeyHash | None = None,
+        domain: str | None = None,
         **options: Any,
     ) -> None:
         """Name a stream; nothing connects before `open`.
@@ -48,10 +49,14 @@ class NatsStream(Source):
             subject: of a stream that was not prepared, like "orders.{partition}.{key}".
             partitions: of such a stream.
             key_hash: by which its publishers choose the partition; default "xxh3".
+            domain: the stream's JetStream domain, if the server is a leaf node in another one.
             **options: of `nats.connect`, such as `user_credentials` or `tls`.
         """
         self.name = as_text(stream, "stream")
-        self._server = Server(self.name, servers, options)
+        self._server = Server(self.name, servers, options, domain)
+        self._positions = Positions(self.name)
+        self._list_deleted = SharedCall(self._fetch_deleted)
+        self._deleted: tuple[object, Sequence[int]] = (None, ())  # with the state it describes
         self._consumers = Consumers(self._server)
         self._given = subject, partitions, key_hash
         self._hash = hash_in_subjects(key_hash) if key_hash else None
@@ -70,7 +75,10 @@ class NatsStream(Source):
 
     async def close(self) -> None:
         self._opened = None
-        await self._server.close()
+        try:
+            await self._list_deleted.close()
+        finally:
+            await self._server.close()
 
     def check(self, count: int) -> None:
         super().check(count)
@@ -91,27 +99,41 @@ class NatsStream(Source):
         """Store a record with any key. After an error it is unknown whether it was stored."""
         key, headers = checked_key(key), header_texts(headers or {})
         subject = self._layout.template.subject(self.partition_of(key), key)
-        await self._store(subject, as_bytes(payload, "payload"), headers)
+        for name, value in headers.items():
+            if re.search(r"[\s:]", name) or re.search(r"[\r\n]", value):
+                raise ValueError(f"NATS cannot carry the header {name!r}: it has to be one line")
+        await self._store(subject, as_bytes(payload, "payload"), dict(headers) or None)
 
     async def read(
         self, partition: int, after: str
     ) -> AsyncGenerator[Record | Progress | Gap, None]:
         info = await self._server.info()
-        created, start = _created(info), self._sequence_of(after, info)
-        template = self._layout.template
+        created, start = self._positions.observe(info), self._positions.sequence_of(after, info)
+        template, may_be_trimmed = self._layout.template, bool(after)
+        deleted: Sequence[int] = ()
         async with self._pulling(partition, start) as pulls:
-            if not after:  # it begins with whatever is first by now, so nothing can be missing
-                await self._pull(pulls, created)
             while True:
-                if not pulls.records_left and (gap := await self._pull(pulls, created)):
-                    yield gap  # no new consumer: in a full stream each would begin too late
+                if not pulls.records_left:
+                    state = await self._pull(pulls, created)
+                    # Keep the consumer after a gap: in a full stream each new one starts too late.
+                    if may_be_trimmed and (trimmed := state["first_seq"] - 1) > pulls.sequence:
+                        text = self._gap_text(pulls.sequence + 1, trimmed)
+                        yield Gap(f"{pulls.sequence}@{created}", text)
+                    may_be_trimmed, deleted = True, await self._deleted_in(state)
                 for message in await pulls.take():
-                    is_record = pulls.count(message)
+                    before, is_record = pulls.sequence, pulls.count(message)
+                    skipped_until = pulls.sequence - is_record
+                    if deleted and (holes := deleted_between(deleted, before, skipped_until)):
+                        deleted = ()  # one report for each pull
+                        yield Gap(f"{holes[-1]}@{created}", self._gap_text(holes[0], holes[-1]))
                     position = f"{pulls.sequence}@{created}"
-                    if is_record:
+                    if is_record and not _is_marker(message):
+                        # A dead letter fetches the raw headers by sequence, if there are any.
+                        original = pulls.sequence if message.headers else None
                         headers = message.headers or {}
-                        headers["Nats-Subject"] = subject = message.subject
-                        yield Record(position, template.key_in(subject), message.data, headers)
+                        headers[SUBJECT_HEADER] = subject = message.subject
+                        key = template.key_in(subject)
+                        yield Record(position, key, message.data, headers, original)
                     else:
                         yield Progress(position)
 
@@ -119,25 +141,23 @@ class NatsStream(Source):
         for pulls in self._readers.get(partition, ()):
             if pulls.caught_up and after.startswith(f"{pulls.sequence}@"):
                 return 0
-        start = self._sequence_of(after, await self._server.info()) + 1
+        start = self._positions.sequence_of(after, await self._server.info()) + 1
         async with self._consumers.made(self._layout.template.filter(partition), start) as info:
             return int(info["num_pending"])
 
     async def position_at(self, partition: int, moment: datetime | None) -> str:
         stream = await self._server.info()
+        created = self._positions.observe(stream)
         if moment is None:
-            return f"{stream['state']['last_seq']}@{_created(stream)}"
+            return f"{stream['state']['last_seq']}@{created}"
         subject, start = self._layout.template.filter(partition), moment.astimezone(UTC).isoformat()
         async with self._consumers.made(subject, start) as info:
-            return f"{info['delivered']['stream_seq']}@{_created(stream)}"
+            return f"{info['delivered']['stream_seq']}@{created}"
 
     async def put_aside(self, target: str, record: Record) -> None:
-        """`target` is a subject of another stream; `{key}` in it is filled in."""
-        token = token_of(record.key)
-        # Headers of NATS are orders to the stream: a `Nats-Rollup` would delete dead letters.
-        headers = {k: v for k, v in record.headers.items() if not k.lower().startswith("nats-")}
-        headers |= {"parti-key": token, "parti-subject": record.headers["Nats-Subject"]}
-        await self._store(target.replace(KEY, token or "_"), record.payload, headers)
+        """Publish a copy to the subject `target` of another stream, with `{key}` filled in."""
+        subject = target.replace(KEY, token_of(record.key) or "_")
+        await self._store(subject, record.payload, await headers_for(record, self._server))
 
     @property
     def _layout(self) -> Layout:
@@ -175,49 +195,56 @@ class NatsStream(Source):
             finally:
                 readers.discard(pulls)
 
-    async def _pull(self, pulls: Pulls, created: str) -> Gap | None:
-        """A consumer steps silently over what was deleted while no pull waited: so look."""
+    async def _pull(self, pulls: Pulls, created: str) -> Mapping[str, Any]:
+        """Request more records, and return the stream's state after the request.
+
+        A consumer silently skips records that were deleted while no pull was waiting. Only the
+        state reveals them.
+        """
         await pulls.pull()
         info = await self._server.info()
-        if _created(info) != created:
+        if self._positions.observe(info) != created:
             raise SpentError
         self._layout.check(info["config"])
-        deleted = info["state"]["first_seq"] - 1
-        if deleted <= pulls.sequence:
-            return None
-        text = (
-            f"stream {self.name} has deleted its records {pulls.sequence + 1} to {deleted}; "
-            "if any were of this partition, they were not read"
+        state: Mapping[str, Any] = info["state"]
+        return state
+
+    async def _deleted_in(self, state: Mapping[str, Any]) -> Sequence[int]:
+        """Return the sorted sequences between the first and the last record that may be deleted."""
+        if not state.get("num_deleted"):
+            return ()
+        if state["num_deleted"] > DELETED_LISTED_MAX:
+            return range(state["first_seq"], state["last_seq"])
+        described, deleted = self._deleted
+        return deleted if described == _deletions_of(state) else await self._list_deleted()
+
+    async def _fetch_deleted(self) -> Sequence[int]:
+        state = (await self._server.call("STREAM.INFO", {"deleted_details": True}))["state"]
+        self._deleted = _deletions_of(state), sorted(state.get("deleted") or ())
+        return self._deleted[1]
+
+    def _gap_text(self, first: int, last: int) -> str:
+        return (
+            f"stream {self.name} has deleted records from position {first} to {last}; any that "
+            "belonged to this partition were not read"
         )
-        return Gap(f"{pulls.sequence}@{created}", text)
 
-    def _sequence_of(self, position: str, info: Mapping[str, Any]) -> int:
-        if not position:
-            return max(int(info["state"]["first_seq"]) - 1, 0)
-        found = _POSITION.fullmatch(position)
-        if found is None:
-            raise SourceError(f"{position!r} is no position in a NATS stream: give a sequence")
-        if found[2] not in (None, _created(info)) or int(found[1]) > info["state"]["last_seq"]:
-            raise SourceError(
-                f"stream {self.name} was made anew or has lost its end, so position {position} is "
-                "not in it: choose one with `parti feeds set-position`"
-            )
-        return int(found[1])
-
-    async def _store(self, subject: str, payload: bytes, headers: Mapping[str, str]) -> None:
+    async def _store(self, subject: str, payload: bytes, headers: object) -> None:
         if not all(map(is_token, subject.split("."))):
-            raise ValueError(f"{subject!r} is no subject to publish to")
-        for name, value in headers.items():
-            if re.search(r"[\s:]", name) or re.search(r"[\r\n]", value):
-                raise ValueError(f"NATS cannot carry the header {name!r}: it has to be one line")
-        jetstream = (await self._server.client()).jetstream()
+            raise ValueError(f"cannot publish to {subject!r}: use no wildcards or empty tokens")
         try:
-            await jetstream.publish(subject, payload, ANSWER_S, headers=dict(headers) or None)
-        except errors.Error as error:
+            await self._server.request(subject, payload, headers)
+        except (errors.Error, ApiError) as error:
             raise ConnectionError(
                 f"no stream has confirmed a record to {subject}: {error}"
             ) from error
 
 
-def _created(info: Mapping[str, Any]) -> str:
-    return str(int(datetime.fromisoformat(info["created"]).timestamp() * 1000))
+def _deletions_of(state: Mapping[str, Any]) -> object:
+    """Return a value that changes whenever the stream's list of deleted sequences does."""
+    return state["first_seq"], state["first_ts"], state.get("num_deleted")
+
+
+def _is_marker(message: Msg) -> bool:
+    """Return whether the server wrote this message to mark that a subject's records expired."""
+    return not message.data and "Nats-Marker-Reason" in (message.headers or ())

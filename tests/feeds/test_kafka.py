@@ -1,0 +1,107 @@
+"""Kafka: compacted transactions, exact dead letters, and brokers that change their address."""
+
+from __future__ import annotations
+
+import contextlib
+
+import pytest
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
+from aiokafka.errors import KafkaError
+
+import parti
+from parti.kafka import KafkaTopic, _topic
+from tests.feeds.memory import Seen, dead_letter_of_first_record
+from tests.feeds.relay import ServiceName
+from tests.process.world import eventually
+
+pytestmark = [pytest.mark.process, pytest.mark.external]
+
+COMPACTED_AT_ONCE = {
+    "cleanup.policy": "compact",
+    "segment.ms": "100",
+    "min.cleanable.dirty.ratio": "0.001",
+    "delete.retention.ms": "100",
+}
+
+
+@pytest.fixture
+def kafka(brokers):
+    return brokers("kafka")
+
+
+@contextlib.asynccontextmanager
+async def consumer_of(kafka, topic):
+    consumer = AIOKafkaConsumer(bootstrap_servers=kafka.address, isolation_level="read_committed")
+    async with consumer:
+        consumer.assign([TopicPartition(topic, 0)])
+        consumer.seek(TopicPartition(topic, 0), 0)
+        yield consumer
+
+
+async def test_records_around_an_empty_control_batch_are_read(kafka, sidecar):
+    await kafka.create("compacted", 1, COMPACTED_AT_ONCE)
+    seen, sent = Seen(), []
+
+    async def send():
+        sent.append(str(len(sent)))
+        await plain.send_and_wait("compacted", sent[-1].encode(), sent[-1].encode())
+
+    async def cleaner_has_emptied_the_marker():
+        await send()  # closes a segment, so that the cleaner runs again
+        async with consumer_of(kafka, "compacted") as consumer:
+            try:
+                while await consumer.getmany(timeout_ms=200):
+                    pass
+            except KafkaError:
+                return True
+        return False
+
+    async with (
+        AIOKafkaProducer(bootstrap_servers=kafka.address) as plain,
+        AIOKafkaProducer(bootstrap_servers=kafka.address, transactional_id="shop") as transactional,
+    ):
+        await send()
+        for _ in range(20):  # compaction turns these into a run of unused offsets
+            await plain.send_and_wait("compacted", b"replaced", b"1")
+        await transactional.begin_transaction()
+        await transactional.send_and_wait("compacted", b"aborted", b"a")
+        # As after a crash, the next producer with this id aborts the open transaction.
+        async with AIOKafkaProducer(bootstrap_servers=kafka.address, transactional_id="shop"):
+            pass
+        await eventually(cleaner_has_emptied_the_marker, "aiokafka's own consumer fails", 60)
+        async with parti.Worker(seen, sidecar.address, sources=[kafka.source("compacted")]):
+            await eventually(lambda: sent[-1] in seen.texts, "the last record has run", 60)
+    assert [one for one in seen.texts if one != "replaced"] == sent
+
+
+@pytest.mark.parametrize(("key", "value"), [(b"a", None), (None, b"\xff"), (b"", b"")])
+async def test_a_dead_letter_has_the_exact_bytes_of_its_record(kafka, sidecar, key, value):
+    name, dead = await kafka.stream(), await kafka.stream()
+    headers = [("trace", b"\xff\0"), ("tag", b"1"), ("tag", b"2"), ("null", None)]
+    async with AIOKafkaProducer(bootstrap_servers=kafka.address) as producer:
+        await producer.send_and_wait(name, value, key, headers=headers)
+    await dead_letter_of_first_record(sidecar, kafka.source(name), dead)
+    async with consumer_of(kafka, dead) as consumer:
+        letter = await consumer.getone()
+    assert (letter.key, letter.value, [*letter.headers[:4]]) == (key, value, headers)
+    assert dict(letter.headers)["parti-error"] == b"ValueError: failed"
+
+
+async def test_a_feed_bootstraps_again_when_all_brokers_have_moved(kafka, sidecar, monkeypatch):
+    monkeypatch.setattr(_topic, "IDLE_MS", 200)
+    topic, seen = await kafka.stream(), Seen()
+    async with (
+        ServiceName(kafka.port + 1, kafka.relayed_port) as advertised,
+        ServiceName(kafka.port + 5, kafka.relayed_port) as bootstrap,
+        kafka.source(topic) as publisher,
+    ):
+        source = KafkaTopic(topic, bootstrap.address, request_timeout_ms=3_000)
+        async with parti.Worker(seen, sidecar.address, sources=[source]):
+            await publisher.publish("a", "1")
+            await seen.wait(1)
+            await bootstrap.close()
+            await advertised.close()
+            async with ServiceName(kafka.port + 5, kafka.port):
+                await publisher.publish("a", "2")
+                await seen.wait(2)
+    assert seen.texts == ["1", "2"]
