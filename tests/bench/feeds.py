@@ -1,4 +1,4 @@
-"""Feeds at full size, as rows for docs/streams.md: `python -m tests.bench.feeds WHAT`.
+"""Benchmark feeds at full size and print a Markdown table: `python -m tests.bench.feeds WHAT`.
 
 faults   drain, rebalance, graceful stop, kill -9, a freeze of 6 s
 moves    of one partition, 100 times
@@ -38,7 +38,7 @@ async def freezes(run: Run) -> None:
             await run.freeze(seconds, part)
 
 
-STORIES = {story.__name__: story for story in (faults, moves, freezes)}
+SCENARIOS = {scenario.__name__: scenario for scenario in (faults, moves, freezes)}
 
 
 async def row(folder: Path, broker: Broker, partitions: int, given: argparse.Namespace) -> str:
@@ -51,7 +51,7 @@ async def row(folder: Path, broker: Broker, partitions: int, given: argparse.Nam
         found = await large.measure(cluster, broker, steady_s=10, **load)
         return "; ".join(f"{figure:,.0f} {what}" for what, figure in found.items())
     async with under_load(Run(folder, given.members, partitions), [broker], **load) as run:
-        await STORIES[given.what](run)
+        await SCENARIOS[given.what](run)
     cluster, database = run.ledger.tallies.values()
     excused = [cluster.repeated[fault] for fault in MAY_REPEAT]
     figures = (
@@ -67,7 +67,7 @@ async def row(folder: Path, broker: Broker, partitions: int, given: argparse.Nam
 
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
-    parser.add_argument("what", choices=[*STORIES, "rate", "large"])
+    parser.add_argument("what", choices=[*SCENARIOS, "rate", "large"])
     parser.add_argument("--sources", nargs="+", choices=KINDS, default=list(KINDS))
     parser.add_argument("--partitions", nargs="+", type=int, default=[64])
     for name, default in {"members": 3, "rate": 500, "lease-ms": 2_000, "records": 100_000}.items():

@@ -1,4 +1,4 @@
-"""The command line, beside servers that run in the test's own loop."""
+"""Run the CLI in a thread, so that servers on the test's event loop keep running."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from parti_cli.main import root
 
 
 async def parti_command(line: str, *, fails: bool = False) -> str:
-    """What it prints; or, if it is to fail, its complaint."""
+    """Run a `parti` command and return its output, or its error message if it is expected to
+    fail.
+    """
     result = await asyncio.to_thread(CliRunner().invoke, root, shlex.split(line))
     assert bool(result.exit_code) == fails, (result.output, result.exception)
     return f"{result.output}{result.exception}" if fails else result.stdout

@@ -1,4 +1,4 @@
-"""Brokers that tests share; feeds look around and try again sooner here."""
+"""Shared brokers and handlers, and shorter poll and retry intervals for feeds."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from tests.feeds.servers import KINDS, running
 
 
 @pytest.fixture(autouse=True)
-def _hurry(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "LOOK_EVERY_S", 0.1)
-    monkeypatch.setattr(limits, "STUCK_LOOKS", 600)
+def _short_intervals(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "POLL_EVERY_S", 0.1)
+    monkeypatch.setattr(limits, "STUCK_POLLS", 600)
     monkeypatch.setattr(limits, "REFUSED_PAUSE_S", 0.1)
 
 
@@ -31,8 +31,8 @@ async def sidecar() -> AsyncIterator[FakeSidecar]:
 
 @pytest.fixture
 def database() -> Iterator[Database]:
-    with closing(Database()) as made:
-        yield made
+    with closing(Database()) as created:
+        yield created
 
 
 @pytest.fixture
@@ -43,13 +43,13 @@ def fenced(database: Database) -> Iterator[Seen]:
 
 @pytest.fixture(params=["cluster", "database"])
 def seen(request: pytest.FixtureRequest, fenced: Seen) -> Seen:
-    """A handler for each place of positions."""
+    """Return a handler whose positions are kept in the cluster or in a database."""
     return fenced if request.param == "database" else Seen()
 
 
 @pytest.fixture(scope="package")
 def brokers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str], Any]]:
-    """Each kind is started when it is first asked for."""
+    """Yield a function that returns the broker of a kind, and starts it on first use."""
     with ExitStack() as stack:
         yield cache(lambda kind: stack.enter_context(running(kind, tmp_path_factory.mktemp(kind))))
 

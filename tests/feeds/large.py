@@ -1,4 +1,4 @@
-"""What a feed costs a large cluster: commits, snapshots, and the time of a rolling update."""
+"""Measure the cost of a feed in a large cluster: commits, snapshots, and rolling-update time."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from tests.feeds.run import Run, under_load
 from tests.feeds.servers import Broker
 from tests.process.world import eventually
 
-# A hundred processes share the cores of one machine, so silence says little about one of them.
-PATIENT = ("--tick-ms=250", "--heartbeat-ms=500", "--election-ms=5000")
-SNAPSHOT_ENTRIES_PER_MEMBER = 10  # so that members start again from snapshots
-# Every member applies every commit. At their own pace fifty take all of two cores, and the leader
-# gets too little to answer members that come back. The commits of handovers are not slowed.
+# Long Raft timers: a hundred processes share one machine, so a silent member is rarely dead.
+LONG_TIMERS = ("--tick-ms=250", "--heartbeat-ms=500", "--election-ms=5000")
+SNAPSHOT_ENTRIES_PER_MEMBER = 10  # low, so that members restart from snapshots
+# Every member applies every commit. At the normal rate, fifty members saturate two cores and the
+# leader cannot answer restarted members. Final commits in handovers are not slowed.
 COMMITS_PER_S_IN_UPDATE = 3
 
 
@@ -26,19 +26,19 @@ class LargeRun(Run):
         super().__init__(folder, members, partitions)
         self._at_once = at_once  # learners; voters are replaced one by one
         self.keys = max(partitions, 100)
-        self.positions = ("database",)  # it commits to the cluster too
+        self.positions = ("database",)  # positions are also committed to the cluster
         self.flags += [
-            *PATIENT,
+            *LONG_TIMERS,
             f"--snapshot-every-entries={SNAPSHOT_ENTRIES_PER_MEMBER * members}",
         ]
-        self.snapshots: dict[str, int] = {}  # the sizes of those that were seen at m1
+        self.snapshots: dict[str, int] = {}  # sizes of the snapshots seen at m1, by file name
 
     async def next_to_replace(self, left: list[str]) -> list[str]:
-        self.note_snapshots()
+        self.record_snapshots()
         learners = {one.name for one in await self.member_list("m1") if one.role != "voter"}
         return [name for name in left if name in learners][: self._at_once] or left[:1]
 
-    def note_snapshots(self) -> bool:
+    def record_snapshots(self) -> bool:
         for one in self.cluster.files.data_directory("m1").glob("snapshot-*"):
             with contextlib.suppress(FileNotFoundError):
                 self.snapshots[one.name] = one.stat().st_size
@@ -46,7 +46,9 @@ class LargeRun(Run):
 
 
 async def measure(run: LargeRun, broker: Broker, steady_s: float, **load: int) -> dict[str, float]:
-    """Raises if a record was lost, repeated or out of order, or if commits pass their limit."""
+    """Return the measurements. Fail on a lost, repeated or reordered record, or too many
+    commits.
+    """
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(run.size))  # for restarts
     async with under_load(run, [broker], **load):
         began, published = time.monotonic(), run.published
@@ -59,7 +61,7 @@ async def measure(run: LargeRun, broker: Broker, steady_s: float, **load: int) -
             "records/s": (run.published - published) / seconds,
             "commits/s": commits / seconds,
         }
-        await eventually(run.note_snapshots, "there is a snapshot", 90)
+        await eventually(run.record_snapshots, "there is a snapshot", 90)
         run.ledger.commit_every_s = run.size // COMMITS_PER_S_IN_UPDATE
         figures["s for a rolling update"] = await run.rolling_update()
     return figures | {

@@ -1,4 +1,4 @@
-"""The database that real workers write to, and the judgement of what they wrote."""
+"""The database that real workers write to, and counts of repeated and reordered records."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from tests.process.line import DIE
 
 @dataclass
 class Tally:
-    """Of one feed. The records of each key are numbered from 0."""
+    """The records that one feed has run. The records of each key are numbered from 0."""
 
     done: set[tuple[str, int]] = field(default_factory=set)
     out_of_order: int = 0
-    repeated: Counter[str] = field(default_factory=Counter)  # by the fault before
+    repeated: Counter[str] = field(default_factory=Counter)  # by the preceding fault
 
     def count(self, key: str, number: int, fault: str) -> None:
         if (key, number) in self.done:
@@ -31,9 +31,9 @@ class Ledger:
         self.database = Database()
         self.tallies: dict[str, Tally] = {}
         self.fault = "start"
-        self.fatal: tuple[str, str] | None = None  # a member's worker dies in its next such call
-        self.commit_every_s = 0  # told to workers with each effect; 0: as they choose
-        self.slow: dict[str, float] = {}  # by feed: the seconds that its next handler takes
+        self.fatal: tuple[str, str] | None = None  # (member, call): that worker exits in that call
+        self.commit_every_s = 0  # sent to workers with each effect; 0 keeps the default
+        self.slow: dict[str, float] = {}  # by feed: the duration of its next handler, in seconds
 
     async def answer(self, member: str, verb: str, *arguments: Any) -> object:
         answer = await self._answer(verb, arguments)

@@ -1,4 +1,4 @@
-"""A broker in memory, a handler that notes what it gets, and a look at checkpoints."""
+"""An in-memory source, a recording handler, and helpers that read checkpoints."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.process.world import eventually
 
 
 class Memory(Source):
-    """With a seed its reads end and fail at random."""
+    """An in-memory source. With a seed, its reads end and fail at random."""
 
     name = "log"
 
@@ -120,7 +120,7 @@ async def checkpoints(client: parti.Client) -> list[Checkpoint]:
 
 
 async def stored(sidecar: FakeSidecar, holds: Callable[[Checkpoint], object]) -> None:
-    """Wait until a checkpoint is so."""
+    """Wait until some checkpoint satisfies `holds`."""
     found: list[Checkpoint] = []
 
     async def any_is() -> bool:

@@ -1,4 +1,4 @@
-"""Stands between a client and a broker, and spoils what the broker sends."""
+"""TCP relays between a client and a broker, which alter replies or change their target."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Self
 from tests.feeds.servers import Broker
 from tests.process.ports import HOST
 
-Spoil = Callable[[asyncio.StreamReader], AsyncIterator[bytes]]
+Alter = Callable[[asyncio.StreamReader], AsyncIterator[bytes]]
 
 
 async def chunks(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
@@ -25,14 +25,17 @@ async def _copy(data: AsyncIterator[bytes], writer: asyncio.StreamWriter) -> Non
 
 
 @contextlib.asynccontextmanager
-async def relay(broker: Broker, spoil: Spoil) -> AsyncIterator[str]:
-    """Gives its address; a connection breaks when `spoil` ends. Clients have to close first."""
+async def relay(broker: Broker, alter: Alter) -> AsyncIterator[str]:
+    """Yield the address of a relay that passes the broker's bytes through `alter`.
+
+    A connection breaks when `alter` returns. Clients must close before the block ends.
+    """
     serving = []
 
     async def serve(near: asyncio.StreamReader, to_near: asyncio.StreamWriter) -> None:
         serving.append(asyncio.current_task())
         far, to_far = await asyncio.open_connection(HOST, broker.relayed_port)
-        await asyncio.gather(_copy(chunks(near), to_far), _copy(spoil(far), to_near))
+        await asyncio.gather(_copy(chunks(near), to_far), _copy(alter(far), to_near))
 
     async with await asyncio.start_server(serve, HOST, broker.port + 1):
         yield f"{HOST}:{broker.port + 1}"

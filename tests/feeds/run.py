@@ -1,4 +1,4 @@
-"""A real cluster that reads real brokers under steady load, and the faults that it meets."""
+"""A real cluster that reads real brokers under steady load, and the faults to inject into it."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ MAY_REPEAT = ("kill", "freeze")
 
 
 async def publish_once(source: Any, key: str, number: int) -> None:
-    """NATS gets five seconds, which a busy machine may miss, and recognizes a second attempt."""
+    """Publish a record exactly once. NATS may time out under load, so retry with a message id."""
     if not isinstance(source, NatsStream):
         await source.publish(key, str(number))
         return
@@ -79,7 +79,7 @@ class Run(PatientWorld):
             self.published = burst.stop
 
     async def caught_up(self, more: int = 0) -> None:
-        """Until every feed has run what is published by now, and so many more."""
+        """Wait until every feed has run the records published so far, and `more` further ones."""
         wanted = set(map(self.record, range(self.published + more)))
 
         def all_ran() -> bool:
@@ -99,7 +99,9 @@ class Run(PatientWorld):
         await parti_command(f"{line} --addr {self.cluster.addresses('m1').admin}")
 
     async def wait_spread(self, members: int, partitions: int = 0) -> None:
-        """A larger cluster gets more time, and is asked less often."""
+        """Wait until partitions are spread evenly. A larger cluster gets more time and fewer
+        polls.
+        """
         fair = {partitions // members, -(-partitions // members)}
 
         async def is_even() -> bool:
@@ -123,7 +125,7 @@ class Run(PatientWorld):
         return left[:1]
 
     async def replace(self, member: str) -> None:
-        """As Kubernetes does in a rolling update: until the new pod is ready."""
+        """Restart a member and wait until its worker is attached, as in a rolling update."""
 
         async def attached() -> bool:
             await asyncio.sleep(POLL_S * 5)
@@ -136,7 +138,7 @@ class Run(PatientWorld):
         await asyncio.to_thread(self.cluster.restart, member)
         await self.spread()
 
-    # --- faults; the graceful ones come first, so that no late repetition is counted as theirs ---
+    # --- faults; run graceful ones first, so that a late repetition is not attributed to them ---
 
     async def graceful_faults(self) -> None:
         async with self.fault("drain"):
@@ -160,7 +162,7 @@ class Run(PatientWorld):
             await self.spread()
 
     async def rolling_update(self) -> float:
-        """Gives its seconds."""
+        """Replace every member, and return the duration in seconds."""
         began = time.monotonic()
         async with self.fault("update"):
             left = self.cluster.running()
@@ -177,7 +179,9 @@ class Run(PatientWorld):
         await self.start_again("m2")
 
     async def crash_in(self, call: str) -> None:
-        """After an "effect", the last commit ("revoked"), or a release ("assigned")."""
+        """Kill a worker after an "effect", its final commit ("revoked"), or a release
+        ("assigned").
+        """
         async with self.fault("kill"):
             source, target = ("m1", "m2") if call == "assigned" else ("m2", "m1")
             await self.move(0, source, "m1")
@@ -196,7 +200,7 @@ class Run(PatientWorld):
             self.resume("m3", part)
             await self.spread()
 
-    def complaints(self) -> list[str]:
+    def violations(self) -> list[str]:
         found = []
         for feed, tally in self.ledger.tallies.items():
             allowed = () if feed.endswith("database") else MAY_REPEAT
@@ -226,7 +230,9 @@ async def started(run: Run, lease_ms: int) -> AsyncIterator[None]:
 async def under_load(
     run: Run, brokers: Sequence[Broker], *, rate: int = 200, lease_ms: int = 2_000
 ) -> AsyncIterator[Run]:
-    """Fails at its end if a record was lost, out of order, or repeated without a reason."""
+    """Run a cluster under load. On exit, fail if a record was lost, reordered or wrongly
+    repeated.
+    """
     partitions = run.partitions
     streams = [(one.kind, one.address, await one.stream(partitions), partitions) for one in brokers]
     for kind, *_ in streams:
@@ -245,4 +251,4 @@ async def under_load(
             run.enough = True
             await run.publishing
         await run.caught_up()
-        assert not run.complaints(), run.complaints()
+        assert not run.violations(), run.violations()

@@ -23,7 +23,7 @@ from redis.asyncio import Redis
 from parti.feeds import SourceError
 from parti.nats import prepare, stream_config
 from parti.nats._server import ApiError, Server
-from parti_cli.lock import exec_child as tether
+from parti_cli.lock import exec_child
 from tests.feeds.sources import source_of
 from tests.process.ports import HOST, claimed_base_port
 from tests.process.world import eventually
@@ -34,13 +34,13 @@ USER, PASSWORD = "shop", "open/sesame@1"
 
 
 def certificate(folder: Path) -> Path:
-    """One file with a key and a certificate for loopback, which signs itself."""
+    """Return a file with a key and a self-signed certificate for loopback."""
     if not (path := folder / "tls.pem").exists():
         command = ["openssl", "req", "-x509", "-nodes", "-subj", "/CN=broker", "-keyout", "-"]
         command += ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"]
         command += ["-addext", f"subjectAltName=IP:{HOST}"]
-        made = subprocess.run(command, check=True, capture_output=True, timeout=START_S)
-        path.write_bytes(made.stdout)
+        created = subprocess.run(command, check=True, capture_output=True, timeout=START_S)
+        path.write_bytes(created.stdout)
     return path
 
 
@@ -60,14 +60,14 @@ class Broker:
     def command(self) -> list[object]: ...
 
     def secure(self) -> None:
-        """Ask for TLS and a password from the next start on."""
+        """Require TLS and a password from the next start on."""
 
     async def create(self, name: str, partitions: int) -> None: ...
 
     async def delete(self, name: str) -> None: ...
 
     async def trim(self, name: str, keep: int) -> None:
-        """Of a stream with one partition."""
+        """Delete all but the last `keep` records of a stream with one partition."""
 
     async def stream(self, partitions: int = 1) -> str:
         name = f"s{secrets.token_hex(4)}"
@@ -78,13 +78,15 @@ class Broker:
         return source_of(self.kind, self.address, name, partitions)
 
     def start(self) -> None:
-        """In the main thread: the server dies with the thread that started it."""
-        tethered = [sys.executable, "-I", "-S", tether.__file__, os.getpid(), *self.command()]
+        """Start the server. Call this in the main thread: the server dies with its parent
+        thread.
+        """
+        command = [sys.executable, "-I", "-S", exec_child.__file__, os.getpid(), *self.command()]
         log = self.folder / "log"
         with log.open("ab") as output:
-            # Linux shares the processor by session, and each sidecar has one of its own.
+            # Linux shares CPU time by session, and each sidecar has its own session.
             self._process = subprocess.Popen(
-                list(map(str, tethered)), stdout=output, stderr=output, start_new_session=True
+                list(map(str, command)), stdout=output, stderr=output, start_new_session=True
             )
         deadline = time.monotonic() + START_S
         while True:
@@ -112,7 +114,7 @@ class Nats(Broker):
         self.arguments = ("--tlsverify", *files, "--user", USER, "--pass", PASSWORD)
 
     async def publish(self, subject: str, *payloads: object) -> None:
-        """As a publisher that knows nothing of parti."""
+        """Publish with a plain NATS client, without parti."""
         async with await connect(self.address) as client:
             for payload in payloads:
                 await client.jetstream().publish(subject, str(payload).encode(), timeout=30)

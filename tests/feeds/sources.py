@@ -1,4 +1,4 @@
-"""A source by the name of its kind; a worker imports only the clients that it needs."""
+"""Create a source by broker kind, importing only that broker's client."""
 
 from __future__ import annotations
 

@@ -59,7 +59,7 @@ async def test_any_key_and_payload_arrives_in_its_partition(broker: Broker, fenc
     assert {one.headers["Status"] for one in fenced.messages} == {"grün"}
 
 
-async def test_a_connection_that_breaks_with_records_on_their_way(
+async def test_a_broken_connection_loses_and_repeats_no_record(
     broker: Broker, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
     name = await broker.stream()
@@ -83,7 +83,7 @@ async def test_a_connection_that_breaks_with_records_on_their_way(
 
 
 @pytest.mark.parametrize("kind", ["nats", "redis"])
-async def test_a_server_that_is_killed_and_started_again(
+async def test_a_feed_resumes_after_its_server_is_killed_and_restarted(
     kind: str, tmp_path: Path, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
     with running(kind, tmp_path) as broker:
@@ -94,7 +94,7 @@ async def test_a_server_that_is_killed_and_started_again(
         ):
             await fenced.wait(1)
             if kind == "nats":
-                await broker.edit(name)  # it is the same stream all the same
+                await broker.edit(name)  # an edit must not look like a recreation
             broker.kill()
             await stored(sidecar, lambda one: one.error and one.lag is None)
             broker.start()
@@ -105,7 +105,9 @@ async def test_a_server_that_is_killed_and_started_again(
     assert fenced.texts == ["1", "2"]
 
 
-async def test_a_feed_starts_where_it_is_told(broker: Broker, sidecar: FakeSidecar) -> None:
+async def test_a_feed_starts_at_new_records_or_at_a_time(
+    broker: Broker, sidecar: FakeSidecar
+) -> None:
     name, seen = await broker.stream(), Seen()
     await publish(broker, name, 1)
     await asyncio.sleep(0.005)  # brokers count in milliseconds
@@ -122,7 +124,9 @@ async def test_a_feed_starts_where_it_is_told(broker: Broker, sidecar: FakeSidec
     assert found == [("new", 3), ("time", 2), ("time", 3)]
 
 
-async def test_lag_and_a_dead_letter(broker: Broker, sidecar: FakeSidecar, seen: Seen) -> None:
+async def test_lag_is_reported_and_a_failing_record_becomes_a_dead_letter(
+    broker: Broker, sidecar: FakeSidecar, seen: Seen
+) -> None:
     name, dead = await broker.stream(), await broker.stream()
     await publish(broker, name, *range(20))
     seen.gates["3"], seen.failing = asyncio.Event(), {"3"}
@@ -162,7 +166,7 @@ async def test_a_stream_that_was_recreated_is_noticed(
     await broker.create(name, 1)
     await publish(broker, name, 3, 4, 5)
     async with parti.Worker(seen, sidecar.address, sources=[seen.feed(broker.source(name))]):
-        if broker.kind == "redis":  # its ids go on rising
+        if broker.kind == "redis":  # its ids keep rising
             await stored(sidecar, lambda one: one.gaps == 1)
         else:
             await stored(sidecar, lambda one: "recreated" in one.error)
@@ -173,7 +177,9 @@ async def test_a_stream_that_was_recreated_is_noticed(
     assert seen.by_key() == {"a": [1, 2, 3, 4, 5]}
 
 
-async def test_what_does_not_fit_is_refused_at_start(broker: Broker, sidecar: FakeSidecar) -> None:
+async def test_a_mismatched_or_missing_stream_is_refused_at_start(
+    broker: Broker, sidecar: FakeSidecar
+) -> None:
     name = await broker.stream(3)
     with pytest.raises(SourceError, match="has 3 partitions and the cluster 1"):
         await parti.Worker(Seen(), sidecar.address, sources=[broker.source(name, 3)]).run()

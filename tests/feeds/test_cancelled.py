@@ -1,4 +1,4 @@
-"""Code that cancels its own task, as a watchdog does, has failed once and is called again."""
+"""User code that cancels its own task, as a watchdog does, counts as failed and is retried."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ from tests.feeds.memory import Memory, Seen, stored
 
 
 @pytest.mark.parametrize("place", ["open", "read", "lag", "positions", "dead_letters", "handler"])
-async def test_a_feed_goes_on(sidecar: FakeSidecar, place: str) -> None:
+async def test_a_feed_continues_after_user_code_cancels_its_own_task(
+    sidecar: FakeSidecar, place: str
+) -> None:
     places = {place}
 
     async def cancel_once(here: str) -> None:
@@ -89,7 +91,9 @@ asyncio.run(main())
 """
 
 
-async def test_a_loop_that_ends_is_no_failure_of_a_record(sidecar: FakeSidecar) -> None:
+async def test_event_loop_shutdown_is_not_counted_as_a_handler_failure(
+    sidecar: FakeSidecar,
+) -> None:
     command = [sys.executable, "-c", LEAVES_ITS_WORKER_RUNNING, sidecar.address]
     ended = await asyncio.to_thread(run, command, stdout=PIPE, timeout=60, check=True)
     assert ended.stdout == b"0\n"

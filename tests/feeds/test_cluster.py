@@ -20,12 +20,14 @@ from tests.process.world import eventually
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(400)]
 
 Brokers = Callable[[str], Broker]
-NEVER_OVER_MS = 30_000  # a lease that no busy machine lets lapse
+LONG_LEASE_MS = 30_000  # long enough not to expire on a busy machine
 
 
-async def test_nothing_graceful_repeats_a_record(tmp_path: Path, brokers: Brokers) -> None:
+async def test_drains_moves_splits_and_updates_repeat_no_record(
+    tmp_path: Path, brokers: Brokers
+) -> None:
     every = [brokers(kind) for kind in KINDS]
-    async with under_load(Run(tmp_path, 3, 6), every, rate=100, lease_ms=NEVER_OVER_MS) as run:
+    async with under_load(Run(tmp_path, 3, 6), every, rate=100, lease_ms=LONG_LEASE_MS) as run:
         await run.graceful_faults()
         await run.split(2)
         await run.moves(100)
@@ -39,13 +41,17 @@ async def test_nothing_graceful_repeats_a_record(tmp_path: Path, brokers: Broker
         await run.rolling_update()
 
 
-async def test_commits_snapshots_and_a_rolling_update(tmp_path: Path, nats: Broker) -> None:
+async def test_commits_stay_bounded_and_a_rolling_update_loses_no_record(
+    tmp_path: Path, nats: Broker
+) -> None:
     run = large.LargeRun(tmp_path, members=3, partitions=30)
-    figures = await large.measure(run, nats, steady_s=1, lease_ms=NEVER_OVER_MS)
+    figures = await large.measure(run, nats, steady_s=1, lease_ms=LONG_LEASE_MS)
     assert figures["snapshots seen"]
 
 
-async def test_kills_freezes_and_a_lost_quorum(tmp_path: Path, brokers: Brokers) -> None:
+async def test_kills_freezes_and_a_lost_quorum_lose_no_record(
+    tmp_path: Path, brokers: Brokers
+) -> None:
     run = Run(tmp_path, 3, 6)
     run.ledger.fault = "freeze"  # a busy machine may let a lease lapse before the first fault
     async with under_load(run, [brokers(kind) for kind in KINDS], rate=100):

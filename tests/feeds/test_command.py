@@ -12,7 +12,7 @@ from tests.feeds.commands import parti_command
 from tests.feeds.memory import Memory, Seen, stored
 
 
-async def test_a_person_finds_a_failing_record_skips_it_and_replays(sidecar: FakeSidecar) -> None:
+async def test_a_user_finds_a_failing_record_skips_it_and_replays(sidecar: FakeSidecar) -> None:
     source, seen, at = Memory(), Seen(), f"--addr {sidecar.address}"
     source.add("a", 1, 2, 3)
     seen.failing = {"2"}
@@ -42,6 +42,8 @@ async def test_a_person_finds_a_failing_record_skips_it_and_replays(sidecar: Fak
         ("--all --to '2026-05-01 12:00 utc'", "there is no feed log"),
     ],
 )
-async def test_mistakes_are_named(sidecar: FakeSidecar, options: str, words: str) -> None:
+async def test_set_position_explains_invalid_options(
+    sidecar: FakeSidecar, options: str, words: str
+) -> None:
     line = f"feeds set-position log {options} --addr {sidecar.address}"
     assert words in await parti_command(line, fails=True)

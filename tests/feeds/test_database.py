@@ -79,7 +79,7 @@ async def test_a_skip_lasts_only_if_the_handler_stores_positions(
     assert [number for _, number in database.effects] == effects
 
 
-async def test_children_fence_their_parent_and_go_on_from_its_last_effect(
+async def test_children_fence_their_parent_and_continue_from_its_last_effect(
     sidecar: FakeSidecar, database: Database
 ) -> None:
     source = Memory()

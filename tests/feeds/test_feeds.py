@@ -1,4 +1,4 @@
-"""What holds for every source: order, positions, leases, failures. The broker is in memory."""
+"""Behaviour common to all sources, with an in-memory one: order, positions, leases, failures."""
 
 from __future__ import annotations
 
@@ -195,7 +195,7 @@ async def test_reading_ahead_is_bounded_in_bytes(sidecar: FakeSidecar, part: str
     assert source.given == 3
 
 
-async def test_a_feed_goes_on_only_when_the_dead_letter_is_safe(sidecar: FakeSidecar) -> None:
+async def test_a_feed_continues_only_after_the_dead_letter_is_stored(sidecar: FakeSidecar) -> None:
     source, seen, calls = Memory(), Seen(), []
     seen.failing = {"1"}
     source.add("a", 1, 2)
@@ -286,14 +286,14 @@ async def test_another_number_of_partitions_is_refused_at_start(sidecar: FakeSid
 
 
 class Late(Memory):
-    trouble: Exception | None = ConnectionError()
+    failure: Exception | None = ConnectionError()
 
     async def open(self) -> None:
-        if self.trouble:
-            raise self.trouble
+        if self.failure:
+            raise self.failure
 
 
-async def test_a_broker_that_comes_late_is_read_whatever_moved(sidecar: FakeSidecar) -> None:
+async def test_a_broker_that_becomes_reachable_after_a_move_is_read(sidecar: FakeSidecar) -> None:
     source, seen = Late(), Seen()
     source.add("a", 1)
     async with (
@@ -302,27 +302,27 @@ async def test_a_broker_that_comes_late_is_read_whatever_moved(sidecar: FakeSide
     ):
         await client.send(key="a", payload="direct")
         await sidecar.move(0)
-        source.trouble = None
+        source.failure = None
         await seen.wait(2)
 
 
-async def test_a_broker_that_never_answered_is_told_and_leaves_the_start_as_it_is(
+async def test_an_unreachable_broker_is_reported_without_changing_the_start_position(
     sidecar: FakeSidecar,
 ) -> None:
     source, seen = Late(), Seen()
     source.add("a", 1)
     async with parti.Worker(seen, sidecar.address, sources=[Feed(source, start="new")]):
         await stored(sidecar, lambda one: one.error == "not connected: ConnectionError")
-        source.trouble = None
+        source.failure = None
         await stored(sidecar, lambda one: one.position == "1" and not one.error)
-    source.trouble = PermissionError()
+    source.failure = PermissionError()
     for key in "abcdefgh":
         source.add(key, 2)
     async with parti.Worker(seen, sidecar.address, sources=[source]):
         await stored(sidecar, lambda one: one.position == "1" and "Permission" in one.error)
         await sidecar.split(2)
         await stored(sidecar, lambda one: not one.epoch)
-        source.trouble = None
+        source.failure = None
         await seen.wait(8)
     assert seen.texts == ["2"] * 8
 
@@ -330,7 +330,7 @@ async def test_a_broker_that_never_answered_is_told_and_leaves_the_start_as_it_i
 async def test_a_handler_that_hangs_counts_as_stalled(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("parti.feeds._limits.STUCK_LOOKS", 2)
+    monkeypatch.setattr("parti.feeds._limits.STUCK_POLLS", 2)
     source, seen = Memory(), Seen()
     seen.gates["2"] = asyncio.Event()
     source.add("a", 1, 2)
@@ -359,11 +359,11 @@ async def test_a_worker_stops_while_its_source_is_opening(
     assert steps == ["open", "close"]
 
 
-async def test_a_late_refusal_ends_the_worker(sidecar: FakeSidecar) -> None:
+async def test_a_source_error_after_the_start_stops_the_worker(sidecar: FakeSidecar) -> None:
     source = Late()
     running = asyncio.ensure_future(parti.Worker(Seen(), sidecar.address, sources=[source]).run())
     await sidecar.wait_started()
-    source.trouble = SourceError("no such stream")
+    source.failure = SourceError("no such stream")
     with pytest.raises(SourceError, match="no such stream"):
         await running
 
@@ -380,7 +380,7 @@ async def test_a_late_refusal_ends_the_worker(sidecar: FakeSidecar) -> None:
         ({"dead_letters": print}, "async def"),
         ({"positions": print}, "async def"),
         ({"name": "other", "positions": asyncio.sleep}, 'concurrency="partition"'),
-        ({}, "two feeds have one name"),
+        ({}, "same name"),
     ],
 )
 def test_wrong_settings_are_named(settings: dict[str, Any], words: str) -> None:

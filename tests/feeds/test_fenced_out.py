@@ -10,7 +10,7 @@ import pytest
 
 import parti
 from parti.feeds import Feed, SourceError
-from parti.feeds._start import first_checkpoint, note_error
+from parti.feeds._start import first_checkpoint, store_error
 from parti.testing import FakeSidecar
 from parti_common.formats.checkpoints import Checkpoint, Slot
 from parti_sidecar.metrics.catalog.feeds import FEEDS
@@ -54,5 +54,5 @@ async def test_a_former_owner_leaves_the_checkpoint_of_its_successor_alone(
         await client.kv.put(SLOT.key, successors.encoded())
         with pytest.raises(SourceError, match="epoch 1 is over"):
             await first_checkpoint(Feed(Memory()), former, client.kv)
-        await note_error(SLOT, former, client.kv, "an error of the former owner")
+        await store_error(SLOT, former, client.kv, "an error of the former owner")
         assert await checkpoints(client) == [successors]

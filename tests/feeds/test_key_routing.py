@@ -1,4 +1,4 @@
-"""One key is in one hand, also where the broker has another hash than the sidecars."""
+"""Direct messages run in the partition of their key's records, whatever hash the broker uses."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def test_a_message_is_refused_where_the_records_of_its_key_do_not_run() ->
 
 
 @pytest.mark.parametrize("concurrency", ["partition", "key"])
-async def test_what_the_source_sends_meets_its_records_through_splits(
+async def test_source_send_reaches_the_partition_of_the_records_across_splits(
     concurrency: Any, fenced: Seen
 ) -> None:
     source, seen = Foreign(2), fenced if concurrency == "partition" else Seen()

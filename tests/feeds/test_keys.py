@@ -43,11 +43,13 @@ def test_the_sarama_hash_places_keys_as_sarama_1_45_does() -> None:
         ("o.{partition}.>", "o.7.>", "o.7.x", b""),
     ],
 )
-def test_templates(text: str, filtered: str, subject: str, key: bytes) -> None:
+def test_a_template_gives_the_filter_and_extracts_the_key(
+    text: str, filtered: str, subject: str, key: bytes
+) -> None:
     assert (Template(text).filter(7), Template(text).key_in(subject)) == (filtered, key)
 
 
 @pytest.mark.parametrize("text", ["", "o", "o.>", "o..*", "o.p{partition}", "{key}.{key}", "a b.*"])
 def test_wrong_templates_are_refused(text: str) -> None:
-    with pytest.raises(ValueError, match=r"is no subject|needs one"):
+    with pytest.raises(ValueError, match=r"invalid subject|needs one"):
         Template(text)

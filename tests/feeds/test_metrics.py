@@ -1,4 +1,4 @@
-"""Sidecars make metrics of the checkpoints of their own partitions."""
+"""Sidecars export metrics from the checkpoints of their own partitions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from parti_sidecar.metrics.catalog.feeds import FEEDS
 from parti_sidecar.metrics.feeds import owned_checkpoints
 
 
-async def test_only_what_is_owned_present_and_known_counts(sidecar: FakeSidecar) -> None:
+async def test_metrics_count_only_current_valid_checkpoints_of_owned_partitions(
+    sidecar: FakeSidecar,
+) -> None:
     values = {
         "a/2/0": Checkpoint(1, lag=100).encoded(),  # before a split
         "a/16/0": Checkpoint(2, lag=1, gaps=4).encoded(),

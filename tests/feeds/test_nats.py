@@ -1,4 +1,4 @@
-"""What is special about JetStream: preparing streams, consumers, and servers in a cluster."""
+"""JetStream: preparing streams, consumers, and servers in a cluster."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ async def test_a_stream_with_records_is_copied(nats: Nats, sidecar: FakeSidecar)
     assert seen.by_key() == {"a": [1, 2]}
 
 
-async def test_publishers_that_choose_the_partition_meet_direct_messages(nats: Nats) -> None:
+async def test_publishers_that_choose_the_partition_agree_with_direct_messages(nats: Nats) -> None:
     await nats.call("STREAM.CREATE", "OWN", {"name": "OWN", "subjects": ["own.>"]})
     await nats.publish(f"own.{parti.partition_of('a.b', 8)}.a.b", 1)
     stream = NatsStream("OWN", nats.address, subject="own.{{partition}}.{{key}}", partitions=8)
@@ -101,7 +101,7 @@ async def test_streams_that_do_not_fit_are_refused(nats: Nats, sidecar: FakeSide
             await parti.Worker(Seen(), sidecar.address, sources=[source]).run()
 
 
-async def test_consumers_at_their_limit_and_deleted_by_hand(
+async def test_a_feed_recovers_from_the_consumer_limit_and_from_deleted_consumers(
     nats: Nats, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
     async def names() -> list[str]:
@@ -109,7 +109,8 @@ async def test_consumers_at_their_limit_and_deleted_by_hand(
 
     async def delete_all() -> None:
         for name in await names():
-            with contextlib.suppress(ApiError):  # one that measured the lag is gone already
+            # a consumer that measured the lag may be gone already
+            with contextlib.suppress(ApiError):
                 await nats.call("CONSUMER.DELETE", "FULL", None, name)
 
     await nats.create("FULL", 1, max_consumers=2)
@@ -125,7 +126,7 @@ async def test_consumers_at_their_limit_and_deleted_by_hand(
     assert fenced.texts == ["1", "2"]
 
 
-async def test_a_full_stream_is_read_although_its_beginning_runs_away(
+async def test_a_full_stream_is_read_while_retention_deletes_its_oldest_records(
     nats: Nats, sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await nats.create("RING", 1, max_msgs=2)
@@ -159,28 +160,28 @@ async def test_an_idle_partition_keeps_up_with_retention(nats: Nats) -> None:
         await eventually(both_are_at_the_end, "both positions are at the end")
 
 
-async def test_deliveries_that_are_lost_repeated_and_reordered(
+async def test_lost_repeated_and_reordered_deliveries_run_once_and_in_order(
     nats: Nats, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
     name = await nats.stream()
     await nats.publish(f"{name}.a", *range(40))
     plan = [(b"5", "lose"), (b"15", "repeat"), (b"25", "delay"), (b"39", "lose")]
-    spoilt: set[bytes] = set()  # subscriptions: a second fault in one would not count
+    altered: set[bytes] = set()  # subscriptions; a second fault in one has no effect
 
-    async def spoil(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
+    async def alter(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
         delayed = b""
         while frame := await reader.readline():
             what, words = "", frame.split()
             if words[0] in (b"MSG", b"HMSG"):
                 frame += (body := await reader.readexactly(int(words[-1]) + 2))
-                if plan and body.strip() == plan[0][0] and words[2] not in spoilt:
-                    spoilt.add(words[2])
+                if plan and body.strip() == plan[0][0] and words[2] not in altered:
+                    altered.add(words[2])
                     what = plan.pop(0)[1]
             yield {"": frame, "repeat": frame * 2}.get(what, b"") + delayed
             delayed = frame if what == "delay" else b""
 
     async with (
-        relay(nats, spoil) as address,
+        relay(nats, alter) as address,
         parti.Worker(fenced, sidecar.address, sources=[fenced.feed(NatsStream(name, address))]),
     ):
         await fenced.wait(40)
@@ -198,7 +199,7 @@ async def test_a_close_that_is_cancelled_leaves_no_socket(nats: Nats) -> None:
 
 
 @pytest.mark.timeout(400)
-async def test_each_of_three_servers_is_killed_and_then_two(
+async def test_a_feed_survives_the_loss_of_each_of_three_servers_and_then_of_two(
     tmp_path: Path, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
     with three_nats_servers(tmp_path) as servers:
@@ -214,7 +215,9 @@ async def test_each_of_three_servers_is_killed_and_then_two(
             await eventually(lambda: text in fenced.texts, f"record {text} has run", 90)
 
         async def all_are_current() -> None:
-            """A kill before that would be the loss of two copies, not of one."""
+            """Raise unless both replicas are current; otherwise the next kill would lose two
+            copies.
+            """
             cluster = (await servers[0].call("STREAM.INFO", "R3"))["cluster"]
             if [one["current"] for one in cluster.get("replicas", ())] != [True, True]:
                 raise ApiError(cluster)
@@ -235,6 +238,6 @@ async def test_each_of_three_servers_is_killed_and_then_two(
             for server in servers[:2]:
                 server.start()
             await one_more()
-    # A publisher that insists may store a record twice, so it is the sequences that are judged.
+    # A retried publish may store a record twice, so compare sequences instead of payloads.
     sequences = [int(one.position.partition("@")[0]) for one in fenced.messages]
     assert sequences == list(range(1, len(sequences) + 1))

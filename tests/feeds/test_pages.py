@@ -1,4 +1,4 @@
-"""The code of docs/streams.md and the bridge run as they stand."""
+"""Run the code of docs/streams.md and the bridge example unchanged."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def prepare_as_shown(page: str, nats: Nats) -> None:
 
 
 @pytest.mark.external
-async def test_the_first_worker(nats: Nats) -> None:
+async def test_the_first_worker_of_the_page_prints_a_record(nats: Nats) -> None:
     await prepare_as_shown(PAGE.read_text(), nats)
     await nats.publish("orders.alice", "paid")
     async with FakeSidecar(partitions=64) as sidecar, python(sidecar, nats, "-c", WORKER) as worker:
@@ -55,13 +55,13 @@ async def test_the_first_worker(nats: Nats) -> None:
 
 
 @pytest.mark.external
-async def test_a_stream_of_arloliu_parti_is_kept(nats: Nats) -> None:
+async def test_prepare_adopts_an_existing_stream_of_arloliu_parti(nats: Nats) -> None:
     await nats.call("STREAM.CREATE", "EVENTS", {"name": "EVENTS", "subjects": ["events.>"]})
     await nats.publish("events.3.a", 1)
     await prepare_as_shown(PAGE.with_name("from-arloliu-parti.md").read_text(), nats)
 
 
-async def test_the_source_of_ones_own(
+async def test_the_custom_source_of_the_page_is_read(
     sidecar: FakeSidecar, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -74,7 +74,7 @@ async def test_the_source_of_ones_own(
 
 
 @pytest.mark.external
-async def test_the_statements_in_postgres() -> None:
+async def test_the_fencing_statements_work_in_postgres() -> None:
     take_over, advance = (
         sql.replace(":slot", "$1").replace(":epoch", "$2").replace(":position", "$3")
         for sql in (TAKE_OVER, ADVANCE)

@@ -1,4 +1,6 @@
-"""Real brokers that want TLS and a password; NATS and Redis also want the client's certificate."""
+"""Real brokers that require TLS and a password; NATS and Redis also require a client
+certificate.
+"""
 
 from __future__ import annotations
 
@@ -85,14 +87,14 @@ async def test_only_the_right_password_and_a_trusted_server_give_records(
         with pytest.raises((OSError, errors.Error, RedisError, KafkaError)) as raised:
             async with source_at(secured, name, password, trusted):
                 pass
-        told = f"{raised.value!r} {raised.value} {caplog.text}".lower()  # aiokafka only logs it
-        assert (cause in told, "sesame" in told) == (True, False), told
+        reported = f"{raised.value!r} {raised.value} {caplog.text}".lower()  # aiokafka only logs it
+        assert (cause in reported, "sesame" in reported) == (True, False), reported
     async with parti.Worker(seen, sidecar.address, sources=[source]):
         await stored(sidecar, lambda one: seen.texts == ["1"] and one.lag == 0)
-    await eventually(lambda: not connected_to(secured), "TLS has said goodbye")
+    await eventually(lambda: not connected_to(secured), "the TLS connections are closed")
 
 
-async def test_a_client_that_wants_tls_does_not_go_on_without(nats: Nats) -> None:
+async def test_a_tls_url_is_refused_by_a_server_without_tls(nats: Nats) -> None:
     with pytest.raises(errors.SecureConnWantedError):
         async with NatsStream("ANY", url_of("tls", nats)):
             pass

@@ -46,7 +46,7 @@ def test_a_url_in_place_of_the_name_is_not_quoted(source: Callable[..., Source])
     assert "sesame" not in str(raised.value)
 
 
-def test_sound_urls_pass() -> None:
+def test_valid_urls_are_accepted() -> None:
     REDIS("orders", "rediss://shop:a%2Fb@[::1]:6380/2")
     REDIS("orders", "redis://127.0.0.1?password=a@b")
     REDIS("orders", "unix:///run/redis@shop/socket")
@@ -54,7 +54,7 @@ def test_sound_urls_pass() -> None:
 
 
 @pytest.mark.parametrize("scheme", ["SSL", "sasl_ssl"])
-def test_kafka_does_not_drop_a_wish_for_tls(scheme: str) -> None:
+def test_a_kafka_tls_scheme_requires_a_tls_security_protocol(scheme: str) -> None:
     with pytest.raises(ValueError, match=f'security_protocol="{scheme.upper()}"'):
         KafkaTopic("orders", f"{scheme}://127.0.0.1:9093")
     KafkaTopic("orders", f"{scheme}://127.0.0.1:9093", security_protocol=scheme.upper())
@@ -66,6 +66,6 @@ def test_a_name_from_an_unset_variable_is_refused(source: Callable[..., object])
         source(None)
 
 
-def test_servers_with_any_separator() -> None:
+def test_servers_may_be_separated_by_commas_semicolons_or_spaces() -> None:
     assert servers_of("a:1 b:2;c, d", "", "") == ["a:1", "b:2", "c", "d"]
     assert servers_of("u:x;y@a,b", "", "") == ["u:x;y@a", "b"]

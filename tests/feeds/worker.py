@@ -1,7 +1,8 @@
-"""The application beside real sidecars: `python -m tests.feeds.worker PORT SOURCES POSITIONS...`.
+"""A worker for real sidecars: `python -m tests.feeds.worker PORT SOURCES POSITIONS...`.
 
-Each source is a feed for each place of positions: "cluster", "database". The database is the test's
-`Ledger`, which also hears of callbacks. It may answer anything with "die", an effect with seconds.
+Each source is read by one feed per position store: "cluster" or "database". The database is the
+test's `Ledger`, which is also notified of callbacks. It can answer any call with "die", and an
+effect with a delay in seconds.
 """
 
 from __future__ import annotations

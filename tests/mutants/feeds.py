@@ -1,4 +1,4 @@
-"""Sabotages. Feeds: what may run, and which position is stored."""
+"""Mutants of feeds: which records may run, and which position is stored."""
 
 from __future__ import annotations
 
@@ -67,11 +67,22 @@ FEEDS: Final = (
     ),
     Mutant(
         "ancestors-position-forgotten",
-        "a child neither fences its parent nor goes on from its last effect",
+        "a child neither fences its parent nor continues from its last effect",
         "parti/feeds/_start.py",
         "position_in_database",
-        "for one in slots_of(feed, tenure):",
-        "for one in slots_of(feed, tenure)[:1]:",
-        (_DATABASE + "children_fence_their_parent_and_go_on_from_its_last_effect",),
+        "for one in slots_of(feed, owned):",
+        "for one in slots_of(feed, owned)[:1]:",
+        (_DATABASE + "children_fence_their_parent_and_continue_from_its_last_effect",),
+    ),
+    Mutant(
+        "crash-not-counted",
+        "a record starts after a crash without a committed count, so it can kill workers forever",
+        "parti/feeds/_reading.py",
+        "Reading._run_counted",
+        "self._guard.starting(message.position)",
+        "self._guard.stop_isolating()",
+        (
+            "tests/feeds/test_crashes.py::test_a_record_that_kills_its_workers_becomes_a_dead_letter",
+        ),
     ),
 )

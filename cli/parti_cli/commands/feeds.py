@@ -1,4 +1,4 @@
-"""`parti feeds`: how far workers have read their streams, and setting that by hand."""
+"""`parti feeds`: show and set the positions of feeds."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ from parti_proto import kv_pb2
 
 __all__ = ["feeds"]
 
-_TRIES_MAX = 100  # to get a write in between two commits of the owner
+_TRIES_MAX = 100  # compare-and-set attempts, which race with the owner's commits
 
 
 @click.group()
 def feeds() -> None:
-    """How far workers have read their streams; set positions.
+    """Show how far workers have read their streams, and set positions.
 
-    Owners note their lag every 5 seconds. No command here connects to a broker.
+    Owners store their lag every 5 seconds. These commands do not connect to a broker.
     """
 
 
@@ -41,7 +41,7 @@ def feeds() -> None:
 @click.argument("feed", required=False)
 @app_options
 def list_(settings: Settings, feed: str | None) -> None:
-    """All feeds, or the partitions of one.
+    """List all feeds, or the partitions of one feed.
 
     JSON: [{feed, partitions, lag, stalled, dead_letters, gaps, error}]; of one feed: [{partition,
     epoch, position, wanted, lag, dead_letters, gaps, error}]. A lag that is not known is null.
@@ -65,7 +65,7 @@ def list_(settings: Settings, feed: str | None) -> None:
 @feeds.command("set-position")
 @click.argument("feed")
 @click.option("--to", metavar="first|new|TIME", help="A time is like 2026-05-01T12:00Z.")
-@click.option("--after", metavar="POSITION", help="Behind this record of one partition.")
+@click.option("--after", metavar="POSITION", help="Continue after this position.")
 @click.option("--partition", type=PARTITION, help="Only this partition.")
 @click.option("--all", "everywhere", is_flag=True, help="Every partition.")
 @app_options
@@ -102,15 +102,15 @@ def set_position(
 
 @feeds.command()
 @click.argument("feed")
-@click.confirmation_option(prompt="A worker that still has this feed will start it anew. Go on?")
+@click.confirmation_option(prompt="A worker that still has this feed will restart it. Continue?")
 @app_options
 def forget(settings: Settings, feed: str) -> None:
-    """Delete the positions of a feed that no worker has any more, and with them its metrics.
+    """Delete the positions and metrics of a feed that is no longer used.
 
     JSON: {deleted}.
     """
     with settings.app() as app:
-        slots = sorted(_read(app, feed))  # ancestors first: nobody falls back on them
+        slots = sorted(_read(app, feed))  # ancestors first, so that no owner falls back on them
         for slot in slots:
             app.call(app.kv.Delete, kv_pb2.KvDeleteRequest(key=slot.key.encode()))
     if settings.as_json:
@@ -125,7 +125,7 @@ def _wanted(to: str | None, after: str | None) -> str:
         raise click.UsageError("give either --to or --after")
     if after:
         if not after.isprintable():
-            raise click.UsageError(f"{after!r} is no position")
+            raise click.UsageError(f"invalid position {after!r}: use printable text")
         return f"after:{after}"
     if to.lower() in ("first", "new"):
         return to.lower()
@@ -156,7 +156,7 @@ def _read(app: AppConnection, feed: str | None) -> dict[Slot, Checkpoint]:
 
 
 def _set(app: AppConnection, slot: Slot, wanted: str) -> None:
-    """The epoch stays as it is, so that no former owner gets the position back."""
+    """Store the wanted position. The epoch is unchanged, so former owners stay fenced out."""
     key = slot.key.encode()
     for _ in range(_TRIES_MAX):
         now: kv_pb2.KvGetReply = app.call(app.kv.Get, kv_pb2.KvGetRequest(key=key))
@@ -165,8 +165,8 @@ def _set(app: AppConnection, slot: Slot, wanted: str) -> None:
         if not app.call(app.kv.CompareAndSet, request).compare_failed:
             return
     raise CliError(
-        f"partition {slot.partition} commits faster than this connection answers, so it and those "
-        "behind it are not set: run the command in a pod of the cluster"
+        f"partition {slot.partition} commits faster than this connection answers, so it and the "
+        "later ones are not set: run the command in a pod of the cluster"
     )
 
 

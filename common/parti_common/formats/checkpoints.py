@@ -1,7 +1,7 @@
-"""How far a feed has come in a partition, as it stands in the key-value store.
+"""The format of feed checkpoints in the key-value store.
 
-Workers write checkpoints, the command line shows them, and sidecars make metrics of them. The key
-holds the number of partitions: after a split the parent's checkpoint stays for its children.
+Workers write checkpoints, the CLI shows them, and sidecars export them as metrics. The key includes
+the partition count, so after a split the parent's checkpoint remains for its children.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _KEY: Final = re.compile(PREFIX + r"([^/]+)/([1-9][0-9]{0,5})/([0-9]{1,5})")
 
 
 class Slot(NamedTuple):
-    """The share of a feed that one partition of so many has."""
+    """Identifies one partition of a feed, at a given partition count of the cluster."""
 
     feed: str
     partitions: int
@@ -33,16 +33,16 @@ class Slot(NamedTuple):
 class Checkpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     """The value of a slot's key, as JSON."""
 
-    epoch: int  # 0: no owner has begun to read
-    position: str = ""  # everything up to it is done; empty: nothing is
-    handled: str = ""  # what the application's database holds at that position, if it holds any
-    ahead: tuple[str, ...] = ()  # records beyond the position that are done too
+    epoch: int  # 0 if no owner has started to read
+    position: str = ""  # all records up to it are done; empty if none is
+    handled: str = ""  # the position in the application's database at this commit, if any
+    ahead: tuple[str, ...] = ()  # positions of later records that are also done
     source_partitions: int = 0
-    wanted: str = ""  # by a person: "first", "new", "time:ISO" or "after:POSITION"
+    wanted: str = ""  # set by a user: "first", "new", "time:ISO" or "after:POSITION"
     lag: int | None = None
     dead_letters: int = 0
     gaps: int = 0
-    error: str = ""  # why it does not advance
+    error: str = ""  # why the position does not advance
     # Version 0.2 ignores the following fields and drops them when it writes.
     active: bool = False  # the owner has not made its final commit
     crashes: int = 0  # recent owners that exited without a final commit
@@ -54,13 +54,13 @@ class Checkpoint(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def slot_of(key: bytes) -> Slot | None:
-    """None for a key of somebody else."""
+    """Parse a checkpoint's key; return None for any other key."""
     found = _KEY.fullmatch(key.decode(errors="replace"))
     return None if found is None else Slot(found[1], int(found[2]), int(found[3]))
 
 
 def checkpoint_of(value: bytes) -> Checkpoint | None:
-    """None for a value of somebody else."""
+    """Decode a checkpoint; return None if the value is not one."""
     try:
         return msgspec.json.decode(value, type=Checkpoint)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
@@ -68,6 +68,9 @@ def checkpoint_of(value: bytes) -> Checkpoint | None:
 
 
 def current(checkpoints: dict[Slot, Checkpoint]) -> dict[Slot, Checkpoint]:
-    """Those of partitions as they are now: a parent's number lives on in its first child."""
+    """Return, for each feed and partition, only the checkpoint with the highest partition count.
+
+    After a split, the first child has its parent's partition number and supersedes it.
+    """
     newest = {(slot.feed, slot.partition): slot for slot in sorted(checkpoints)}
     return {slot: checkpoints[slot] for _, slot in sorted(newest.items())}

@@ -1,4 +1,4 @@
-"""What workers have noted about their feeds, read from the store at scrape time."""
+"""Read the checkpoints of feeds from the store when metrics are scraped."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from parti_common.formats.checkpoints import (
 from parti_kv.limits import RANGE_ITEMS_MAX
 from parti_kv.store import KvStore
 
-PAGES_MAX = 64  # a scrape blocks the loop
+PAGES_MAX = 64  # bounded because a scrape blocks the event loop
 
 
 def owned_checkpoints(store: KvStore, owns: Callable[[int], bool]) -> dict[str, list[Checkpoint]]:
-    """By feed. Each member tells of its own partitions, so the sum is the cluster's."""
+    """Return the checkpoints of owned partitions by feed, so that members' values can be summed."""
     found: dict[Slot, Checkpoint] = {}
     after = None
     for _ in range(PAGES_MAX):

@@ -1,8 +1,9 @@
-"""Writes the checkpoints of all feeds of a worker, many in one transaction.
+"""Write the checkpoints of all feeds of a worker, batched into transactions.
 
-A write counts only if its key is as its writer saw it last. A new owner writes before it reads
-records, so no former owner can commit after that. There is one round of writes at a time: a
-periodic and a last commit of one partition never race, and those of a handover share a round.
+Each write compares the key's revision with the one that its writer last saw. A new owner writes
+before it reads records, so a former owner cannot commit afterwards. Only one round of writes runs
+at a time: a partition's periodic and final commits never race, and the final commits of a handover
+share a round.
 """
 
 from __future__ import annotations
@@ -23,17 +24,21 @@ logger = logging.getLogger("parti.feeds")
 
 
 class Claim:
-    """The right of one epoch to write one checkpoint."""
+    """One owner's right to write one checkpoint, held as the key's last known revision."""
 
     def __init__(self, slot: Slot, revision: int, checkpoint: Callable[[], Checkpoint]) -> None:
         self.slot = slot
         self.revision = revision
         self.checkpoint = checkpoint
-        self.lost = asyncio.Event()  # somebody else has written
+        self.lost = asyncio.Event()  # set when another writer has changed the key
         self.stored = b""
 
     def found(self, revision: int, value: bytes) -> None:
-        """Take note of what the store holds: a write whose outcome was unknown may have counted."""
+        """Handle a failed comparison, given the key's current revision and value.
+
+        If the value is an earlier write of this owner whose outcome was unknown, adopt its
+        revision. Otherwise the claim is lost.
+        """
         if revision == self.revision:
             return
         theirs = checkpoint_of(value)
@@ -44,7 +49,9 @@ class Claim:
 
 
 def interval_s(transactions: int, share: float) -> float:
-    """The pause after a round, for a worker that owns this share of all partitions."""
+    """Return the pause after a round of commits, for a worker that owns `share` of all
+    partitions.
+    """
     allowed_per_s = limits.CLUSTER_COMMITS_PER_S * share
     wanted_s = transactions / allowed_per_s if allowed_per_s > 0 else 0
     return min(max(wanted_s, limits.COMMIT_EVERY_S_MIN), limits.COMMIT_EVERY_S_MAX)
@@ -56,7 +63,7 @@ class Commits:
         self._failing = False
         self._share = share
         self._due: set[Claim] = set()
-        self._anything = asyncio.Event()
+        self._has_due = asyncio.Event()
         self._urgent = asyncio.Event()
         self._round_over = asyncio.Event()
         self._writing: set[Claim] = set()
@@ -64,10 +71,12 @@ class Commits:
     def soon(self, claim: Claim) -> None:
         if claim not in self._due:
             self._due.add(claim)
-            self._anything.set()
+            self._has_due.set()
 
     async def now(self, claim: Claim, timeout_s: float) -> bool:
-        """Write a checkpoint that stays as it is meanwhile; tell whether it is stored."""
+        """Write the checkpoint at once and return whether it is stored. It must not change
+        meanwhile.
+        """
         if claim.lost.is_set():
             return False
         self.soon(claim)
@@ -80,18 +89,18 @@ class Commits:
             return False
         return not claim.lost.is_set()
 
-    async def look_at(self, claim: Claim) -> None:
-        """Notice another writer also where there is nothing to commit."""
+    async def check_for_writers(self, claim: Claim) -> None:
+        """Read the key, to detect another writer even when there is nothing to commit."""
         with contextlib.suppress(PartiError):
             entry = await self.kv.get(claim.slot.key, timeout=limits.COMMIT_S_MAX)
             if entry is None or entry.revision > claim.revision:
-                claim.stored = b""  # the next write tells whose it is
+                claim.stored = b""  # forces a write, whose comparison identifies the writer
                 self.soon(claim)
 
     async def run(self) -> None:
         while True:
-            await self._anything.wait()
-            self._anything.clear()
+            await self._has_due.wait()
+            self._has_due.clear()
             self._urgent.clear()
             self._writing, self._due = self._due, set()
             batches = list(_batches(self._writing))
@@ -116,7 +125,7 @@ class Commits:
                 logger.warning("positions are not stored, so records may run again: %s", error)
             self._failing = True
             for claim in batch:
-                claim.stored = b""  # unknown
+                claim.stored = b""  # the write may or may not have been applied
                 self.soon(claim)
             return
         self._failing = False
@@ -130,7 +139,7 @@ class Commits:
 
 
 def _batches(claims: set[Claim]) -> Iterator[dict[Claim, bytes]]:
-    """What has changed, in portions that fit into a transaction."""
+    """Yield the changed checkpoints in batches that fit into one transaction."""
     batch: dict[Claim, bytes] = {}
     size_bytes = 0
     for claim in claims:

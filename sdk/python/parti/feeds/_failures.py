@@ -1,4 +1,4 @@
-"""What becomes of a record whose handler has raised: another attempt, or a dead letter."""
+"""The pause before a failed record is retried, and the storing of dead letters."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from parti._transport.calls import Backoff
 from parti.feeds._feed import Feed, FeedMessage
-from parti.feeds._retries import described
+from parti.feeds._retries import describe
 from parti.feeds._source import Record
 
 DEAD_LETTER_HEADERS: Final = ("parti-slot", "parti-position", "parti-attempts", "parti-error")
@@ -34,6 +34,6 @@ async def put_aside(feed: Feed, message: FeedMessage, error: BaseException) -> N
         return
     record = message._record  # noqa: SLF001 - the handler may have changed the message
     assert record is not None
-    details = (message.slot, record.position, str(message.attempt), described(error))
+    details = (message.slot, record.position, str(message.attempt), describe(error))
     headers = {**record.headers, **dict(zip(DEAD_LETTER_HEADERS, details, strict=True))}
     await feed.source.put_aside(target, replace(record, headers=headers))

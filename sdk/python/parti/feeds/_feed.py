@@ -1,4 +1,4 @@
-"""A source with its settings, and what the handler gets from it."""
+"""`Feed`, a source with its settings, and `FeedMessage`, the form in which handlers get records."""
 
 from __future__ import annotations
 
@@ -18,12 +18,14 @@ NAME_CHARS_MAX: Final = 250
 
 @dataclass(slots=True)
 class FeedMessage(Message):
-    """A record as the handler gets it. Nobody waits for a reply, so it has no deadline."""
+    """A record as passed to the handler. It has no deadline, because no sender waits for a
+    reply.
+    """
 
     feed: str = ""
-    slot: str = ""  # names this partition of this feed: see `Feed.positions`
+    slot: str = ""  # identifies the feed and partition; see `Feed.positions`
     position: str = ""
-    attempt: int = 1  # at this owner
+    attempt: int = 1  # counted from 1 again at each owner
     _record: Record | None = field(default=None, repr=False, compare=False)  # for a dead letter
 
 
@@ -33,19 +35,19 @@ class Feed:
 
     Attributes:
         source: the broker's stream.
-        name: under which positions are kept; default the source's.
+        name: the name under which positions are stored; the default is the source's.
         start: where a partition without a position begins: "first", "new", or at a time.
         dead_letters: where a record goes after `attempts` failures: a subject, stream or topic
             of the same broker, or `async def put_aside(message, error)`. Without it a record is
-            tried for ever, and those behind it wait.
+            retried forever, and later records wait.
         attempts: see `dead_letters`.
         positions: `async def take_over(slot, epoch)`, for exactly one effect. It raises the fence
             of a slot in the application's database and returns the position that the handler
             has stored there last, or None.
         on_gap: when the broker has deleted unread records, "report" logs and counts that and
-            reads on; "stop" waits for `parti feeds set-position`.
-        separate_keys: its keys name other things than those of direct messages and other feeds.
-            Otherwise the worker refuses what would run beside the records of its key.
+            continues; "stop" waits for `parti feeds set-position`.
+        separate_keys: the feed's keys are unrelated to those of direct messages and other feeds.
+            Otherwise the worker refuses a message whose key has its records in another partition.
         free_placement: publishers may put a key into any partition of the source, such as by
             round robin. Order then holds per partition of the source. Implies `separate_keys`.
     """

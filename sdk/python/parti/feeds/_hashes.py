@@ -1,4 +1,4 @@
-"""The hashes by which brokers and their clients put a key into a partition."""
+"""The hash functions with which brokers and their clients map a key to a partition."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ import xxhash
 
 KeyHash = Literal["xxh3", "fnv1a", "murmur2", "crc32", "sarama"]
 
-KEYS_REMEMBERED: Final = 8_192  # hashing in Python costs as much as the rest of a record's way
+KEYS_CACHED: Final = 8_192  # hashing in Python costs as much as all other work on a record
 _WORD: Final = 0xFFFFFFFF
 _MURMUR: Final = 0x5BD1E995
 
 
-@functools.lru_cache(KEYS_REMEMBERED)
+@functools.lru_cache(KEYS_CACHED)
 def fnv1a(key: bytes) -> int:
-    """As `partition()` in subject transforms of NATS."""
+    """Return the 32-bit FNV-1a hash, which `partition()` uses in NATS subject transforms."""
     value = 0x811C9DC5
     for byte in key:
         value = (value ^ byte) * 0x01000193 & _WORD
@@ -32,9 +32,9 @@ def sarama(key: bytes) -> int:
     return min(value, _WORD + 1 - value)
 
 
-@functools.lru_cache(KEYS_REMEMBERED)
+@functools.lru_cache(KEYS_CACHED)
 def murmur2(key: bytes) -> int:
-    """As Kafka's Java client, with its seed and without the sign."""
+    """Return the Murmur2 hash of Kafka's Java client, with its seed and without the sign bit."""
     whole = len(key) & ~3
     value = 0x9747B28C ^ len(key)
     for (word,) in struct.iter_unpack("<I", key[:whole]):

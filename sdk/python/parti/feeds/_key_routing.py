@@ -1,7 +1,8 @@
-"""One key is in one hand: a direct message runs only where the records of its key run.
+"""Route direct messages to the partition that reads the records of their key.
 
-Sidecars route keys by xxh3, and a broker may use another hash. So `Source.send` names the partition
-and carries the key in a header, and the worker refuses a key that has come to any other partition.
+Sidecars route keys by xxh3, but a broker may use another hash. `Source.send` therefore addresses
+the partition and carries the key in a header. The worker refuses a key that arrives in any other
+partition.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-# Of one partition: read and not done. A single larger record is taken alone.
+# Records of one partition that are read but not done. A single larger record is still accepted.
 WINDOW_RECORDS_MAX: Final = 1_024
 WINDOW_BYTES_MAX: Final = 1 << 20
 FETCH_RECORDS_MAX: Final = 512
@@ -16,14 +16,14 @@ COMMIT_EVERY_S_MIN: Final = 0.05
 COMMIT_EVERY_S_MAX: Final = 2.0
 CLUSTER_COMMITS_PER_S: Final = 200
 COMMIT_BYTES_TARGET: Final = 256 << 10
-COMMIT_S_MAX: Final = 5.0  # well within the time that a handover may take
-CUT_COMMIT_S_MAX: Final = 0.5  # the sidecar may be gone
+COMMIT_S_MAX: Final = 5.0  # well below the handover deadline
+CUT_COMMIT_S_MAX: Final = 0.5  # after a cut-off, when the sidecar may be gone
 
-CALL_S_MAX: Final = 10.0  # of a broker, or of the application's database
-LOOK_EVERY_S: Final = 5.0  # at the lag, and for a position that a person has set
-STUCK_LOOKS: Final = 12  # that find the same record undone: then its partition counts as stalled
-REFUSED_PAUSE_S: Final = 5.0  # after what only a person can mend
-LOG_EVERY_S: Final = 1.0  # troubles of one feed
+CALL_S_MAX: Final = 10.0  # the timeout of a call to a broker or the application's database
+POLL_EVERY_S: Final = 5.0  # for the lag, and for a position that a user has set
+STUCK_POLLS: Final = 12  # polls that find the same record undone, before it counts as stalled
+REFUSED_PAUSE_S: Final = 5.0  # after a SourceError, which only a user can fix
+LOG_EVERY_S: Final = 1.0  # at most one logged failure per feed
 CANCEL_AGAIN_S: Final = 0.2
 CANCELS_MAX: Final = 10
 

@@ -1,4 +1,4 @@
-"""One feed in one partition under one epoch: claim, read, and commit for the last time."""
+"""Read one feed in one partition for one epoch: claim the checkpoint, run records, and commit."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from parti.feeds import _tasks as tasks
 from parti.feeds._commits import Claim, Commits
 from parti.feeds._crashes import CrashGuard, WorkerCrashedError, backoff_s
 from parti.feeds._feed import Feed, FeedMessage
-from parti.feeds._retries import Troubles, described
+from parti.feeds._retries import FailureLog, describe
 from parti.feeds._source import Gap, Progress, Record, SourceError
 from parti.feeds._start import position_in_database
 from parti.feeds._window import Window
@@ -33,66 +33,68 @@ logger = logging.getLogger("parti.feeds")
 
 @dataclass(slots=True)
 class Shared:
-    """What all partitions of a feed have in common at a worker."""
+    """The state that all partitions of a feed share within a worker."""
 
     feed: Feed
     commits: Commits
     records_max: int
     suspects: asyncio.Lock  # of the whole worker; see `Reading._run_isolated`
-    troubles: Troubles = field(default_factory=Troubles)
+    failure_log: FailureLog = field(default_factory=FailureLog)
     began_s: float = field(default_factory=time.monotonic)
 
-    def until_look_s(self) -> float:
-        """All partitions look at the same moment, so that they share one read and one commit."""
-        every_s = limits.LOOK_EVERY_S
+    def until_poll_s(self) -> float:
+        """Return the time until the next poll. Partitions poll together, so they share a commit."""
+        every_s = limits.POLL_EVERY_S
         left_s = every_s - (time.monotonic() - self.began_s) % every_s
-        return left_s if left_s > every_s / 100 else left_s + every_s  # a timer may end early
+        return left_s if left_s > every_s / 100 else left_s + every_s  # a timer may fire early
 
 
 class Reading:
     def __init__(
-        self, shared: Shared, tenure: OwnedPartition, slot: Slot, first: Checkpoint, revision: int
+        self, shared: Shared, owned: OwnedPartition, slot: Slot, first: Checkpoint, revision: int
     ) -> None:
         self._feed = shared.feed
         self._source = shared.feed.source
         self._commits = shared.commits
-        self._troubles = shared.troubles
-        self._until_look_s = shared.until_look_s
+        self._failure_log = shared.failure_log
+        self._until_poll_s = shared.until_poll_s
         self._suspects = shared.suspects
         self._guard = CrashGuard(first)
         self._isolated: FeedMessage | None = None  # the record whose run the guard has counted
         self._isolated_returned = asyncio.Event()
         self._taken_since_poll = False
-        self._tenure = tenure
+        self._owned = owned
         self._slot = slot
         self._slot_name = str(slot)
         self._source_partition = slot.partition % self._source.partitions
-        self._notes = first  # the parts of the checkpoint that the window does not have
+        self._fields = first  # the checkpoint's fields that the window does not track
         self._done_before = set(first.ahead)
-        self._failing: dict[int, str] = {}  # by the id of the message
-        self._looked_at: deque[str] = deque(maxlen=limits.STUCK_LOOKS)  # first undone records
+        self._failing: dict[int, str] = {}  # error texts by message id
+        self._first_undone_at_polls: deque[str] = deque(
+            maxlen=limits.STUCK_POLLS
+        )  # first undone positions
         self._claim = Claim(slot, revision, self._checkpoint)
-        self._window = Window(tenure, shared.records_max, self._advanced, self._failed)
+        self._window = Window(owned, shared.records_max, self._advanced, self._failed)
         self._window.position = self._window.read_until = first.position
         self._window.handled = first.handled
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
-        """Return when somebody else has written the checkpoint; `close` has to follow."""
+        """Read until another writer changes the checkpoint. The caller must then call `close`."""
         if not await self._committed():
             return
         self._spawn(self._keep_reading())
-        self._spawn(self._keep_looking())
+        self._spawn(self._keep_polling())
         await self._claim.lost.wait()
 
     async def close(self) -> None:
-        """Stop reading, let handlers finish, commit."""
+        """Stop reading, wait for running handlers, and make the final commit."""
         self._window.closed = True
         try:
             await tasks.end(self._tasks)
             await self._window.close()
             self._guard.closed()
-            cut = self._tenure.assignment.cut
+            cut = self._owned.assignment.cut
             timeout_s = limits.CUT_COMMIT_S_MAX if cut else limits.COMMIT_S_MAX
             await self._commits.now(self._claim, timeout_s)
         finally:
@@ -102,15 +104,15 @@ class Reading:
 
     def _checkpoint(self) -> Checkpoint:
         window = self._window
-        # Records that have overtaken others are worth their bytes only where a move is to repeat
-        # nothing; after a crash they run again.
+        # Records that finished out of order are listed only in the final commit, so that a move
+        # repeats nothing. After a crash they run again.
         ahead = [*window.done_ahead(), *sorted(self._done_before)] if window.closed else []
         return replace(
-            self._guard.added_to(self._notes),
+            self._guard.added_to(self._fields),
             position=window.position,
             handled=window.handled if self._feed.positions else "",
             ahead=tuple(ahead[: 2 * limits.WINDOW_RECORDS_MAX]),
-            error=self._notes.error or self._handler_error() or self._stuck_error(),
+            error=self._fields.error or self._handler_error() or self._stuck_error(),
         )
 
     def _handler_error(self) -> str:
@@ -118,9 +120,12 @@ class Reading:
         return next(iter(self._failing.values()), "")
 
     def _stuck_error(self) -> str:
-        """A handler that hangs, or gives its record back again and again, raises no error."""
+        """Return an error text if the same record has been undone for many polls.
+
+        This reveals a handler that hangs or keeps raising `GiveBack`, which causes no other error.
+        """
         first = self._window.first_undone
-        stuck = first and self._looked_at.count(first) == limits.STUCK_LOOKS
+        stuck = first and self._first_undone_at_polls.count(first) == limits.STUCK_POLLS
         return f"the record at {first} is still not done" if stuck else ""
 
     def _changed(self) -> None:
@@ -140,8 +145,8 @@ class Reading:
                 return False
         return True
 
-    def _note(self, **parts: Any) -> None:
-        self._notes = replace(self._notes, **parts)
+    def _update(self, **parts: Any) -> None:
+        self._fields = replace(self._fields, **parts)
         self._changed()
 
     # -- reading
@@ -150,12 +155,12 @@ class Reading:
         backoff = Backoff()
         while not self._window.closed:
             try:
-                await tasks.apart(self._read(backoff))
+                await tasks.in_own_task(self._read(backoff))
             except (Exception, asyncio.CancelledError) as error:
                 if isinstance(error, asyncio.CancelledError) and tasks.is_cancelled():
                     raise
-                self._note(error=described(error))
-                await self._troubles.pause(f"{self._slot} is not read", error, backoff)
+                self._update(error=describe(error))
+                await self._failure_log.pause(f"{self._slot} is not read", error, backoff)
             else:
                 await asyncio.sleep(backoff.next_s())
 
@@ -171,19 +176,21 @@ class Reading:
                 count += 1
                 if count == 1:
                     backoff.reset()
-                    self._note(error="")
+                    self._update(error="")
                 if message is not None and self._guard.isolating:
                     await self._run_isolated(message)
                 elif message is not None and not window.add(message):
                     await window.wait_for_room()
-                elif not count % limits.WINDOW_RECORDS_MAX:  # passed over without ever waiting
+                elif not count % limits.WINDOW_RECORDS_MAX:  # yield while skipping many records
                     await asyncio.sleep(0)
 
     def _take(self, item: Record | Progress | Gap) -> FeedMessage | None:
         """Return the message for a record that must run; otherwise move the position past it."""
         position = item.position
         if type(position) is not str or len(position) > limits.POSITION_CHARS_MAX:
-            raise SourceError(f"a position is text of up to {limits.POSITION_CHARS_MAX} characters")
+            raise SourceError(
+                f"a position must be a str of up to {limits.POSITION_CHARS_MAX} characters"
+            )
         if position in self._done_before and not isinstance(item, Gap):
             self._done_before.remove(position)
             self._window.add_done(position)
@@ -197,7 +204,10 @@ class Reading:
         return None
 
     def _is_ours(self, record: Record) -> bool:
-        """Where the cluster has more partitions than the source, several share one of those."""
+        """Return whether the record belongs to this partition, of those that read the source's.
+
+        Raise SourceError if the publisher put its key into the wrong partition of the source.
+        """
         if not record.key:
             return self._slot.partition == self._source_partition
         hashed = self._source.hash_of(record.key)
@@ -213,15 +223,15 @@ class Reading:
         return shifted % self._slot.partitions == self._slot.partition
 
     def _message_of(self, record: Record) -> FeedMessage:
-        tenure = self._tenure
+        owned = self._owned
         return FeedMessage(
-            tenure.partition,
-            tenure.epoch,
+            owned.partition,
+            owned.epoch,
             record.key,
             record.payload,
             dict(record.headers),
-            id=next(tenure.runners.offer_ids),
-            _end=tenure.assignment.end,
+            id=next(owned.runners.offer_ids),
+            _end=owned.assignment.end,
             feed=self._slot.feed,
             slot=self._slot_name,
             position=record.position,
@@ -230,9 +240,9 @@ class Reading:
 
     def _report(self, gap: Gap) -> None:
         if self._feed.on_gap == "stop":
-            raise SourceError(f"{gap.text}: `parti feeds set-position` lets it go on")
+            raise SourceError(f"{gap.text}: continue with `parti feeds set-position`")
         logger.error("feed %s: %s", self._slot, gap.text)
-        self._note(gaps=self._notes.gaps + 1)
+        self._update(gaps=self._fields.gaps + 1)
 
     # -- records after a crash
 
@@ -250,17 +260,17 @@ class Reading:
         logger.error("feed %s: %s", self._slot, text)
         if crashes >= limits.CRASHES_MAX and self._feed.dead_letters is not None:
             message.attempt = crashes
-            await self._tenure.leased()
-            async with tasks.foreign_call():
+            await self._owned.leased()
+            async with tasks.guarded_call():
                 await self._store_dead_letter(message, WorkerCrashedError(text))
             self._guard.finished(message.position)
             self._window.pass_over(message.position)
             return
-        self._note(error=f"{text}: fix the handler, or skip it with `parti feeds set-position`")
+        self._update(error=f"{text}: fix the handler, or skip it with `parti feeds set-position`")
         await asyncio.sleep(backoff_s(crashes))
         async with tasks.held_if_possible(self._suspects, limits.SUSPECT_WAIT_S_MAX):
             await self._run_counted(message)
-        self._note(error="")
+        self._update(error="")
 
     async def _run_counted(self, message: FeedMessage) -> None:
         """Commit the run of a record, start it, and wait until its handler returns or raises."""
@@ -275,33 +285,33 @@ class Reading:
         if not has_room and self._window.holds(message.id):
             await self._window.wait_for_room()
 
-    # -- looking around
+    # -- polling
 
-    async def _keep_looking(self) -> None:
+    async def _keep_polling(self) -> None:
         while not self._window.closed:
-            await asyncio.sleep(self._until_look_s())
-            self._looked_at.append(self._window.first_undone)
-            await self._commits.look_at(self._claim)
-            self._note(lag=await self._lag())
+            await asyncio.sleep(self._until_poll_s())
+            self._first_undone_at_polls.append(self._window.first_undone)
+            await self._commits.check_for_writers(self._claim)
+            self._update(lag=await self._lag())
             self._guard.polled(calm=self._is_calm())
             self._taken_since_poll = False
 
     def _is_calm(self) -> bool:
         """Return whether this owner is past the records that the previous owner may have run."""
-        if self._notes.error:
+        if self._fields.error:
             return False
         if self._guard.isolating:
-            return self._notes.lag == 0 or not self._taken_since_poll
+            return self._fields.lag == 0 or not self._taken_since_poll
         first = self._window.first_undone
-        return not first or self._looked_at.count(first) == 1
+        return not first or self._first_undone_at_polls.count(first) == 1
 
     async def _lag(self) -> int | None:
         undone = self._window.undone_count
         try:
-            async with tasks.foreign_call():
+            async with tasks.guarded_call():
                 asking = self._source.lag(self._source_partition, self._window.read_until)
-                unread = await tasks.apart(asking)
-        except Exception:  # noqa: BLE001 - whatever the broker's client raises; reading reports it
+                unread = await tasks.in_own_task(asking)
+        except Exception:  # noqa: BLE001 - any client error; the reader reports it
             return None
         sharing = self._slot.partitions // self._source.partitions
         return None if unread is None else undone + -(-unread // sharing)
@@ -319,7 +329,7 @@ class Reading:
             await asyncio.sleep(error.after)
             self._window.offer(message)
             return
-        self._note_failure(message, "fails", error)
+        self._record_failure(message, "fails", error)
         if await self._settled(message, error):
             self._window.finish(message)
         else:
@@ -327,42 +337,46 @@ class Reading:
             self._window.offer(message)
 
     async def _settled(self, message: FeedMessage, error: BaseException) -> bool:
-        """Whether a record needs no further attempt; asks until that is known."""
+        """Return whether a failed record took effect or became a dead letter; False means retry.
+
+        Errors of the database or the broker are retried until the answer is known.
+        """
         await failures.pause_after(message.attempt)
         backoff = Backoff()
         while True:
-            await self._tenure.leased()  # a former owner fails at the fence, with sound records
+            await self._owned.leased()  # without a lease, the fence fails valid records too
             try:
-                async with tasks.foreign_call():
-                    return await self._took_effect(message) or await self._given_up(message, error)
-            except Exception as trouble:  # noqa: BLE001 - of the application or the broker's client
-                self._note_failure(message, "has failed and cannot be settled", trouble)
-                await self._troubles.pause(f"{self._slot} waits", trouble, backoff)
+                async with tasks.guarded_call():
+                    took_effect = await self._took_effect(message)
+                    return took_effect or await self._dead_lettered(message, error)
+            except Exception as failure:  # noqa: BLE001 - from the application or the broker
+                self._record_failure(message, "has failed and cannot be settled", failure)
+                await self._failure_log.pause(f"{self._slot} waits", failure, backoff)
 
     async def _took_effect(self, message: FeedMessage) -> bool:
-        """A transaction may have committed although its caller got an error."""
-        stored = await position_in_database(self._feed, self._tenure)
+        """Return whether the handler's transaction committed although the handler raised."""
+        stored = await position_in_database(self._feed, self._owned)
         if not stored or stored != message.position:
             return False
         self._window.handled = stored
         return True
 
-    async def _given_up(self, message: FeedMessage, error: BaseException) -> bool:
+    async def _dead_lettered(self, message: FeedMessage, error: BaseException) -> bool:
         if self._feed.dead_letters is None or message.attempt < self._feed.attempts:
             return False
         await self._store_dead_letter(message, error)
         return True
 
     async def _store_dead_letter(self, message: FeedMessage, error: BaseException) -> None:
-        await tasks.apart(failures.put_aside(self._feed, message, error))
-        self._note(dead_letters=self._notes.dead_letters + 1)
+        await tasks.in_own_task(failures.put_aside(self._feed, message, error))
+        self._update(dead_letters=self._fields.dead_letters + 1)
 
-    def _note_failure(self, message: FeedMessage, what: str, error: BaseException) -> None:
-        self._failing[message.id] = f"the record at {message.position} {what}: {described(error)}"
+    def _record_failure(self, message: FeedMessage, what: str, error: BaseException) -> None:
+        self._failing[message.id] = f"the record at {message.position} {what}: {describe(error)}"
         self._changed()
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.get_running_loop().create_task(work, name="parti-feed")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-        task.add_done_callback(self._tenure.runners.crash.watch)
+        task.add_done_callback(self._owned.runners.crash.watch)

@@ -1,4 +1,4 @@
-"""What a feed does about errors: a line in the log now and then, and a pause."""
+"""Rate-limited logging and back-off for the errors of a feed."""
 
 from __future__ import annotations
 
@@ -15,14 +15,16 @@ from parti.feeds._source import SourceError
 logger = logging.getLogger("parti.feeds")
 
 
-def described(error: BaseException) -> str:
-    """In one line, which also fits into a header."""
+def describe(error: BaseException) -> str:
+    """Return an error as one bounded line, suitable for a log or a header."""
     text = " ".join(text_of(error).removeprefix("SourceError: ").split())
     return text.removesuffix(":")[:ERROR_TEXT_CHARS_MAX]
 
 
-class Troubles:
-    """Of one feed: when a broker is away, all its partitions fail alike."""
+class FailureLog:
+    """Logs the failures of one feed at a limited rate: in an outage all its partitions fail
+    alike.
+    """
 
     def __init__(self) -> None:
         self._log_after_s = 0.0
@@ -32,5 +34,5 @@ class Troubles:
         if time.monotonic() >= self._log_after_s:
             self._log_after_s = time.monotonic() + limits.LOG_EVERY_S
             level = logging.ERROR if refused else logging.WARNING
-            logger.log(level, "feed %s: %s", what, described(error))
+            logger.log(level, "feed %s: %s", what, describe(error))
         await asyncio.sleep(limits.REFUSED_PAUSE_S if refused else backoff.next_s())

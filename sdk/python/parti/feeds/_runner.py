@@ -1,7 +1,8 @@
-"""Feeds as companions of a worker: sources are opened once, and read in every owned partition.
+"""Run a worker's feeds: open each source once, and read it in every owned partition.
 
-A source that does not fit ends the worker, before it attaches if the broker answers. A broker that
-is away does not: direct messages are served, and its feeds begin when it is back.
+A misconfigured source stops the worker, before it attaches if the broker is reachable. An
+unreachable broker does not: the worker serves direct messages, and the feed starts when the broker
+is back.
 """
 
 from __future__ import annotations
@@ -18,33 +19,35 @@ from parti._serving.assignment_state import Concurrency
 from parti._serving.owned_partition import OwnedPartition
 from parti._transport.calls import Backoff
 from parti._values import Message
-from parti.feeds import _key_routing as meeting
+from parti.feeds import _key_routing as key_routing
 from parti.feeds import _limits as limits
 from parti.feeds import _tasks as tasks
 from parti.feeds._commits import Commits
 from parti.feeds._feed import Feed
 from parti.feeds._reading import Reading, Shared
-from parti.feeds._retries import Troubles, described
+from parti.feeds._retries import FailureLog, describe
 from parti.feeds._source import Source, SourceError
-from parti.feeds._start import first_checkpoint, note_error
+from parti.feeds._start import first_checkpoint, store_error
 from parti_common.formats.checkpoints import Slot
 
 logger = logging.getLogger("parti.feeds")
 
 
 class _Connection:
-    """Opens a source in a task of its own: no reader that is cancelled takes it along."""
+    """Opens a source, with retries, in a separate task that cancelling a reader does not affect."""
 
     def __init__(self, source: Source, on_open: Callable[[Source], None]) -> None:
         self.tried = asyncio.Event()
-        self.trouble = ""  # why it is not open yet
+        self.failure = ""  # why the source is not open yet
         self.opening = asyncio.get_running_loop().create_task(self._open(), name="parti-feed-open")
         self._source = source
         self._on_open = on_open
         self._refusal = ""
 
     def check(self, count: int) -> None:
-        """Raise what is known to be wrong with it, for a cluster of so many (0: not known)."""
+        """Raise SourceError if the source was refused or does not fit `count` partitions (0:
+        unknown).
+        """
         if self._refusal:
             raise SourceError(self._refusal)
         if count and self.opening.done():
@@ -55,29 +58,29 @@ class _Connection:
         await self._close_source()
 
     async def _open(self) -> None:
-        backoff, troubles = Backoff(), Troubles()
+        backoff, failure_log = Backoff(), FailureLog()
         while True:
             try:
-                async with tasks.foreign_call():
-                    await tasks.apart(self._source.open())
+                async with tasks.guarded_call():
+                    await tasks.in_own_task(self._source.open())
                 self._on_open(self._source)
             except SourceError as error:
-                self._refusal = described(error)
-            except Exception as error:  # noqa: BLE001 - whatever the broker's client raises
-                self.trouble = f"not connected: {described(error)}"
+                self._refusal = describe(error)
+            except Exception as error:  # noqa: BLE001 - any error of the broker's client
+                self.failure = f"not connected: {describe(error)}"
                 self.tried.set()
                 await self._close_source()
-                await troubles.pause(f"{self._source.name} is not connected", error, backoff)
+                await failure_log.pause(f"{self._source.name} is not connected", error, backoff)
                 continue
             self.tried.set()
             return
 
     async def _close_source(self) -> None:
         try:
-            async with tasks.foreign_call():
+            async with tasks.guarded_call():
                 await self._source.close()
-        except Exception as error:  # noqa: BLE001 - as above
-            logger.warning("%s was not closed: %s", self._source.name, described(error))
+        except Exception as error:  # noqa: BLE001 - any error of the broker's client
+            logger.warning("%s was not closed: %s", self._source.name, describe(error))
 
 
 class Feeds:
@@ -89,30 +92,34 @@ class Feeds:
         given = listed(sources, (Source, Feed), "parti.feeds.Source or Feed")
         self._feeds = [one if isinstance(one, Feed) else Feed(one) for one in given]
         if len({feed.name for feed in self._feeds}) < len(self._feeds):
-            raise ValueError("two feeds have one name: give another with Feed(source, name=...)")
+            raise ValueError(
+                "two feeds have the same name: give another with Feed(source, name=...)"
+            )
         if concurrency != "partition" and any(feed.positions for feed in self._feeds):
-            raise ValueError('one position for a partition needs concurrency="partition"')
+            raise ValueError('positions= needs concurrency="partition"')
         self._records_max = min(records_max, limits.WINDOW_RECORDS_MAX)
-        self._share = 0.0  # of all partitions: about one over the number of workers
+        self._share = 0.0  # the fraction of all partitions that this worker owns
         self._open: list[tuple[Shared, _Connection]] = []
         self._committing: asyncio.Task[None] | None = None
         self._sharing_keys = [feed for feed in self._feeds if not feed.separate_keys]
-        self._first_open: Feed | None = None  # of those; the others have to hash like it
+        self._first_open: Feed | None = None  # the others must use the same hash as this one
 
     def check_key(self, message: Message, count: int) -> NotExecuted | None:
-        """Refuse a direct message that could run beside a record of its key (`KeyCheck`)."""
-        meeting.restore_key(message)
+        """Return an error if the message's key has its records in another partition
+        (`KeyCheck`).
+        """
+        key_routing.restore_key(message)
         if not message.key or not self._sharing_keys:
             return None
         feed = self._first_open or self._sharing_keys[0]
-        return meeting.refusal(message, count, feed.name, feed.source.hash_of)
+        return key_routing.refusal(message, count, feed.name, feed.source.hash_of)
 
     def _check_hash(self, source: Source) -> None:
         for feed in self._sharing_keys:
             if feed.source is not source:
                 continue
             first = self._first_open = self._first_open or feed
-            if source is not first.source and not meeting.agree(
+            if source is not first.source and not key_routing.agree(
                 source.hash_of, first.source.hash_of
             ):
                 raise SourceError(
@@ -141,36 +148,36 @@ class Feeds:
             stack.push_async_callback(tasks.end, [self._committing])
             yield
 
-    async def run_in(self, tenure: OwnedPartition) -> None:
+    async def run_in(self, owned: OwnedPartition) -> None:
         assert self._committing is not None
-        followers = [_Follower(shared, connection, tenure) for shared, connection in self._open]
+        followers = [_Follower(shared, connection, owned) for shared, connection in self._open]
         running = [asyncio.create_task(one.run(), name="parti-feed") for one in followers]
-        self._share += 1 / tenure.lineage.partitions
+        self._share += 1 / owned.lineage.partitions
         try:
             watched = [*running, self._committing]
             ended, _ = await asyncio.wait(watched, return_when=asyncio.FIRST_COMPLETED)
-            await asyncio.gather(*ended)  # they end by errors only
+            await asyncio.gather(*ended)  # they finish only by raising
         finally:
-            self._share -= 1 / tenure.lineage.partitions
+            self._share -= 1 / owned.lineage.partitions
             await tasks.end(running)
             await asyncio.gather(*(one.reading.close() for one in followers if one.reading))
 
 
 class _Follower:
-    """Reads one feed in one partition, and anew whenever somebody else has set its position."""
+    """Reads one feed in one partition, and restarts whenever another writer sets its position."""
 
-    def __init__(self, shared: Shared, connection: _Connection, tenure: OwnedPartition) -> None:
+    def __init__(self, shared: Shared, connection: _Connection, owned: OwnedPartition) -> None:
         self.reading: Reading | None = None
         self._shared = shared
         self._connection = connection
-        self._tenure = tenure
-        self._slot = Slot(shared.feed.name, tenure.lineage.partitions, tenure.partition)
+        self._owned = owned
+        self._slot = Slot(shared.feed.name, owned.lineage.partitions, owned.partition)
 
     async def run(self) -> None:
         connection, kv = self._connection, self._shared.commits.kv
         while not connection.opening.done():
-            await note_error(self._slot, self._tenure, kv, connection.trouble)
-            await asyncio.wait({connection.opening}, timeout=limits.LOOK_EVERY_S)
+            await store_error(self._slot, self._owned, kv, connection.failure)
+            await asyncio.wait({connection.opening}, timeout=limits.POLL_EVERY_S)
         connection.check(self._slot.partitions)
         while True:
             self.reading = await self._begin()
@@ -182,19 +189,19 @@ class _Follower:
         kv = shared.commits.kv
         backoff = Backoff()
         while True:
-            await self._tenure.leased()
+            await self._owned.leased()
             try:
-                async with tasks.foreign_call():
-                    first, revision = await first_checkpoint(shared.feed, self._tenure, kv)
-            except Exception as error:  # noqa: BLE001 - also the application's and the broker's
-                await note_error(slot, self._tenure, kv, described(error))
-                await shared.troubles.pause(f"{slot} does not start", error, backoff)
+                async with tasks.guarded_call():
+                    first, revision = await first_checkpoint(shared.feed, self._owned, kv)
+            except Exception as error:  # noqa: BLE001 - from the store, application or broker
+                await store_error(slot, self._owned, kv, describe(error))
+                await shared.failure_log.pause(f"{slot} does not start", error, backoff)
             else:
-                return Reading(shared, self._tenure, slot, first, revision)
+                return Reading(shared, self._owned, slot, first, revision)
 
 
 async def _partition_count(client: Client) -> int:
-    """0 if the sidecar does not say it in time: every partition checks again when it comes."""
+    """Return the cluster's partition count, or 0 on timeout; each assignment checks it again."""
     with contextlib.suppress(TimeoutError):
         async with (
             asyncio.timeout(limits.CALL_S_MAX),

@@ -1,4 +1,4 @@
-"""What sources share in reading their settings."""
+"""Parsing and validation of the settings that all sources have."""
 
 from __future__ import annotations
 
@@ -13,24 +13,28 @@ from parti_common.text.user_input import bare
 
 
 def servers_of(given: object, variable: str, default: str) -> list[str]:
-    """From a list or from text; without any, from the environment."""
+    """Return the servers in a list or string, or else in the environment `variable`, or
+    `default`.
+    """
     given = given or os.environ.get(variable, "")
     if isinstance(given, bytes) or not isinstance(given, Iterable):
         raise TypeError(f"the servers must be str or a list of str, not {kind_of(given)}")
     if isinstance(given, str):
-        separators = "," if "@" in given else r"[,;\s]"  # a password may hold the others
+        separators = "," if "@" in given else r"[,;\s]"  # a password may contain the others
         given = re.split(separators, bare(given))
     parts = listed(given, str, "servers as str")
     return [server for part in parts if (server := bare(part))] or [default]
 
 
 def quoted_name(name: str) -> str:
-    """Quote a wrong name for an error, unless it is a server's URL, which may hold a password."""
+    """Quote an invalid name for an error message. A URL is hidden, as it may hold a password."""
     return "a URL" if "://" in name or "@" in name.partition(":")[2] else repr(name)
 
 
 def checked_url(url: str, broker: str) -> str:
-    """Refuse a URL whose password a client would take for host or port, and quote in errors."""
+    """Return `url`, or raise ValueError if a client would misparse its password and log it as a
+    host.
+    """
     with contextlib.suppress(ValueError):
         parts = urlsplit(url)
         if parts.port != 0 and (parts.scheme == "unix" or "@" not in parts.path + parts.fragment):

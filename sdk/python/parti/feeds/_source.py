@@ -1,4 +1,4 @@
-"""The interface for brokers: a log in partitions, which can be read from a position."""
+"""The interface for brokers: a partitioned log that can be read from a position."""
 
 from __future__ import annotations
 
@@ -16,29 +16,31 @@ from parti._arguments import as_bytes, checked_key, seconds
 from parti._client import Client
 from parti._errors import NotExecuted
 from parti._values import Reply
-from parti.feeds import _key_routing as meeting
+from parti.feeds import _key_routing as key_routing
 
 
 class SourceError(Exception):
-    """The source does not fit, and trying again will not help until a person has mended it.
+    """The source is misconfigured, and retrying will not help until a user fixes it.
 
-    Raised by `open`, it ends the worker. Raised by `read`, it stops that partition of the feed.
+    Raised by `open`, it stops the worker. Raised by `read`, it stops that partition of the feed.
     """
 
 
 class NotOpenError(ConnectionError, RuntimeError):
-    """A source cannot tell whether its broker is away or nobody has opened it."""
+    """The source is used while it is not open: its broker is unreachable, or `open` was not
+    called.
+    """
 
     @classmethod
     def of(cls, source: Source) -> Self:
         return cls(
             f"{source.name} is not open: its worker has not connected to the broker yet, or has "
-            f"ended; without a worker, use `async with {type(source).__name__}(...)`"
+            f"stopped; without a worker, use `async with {type(source).__name__}(...)`"
         )
 
 
 class Record(msgspec.Struct, frozen=True):
-    """One record. Its position is short text that no other record of its partition has."""
+    """One record. Its position is a short string that is unique within its partition."""
 
     position: str
     key: bytes
@@ -48,15 +50,15 @@ class Record(msgspec.Struct, frozen=True):
 
 
 class Progress(msgspec.Struct, frozen=True):
-    """The partition has no further record up to this position."""
+    """Advances the position without a record: there is none up to this position."""
 
     position: str
 
 
 class Gap(msgspec.Struct, frozen=True):
-    """The broker has deleted records that may not have been read; `text` says which."""
+    """Reports that the broker has deleted records that may be unread; `text` describes them."""
 
-    position: str  # from which reading can go on
+    position: str  # where reading can continue
     text: str
 
 
@@ -67,27 +69,29 @@ class Source(abc.ABC):
     It opens and closes its sources; for publishing alone there is `async with source`.
     """
 
-    name: str  # of the feed, unless `Feed` gives another one
-    partitions: int  # known after `open`; the cluster's number is a multiple of it
-    _cluster_partitions = 0  # as far as `send` has learnt
+    name: str  # the feed's name, unless `Feed` overrides it
+    partitions: int  # known after `open`; the cluster's count must be a multiple of it
+    _cluster_partitions = 0  # the highest count that `send` has seen in a refusal
 
     @abc.abstractmethod
     def read(self, partition: int, after: str) -> AsyncGenerator[Record | Progress | Gap, None]:
-        """Yield the records behind a position (empty: all), in order, and wait for more.
+        """Yield the records after a position (all if it is empty) in order, and wait for more.
 
-        It may end or raise at any time, and is called again with the last position that it gave.
-        Several calls may read one partition at the same time.
+        It may return or raise at any time, and is then called again with the last position that it
+        yielded. Several calls may read one partition concurrently.
         """
 
     def hash_of(self, key: bytes) -> int:
-        """The hash by which publishers choose the partition; by default that of `Client.send`.
+        """Return the hash with which publishers choose the partition; the default is xxh3.
 
-        It may raise ConnectionError before `open`, if only the broker knows which hash that is.
+        It may raise ConnectionError before `open` if only the broker knows which hash is used.
         """
         return xxhash.xxh3_64_intdigest(key)
 
     def partition_of(self, key: bytes | str, count: int | None = None) -> int:
-        """Where the records of a key run in a cluster of `count` partitions (default: as here)."""
+        """Return the partition of a key's records among `count` partitions (default: the
+        source's).
+        """
         if not (count or hasattr(self, "partitions")):
             raise NotOpenError.of(self)
         return self.hash_of(as_bytes(key, "key")) % (count or self.partitions)
@@ -99,35 +103,37 @@ class Source(abc.ABC):
         payload: bytes | str = b"",
         headers: Mapping[str, str] | None = None,
         *,
-        timeout: float | timedelta = 30.0,  # noqa: ASYNC109 - goes with the message to the owner
+        timeout: float | timedelta = 30.0,  # noqa: ASYNC109 - sent with the message to the owner
         idempotent: bool = False,
     ) -> Reply:
-        """As `Client.send`, to where the records of the key run. The source has to be open."""
+        """Like `Client.send`, but to the partition of the key's records. The source must be
+        open.
+        """
         key, left_s = checked_key(key), seconds(timeout)
         deadline_s = time.monotonic() + left_s
         send = functools.partial(client.send, payload=payload, idempotent=idempotent)
-        if meeting.agree(self.hash_of):
+        if key_routing.agree(self.hash_of):
             return await send(key=key, headers=headers, timeout=left_s)
-        headers = meeting.with_key(headers, key)
+        headers = key_routing.with_key(headers, key)
         while True:
             count = self._cluster_partitions or getattr(self, "partitions", 0)
             partition = self.partition_of(key, count)
             try:
                 return await send(partition=partition, headers=headers, timeout=left_s)
             except NotExecuted as error:
-                told, left_s = meeting.count_in(error), deadline_s - time.monotonic()
-                if told <= count or left_s <= 0:
+                reported, left_s = key_routing.count_in(error), deadline_s - time.monotonic()
+                if reported <= count or left_s <= 0:
                     raise
-                self._cluster_partitions = max(told, self._cluster_partitions)
+                self._cluster_partitions = max(reported, self._cluster_partitions)
 
     async def open(self) -> None:  # noqa: B027 - optional
-        """Connect. If it raises, `close` is called, and then this again."""
+        """Connect to the broker. If this raises, the worker calls `close` and tries again."""
 
     async def close(self) -> None:  # noqa: B027 - optional
-        """Give up what `open` has taken, however far it came."""
+        """Release whatever `open` has acquired, even if `open` failed partway."""
 
     def check(self, count: int) -> None:
-        """Raise SourceError unless a cluster of so many partitions can read this source."""
+        """Raise SourceError unless a cluster of `count` partitions can read this source."""
         if self.partitions < 1 or count % self.partitions:
             raise SourceError(
                 f"{self.name} has {self.partitions} partitions and the cluster {count}: "
@@ -135,15 +141,17 @@ class Source(abc.ABC):
             )
 
     async def lag(self, partition: int, after: str) -> int | None:  # noqa: ARG002 - for subclasses
-        """How many records lie behind a position; None if that is not known."""
+        """Return the number of records after a position, or None if it is unknown."""
         return None
 
     async def position_at(self, partition: int, moment: datetime | None) -> str:  # noqa: ARG002 - for subclasses
-        """The position before the first record of a moment or later; None: behind the newest."""
+        """Return the position before the first record at or after `moment`; for None, the end."""
         raise SourceError(f"{self.name} can only start at its first record or at a position")
 
     async def put_aside(self, target: str, record: Record) -> None:  # noqa: ARG002 - for subclasses
-        """Store a dead letter under a name of the broker; return when it is safe there."""
+        """Write a dead letter to the subject, stream or topic `target`; return once it is
+        stored.
+        """
         raise SourceError(f"{self.name} cannot store dead letters: give a function instead")
 
     async def __aenter__(self) -> Self:

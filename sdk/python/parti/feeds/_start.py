@@ -1,7 +1,7 @@
-"""Where the new owner of a partition goes on.
+"""Determine the position at which the new owner of a partition continues.
 
-In this order: where a person wants it; at the position in the application's database; at the
-checkpoint; where the feed says. A partition that was split off takes its nearest ancestor's.
+In order of priority: a position set by a user, the position in the application's database, the
+checkpoint, and `Feed.start`. A partition created by a split uses its nearest ancestor's position.
 """
 
 from __future__ import annotations
@@ -18,37 +18,41 @@ from parti._serving.owned_partition import OwnedPartition
 from parti.feeds._crashes import inherited
 from parti.feeds._feed import Feed
 from parti.feeds._source import Source, SourceError
-from parti.feeds._tasks import apart
+from parti.feeds._tasks import in_own_task
 from parti_common.formats.checkpoints import Checkpoint, Slot, checkpoint_of
 
 
-def slots_of(feed: Feed, tenure: OwnedPartition) -> list[Slot]:
-    """The partition's own, then those of its ancestors, the nearest first."""
-    return [Slot(feed.name, n, tenure.partition % n) for n in reversed(tenure.lineage.counts)]
+def slots_of(feed: Feed, owned: OwnedPartition) -> list[Slot]:
+    """Return the partition's slot, followed by those of its ancestors, nearest first."""
+    return [Slot(feed.name, n, owned.partition % n) for n in reversed(owned.lineage.counts)]
 
 
-async def first_checkpoint(feed: Feed, tenure: OwnedPartition, kv: Kv) -> tuple[Checkpoint, int]:
-    """What this epoch begins with, and the revision of the slot's key that it follows from."""
-    source, epoch = feed.source, tenure.epoch
-    stored, revision = await _stored(slots_of(feed, tenure), kv)
+async def first_checkpoint(feed: Feed, owned: OwnedPartition, kv: Kv) -> tuple[Checkpoint, int]:
+    """Return the checkpoint that this epoch starts with, and the current revision of its key."""
+    source, epoch = feed.source, owned.epoch
+    stored, revision = await _stored(slots_of(feed, owned), kv)
     if stored is not None:
-        _check(stored, source, epoch, leased=tenure.may_run())
+        _check(stored, source, epoch, leased=owned.may_run())
         stored = inherited(stored, epoch)
-    handled = await position_in_database(feed, tenure)
+    handled = await position_in_database(feed, owned)
     first = replace(stored or Checkpoint(epoch), epoch=epoch, handled=handled, lag=None, error="")
-    if first.wanted or stored is None or not _holds(stored, feed, handled):
+    if first.wanted or stored is None or not _checkpoint_is_current(stored, feed, handled):
         wanted = first.wanted or (f"after:{handled}" if handled else feed.start)
-        position = await _resolved(source, tenure.partition % source.partitions, wanted)
+        position = await _resolved(source, owned.partition % source.partitions, wanted)
         first = replace(first, position=position, ahead=(), wanted="")
     return replace(first, source_partitions=source.partitions), revision
 
 
-async def position_in_database(feed: Feed, tenure: OwnedPartition) -> str:
-    """Raises the fences too, up to the first slot with a position: its owner did the rest."""
+async def position_in_database(feed: Feed, owned: OwnedPartition) -> str:
+    """Return the position in the application's database, or "" if there is none.
+
+    This also raises the fence of each slot, from the partition's own up to the first ancestor with
+    a position. That ancestor's owner has already fenced the older slots.
+    """
     if feed.positions is None:
         return ""
-    for one in slots_of(feed, tenure):
-        position: object = await apart(feed.positions(str(one), tenure.epoch))
+    for one in slots_of(feed, owned):
+        position: object = await in_own_task(feed.positions(str(one), owned.epoch))
         if not isinstance(position, str | None):
             raise SourceError(f"positions must return text or None, not {kind_of(position)}")
         if position:
@@ -56,7 +60,7 @@ async def position_in_database(feed: Feed, tenure: OwnedPartition) -> str:
     return ""
 
 
-async def note_error(slot: Slot, tenure: OwnedPartition, kv: Kv, text: str) -> None:
+async def store_error(slot: Slot, owned: OwnedPartition, kv: Kv, text: str) -> None:
     """Store in the checkpoint why its partition does not start, so that it counts as stalled.
 
     A former owner leaves the checkpoint of a later epoch alone. While this owner holds the lease no
@@ -67,9 +71,9 @@ async def note_error(slot: Slot, tenure: OwnedPartition, kv: Kv, text: str) -> N
         stored = Checkpoint(0) if entry is None else checkpoint_of(entry.value)
         if stored is None or stored.error == text:
             return
-        if stored.epoch <= tenure.epoch or tenure.may_run():
-            noted = replace(stored, error=text, lag=None)
-            await kv.cas(slot.key, noted.encoded(), expect=0 if entry is None else entry.revision)
+        if stored.epoch <= owned.epoch or owned.may_run():
+            stored = replace(stored, error=text, lag=None)
+            await kv.cas(slot.key, stored.encoded(), expect=0 if entry is None else entry.revision)
 
 
 async def _stored(slots: list[Slot], kv: Kv) -> tuple[Checkpoint | None, int]:
@@ -80,9 +84,9 @@ async def _stored(slots: list[Slot], kv: Kv) -> tuple[Checkpoint | None, int]:
         found = _decoded(slot, entry.value)
         if slot == own:
             revision = entry.revision
-        if slot.partition != own.partition:  # one child goes on counting
+        if slot.partition != own.partition:  # only the first child inherits the counters
             found = replace(found, dead_letters=0, gaps=0)
-        if found.epoch or found.wanted:  # otherwise it only says why nothing has begun
+        if found.epoch or found.wanted:  # otherwise it holds only a start-up error
             return found, revision
     return None, revision
 
@@ -94,11 +98,11 @@ def _decoded(slot: Slot, value: bytes) -> Checkpoint:
     return checkpoint
 
 
-def _holds(stored: Checkpoint, feed: Feed, handled: str) -> bool:
-    """Whether a checkpoint counts, given the position in the application's database.
+def _checkpoint_is_current(stored: Checkpoint, feed: Feed, handled: str) -> bool:
+    """Return whether to start from the checkpoint instead of the database's position `handled`.
 
-    The database does not hear of records that were passed over, so a checkpoint that agrees with it
-    knows more. And to start at "new" a second time would skip what came in between.
+    The database does not record skipped records, so a checkpoint that agrees with it is at least as
+    far. With `start="new"`, resolving the start again would skip the records published since.
     """
     if feed.positions is None or stored.handled == handled:
         return True
@@ -119,7 +123,7 @@ def _check(stored: Checkpoint, source: Source, epoch: int, *, leased: bool) -> N
     if not stored.wanted and stored.source_partitions != source.partitions:
         raise SourceError(
             f"{source.name} had {stored.source_partitions} partitions and has {source.partitions} "
-            "now, so its positions do not hold: choose new ones with `parti feeds set-position`"
+            "now, so its positions are invalid: choose new ones with `parti feeds set-position`"
         )
 
 

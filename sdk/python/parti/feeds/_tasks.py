@@ -1,4 +1,4 @@
-"""Tasks that run the code of brokers' clients, which now and then swallow a cancellation."""
+"""Task helpers for calling broker clients, which sometimes swallow or raise cancellations."""
 
 from __future__ import annotations
 
@@ -16,21 +16,23 @@ T = TypeVar("T")
 
 
 def is_cancelled() -> bool:
-    """Whether the running task is to end, and not only something that it waited for."""
+    """Return whether the current task was cancelled, as opposed to something that it awaited."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0
 
 
 @contextlib.asynccontextmanager
-async def foreign_call() -> AsyncIterator[None]:
-    """It has a deadline, and cannot end its task in silence by a cancellation of its own."""
+async def guarded_call() -> AsyncIterator[None]:
+    """Give the block a timeout, and turn a cancellation from inside it into ConnectionError."""
     try:
         async with asyncio.timeout(limits.CALL_S_MAX):
             yield
     except asyncio.CancelledError as error:
         if is_cancelled():
             raise
-        raise ConnectionError("what it waited for was cancelled") from error
+        raise ConnectionError(
+            "the call was cancelled by the client library or the application"
+        ) from error
 
 
 @contextlib.asynccontextmanager
@@ -43,13 +45,15 @@ async def held_if_possible(lock: asyncio.Lock, timeout_s: float) -> AsyncIterato
         yield
 
 
-def apart(call: Awaitable[T]) -> Awaitable[T]:
-    """Give a call a task of its own: if it cancels that task, its caller sees a failed call."""
+def in_own_task(call: Awaitable[T]) -> Awaitable[T]:
+    """Run `call` in a separate task, so that it cannot cancel its caller by cancelling its task."""
     return asyncio.ensure_future(call)
 
 
 async def end(tasks: Iterable[asyncio.Task[Any]]) -> None:
-    """Cancel until they have ended, for a limited time."""
+    """Cancel the tasks repeatedly until they finish; log an error if they outlast the time
+    limit.
+    """
     left = set(tasks)
     for _ in range(limits.CANCELS_MAX):
         if not left:
@@ -58,15 +62,18 @@ async def end(tasks: Iterable[asyncio.Task[Any]]) -> None:
             task.cancel()
         _, left = await asyncio.wait(left, timeout=limits.CANCEL_AGAIN_S)
     if left:
-        logger.error("%d calls of a feed do not end although they were cancelled", len(left))
+        logger.error("%d calls of a feed are still running after being cancelled", len(left))
 
 
 class SharedCall(Generic[T]):
-    """One call answers all who asked before it began; a caller that is cancelled leaves it be."""
+    """Coalesces concurrent calls: one execution answers all callers that arrived before it started.
+
+    Executions never overlap, and cancelling a caller does not cancel the execution.
+    """
 
     def __init__(self, call: Callable[[], Awaitable[T]]) -> None:
         self._call = call
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._next: asyncio.Task[T] | None = None
         self._tasks: set[asyncio.Task[T]] = set()
 
@@ -82,14 +89,14 @@ class SharedCall(Generic[T]):
         if grace_s and self._tasks:
             await asyncio.wait(self._tasks, timeout=grace_s)
         await end(self._tasks)
-        self._next, self._turn = None, asyncio.Lock()
+        self._next, self._lock = None, asyncio.Lock()
 
     async def _run(self) -> T:
-        async with self._turn:
+        async with self._lock:
             self._next = None
             return await self._call()
 
     def _ended(self, task: asyncio.Task[T]) -> None:
         self._tasks.discard(task)
         if not task.cancelled():
-            task.exception()  # all who asked may be gone
+            task.exception()  # marks it as retrieved, since all callers may be gone

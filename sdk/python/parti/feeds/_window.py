@@ -1,7 +1,7 @@
-"""The records of one partition that are read and not done, and the position that follows from them.
+"""The records of one partition that are read but not done, and the resulting position.
 
-Of each lane only the first record is offered to the worker. So a direct message waits for one
-record, not for a backlog, and a record that fails holds up records only.
+Only the first record of each lane is offered to the worker. A direct message therefore waits for
+one record instead of a backlog, and a failing record delays only other records.
 
 Invariant: every record up to `position` is done.
 """
@@ -22,14 +22,14 @@ from parti.feeds._feed import FeedMessage
 @dataclass(slots=True)
 class _Entry:
     position: str
-    until: str  # what was passed over behind it counts when it is done
+    until: str  # the position once this record is done, including skipped records after it
     size_bytes: int
     lane: bytes | int | None
     done: bool = False
 
 
 def _size_of(message: FeedMessage) -> int:
-    """Headers count too: an entry of Redis may have all its data in them."""
+    """Return a record's size, with its headers: a Redis entry may hold all its data in them."""
     size = len(message.key) + len(message.payload)
     for name, value in message.headers.items():
         size += len(name) + len(value)
@@ -37,25 +37,28 @@ def _size_of(message: FeedMessage) -> int:
 
 
 class Window:
-    """After `on_failure` a record stays first in its lane, until `offer` or `finish`."""
+    """Offers records to the worker in lane order, and advances the position as they finish.
+
+    After `on_failure`, a record stays first in its lane until `offer` or `finish` is called.
+    """
 
     def __init__(
         self,
-        tenure: OwnedPartition,
+        owned: OwnedPartition,
         records_max: int,
         on_advance: Callable[[], None],
         on_failure: Callable[[FeedMessage, BaseException], None],
     ) -> None:
         self.position = ""
         self.read_until = ""
-        self.handled = ""  # the last record for which the handler has returned
+        self.handled = ""  # the position of the last record whose handler returned
         self.closed = False
-        self._tenure = tenure
+        self._owned = owned
         self._records_max = records_max
         self._on_advance = on_advance
         self._on_failure = on_failure
         self._entries: deque[_Entry] = deque()
-        self._undone: dict[int, _Entry] = {}  # by the id of the message
+        self._undone: dict[int, _Entry] = {}  # by message id
         self._lanes: dict[bytes | int | None, deque[FeedMessage]] = {}
         self._size_bytes = 0
         self._offered_count = 0
@@ -68,19 +71,21 @@ class Window:
 
     @property
     def first_undone(self) -> str:
-        """The position of the record that holds up `position`; empty if there is none."""
+        """The position of the oldest record that is not done; empty if there is none."""
         return self._entries[0].position if self._entries else ""
 
     def holds(self, message_id: int) -> bool:
         return message_id in self._undone
 
     def done_ahead(self) -> list[str]:
-        """The positions of records that have overtaken one of another lane."""
+        """Return the positions of records that are done while an older one in another lane is
+        not.
+        """
         return [entry.position for entry in self._entries if entry.done]
 
     def add(self, message: FeedMessage) -> bool:
-        """Take the next record; False if there is no room for another one."""
-        lane = self._tenure.lane_name(message)
+        """Add the next record, and return whether there is room for another."""
+        lane = self._owned.lane_name(message)
         position = self.read_until = message.position
         entry = self._undone[message.id] = _Entry(position, position, _size_of(message), lane)
         self._entries.append(entry)
@@ -93,16 +98,16 @@ class Window:
         return len(self._entries) < self._records_max and self._size_bytes < limits.WINDOW_BYTES_MAX
 
     def add_done(self, position: str) -> None:
-        """Take the next record, which a former owner has handled."""
+        """Add the next record as done, because a former owner has already handled it."""
         if self._entries:
             self._entries.append(_Entry(position, position, 0, None, done=True))
         self.pass_over(position)
         self._on_advance()
 
     def pass_over(self, position: str) -> None:
-        """Up to this position there is nothing more to do.
+        """Skip to `position`, up to which there are no further records to run.
 
-        That asks for no commit of its own: each heartbeat of an idle partition would cost one.
+        This does not request a commit, or every heartbeat of an idle partition would cost one.
         """
         self.read_until = position
         if self._entries:
@@ -115,7 +120,7 @@ class Window:
         await self._room.wait()
 
     def offer(self, message: FeedMessage) -> None:
-        if not self.closed and self._tenure.offer(message, self._ran):
+        if not self.closed and self._owned.offer(message, self._ran):
             self._offered_count += 1
 
     def finish(self, message: FeedMessage) -> None:
@@ -135,7 +140,7 @@ class Window:
             self._room.set()
 
     async def close(self) -> None:
-        """Offer nothing more, and wait for what was offered."""
+        """Stop offering records, and wait for those already offered."""
         self.closed = True
         if self._offered_count:
             await self._quiet.wait()

@@ -1,8 +1,8 @@
-"""A consumer that is used once: in memory, one replica, no acknowledgements.
+"""Disposable JetStream consumers: in memory, with one replica and no acknowledgements.
 
-Its deliveries are numbered. When one is missing, repeated or early, or the server is silent, it is
-thrown away, and the next one starts at the position. So nothing is ever delivered again behind
-later records, as unacknowledged records are.
+Deliveries are numbered. If one is missing, repeated or out of order, or the server is silent, the
+consumer is discarded and a new one starts at the position. So a record is never redelivered after
+later ones, as happens with acknowledgements.
 """
 
 from __future__ import annotations
@@ -22,30 +22,30 @@ from nats.aio.msg import Msg
 from parti.feeds import _limits as limits
 from parti.nats._server import ApiError, Server
 
-CREATIONS_MAX: Final = 8  # at once
+CREATIONS_MAX: Final = 8  # concurrent requests to create a consumer
 HEARTBEAT_S: Final = 2.0
 SILENCE_S: Final = 5.0
 PULL_S: Final = 30.0
-UNUSED_S: Final = 10.0  # then the server deletes the consumer of a worker that died
-_ENVELOPE_BYTES: Final = 16 << 10  # subject and reply count against the bytes of a pull
+UNUSED_S: Final = 10.0  # after this, the server deletes the consumer of a crashed worker
+_ENVELOPE_BYTES: Final = 16 << 10  # subject and reply also count toward a pull's byte limit
 _NS: Final = 1_000_000_000
 _CONSUMER_GONE: Final = ("Consumer Deleted", "Leadership Change", "Server Shutdown")
 
 
-class SpentError(Exception):
-    """This consumer cannot be trusted any more; another one can go on."""
+class ConsumerLostError(Exception):
+    """The consumer is gone or out of step; reading continues with a new one."""
 
 
 class Consumers:
-    """Makes and deletes them."""
+    """Creates and deletes the consumers of one stream."""
 
     def __init__(self, server: Server) -> None:
         self._server = server
         self._creations = asyncio.Semaphore(CREATIONS_MAX)
 
     @contextlib.asynccontextmanager
-    async def made(self, subject: str, start: int | str) -> AsyncIterator[dict[str, Any]]:
-        """From a sequence or a time on; gives what the server says of it."""
+    async def created(self, subject: str, start: int | str) -> AsyncIterator[dict[str, Any]]:
+        """Create a consumer that starts at a sequence or time, yield its info, and delete it."""
         server, name = self._server, f"parti-{secrets.token_hex(8)}"
         by_sequence = isinstance(start, int)
         config = {
@@ -65,14 +65,14 @@ class Consumers:
                 info = await server.call("CONSUMER.CREATE", request, name)
             yield info
         finally:
-            with contextlib.suppress(errors.Error):  # no handover waits for the answer
+            with contextlib.suppress(errors.Error):  # a handover must not wait for the reply
                 await client.publish(
                     server.subject("CONSUMER.DELETE", name), b"", client.new_inbox()
                 )
 
     @contextlib.asynccontextmanager
     async def pulling(self, subject: str, after: int) -> AsyncIterator[Pulls]:
-        async with self.made(subject, after + 1) as info:
+        async with self.created(subject, after + 1) as info:
             client = await self._server.client()
             next_subject = self._server.subject("CONSUMER.MSG.NEXT", info["name"])
             pulls = Pulls(client, next_subject, after, info["config"])
@@ -86,16 +86,16 @@ class Consumers:
 
 
 class Pulls:
-    """One pull at a time, bounded in records and bytes.
+    """Reads from one consumer, with one pull request at a time, bounded in records and bytes.
 
-    The library's `fetch` costs several times as much, and can wait although records are there.
+    The library's `fetch` costs several times as much, and can wait although records are available.
     """
 
     def __init__(self, client: Client, subject: str, after: int, config: Mapping[str, Any]) -> None:
         self.inbox = client.new_inbox()
-        self.sequence = after  # in the stream: nothing of the partition up to it is missing
-        self.records_left = 0  # of the pull
-        self.at_end = False  # the server had nothing more when it was heard last
+        self.sequence = after  # the stream sequence up to which nothing is missing
+        self.records_left = 0  # in the current pull
+        self.at_end = False  # the server's last message reported no pending records
         self._client = client
         self._subject = subject
         self._delivered = 0
@@ -144,7 +144,10 @@ class Pulls:
         return taken
 
     def count(self, message: Msg) -> bool:
-        """Check and count what was taken; tell whether it is a record."""
+        """Account for a message from `take`, and return whether it is a record or only a status.
+
+        Raise SpentError if a delivery is missing or out of order.
+        """
         if not message.reply:
             self._status(message.headers or {})
             return False
@@ -153,7 +156,7 @@ class Pulls:
         sequence = int(tokens[at])
         self._delivered += 1
         if int(tokens[at + 1]) != self._delivered or sequence <= self.sequence:
-            raise SpentError
+            raise ConsumerLostError
         self.sequence = sequence
         self.records_left -= 1
         self._answered = True
@@ -174,12 +177,12 @@ class Pulls:
         elif status == "503":
             raise self._lost()
         elif status == "100" or text in _CONSUMER_GONE:
-            raise SpentError
+            raise ConsumerLostError
         else:
             raise ApiError(f"NATS has refused a pull from {self._subject}: {status} {text}")
 
     def _lost(self) -> Exception:
         """Return the error for a consumer that does not answer; it is reported if it never did."""
         if self._answered:
-            return SpentError()
+            return ConsumerLostError()
         return ConnectionError(f"NATS has not answered a pull from {self._subject}")

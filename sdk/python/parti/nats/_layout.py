@@ -1,4 +1,4 @@
-"""How a stream is divided: what its metadata says, and whether its configuration agrees."""
+"""The partitioning of a stream, as stored in its metadata and checked against its configuration."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _SERVER_HASH: Final = "fnv1a"
 
 
 def hash_in_subjects(name: str) -> Callable[[bytes], int]:
-    """The server sees a key only as its token."""
+    """Return the named hash function. The server's own hash applies to the key's subject token."""
     plain = hash_named(name)
     return (lambda key: plain(token_of(key).encode())) if name == _SERVER_HASH else plain
 
@@ -43,7 +43,7 @@ class Layout:
         }
 
     def is_applied(self, config: Mapping[str, Any]) -> bool:
-        """Whether records get their partition as this says."""
+        """Return whether the stream's subject transform, if one is needed, matches this layout."""
         if not self.template.transformed:
             return True
         transforms = [config.get("subject_transform")]
@@ -57,31 +57,37 @@ class Layout:
         )
 
     def check(self, config: Mapping[str, Any]) -> None:
-        """Raise SourceError unless a stream can be read so."""
-        name, noted = config["name"], noted_layout(config)
+        """Raise SourceError unless a stream with this configuration can be read with this
+        layout.
+        """
+        name, stored = config["name"], stored_layout(config)
         if config["retention"] != "limits":
             raise SourceError(
                 f"stream {name} has retention {config['retention']}, which needs acknowledgements: "
                 "a feed needs retention by limits"
             )
-        if noted is not None and str(noted) != str(self):
-            raise SourceError(f"stream {name} has {noted}, not {self}")
+        if stored is not None and str(stored) != str(self):
+            raise SourceError(f"stream {name} has the layout {stored}, not {self}: use its layout")
         if not self.is_applied(config):
-            raise SourceError(f"the subject transform of stream {name} does not make {self}")
+            raise SourceError(
+                f"the subject transform of stream {name} does not produce {self}: restore it"
+            )
 
 
-def noted_layout(config: Mapping[str, Any]) -> Layout | None:
-    """What `prepare` has written into a stream's metadata."""
-    noted = config.get("metadata") or {}
-    if "parti.subject" not in noted:
+def stored_layout(config: Mapping[str, Any]) -> Layout | None:
+    """Return the layout that `prepare` stored in the stream's metadata, or None."""
+    stored = config.get("metadata") or {}
+    if "parti.subject" not in stored:
         return None
     try:
-        return Layout(noted["parti.subject"], int(noted["parti.partitions"]), noted["parti.hash"])
+        return Layout(
+            stored["parti.subject"], int(stored["parti.partitions"]), stored["parti.hash"]
+        )
     except (KeyError, ValueError) as error:
         raise SourceError(f"the metadata of stream {config['name']} is wrong: {error}") from None
 
 
 def _plain(destination: str) -> str:
-    """The server takes spaces and capitals in its functions."""
+    """Normalize a transform's destination: the server accepts spaces and capitalized functions."""
     spaceless = destination.replace(" ", "")
     return spaceless.replace("{{Partition", "{{partition").replace("{{Wildcard", "{{wildcard")

@@ -1,4 +1,4 @@
-"""Makes a stream fit for feeds. It never changes where records that exist belong."""
+"""Create or adapt a stream for feeds, without ever changing the partition of an existing record."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import Any, Final, Literal
 
 from parti.feeds import SourceError
 from parti.feeds._hashes import KeyHash
-from parti.nats._layout import Layout, noted_layout
+from parti.nats._layout import Layout, stored_layout
 from parti.nats._server import ApiError, NoStreamError, Server, checked_name
 
 CONSUMERS_MIN: Final = 4_096
-CONSUMERS_PER_PARTITION: Final = 16  # two feeds, split by four, all moving
+CONSUMERS_PER_PARTITION: Final = 16  # 2 feeds, split 4 ways, doubled while partitions move
 _TOO_MANY_CONSUMERS: Final = 10_026
 _MAX_BYTES_REQUIRED: Final = 10_113
 
@@ -25,14 +25,14 @@ def stream_config(
     copy_of: str | None = None,
     **settings: Any,
 ) -> dict[str, Any]:
-    """The configuration of a stream in partitions, as JetStream's API takes it.
+    """Return the JetStream configuration of a partitioned stream.
 
     Args:
         stream: its name.
         subject: as publishers write it: "orders.{key}", or "orders.{partition}.{key}".
         partitions: as many as the cluster has, or a divisor of that.
-        key_hash: of publishers that choose the partition; default "xxh3".
-        copy_of: a stream without partitions whose records, old and new, it is to take.
+        key_hash: the hash of publishers that choose the partition; default "xxh3".
+        copy_of: an unpartitioned stream whose existing and future records are copied.
         **settings: further fields, such as `num_replicas`.
     """
     layout = Layout(subject, partitions, key_hash)
@@ -63,9 +63,11 @@ async def prepare(
     domain: str | None = None,
     **options: Any,
 ) -> Literal["created", "updated", "unchanged"]:
-    """Make the stream of a `stream_config`. One that exists keeps its other settings.
+    """Create the stream that `stream_config` describes. An existing stream keeps its other
+    settings.
 
-    Raises SourceError if it exists and does not fit; `options` are those of `nats.connect`.
+    Raise SourceError if an existing stream does not fit. `domain` is the JetStream domain, and
+    `options` are passed to `nats.connect`.
     """
     server = Server(config["name"], servers, options, domain)
     try:
@@ -95,7 +97,7 @@ async def _create(server: Server, config: Mapping[str, Any]) -> None:
         if error.code == _MAX_BYTES_REQUIRED:
             text = f"this account requires a size limit for stream {server.stream}: set --max-bytes"
             raise SourceError(text) from None
-        layout = noted_layout(config)
+        layout = stored_layout(config)
         if error.code != _TOO_MANY_CONSUMERS or layout is None:
             raise
         allowed = _consumer_limit(await server.account_info(), config.get("num_replicas") or 1)
@@ -118,10 +120,10 @@ def _consumer_limit(account: Mapping[str, Any], replicas: int) -> int:
 
 
 def _adapted(info: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any]:
-    config, layout = dict(info["config"]), noted_layout(wanted)
+    config, layout = dict(info["config"]), stored_layout(wanted)
     if layout is None:
         raise ValueError("the configuration has to come from stream_config")
-    if not layout.is_applied(config) and noted_layout(config) is None:
+    if not layout.is_applied(config) and stored_layout(config) is None:
         in_use = info["state"]["last_seq"] or config.get("subject_transform")
         if in_use or "sources" in wanted or config.get("subjects") != wanted["subjects"]:
             raise SourceError(

@@ -16,19 +16,19 @@ from parti.feeds import Gap, Progress, Record, Source, SourceError
 from parti.feeds._hashes import KeyHash
 from parti.feeds._source import NotOpenError
 from parti.feeds._tasks import SharedCall
-from parti.nats._consumer import Consumers, Pulls, SpentError
+from parti.nats._consumer import ConsumerLostError, Consumers, Pulls
 from parti.nats._dead_letters import SUBJECT_HEADER, headers_for
-from parti.nats._layout import Layout, hash_in_subjects, noted_layout
+from parti.nats._layout import Layout, hash_in_subjects, stored_layout
 from parti.nats._positions import Positions, deleted_between
 from parti.nats._server import ApiError, Server
 from parti.nats._subjects import KEY, is_token, token_of
 
-CONSUMERS_BY_DEFAULT: Final = 1_000  # of a stream, since nats-server 2.15; -1 does not lift it
+CONSUMERS_BY_DEFAULT: Final = 1_000  # per stream, since nats-server 2.15; -1 does not lift it
 DELETED_LISTED_MAX: Final = 100_000  # above this, the list of deleted sequences is not fetched
 
 
 class NatsStream(Source):
-    """A stream that `parti nats prepare` has made, or one with the partition in its subjects."""
+    """A stream created by `parti nats prepare`, or one whose subjects contain the partition."""
 
     def __init__(
         self,
@@ -41,16 +41,16 @@ class NatsStream(Source):
         domain: str | None = None,
         **options: Any,
     ) -> None:
-        """Name a stream; nothing connects before `open`.
+        """Describe a stream. Nothing connects before `open`.
 
         Args:
-            stream: its name, which is also that of the feed.
+            stream: the name of the stream and of the feed.
             servers: default `$NATS_URL`, then nats://127.0.0.1:4222.
-            subject: of a stream that was not prepared, like "orders.{partition}.{key}".
-            partitions: of such a stream.
-            key_hash: by which its publishers choose the partition; default "xxh3".
+            subject: the subject of an unprepared stream, like "orders.{partition}.{key}".
+            partitions: the partition count of such a stream.
+            key_hash: the hash with which its publishers choose the partition; default "xxh3".
             domain: the stream's JetStream domain, if the server is a leaf node in another one.
-            **options: of `nats.connect`, such as `user_credentials` or `tls`.
+            **options: passed to `nats.connect`, such as `user_credentials` or `tls`.
         """
         self.name = as_text(stream, "stream")
         self._server = Server(self.name, servers, options, domain)
@@ -96,7 +96,7 @@ class NatsStream(Source):
     async def publish(
         self, key: bytes | str, payload: bytes | str = b"", headers: Mapping[str, str] | None = None
     ) -> None:
-        """Store a record with any key. After an error it is unknown whether it was stored."""
+        """Store a record with any key. After an error the record may or may not be stored."""
         key, headers = checked_key(key), header_texts(headers or {})
         subject = self._layout.template.subject(self.partition_of(key), key)
         for name, value in headers.items():
@@ -142,7 +142,7 @@ class NatsStream(Source):
             if pulls.caught_up and after.startswith(f"{pulls.sequence}@"):
                 return 0
         start = self._positions.sequence_of(after, await self._server.info()) + 1
-        async with self._consumers.made(self._layout.template.filter(partition), start) as info:
+        async with self._consumers.created(self._layout.template.filter(partition), start) as info:
             return int(info["num_pending"])
 
     async def position_at(self, partition: int, moment: datetime | None) -> str:
@@ -151,7 +151,7 @@ class NatsStream(Source):
         if moment is None:
             return f"{stream['state']['last_seq']}@{created}"
         subject, start = self._layout.template.filter(partition), moment.astimezone(UTC).isoformat()
-        async with self._consumers.made(subject, start) as info:
+        async with self._consumers.created(subject, start) as info:
             return f"{info['delivered']['stream_seq']}@{created}"
 
     async def put_aside(self, target: str, record: Record) -> None:
@@ -167,20 +167,20 @@ class NatsStream(Source):
 
     def _layout_of(self, config: Mapping[str, Any]) -> Layout:
         subject, partitions, key_hash = self._given
-        noted = noted_layout(config)
+        stored = stored_layout(config)
         try:
-            if noted is not None:
+            if stored is not None:
                 return Layout(
-                    subject or noted.template.text,
-                    partitions or noted.partitions,
-                    key_hash or noted.key_hash,
+                    subject or stored.template.text,
+                    partitions or stored.partitions,
+                    key_hash or stored.key_hash,
                 )
             if subject and partitions:
                 return Layout(subject, partitions, key_hash)
         except (TypeError, ValueError) as error:
             raise SourceError(f"stream {self.name}: {error}") from None
         raise SourceError(
-            f"stream {self.name} does not say how it is divided: run `parti nats prepare`, or "
+            f"stream {self.name} has no partition metadata: run `parti nats prepare`, or "
             "give subject= and partitions="
         )
 
@@ -190,7 +190,7 @@ class NatsStream(Source):
         async with self._consumers.pulling(self._layout.template.filter(partition), after) as pulls:
             readers.add(pulls)
             try:
-                with contextlib.suppress(SpentError):
+                with contextlib.suppress(ConsumerLostError):
                     yield pulls
             finally:
                 readers.discard(pulls)
@@ -204,7 +204,7 @@ class NatsStream(Source):
         await pulls.pull()
         info = await self._server.info()
         if self._positions.observe(info) != created:
-            raise SpentError
+            raise ConsumerLostError
         self._layout.check(info["config"])
         state: Mapping[str, Any] = info["state"]
         return state
@@ -215,8 +215,8 @@ class NatsStream(Source):
             return ()
         if state["num_deleted"] > DELETED_LISTED_MAX:
             return range(state["first_seq"], state["last_seq"])
-        described, deleted = self._deleted
-        return deleted if described == _deletions_of(state) else await self._list_deleted()
+        state_of_list, deleted = self._deleted
+        return deleted if state_of_list == _deletions_of(state) else await self._list_deleted()
 
     async def _fetch_deleted(self) -> Sequence[int]:
         state = (await self._server.call("STREAM.INFO", {"deleted_details": True}))["state"]

@@ -1,7 +1,7 @@
-"""Subject templates, and keys as tokens of a subject.
+"""Subject templates, and the encoding of keys as subject tokens.
 
-Keys and tokens correspond one to one. The server hashes the token, so whatever a publisher in
-another language writes, its key must lead back to the same token.
+Keys and tokens correspond one to one. The server hashes the token, so any token that a publisher
+writes must decode to a key that encodes to the same token.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from urllib.parse import unquote_to_bytes
 PARTITION: Final = "{partition}"
 KEY: Final = "{key}"
 
-_FORBIDDEN: Final = r"\x00-\x20\x7f.*>\udc80-\udcff"  # the last: bytes that are no UTF-8
+_FORBIDDEN: Final = r"\x00-\x20\x7f.*>\udc80-\udcff"  # the last range: bytes that are not UTF-8
 _NO_TOKEN: Final = re.compile(f"[{_FORBIDDEN}]")
 _ESCAPED: Final = re.compile(f"[%{_FORBIDDEN}]")
 
 
 def token_of(key: bytes) -> str:
-    """The key as it is, or percent-encoded where a subject cannot hold it."""
+    """Return the key as a token, percent-encoded only if a subject cannot hold it."""
     text = key.decode(errors="surrogateescape")
     return _escaped(text) if _NO_TOKEN.search(text) or _is_escaped(text) else text
 
@@ -37,7 +37,7 @@ def _escaped(text: str) -> str:
 
 
 def _is_escaped(token: str) -> bool:
-    """Whether `token_of` makes it of another key; `50%` and `%41` stand for themselves."""
+    """Return whether the token is the encoding of a different key; `50%` and `%41` are not."""
     while "%" in token:
         plain = unquote_to_bytes(token).decode(errors="surrogateescape")
         if _escaped(plain) != token:
@@ -49,10 +49,10 @@ def _is_escaped(token: str) -> bool:
 
 
 class Template:
-    """A subject with `{key}`, and with `{partition}` if publishers choose that themselves.
+    """A subject with `{key}`, and with `{partition}` if publishers choose the partition.
 
-    Without `{partition}` the stream's transform puts it before the key, and the first `*` may stand
-    for `{key}`.
+    Without `{partition}`, the stream's transform inserts it before the key, and the first `*` may
+    stand for `{key}`.
     """
 
     def __init__(self, text: str) -> None:
@@ -67,19 +67,19 @@ class Template:
         if self.transformed:
             self._stored.insert(tokens.index(KEY), PARTITION)
         self._key_at = self._stored.index(KEY) if KEY in tokens else None
-        # Publishers that hash by themselves may let dots pass: such records are not to be lost.
+        # Publishers that choose the partition may leave dots in keys; those must still match.
         self._key_is_rest = not self.transformed and tokens[-1] == KEY
 
     @property
     def subjects(self) -> str:
-        """What the stream listens to."""
+        """The wildcard subject that the stream captures."""
         return self._filled(self._published, "*", ">" if self._key_is_rest else "*")
 
     def filter(self, partition: int) -> str:
         return self._filled(self._stored, str(partition), ">" if self._key_is_rest else "*")
 
     def subject(self, partition: int, key: bytes) -> str:
-        """To publish to."""
+        """Return the subject to which a record is published."""
         if "*" in self._published or ">" in self._published:
             raise ValueError(f"{self.text} has wildcards that a key does not fill")
         return self._filled(self._published, str(partition), token_of(key))
@@ -107,7 +107,7 @@ def _check(text: str, tokens: list[str]) -> None:
     for token in tokens[:-1] if tokens[-1] == ">" else tokens:
         if token not in (KEY, PARTITION, "*") and (not is_token(token) or "{" in token):
             raise ValueError(
-                f"{text!r} is no subject: {token!r} is not a word, *, {KEY} or {PARTITION}"
+                f"invalid subject {text!r}: {token!r} is not a word, *, {KEY} or {PARTITION}"
             )
     if max(tokens.count(KEY), tokens.count(PARTITION)) != 1:
         raise ValueError(f"{text!r} needs one {KEY} or {PARTITION} or both, as in orders.{KEY}")

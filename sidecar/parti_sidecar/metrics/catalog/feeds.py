@@ -1,4 +1,4 @@
-"""Metrics of feeds. All are gauges: what a partition has counted moves with it."""
+"""Metrics of feeds. All are gauges, because a partition's counts move with it to other members."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ FEEDS = (
     ),
     _summed(
         "parti_feed_dead_letters",
-        "Records ever put aside in the partitions that this member has now; sum over members.",
+        "Dead letters ever stored by the partitions that this member now owns; sum over members.",
         lambda checkpoint: checkpoint.dead_letters,
     ),
     _summed(

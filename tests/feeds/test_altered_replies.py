@@ -1,4 +1,4 @@
-"""Replies of Redis and Kafka are lost, repeated and reordered; test_nats.py has that for NATS."""
+"""Redis and Kafka replies that are lost, repeated or reordered. test_nats.py covers NATS."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def redis_value(reader: asyncio.StreamReader) -> bytes:
 
 
 async def redis_reply(reader: asyncio.StreamReader) -> tuple[bytes, bytes]:
-    """All of it, and the part with records. A fetch is answered with two values."""
+    """Return a whole reply and its part with records. A fetch is answered with two values."""
     value = await redis_value(reader)
     return (value + await redis_value(reader), value) if value[:3] == b"*1\r" else (value, b"")
 
@@ -40,7 +40,7 @@ async def kafka_reply(reader: asyncio.StreamReader) -> tuple[bytes, bytes]:
 
 
 @pytest.mark.parametrize("kind", ["redis", "kafka"])
-async def test_replies_that_are_lost_repeated_and_reordered(
+async def test_lost_repeated_and_reordered_replies_run_each_record_once(
     kind: str, brokers: Callable[[str], Broker], sidecar: FakeSidecar, fenced: Seen
 ) -> None:
     broker, read = brokers(kind), redis_reply if kind == "redis" else kafka_reply
@@ -48,7 +48,7 @@ async def test_replies_that_are_lost_repeated_and_reordered(
     plan = [(b"  2  ", "lose"), (b"  5  ", "repeat"), (b"  8  ", "an older one first")]
     older: list[bytes] = []
 
-    async def spoil(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
+    async def alter(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
         while True:
             reply, records = await read(reader)
             if plan and plan[0][0] in records:
@@ -56,7 +56,7 @@ async def test_replies_that_are_lost_repeated_and_reordered(
                 reply = {"lose": b"", "repeat": reply * 2}.get(plan.pop(0)[1], older[0] + reply)
             yield reply
 
-    async with relay(broker, spoil) as address, broker.source(name) as publisher:
+    async with relay(broker, alter) as address, broker.source(name) as publisher:
         source = (
             RedisStreams(name, address, partitions=1, socket_timeout=3)
             if kind == "redis"
