@@ -1,4 +1,4 @@
-"""The figures of docs/entities.md: `python -m tests.bench.entities [PART ...]`."""
+"""Benchmarks and fault runs of entities: `python -m tests.bench.entities [PART ...]`."""
 
 from __future__ import annotations
 
@@ -8,24 +8,34 @@ import click
 import uvloop
 
 from tests.bench.entities import faults, memory, reminders, speed
-from tests.support.postgres import running_postgres
-
-PARTS = {
-    "speed": lambda postgres: speed.beside_by_hand(postgres, seconds=2.0),
-    "memory": lambda postgres: memory.asleep_and_awake(postgres, 100_000),
-    "reminders": lambda postgres: reminders.late_and_overdue(postgres, 1_000_000),
-}
+from tests.released.programs import RELEASES
+from tests.support.postgres import running_postgres, running_replicated
 
 
 @click.command()
-@click.argument("parts", nargs=-1, type=click.Choice([*PARTS, "faults"]))
-@click.option("--calls", default=500_000, help="Under faults.")
-def main(parts: tuple[str, ...], calls: int) -> None:
-    """Measure entities on real clusters and databases; by default all parts."""
+@click.argument("parts", nargs=-1, type=click.Choice(["speed", "memory", "reminders", "faults"]))
+@click.option("--calls", default=500_000, help="faults: the number of calls.")
+@click.option("--pgbouncer", is_flag=True, help="faults: use pgbouncer in transaction mode.")
+@click.option("--failover", is_flag=True, help="faults: fail over to a synchronous standby.")
+@click.option(
+    "--against", type=click.Choice(list(RELEASES)[1:]), help="speed: compare with this release."
+)
+@click.option("--seconds", default=2.0, help="speed: how long to measure each figure.")
+def main(parts, *, calls, pgbouncer, failover, against, seconds) -> None:
+    """Measure entities on real clusters and databases; by default, run all parts."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
-    known = {**PARTS, "faults": lambda postgres: faults.exact_under_faults(postgres, calls)}
+    known = {
+        "speed": lambda postgres: speed.compare(postgres, seconds, release=against),
+        "memory": lambda postgres: memory.asleep_and_awake(postgres, 100_000),
+        "reminders": lambda postgres: reminders.late_and_overdue(postgres, 1_000_000),
+        "faults": lambda postgres: faults.exact_under_faults(postgres, calls, pooled=pgbouncer),
+    }
     for part in parts or known:
-        with running_postgres() as postgres:
+        with (
+            running_replicated()
+            if failover and part == "faults"
+            else running_postgres() as postgres
+        ):
             print(uvloop.run(known[part](postgres)), flush=True)
 
 

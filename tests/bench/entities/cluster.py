@@ -1,9 +1,8 @@
-"""A real cluster with one of the measured applications, and many calls at once."""
+"""Starts a real cluster with one of the measured applications, and makes concurrent calls."""
 
 from __future__ import annotations
 
 import asyncio
-import sys
 import tempfile
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
@@ -12,6 +11,7 @@ from typing import Final, TypeVar
 
 from parti_cli.dev.cluster import DevCluster
 from tests.process.ports import claimed_base_port
+from tests.released.programs import TODAY, Programs
 
 T = TypeVar("T")
 
@@ -20,16 +20,18 @@ WAIT_S: Final = 90.0
 
 
 @contextmanager
-def cluster_on(url: str, application: str = "entities", members: int = 3) -> Iterator[DevCluster]:
+def cluster_on(
+    url: str, application: str = "entities", members: int = 3, programs: Programs = TODAY
+) -> Iterator[DevCluster]:
     with (
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
         claimed_base_port() as base_port,
-        DevCluster(Path(scratch)) as cluster,
+        DevCluster(Path(scratch), sidecar_command=programs.sidecar) as cluster,
     ):
         cluster.up(
             members,
             partitions=PARTITIONS,
-            worker=[sys.executable, "-m", "tests.bench.entities.workers", application, url],
+            worker=programs.with_sdk("tests.bench.entities.workers", application, url),
             base_port=base_port,
             sidecar_arguments=["--level-after-ms", "0"],
             timeout_s=WAIT_S,

@@ -1,4 +1,4 @@
-"""Callers repeat each call under its id until it is answered, while everything else breaks."""
+"""Checks that calls and tells count exactly once while members, workers and the database fail."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from parti_cli.dev.cluster import DevCluster, Part
 from parti_proto import admin_pb2
 from tests.bench.entities.cluster import PARTITIONS, WAIT_S, cluster_on
 from tests.bench.entities.workers import Counter, Tally
-from tests.support.postgres import Postgres
+from tests.support.postgres import Postgres, Replicated, through_pgbouncer
 
 logger = logging.getLogger(__name__)
 
@@ -29,13 +29,14 @@ FROZEN_S: Final = 3.5  # longer than a lease
 @dataclass
 class Faults:
     cluster: DevCluster
-    postgres: Postgres
+    postgres: Postgres | Replicated
     chance: random.Random
     done: collections.Counter[str] = field(default_factory=collections.Counter)
 
     def run(self, callers: Callers, calls: int) -> None:
-        """Spread the faults over so many calls: each one hits a cluster that is at work."""
-        each = [self.move, self.crash_database, self.kill_worker, self.freeze, self.kill]
+        """Spread the faults evenly over `calls` calls, so that each hits a busy cluster."""
+        database = self.fail_over if isinstance(self.postgres, Replicated) else self.crash_database
+        each = [self.move, database, self.kill_worker, self.freeze, self.kill]
         plan = each * max(1, calls // CALLS_PER_ROUND)
         plan.insert(len(plan) // 2, self.split)
         for number, fault in enumerate(plan, 1):
@@ -50,14 +51,19 @@ class Faults:
     def move(self, name: str) -> None:
         member = self.cluster.status(name, WAIT_S).member_id
         for partition in self.chance.sample(range(PARTITIONS), 4):
-            self._ask(name, "Move", admin_pb2.MoveRequest(partition=partition, to_member=member))
+            self._admin_call(
+                name, "Move", admin_pb2.MoveRequest(partition=partition, to_member=member)
+            )
 
     def split(self, name: str) -> None:
-        self._ask(name, "Split", admin_pb2.SplitRequest(partitions=2 * PARTITIONS))
+        self._admin_call(name, "Split", admin_pb2.SplitRequest(partitions=2 * PARTITIONS))
 
     def crash_database(self, _: str) -> None:
         self.postgres.crash()
         self.postgres.start()
+
+    def fail_over(self, _: str) -> None:
+        self.postgres.fail_over()
 
     def kill_worker(self, name: str) -> None:
         self.kill(name, Part.WORKER)
@@ -72,8 +78,8 @@ class Faults:
         time.sleep(FROZEN_S)
         self.cluster.resume(name)
 
-    def _ask(self, name: str, method: str, request: Any) -> None:
-        """Ask until the cluster has got over the last fault."""
+    def _admin_call(self, name: str, method: str, request: Any) -> None:
+        """Send an admin request, retrying until the cluster has recovered from the last fault."""
         deadline = time.monotonic() + WAIT_S
         while True:
             try:
@@ -113,8 +119,8 @@ class Callers:
             await asyncio.sleep(min(1.0, attempt / 20))
         raise TimeoutError(f"call {serial} was never answered")
 
-    async def check(self, postgres: Postgres, schema: str) -> None:
-        """Each key has answered 1, 2, 3 ... once each, and the tally has heard of every call."""
+    async def check(self, postgres: Postgres | Replicated, schema: str) -> None:
+        """Assert that each key answered 1, 2, 3 ... once each, and that every tell ran once."""
         async with asyncio.timeout(WAIT_S + self.calls / 500):
             while postgres.sql(f"SELECT 1 FROM {schema}.parti_due LIMIT 1"):  # noqa: ASYNC110
                 await asyncio.sleep(0.3)
@@ -122,13 +128,17 @@ class Callers:
         for key, answers in enumerate(self.answers):
             last = await client.entity(Counter, str(key)).add()
             assert [*sorted(answers), last] == list(range(1, len(answers) + 2)), f"key {key}"
-        told = await client.entity(Tally, "all").read()
-        assert told == (self.calls, sum(range(self.calls + 1))), (told, self.calls)
+        tally = await client.entity(Tally, "all").read()
+        assert tally == (self.calls, sum(range(self.calls + 1))), (tally, self.calls)
 
 
-async def exact_under_faults(postgres: Postgres, calls: int, in_flight: int = 1_024) -> str:
+async def exact_under_faults(
+    postgres: Postgres | Replicated, calls: int, in_flight: int = 1_024, *, pooled: bool = False
+) -> str:
     url = postgres.fresh_url()
     async with contextlib.AsyncExitStack() as stack:
+        if pooled:
+            url = stack.enter_context(through_pgbouncer(url))
         cluster = stack.enter_context(cluster_on(url))
         clients = [parti.Client(member.addresses.app) for member in cluster.members()]
         callers = Callers([await stack.enter_async_context(one) for one in clients])

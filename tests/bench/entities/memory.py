@@ -1,4 +1,4 @@
-"""What entities cost in memory, asleep and awake, and what the first call of one takes."""
+"""Measures a worker's memory with entities asleep and awake, and the latency of a first call."""
 
 from __future__ import annotations
 

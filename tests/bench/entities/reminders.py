@@ -1,4 +1,4 @@
-"""How late reminders run beside many stored ones, and after everything was dead."""
+"""Measures how late reminders run when many are stored, and after a complete outage."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def late_and_overdue(postgres: Postgres, stored: int, members: int = 3) ->
             await each(overdue, lambda n: alarm("missed", n).set(far_s))
             for name in cluster.running():
                 cluster.kill(name)
-            # Two days pass for these rows while nobody runs.
+            # Make these rows overdue by moving them two days back while all members are down.
             postgres.sql(
                 f"UPDATE {table} SET at_ms = at_ms - {2000 * DAY_S} WHERE key LIKE 'missed%'"
             )

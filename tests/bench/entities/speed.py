@@ -1,4 +1,4 @@
-"""Calls a second with one durable write each: entities beside a handler that writes by hand."""
+"""Measures calls per second with one durable write each, beside a release or a plain handler."""
 
 from __future__ import annotations
 
@@ -16,44 +16,55 @@ from typing import Final
 import parti
 from tests.bench.entities.cluster import WAIT_S, cluster_on, each
 from tests.bench.entities.workers import Counter
+from tests.released.programs import RELEASES, TODAY, released
 from tests.support.postgres import Postgres
 
 IN_FLIGHT: Final = (1, 64, 512)
 KEYS: Final = 1_024
-ROUNDS: Final = 3  # the sides take turns, so that other work on the machine meets all
+ROUNDS: Final = 6  # the sides alternate, so that other load on the machine affects them equally
 
 Call = Callable[[int], Awaitable[object]]
 
 
-async def beside_by_hand(postgres: Postgres, seconds: float, members: int = 3) -> str:
+async def compare(
+    postgres: Postgres, seconds: float, members: int = 3, release: str | None = None
+) -> str:
+    """Compare today's entities with those of a release, or else with a handwritten handler."""
     with tempfile.TemporaryDirectory(prefix="parti-bench-") as folder:
-        with closing(sqlite3.connect(f"{folder}/both.db")) as database:
-            database.execute("PRAGMA journal_mode = WAL")
-        urls = {"SQLite": f"sqlite:///{folder}/both.db", "PostgreSQL": postgres.fresh_url()}
+        paths = [f"{folder}/{side}.db" for side in range(2)]
+        for path in paths:
+            with closing(sqlite3.connect(path)) as database:
+                database.execute("PRAGMA journal_mode = WAL")
+        databases = {
+            "SQLite": [f"sqlite:///{path}" for path in paths],
+            "PostgreSQL": [postgres.fresh_url() for _ in paths],
+        }
         lines = []
-        for database, url in urls.items():
-            for in_flight, rates in (await _compare(url, seconds, members)).items():
+        for database, urls in databases.items():
+            for in_flight, rates in (await _measure(urls, seconds, members, release)).items():
                 ours = rates.pop("entities")
-                others = "".join(f", {k} {v:,.0f}/s ({ours / v:.1f}x)" for k, v in rates.items())
+                others = "".join(f", {k} {v:,.0f}/s ({ours / v:.2f}x)" for k, v in rates.items())
                 lines.append(f"{database}, {in_flight} in flight: entities {ours:,.0f}/s{others}")
         return "\n".join(lines)
 
 
-async def _compare(url: str, seconds: float, members: int) -> dict[int, dict[str, float]]:
-    with cluster_on(url, "entities", members) as one, cluster_on(url, "by-hand", members) as other:
+async def _measure(
+    urls: list[str], seconds: float, members: int, release: str | None
+) -> dict[int, dict[str, float]]:
+    """Return the calls per second of each side, by the number of calls in flight."""
+    application, programs = (
+        ("entities", released(RELEASES[release])) if release else ("by-hand", TODAY)
+    )
+    with (
+        cluster_on(urls[0], "entities", members) as one,
+        cluster_on(urls[1], application, members, programs) as other,
+    ):
         async with (
             parti.Client(one.addresses("m1").app) as ours,
             parti.Client(other.addresses("m1").app) as theirs,
         ):
-            send = functools.partial(theirs.send, timeout=WAIT_S, idempotent=True)
-            calls: dict[str, Call] = {
-                "entities": lambda key: ours.entity(Counter, str(key), timeout=WAIT_S).add(),
-                "by hand": lambda key: send(key=str(key), payload=uuid.uuid4().hex),
-            }
-            if url.startswith("postgres"):
-                calls["as one statement"] = lambda k: send(
-                    key=f"tuned{k}", payload=uuid.uuid4().hex
-                )
+            calls = {"entities": _entity_call(ours)}
+            calls |= {release: _entity_call(theirs)} if release else _plain_calls(theirs, urls[1])
             for call in calls.values():
                 await each(KEYS, call)
             rates = {in_flight: dict.fromkeys(calls, 0.0) for in_flight in IN_FLIGHT}
@@ -61,6 +72,18 @@ async def _compare(url: str, seconds: float, members: int) -> dict[int, dict[str
                 rate = await _rate(calls[side], in_flight, seconds / ROUNDS)
                 rates[in_flight][side] += rate / ROUNDS
             return rates
+
+
+def _entity_call(client: parti.Client) -> Call:
+    return lambda key: client.entity(Counter, str(key), timeout=WAIT_S).add()
+
+
+def _plain_calls(client: parti.Client, url: str) -> dict[str, Call]:
+    send = functools.partial(client.send, timeout=WAIT_S, idempotent=True)
+    calls: dict[str, Call] = {"by hand": lambda key: send(key=str(key), payload=uuid.uuid4().hex)}
+    if url.startswith("postgres"):
+        calls["as one statement"] = lambda key: send(key=f"tuned{key}", payload=uuid.uuid4().hex)
+    return calls
 
 
 async def _rate(call: Call, in_flight: int, seconds: float) -> float:

@@ -70,8 +70,8 @@ class Basket(parti.Entity):
         return sum(self.items.values())
 
 
-# By hand, as docs/fencing.md has it: fence, id and effect in one transaction for each message.
-# Keys that begin with "tuned" get the same as one statement.
+# The handwritten counter of docs/fencing.md: fence, id and effect in one transaction per message.
+# Keys that begin with "tuned" do the same in a single statement.
 TABLES = """
 CREATE TABLE IF NOT EXISTS fences (partition INTEGER PRIMARY KEY, epoch BIGINT NOT NULL);
 CREATE TABLE IF NOT EXISTS seen (id TEXT PRIMARY KEY);
@@ -91,7 +91,7 @@ Add = Callable[[int, int, str, str], Awaitable[int]]
 
 async def on_postgres(url: str) -> Add:
     async def no_reset(_: object) -> None:
-        """The pool's own would cost each message a second round trip."""
+        """Skip the pool's default reset, which costs each message a second round trip."""
 
     pool = await asyncpg.create_pool(url, min_size=8, max_size=8, reset=no_reset)
     await pool.execute(f"SELECT pg_advisory_xact_lock(1); {TABLES}")

@@ -22,11 +22,11 @@ async def test_counts_and_tells_are_exact_under_every_fault(postgres: Postgres) 
     await faults.exact_under_faults(postgres, 1_000, in_flight=24)
 
 
-async def test_reminders_that_fell_due_while_all_was_dead_run_once(postgres: Postgres) -> None:
+async def test_reminders_that_fell_due_during_an_outage_run_once(postgres: Postgres) -> None:
     await reminders.late_and_overdue(postgres, 10_000, members=1)
 
 
-async def test_a_new_worker_wakes_what_the_former_one_saved(postgres: Postgres) -> None:
+async def test_a_new_worker_loads_what_the_previous_one_saved(postgres: Postgres) -> None:
     await memory.asleep_and_awake(postgres, 500)
 
 
@@ -35,4 +35,4 @@ async def test_speed_is_compared_on_both_databases(
 ) -> None:
     monkeypatch.setattr(speed, "IN_FLIGHT", (8,))
     monkeypatch.setattr(speed, "KEYS", 16)
-    assert len((await speed.beside_by_hand(postgres, 0.1, members=1)).splitlines()) == 2
+    assert len((await speed.compare(postgres, 0.1, members=1)).splitlines()) == 2
