@@ -34,8 +34,6 @@ E = TypeVar("E", bound="Entity")
 P = ParamSpec("P")
 Ts = TypeVarTuple("Ts")
 
-_assign = object.__setattr__  # bypasses `Entity.__setattr__`, which is slower
-
 
 class Surroundings(NamedTuple):
     """The clock and the send function that a worker provides to its entities."""
@@ -84,7 +82,7 @@ class Entity:
     if not TYPE_CHECKING:  # type checkers would otherwise accept assignments to any name
 
         def __setattr__(self, name: str, value: object) -> None:
-            if name[0] != "_" and not self._parti_writable and name in kind_for(type(self)).fields:
+            if not self._parti_writable and name in kind_for(type(self)).fields:
                 raise RuntimeError(
                     f"{type(self).__name__}.{name} cannot be saved outside a turn: "
                     "from a task, change state by calling self.entity(...)"
@@ -192,23 +190,20 @@ class Entity:
         turn.blank = kind.state_of(self)
 
 
+# The descriptors of the slots, which are faster than `Entity.__setattr__`.
+_set_key = vars(Entity)["_parti_key"].__set__
+_set_surroundings = vars(Entity)["_parti_surroundings"].__set__
+set_writable: Callable[[object, bool], None] = vars(Entity)["_parti_writable"].__set__
+is_writable: Callable[[object], bool] = vars(Entity)["_parti_writable"].__get__
+
+
 def new_entity(kind: Kind, key: str, surroundings: Surroundings) -> Any:
     """Return an entity without fields, whose `__init__` has not run."""
     entity = object.__new__(kind.cls)
-    _assign(entity, "_parti_key", key)
-    _assign(entity, "_parti_surroundings", surroundings)
-    _assign(entity, "_parti_writable", False)
+    _set_key(entity, key)
+    _set_surroundings(entity, surroundings)
+    set_writable(entity, False)
     return entity
-
-
-def set_writable(entity: object, *, writable: bool) -> None:
-    """Allow or forbid assignments to the fields of an entity."""
-    _assign(entity, "_parti_writable", writable)
-
-
-def is_writable(entity: Entity) -> bool:
-    """Return whether a method or `__init__` is running on this object."""
-    return entity._parti_writable  # noqa: SLF001 - private only for the application
 
 
 def _turn(what: str) -> activity.Turn:

@@ -38,6 +38,7 @@ class Kind:
             for name, hint in get_type_hints(cls, include_extras=True).items()
             if not name.startswith("_") and ClassVar not in (hint, get_origin(hint))
         }
+        self._names = list(self.fields)
         if taken := _RESERVED & {*self.fields, *self.methods}:
             raise TypeError(f"{self.name}.{min(taken)} needs another name: Entity uses this one")
         self.version = bounded(cls.version, f"version of {self.name}", 1, 1 << 30)
@@ -59,6 +60,8 @@ class Kind:
 
     def state_of(self, entity: object) -> bytes:
         """Return an entity's encoded state, and convert its fields to their annotated types."""
+        if [*vars(entity)] == self._names:  # it has only its fields
+            return self.state.encode(vars(entity))
         values = self.values_of(entity)
         state = self.state.encode(values)
         vars(entity).update(values)

@@ -42,13 +42,16 @@ class Declared:
     def __init__(self, name: str, function: Any) -> None:
         self.name = name
         self.function = function
+        self._by_owner: dict[type, Any] = {}
 
     def __get__(self, instance: object, owner: type) -> Any:
         if instance is not None:
             return self.function.__get__(instance, owner)
-        named = functools.update_wrapper(functools.partial(self.function), self.function)
-        vars(named)["declared"] = (owner, self.name)
-        return named
+        if owner not in self._by_owner:
+            named = functools.update_wrapper(functools.partial(self.function), self.function)
+            vars(named)["declared"] = (owner, self.name)
+            self._by_owner[owner] = named
+        return self._by_owner[owner]
 
 
 class Method:
@@ -89,6 +92,8 @@ class Method:
     def read(self, call: Call | Plan, *, packed: bool) -> Arguments:
         """Decode the arguments of a call; raise TypeError if they do not fit the annotations."""
         self._bind(call.args, call.kwargs)
+        if not (call.args or call.kwargs):
+            return [], {}
         if packed and not (call.kwargs or call.exact) and len(call.args) <= len(self._by_position):
             try:
                 return [x.unpack(y) for x, y in zip(self._by_position, call.args, strict=False)], {}

@@ -71,10 +71,11 @@ class Proxy:
     async def _call(self, method: Method, /, *args: object, **kwargs: object) -> Any:
         by_position, by_name, exact = method.write(args, kwargs)
         call = Call(method.title, by_position, by_name, exact=exact)
-        if isinstance(turn := activity.current(), activity.Turn):
-            await _until_turn_ends(turn, call)
+        outer = activity.current()
+        if isinstance(outer, activity.Turn):
+            await _until_turn_ends(outer, call)
         call.until_ms = int((time.time() + self._timeout_s) * 1000)
-        self._identify(call)
+        self._identify(call, outer)
         try:
             answer, packed = await self._ask(pack(call))
             if answer.error is None:
@@ -87,8 +88,7 @@ class Proxy:
             raise PartiError(text, Reason.INVALID_ARGUMENT, Executed.YES) from None
         raise answer.raised(self._kind.cls)
 
-    def _identify(self, call: Call) -> None:
-        outer = activity.current()
+    def _identify(self, call: Call, outer: object) -> None:
         call.id = self._call_id
         if isinstance(outer, activity.SharedCall):
             _derive(call, self._key, outer)

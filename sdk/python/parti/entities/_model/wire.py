@@ -9,6 +9,7 @@ import msgspec
 from msgspec import Raw
 
 from parti._arguments import as_text, checked_key
+from parti._limits import KEY_BYTES_MAX
 from parti.entities import _limits as limits
 from parti.entities._model.cron import Cron
 from parti.entities._model.values.decoding import Reader as Reader  # noqa: PLC0414
@@ -89,6 +90,8 @@ def read_call(payload: bytes) -> Call:
 
 def entity_key(key: object) -> str:
     """Return the key as text; raise if it cannot be routed or stored in every database."""
+    if type(key) is str and key.isascii() and 0 < len(key) <= KEY_BYTES_MAX and "\0" not in key:
+        return key  # the usual case, twice for each call
     text = as_text(key, "key of an entity")
     if b"\0" in checked_key(text):
         raise ValueError("the key of an entity cannot hold the character NUL")

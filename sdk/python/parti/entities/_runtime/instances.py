@@ -79,11 +79,18 @@ def close(cell: Cell) -> None:
     cell.instance = None
 
 
-def own_tasks(cell: Cell, entity: Any) -> None:
-    """Attribute the tasks that the current context starts to the entity."""
+def unlock(cell: Cell, entity: Any) -> None:
+    """Allow assignments to the entity's fields, and attribute new tasks to it, until `lock`."""
     if cell.tasks is None:
         cell.tasks = {}
+    set_writable(entity, True)
     TASK_OWNER.set(TaskOwner(cell.id, entity, cell.tasks))
+
+
+def lock(entity: Any) -> None:
+    """Undo `unlock`. This also frees a temporary object before its turn is saved."""
+    set_writable(entity, False)
+    TASK_OWNER.set(None)
 
 
 def private_attributes(entity: object) -> dict[str, Any]:
@@ -101,8 +108,7 @@ def refers_to_removed(kind: Kind, entity: object, removed: Iterable[Any]) -> boo
 def _initialize(cell: Cell, kind: Kind, entity: Any) -> None:
     values = kind.state.decode(kind.initial() if cell.is_new else cell.state)
     vars(entity).update(values)
-    own_tasks(cell, entity)
-    set_writable(entity, writable=True)
+    unlock(cell, entity)
     try:
         entity.__init__()
         if cell.is_new:
@@ -113,7 +119,7 @@ def _initialize(cell: Cell, kind: Kind, entity: Any) -> None:
         _cancel_tasks(cell, entity)
         raise
     finally:
-        set_writable(entity, writable=False)
+        lock(entity)
     cell.instance = entity
 
 

@@ -26,11 +26,14 @@ class _Factory:
     """Registers the tasks of entities, and leaves their creation to the loop's former factory."""
 
     def __init__(self, former: Any) -> None:
+        self._is_default = former is None
         self._create = former or (lambda loop, work, **more: asyncio.Task(work, loop=loop, **more))
 
-    def __call__(self, loop: asyncio.AbstractEventLoop, work: Any, **more: Any) -> Any:
+    def create_task(self, loop: asyncio.AbstractEventLoop, work: Any, **more: Any) -> Any:
         context = more.get("context")
         owner = TASK_OWNER.get() if context is None else context.get(TASK_OWNER)
+        if owner is None and self._is_default:  # the worker starts such a task for most calls
+            return asyncio.Task(work, loop=loop, **more)
         if owner is None:
             return self._create(loop, work, **more)
         if not _is_application_code(work, type(owner.entity)):
@@ -49,8 +52,9 @@ class _Factory:
 def track_tasks() -> None:
     """Install the task factory on the running loop, unless it is installed."""
     loop = asyncio.get_running_loop()
-    if not isinstance(former := loop.get_task_factory(), _Factory):
-        loop.set_task_factory(_Factory(former))
+    former = loop.get_task_factory()
+    if not isinstance(getattr(former, "__self__", None), _Factory):
+        loop.set_task_factory(_Factory(former).create_task)
 
 
 def _finished(owner: TaskOwner, creator: Any, task: asyncio.Task[Any]) -> None:

@@ -12,7 +12,7 @@ from xxhash import xxh3_64_intdigest
 from parti.entities import _limits as limits
 from parti.entities._model.activity import ACTIVITY, SharedCall, Turn
 from parti.entities._model.answers import EntityError, error_answer
-from parti.entities._model.entity import Surroundings, new_entity, set_writable
+from parti.entities._model.entity import Surroundings, new_entity
 from parti.entities._model.kinds import Kind
 from parti.entities._model.methods import Arguments, Method
 from parti.entities._model.proxy import Send
@@ -48,9 +48,8 @@ class Turns:
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
         cell, turn = effect.cell, Turn(method.title, asyncio.current_task(), missed_ticks)
         entity = instances.acquire(cell, kind, self._surroundings)
-        instances.own_tasks(cell, entity)
+        instances.unlock(cell, entity)
         ACTIVITY.set(turn)
-        set_writable(entity, writable=True)
         try:
             work = getattr(entity, method.name)(*arguments[0], **arguments[1])
             result = await within(self._timeout_s, work, method.title)
@@ -64,12 +63,13 @@ class Turns:
                 raise RuntimeError(text) from error
             raise
         finally:
-            set_writable(entity, writable=False)
+            instances.lock(entity)
             turn.end()
         instances.keep(cell, kind, entity)
         if turn.deleted and instances.refers_to_removed(kind, entity, turn.deleted):
             instances.discard(cell)
-        self._record_due(effect, turn)
+        if turn.reminders or turn.tells:
+            self._record_due(effect, turn)
         return answer
 
     async def shared(
@@ -91,16 +91,15 @@ class Turns:
         private = {} if cell.instance is None else instances.private_attributes(cell.instance)
         entity = new_entity(kind, cell.id[1], self._surroundings)
         vars(entity).update(kind.state.decode(state), **private)
-        instances.own_tasks(cell, entity)
+        instances.unlock(cell, entity)
         ACTIVITY.set(call)
-        set_writable(entity, writable=True)
         try:
             result = await getattr(entity, method.name)(*arguments[0], **arguments[1])
         except EntityError as error:
             return error_answer(error, packed=packed)
         finally:
             call.running = False
-            set_writable(entity, writable=False)
+            instances.lock(entity)
         changed = kind.state.changed(kind.values_of(entity), state)
         if changed or (private and instances.discard_if_changed(cell)):
             raise RuntimeError(f"{method.title} is shared and changed the state: only a turn can")

@@ -72,6 +72,8 @@ class Codec(Reader):
             data = pack(value)
         except VALUE_ERRORS as error:
             raise TypeError(f"{self.title} cannot be sent: {error}") from None
+        if type(value) is self.hint and self.hint in SCALARS:
+            return data, b""
         if self._is_ordinary is not None and self._is_ordinary((value,)):
             return data, b""
         if not checked and type(value) in SCALARS:
@@ -93,7 +95,7 @@ class Codec(Reader):
 
     def receive(self, data: bytes | Raw, exact_data: bytes, *, packed: bool) -> Any:
         """Decode what `send` has encoded; raise `msgspec.DecodeError` if it does not fit."""
-        plain = self.read(data, packed=packed)
+        plain = self.unpack(data) if packed else self.read(data, packed=False)
         if not exact_data:
             return plain
         try:
