@@ -294,13 +294,14 @@ def configured_nats(folder: Path, port: int, config: str) -> Iterator[Nats]:
 
 
 class RedisSentinel(Broker):
-    """Watches the primary at `arguments[0]` under the service name "shop"."""
+    """Watches port `arguments[0]` as the service "shop". Other arguments are config lines."""
 
     kind = "redis"
 
     def command(self) -> list[object]:
         config = self.folder / "sentinel.conf"
-        config.write_text(f"sentinel monitor shop {HOST} {self.arguments[0]} 1\n")
+        port, *lines = self.arguments
+        config.write_text("\n".join([f"sentinel monitor shop {HOST} {port} 1", *map(str, lines)]))
         own = ["--bind", HOST, "--port", self.port, "--dir", self.folder]
         return [program("redis-server"), config, "--sentinel", *own]
 

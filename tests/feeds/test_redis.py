@@ -119,10 +119,10 @@ async def test_a_dead_letter_has_the_exact_fields_of_its_entry(redis, sidecar):
 
 
 @pytest.mark.parametrize(
-    "query", ["protocol=3", "decode_responses=True", "max_connections=1", "socket_timeout=1.5"]
+    "query", ["protocol=3", "decode_responses=True", "max_connections=1", "socket_timeout=4"]
 )
 async def test_options_in_the_url_do_not_break_reading(redis, query, monkeypatch):
-    monkeypatch.setattr(_server, "BLOCK_MS", 2_000)
+    monkeypatch.setattr(_server, "BLOCK_MS", 60_000)
     name = await redis.stream()
     async with (
         RedisStreams(name, f"redis://{redis.address}/0?{query}", partitions=1) as source,
@@ -190,6 +190,18 @@ async def test_a_feed_follows_a_fail_over_by_sentinel(pair, port, tmp_path, side
             await until_published(source, "a", "2")
             await seen.wait(2)
     assert seen.texts == ["1", "2"]
+
+
+async def test_sentinel_and_primary_have_separate_passwords(tmp_path, port):
+    passwords = ("sentinel auth-pass shop a/b", "requirepass watch")
+    with (
+        started(RedisServer(tmp_path / "a", port), "--requirepass", "a/b"),
+        started(RedisSentinel(tmp_path / "s", port + 1), port, *passwords) as sentinel,
+    ):
+        url, login = f"redis+sentinel://:a%2Fb@{sentinel.address}/shop", {"password": "watch"}
+        async with RedisStreams("orders", url, partitions=1, sentinel_kwargs=login) as source:
+            await source.publish("a", "1")
+            assert await source.lag(0, "") == 1
 
 
 @contextlib.asynccontextmanager

@@ -17,7 +17,9 @@ logger = logging.getLogger("parti.feeds")
 
 def describe(error: BaseException) -> str:
     """Return an error as one bounded line, suitable for a log or a header."""
-    text = " ".join(text_of(error).removeprefix("SourceError: ").split())
+    text = " ".join(text_of(error).split())
+    if isinstance(error, SourceError):
+        text = text.removeprefix(f"{type(error).__name__}: ")
     return text.removesuffix(":")[:ERROR_TEXT_CHARS_MAX]
 
 
