@@ -26,7 +26,7 @@ import parti
 from tests.feeds.run import Run, started
 from tests.feeds.servers import Broker
 from tests.feeds.sources import source_of
-from tests.process.world import eventually
+from tests.process.harness import eventually
 
 PAYLOAD = bytes(256)
 BATCH = 100

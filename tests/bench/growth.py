@@ -9,7 +9,7 @@ from collections.abc import Callable
 from types import FunctionType, ModuleType
 
 from parti_shard.ids import NO_MEMBER, MemberId
-from tests.bench.growth_world import Cluster
+from tests.bench.growth_harness import Cluster
 
 SIZES = ((10, 64), (10, 4_096), (10, 65_536), (50, 4_096), (200, 4_096))
 IDLE_MS = 2_000

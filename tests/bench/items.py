@@ -24,9 +24,9 @@ from parti_proto import admin_pb2, app_pb2
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.policy import Strategy
-from tests.process.insisting import PatientWorld, insist, shorten_cooldown
+from tests.process.harness import Harness, eventually
+from tests.process.insisting import PatientHarness, insist, shorten_cooldown
 from tests.process.recorder import boottime_ns
-from tests.process.world import World, eventually
 
 MEMBERS = 3
 PARTITIONS = 32
@@ -36,7 +36,7 @@ WAIT_S = 90.0
 FREEZES = (Part.SIDECAR, Part.ALL)  # each may catch one step between the check and its sign
 
 
-class ItemsWorld(PatientWorld):
+class ItemsHarness(PatientHarness):
     @property
     def worker_command(self) -> list[str]:
         return self.sdk.with_sdk("tests.bench.items_worker", str(self.notes))
@@ -45,9 +45,9 @@ class ItemsWorld(PatientWorld):
 class Trial:
     """The steps, as seen from m1, to which nothing happens."""
 
-    def __init__(self, world: World, client: parti.Client) -> None:
+    def __init__(self, harness: Harness, client: parti.Client) -> None:
         self.figures: dict[str, float] = {}
-        self._world = world
+        self._harness = harness
         self._client = client
         self._partitions = PARTITIONS
         chance = random.Random(1)
@@ -55,7 +55,7 @@ class Trial:
         self._data = dict.fromkeys(self._weights, 0)
 
     async def balance(self) -> None:
-        await shorten_cooldown(self._world, "m1")
+        await shorten_cooldown(self._harness, "m1")
         self.figures["heaviest member / mean, placed by count"] = await self._heaviest()
         specs = [parti.ItemSpec(name, weight, 0) for name, weight in self._weights.items()]
         await self._client.items("beating").add_many(specs)
@@ -63,26 +63,26 @@ class Trial:
         self.figures["heaviest member / mean, placed by weight"] = await self._heaviest()
 
     async def faults(self) -> None:
-        world = self._world
-        member_id = (await world.members("m1"))["m2"].member_id
+        harness = self._harness
+        member_id = (await harness.members("m1"))["m2"].member_id
         await self._admin("SetIntent", member_id=member_id, intent=admin_pb2.INTENT_DRAIN)
         await self._emptied()
         await self._admin("SetIntent", member_id=member_id)
         await self._settled()
-        await world.kill("m3")
+        await harness.kill("m3")
         await self._emptied()
-        await asyncio.to_thread(world.cluster.restart, "m3")
+        await asyncio.to_thread(harness.cluster.restart, "m3")
         await self._settled()
         for part in FREEZES:
-            world.pause("m2", part)
+            harness.pause("m2", part)
             await self._emptied()
-            world.resume("m2", part)
+            harness.resume("m2", part)
             await self._settled()
 
     async def split(self) -> None:
         async def done() -> bool:
             await self._churn()
-            status = await self._world.status("m1")
+            status = await self._harness.status("m1")
             return status.partitions == SPLIT_TO and not status.partitions_unsplit
 
         await self._admin("Split", partitions=SPLIT_TO)
@@ -110,9 +110,9 @@ class Trial:
         self.figures[f"s to add {count}"] = time.monotonic() - began_s
         await self._wait_count(count + 1)
         self.figures["s until all of them run"] = time.monotonic() - began_s
-        assert await self._world.metric("m1", "parti_items") == BEATING + count + 1
+        assert await self._harness.metric("m1", "parti_items") == BEATING + count + 1
         began_s = time.monotonic()
-        await self._world.kill("m3")
+        await self._harness.kill("m3")
         await self._wait_count(count + 1)
         self.figures["s until all run again after a kill"] = time.monotonic() - began_s
         await self._wait_running("idle", dict.fromkeys([*names, "declared"]))
@@ -141,7 +141,7 @@ class Trial:
     async def _emptied(self) -> None:
         async def others_own_all() -> bool:
             await self._churn()
-            owners = {row.owner for row in await self._world.table("m1")}
+            owners = {row.owner for row in await self._harness.table("m1")}
             return len(owners) < MEMBERS and all(owners)
 
         await _until(others_own_all)
@@ -149,7 +149,7 @@ class Trial:
 
     async def _settled(self) -> None:
         async def balanced() -> bool:
-            table = await self._world.table("m1")
+            table = await self._harness.table("m1")
             at_rest = all(row.phase == app_pb2.PHASE_OWNED for row in table)
             return at_rest and await self._heaviest() < 1.08
 
@@ -157,7 +157,7 @@ class Trial:
         await self._wait_running("beating", self._data)
 
     async def _heaviest(self) -> float:
-        table = await self._world.table("m1")
+        table = await self._harness.table("m1")
         owners = (table[parti.partition_of(name, self._partitions)].owner for name in self._weights)
         return _heaviest(zip(owners, self._weights.values(), strict=True), MEMBERS)
 
@@ -181,7 +181,7 @@ class Trial:
         return running
 
     async def _admin(self, method: str, **fields: Any) -> None:
-        await insist(self._world, "m1", method, **fields)
+        await insist(self._harness, "m1", method, **fields)
 
 
 def _weight(chance: random.Random) -> int:
@@ -220,22 +220,22 @@ def judge(lines: Iterable[str]) -> dict[str, float]:
 
 async def run(folder: Path, many: int) -> dict[str, float]:
     """Go through all steps; raises if one of them does not end as it should."""
-    world = ItemsWorld(folder)
+    harness = ItemsHarness(folder)
     try:
-        await world.open(MEMBERS, ["--level-after-ms", "0"], PARTITIONS)
-        async with parti.Client(world.cluster.addresses("m1").app) as client:
-            trial = Trial(world, client)
+        await harness.open(MEMBERS, ["--level-after-ms", "0"], PARTITIONS)
+        async with parti.Client(harness.cluster.addresses("m1").app) as client:
+            trial = Trial(harness, client)
             await trial.balance()
             await trial.faults()
             await trial.split()
             await trial.delays()
             await trial.many(many)
     except BaseException as error:
-        error.add_note(world.logs())
+        error.add_note(harness.logs())
         raise
     finally:
-        await world.close()
-    return trial.figures | judge((world.notes / "signs").read_text().split("\n")[:-1])
+        await harness.close()
+    return trial.figures | judge((harness.notes / "signs").read_text().split("\n")[:-1])
 
 
 def balance_of_many_sets() -> dict[str, float]:

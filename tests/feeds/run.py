@@ -22,9 +22,9 @@ from tests.feeds.ledger import Ledger, Tally
 from tests.feeds.servers import Broker
 from tests.feeds.sources import source_of
 from tests.process.forking import spawn
-from tests.process.insisting import PatientWorld, insist, shorten_cooldown
+from tests.process.harness import POLL_S, WAIT_S, eventually
+from tests.process.insisting import PatientHarness, insist, shorten_cooldown
 from tests.process.line import answering
-from tests.process.world import POLL_S, WAIT_S, eventually
 
 KEYS_PER_PARTITION = 3
 BURSTS_PER_S = 20
@@ -48,7 +48,7 @@ async def publish_once(source: Any, key: str, number: int) -> None:
     await eventually(stored, "NATS has stored a record")
 
 
-class Run(PatientWorld):
+class Run(PatientHarness):
     def __init__(self, folder: Path, members: int, partitions: int) -> None:
         super().__init__(folder)
         self.size, self.partitions = members, partitions

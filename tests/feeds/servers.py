@@ -25,8 +25,8 @@ from parti.nats import prepare, stream_config
 from parti.nats._server import ApiError, Server
 from parti_cli.lock import exec_child
 from tests.feeds.sources import source_of
+from tests.process.harness import eventually
 from tests.process.ports import HOST, claimed_base_port
-from tests.process.world import eventually
 from tests.programs import program
 
 START_S = 90.0

@@ -18,7 +18,7 @@ from parti.testing import FakeSidecar
 from parti_common.formats.checkpoints import Checkpoint
 from parti_proto import app_pb2
 from tests.feeds.memory import Memory, Seen, checkpoints, stored
-from tests.process.world import eventually
+from tests.process.harness import eventually
 
 
 @pytest.mark.parametrize("concurrency", ["partition", "key"])

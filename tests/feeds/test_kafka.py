@@ -12,7 +12,7 @@ import parti
 from parti.kafka import KafkaTopic, _topic
 from tests.feeds.memory import Seen, dead_letter_of_first_record
 from tests.feeds.relay import ServiceName
-from tests.process.world import eventually
+from tests.process.harness import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 

@@ -20,7 +20,7 @@ from tests.feeds.commands import parti_command
 from tests.feeds.database import ADVANCE, CREATE, PAGE, TAKE_OVER
 from tests.feeds.memory import Seen
 from tests.feeds.servers import Nats
-from tests.process.world import eventually
+from tests.process.harness import eventually
 from tests.support.postgres import running_postgres
 
 pytestmark = pytest.mark.process

@@ -17,8 +17,8 @@ from tests.feeds.commands import parti_command
 from tests.feeds.memory import Seen, dead_letter_of_first_record, stored
 from tests.feeds.relay import ServiceName
 from tests.feeds.servers import RedisSentinel, RedisServer, started
+from tests.process.harness import eventually
 from tests.process.ports import HOST, claimed_base_port
-from tests.process.world import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 

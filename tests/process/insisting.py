@@ -10,7 +10,7 @@ from parti_cli.connection import AdminConnection
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.errors import CliError
 from parti_proto import admin_pb2
-from tests.process.world import WAIT_S, World, eventually
+from tests.process.harness import WAIT_S, Harness, eventually
 
 
 class PatientCluster(DevCluster):
@@ -18,19 +18,19 @@ class PatientCluster(DevCluster):
         return super().admin(name, max(timeout_s, WAIT_S))
 
 
-class PatientWorld(World):
+class PatientHarness(Harness):
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
         self.cluster = PatientCluster(self.cluster.files.directory)
 
 
-async def insist(world: World, member: str, method: str, **fields: Any) -> None:
+async def insist(harness: Harness, member: str, method: str, **fields: Any) -> None:
     request = getattr(admin_pb2, f"{method}Request")(**fields)
     refusals: set[str] = set()
 
     def taken() -> bool:
         try:
-            with world.cluster.admin(member, WAIT_S) as admin:
+            with harness.cluster.admin(member, WAIT_S) as admin:
                 admin.call(getattr(admin.stub, method), request)
         except CliError as error:
             refusals.add(str(error))
@@ -44,8 +44,8 @@ async def insist(world: World, member: str, method: str, **fields: Any) -> None:
         raise
 
 
-async def shorten_cooldown(world: World, member: str) -> None:
+async def shorten_cooldown(harness: Harness, member: str) -> None:
     """Otherwise a member that comes back may wait ten seconds for its share."""
-    policy = (await world.status(member)).policy
+    policy = (await harness.status(member)).policy
     policy.partition_cooldown_ms = 500
-    await insist(world, member, "SetPolicy", policy=policy)
+    await insist(harness, member, "SetPolicy", policy=policy)

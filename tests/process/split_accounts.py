@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 import parti
-from tests.process.world import eventually
+from tests.process.harness import eventually
 
 KEYS = 48
 IN_FLIGHT = 3  # of each key

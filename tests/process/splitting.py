@@ -17,13 +17,13 @@ from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from tests.process.harness import Harness, eventually
 from tests.process.history import Outcome
-from tests.process.insisting import PatientWorld, insist, shorten_cooldown
+from tests.process.insisting import PatientHarness, insist, shorten_cooldown
 from tests.process.line import answering
 from tests.process.load import Load, settled
 from tests.process.split_accounts import Accounts
 from tests.process.split_worker import COUNTS
-from tests.process.world import World, eventually
 from tests.released.programs import TODAY
 
 ORIGIN, OWNER, THIRD = "m2", "m1", "m3"  # m1 founds the cluster, and leads it at first
@@ -37,7 +37,7 @@ TITLES = (
 )
 
 
-class SplitWorld(PatientWorld):
+class SplitHarness(PatientHarness):
     def __init__(self, folder: Path, accounts: Accounts, port: int) -> None:
         super().__init__(folder)
         self.accounts = accounts
@@ -49,11 +49,11 @@ class SplitWorld(PatientWorld):
         return self.sdk.with_sdk("tests.process.split_worker", str(self.notes), str(self._port))
 
 
-Fault = Callable[[SplitWorld, str, Path], Awaitable[None]]
+Fault = Callable[[SplitHarness, str, Path], Awaitable[None]]
 
 
-async def cli(world: World, member: str, *words: str) -> subprocess.CompletedProcess[str]:
-    address = world.cluster.addresses(member).admin
+async def cli(harness: Harness, member: str, *words: str) -> subprocess.CompletedProcess[str]:
+    address = harness.cluster.addresses(member).admin
     command = [*TODAY.cli, *words, "--addr", address, "--timeout", "30"]
     return await asyncio.to_thread(
         subprocess.run, command, input="", capture_output=True, text=True, timeout=150, check=False
@@ -61,84 +61,84 @@ async def cli(world: World, member: str, *words: str) -> subprocess.CompletedPro
 
 
 @asynccontextmanager
-async def loaded(folder: Path, lease_ms: int, per_s: float) -> AsyncIterator[SplitWorld]:
+async def loaded(folder: Path, lease_ms: int, per_s: float) -> AsyncIterator[SplitHarness]:
     """Every member starts with `--partitions 16`, also after the splits."""
     flags = ["--level-after-ms=0", f"--lease-ttl-ms={lease_ms}", f"--partitions={COUNTS[0]}"]
     flags += [f"--worker-silence-ms={LONG_LEASE_MS}"]
 
     async def all_vote() -> bool:
-        return all(each.role == "voter" for each in await world.member_list(THIRD))
+        return all(each.role == "voter" for each in await harness.member_list(THIRD))
 
     async with AsyncExitStack() as stack:
         accounts = stack.enter_context(closing(Accounts()))
         port = await stack.enter_async_context(answering(accounts.answer))
-        world = SplitWorld(folder, accounts, port)
-        stack.push_async_callback(world.close)
+        harness = SplitHarness(folder, accounts, port)
+        stack.push_async_callback(harness.close)
         try:
-            await world.open(3, flags, COUNTS[0])
+            await harness.open(3, flags, COUNTS[0])
             await eventually(all_vote, "one member may be lost")
-            await shorten_cooldown(world, THIRD)
-            senders = [await world.sender(name) for name in (ORIGIN, THIRD)]
+            await shorten_cooldown(harness, THIRD)
+            senders = [await harness.sender(name) for name in (ORIGIN, THIRD)]
             async with (
                 Load(senders, per_s=per_s, partitions=range(COUNTS[0]), by_key_share=0.9),
-                accounts.sending([world.cluster.addresses(name).app for name in (ORIGIN, THIRD)]),
+                accounts.sending([harness.cluster.addresses(name).app for name in (ORIGIN, THIRD)]),
             ):
                 await settled(senders[0], 50)
-                yield world
+                yield harness
                 await settled(senders[0], 50)
         except BaseException as error:
-            error.add_note(world.logs())
+            error.add_note(harness.logs())
             raise
 
 
-async def short_freeze(world: World, victim: str, gate: Path) -> None:
+async def short_freeze(harness: Harness, victim: str, gate: Path) -> None:
     """The split goes on at the others meanwhile."""
-    world.pause(victim)
+    harness.pause(victim)
     await asyncio.to_thread(gate.unlink)
     await asyncio.sleep(SHORT_FREEZE_S)
-    world.resume(victim)
+    harness.resume(victim)
 
 
-async def loss(world: SplitWorld, victim: str, gate: Path) -> None:
+async def loss(harness: SplitHarness, victim: str, gate: Path) -> None:
     """The owner is killed, the origin frozen, until others have their partitions."""
-    member_id = (await world.status(victim)).member_id
+    member_id = (await harness.status(victim)).member_id
 
     async def replaced() -> bool:
-        return all(row.owner not in (0, member_id) for row in await world.table(THIRD))
+        return all(row.owner not in (0, member_id) for row in await harness.table(THIRD))
 
     if victim == OWNER:
-        await world.kill(victim)
+        await harness.kill(victim)
     else:
-        world.pause(victim)
+        harness.pause(victim)
     await asyncio.to_thread(gate.unlink)
     await eventually(replaced, f"{victim} owns nothing")
     if victim == OWNER:
-        await asyncio.to_thread(world.cluster.restart, victim)
+        await asyncio.to_thread(harness.cluster.restart, victim)
     else:
-        await world.accounts.taken_from(victim)
-        world.resume(victim)
+        await harness.accounts.taken_from(victim)
+        harness.resume(victim)
 
 
-async def split_until(world: World, count: int, step: str, gate: Path) -> None:
+async def split_until(harness: Harness, count: int, step: str, gate: Path) -> None:
     reached = gate.with_suffix(".reached").exists
     if step == "writing":
         await eventually(reached, "a write is under way")
-    await insist(world, THIRD, "Split", partitions=count)
+    await insist(harness, THIRD, "Split", partitions=count)
     await eventually(reached, f"the split has come to {gate.name}")
 
 
-async def with_faults(folder: Path, fault: Fault, step: str, per_s: float) -> SplitWorld:
+async def with_faults(folder: Path, fault: Fault, step: str, per_s: float) -> SplitHarness:
     """Without a step there is no split."""
-    async with loaded(folder, SHORT_LEASE_MS if fault is loss else LONG_LEASE_MS, per_s) as world:
+    async with loaded(folder, SHORT_LEASE_MS if fault is loss else LONG_LEASE_MS, per_s) as harness:
         for count, victim in zip(COUNTS[1:], (OWNER, ORIGIN), strict=True):
-            (gate := world.notes / f"{step}-{victim}").touch()
+            (gate := harness.notes / f"{step}-{victim}").touch()
             if step:
-                await split_until(world, count, step, gate)
-            await fault(world, victim, gate)
-            await world.wait_spread(3, count if step else COUNTS[0])
-            unknown = sum(one.outcome is Outcome.UNKNOWN for one in world.sent)
-            world.unknown[victim] = unknown - sum(world.unknown.values())
-    return world
+                await split_until(harness, count, step, gate)
+            await fault(harness, victim, gate)
+            await harness.wait_spread(3, count if step else COUNTS[0])
+            unknown = sum(one.outcome is Outcome.UNKNOWN for one in harness.sent)
+            harness.unknown[victim] = unknown - sum(harness.unknown.values())
+    return harness
 
 
 def pauses_ms(notes: Path) -> dict[str, list[float]]:
@@ -156,25 +156,25 @@ def pauses_ms(notes: Path) -> dict[str, list[float]]:
     return found
 
 
-async def calm(folder: Path, per_s: float) -> SplitWorld:
-    async with loaded(folder, LONG_LEASE_MS, per_s) as world:
+async def calm(folder: Path, per_s: float) -> SplitHarness:
+    async with loaded(folder, LONG_LEASE_MS, per_s) as harness:
         for count in COUNTS[1:]:
-            await insist(world, THIRD, "Split", partitions=count)
-            await world.wait_spread(3, count)
-        assert not (await cli(world, THIRD, "drain", ORIGIN)).returncode
-    for what, pauses in pauses_ms(world.notes).items():
+            await insist(harness, THIRD, "Split", partitions=count)
+            await harness.wait_spread(3, count)
+        assert not (await cli(harness, THIRD, "drain", ORIGIN)).returncode
+    for what, pauses in pauses_ms(harness.notes).items():
         middle, longest = statistics.median(pauses), max(pauses)
         print(f"{what}: {len(pauses)} pauses, median {middle:.0f} ms, longest {longest:.0f} ms")
-    return world
+    return harness
 
 
-def row(title: str, world: SplitWorld) -> str:
+def row(title: str, harness: SplitHarness) -> str:
     """The judge raises if a key had two owners, or a message came twice or out of order."""
-    outcomes, counts = world.judge().outcomes, world.accounts.counts
-    assert outcomes[Outcome.UNKNOWN] == sum(world.unknown.values()), "unknown without a fault"
+    outcomes, counts = harness.judge().outcomes, harness.accounts.counts
+    assert outcomes[Outcome.UNKNOWN] == sum(harness.unknown.values()), "unknown without a fault"
     figures = (
         *(outcomes[one] for one in (Outcome.ACKNOWLEDGED, Outcome.REFUSED)),
-        *(world.unknown.get(victim, 0) for victim in (OWNER, ORIGIN)),
+        *(harness.unknown.get(victim, 0) for victim in (OWNER, ORIGIN)),
         *(counts[name] for name in ("effects", "unknown", "fenced")),
     )
     return f"| {title} | {' | '.join(f'{figure:,}' for figure in figures)} |"
@@ -186,8 +186,8 @@ async def main(per_s: float = 1_000) -> None:
     print(TITLES, first, sep="\n")
     for fault, step in [*product((short_freeze, loss), STEPS), (loss, "")]:
         with TemporaryDirectory(prefix="parti-split-") as name:
-            world = await with_faults(Path(name), fault, step, per_s)
-            print(row(f"{fault.__name__} | {step or 'no split'}", world), flush=True)
+            harness = await with_faults(Path(name), fault, step, per_s)
+            print(row(f"{fault.__name__} | {step or 'no split'}", harness), flush=True)
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from typing import Final
 
 from parti_cli.dev.cluster import Part
 from parti_cli.dev.launching import import_path_environment
-from tests.process.world import World, running_world
+from tests.process.harness import Harness, running_cluster
 from tests.released.archives import STORED
 from tests.released.programs import RELEASES, Programs, released
 
@@ -66,21 +66,21 @@ async def record(programs: Programs, archive: Path) -> None:
     """Run a one-member cluster of the release, use it, kill it, and write the archive."""
     with TemporaryDirectory() as folder:
         place = Path(folder)
-        async with running_world(
+        async with running_cluster(
             place, 1, programs=programs, sdk=programs, partitions=PARTITIONS, arguments=SETTINGS
-        ) as world:
-            said = await asyncio.to_thread(use, world, programs)
-            await world.kill("m1", part=Part.SIDECAR)
-            data = world.cluster.files.data_directory("m1")
+        ) as harness:
+            said = await asyncio.to_thread(use, harness, programs)
+            await harness.kill("m1", part=Part.SIDECAR)
+            data = harness.cluster.files.data_directory("m1")
             (place / "said.json").write_text(json.dumps(said, indent=1))
             with tarfile.open(archive, "w:xz", preset=9) as packed:
                 packed.add(data, "data")
                 packed.add(place / "said.json", "said.json")
 
 
-def use(world: World, programs: Programs) -> dict[str, str]:
+def use(harness: Harness, programs: Programs) -> dict[str, str]:
     """Run commands that write each kind of data, then return the output of those that read it."""
-    places = world.cluster.addresses("m1")
+    places = harness.cluster.addresses("m1")
     addresses = {"PARTI_ADDRESS": places.app, "PARTI_ADMIN": places.admin}
     for words in DONE:
         say(programs, addresses, *words)
@@ -89,7 +89,7 @@ def use(world: World, programs: Programs) -> dict[str, str]:
         asked = ASKED | ASKED_SINCE_0_2
         for words in DONE_SINCE_0_2:
             say(programs, addresses, *words)
-        world.cluster.kill("m1", Part.WORKER)
+        harness.cluster.kill("m1", Part.WORKER)
         feed(programs, addresses, FED)
     return {name: say(programs, addresses, *words, "-o", "json") for name, words in asked.items()}
 

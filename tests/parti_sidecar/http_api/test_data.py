@@ -73,8 +73,8 @@ class Bench:
 
 @pytest.fixture
 async def bench(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bench]:
-    async with drivers(monkeypatch) as world:
-        run = await world.found()
+    async with drivers(monkeypatch) as harness:
+        run = await harness.found()
         server, sends = HttpServer(CONNECTIONS_MAX), Sends()
         paths = DataPaths(KvCalls(run.driver), sends, server.local.held_max)
         server.add_routes(paths.routes)

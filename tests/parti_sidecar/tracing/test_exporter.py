@@ -22,7 +22,7 @@ from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.metrics.meters import SpanCounts
 from parti_sidecar.tracing import exporter
 from parti_sidecar.tracing.otlp import Span
-from tests.process.world import eventually
+from tests.process.harness import eventually
 from tests.support import certificates
 
 SPAN = Span("a", 2, Parent("a1" * 16, "b2" * 8, 1), "c3" * 8, "", {}, 1, 2)

@@ -17,7 +17,7 @@ from parti_sidecar.traffic.figures import of_members, of_periods
 from parti_sidecar.traffic.sampler import SAMPLES_PER_SECOND, Period, Sampler
 from tests.parti_shard import router_fakes as fakes
 from tests.parti_sidecar.fake_host import FakeCluster
-from tests.process.world import eventually
+from tests.process.harness import eventually
 
 
 class Sampled:

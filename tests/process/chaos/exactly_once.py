@@ -23,9 +23,9 @@ import parti
 from parti._transport.calls import open_channel, stream_address_call
 from parti.kv import Kv
 from parti_cli.dev.cluster import Part
+from tests.process.chaos.harness import ChaosHarness, chaos_cluster
 from tests.process.chaos.network import HOST, VIA, Network
 from tests.process.chaos.ways import Condition
-from tests.process.chaos.world import ChaosWorld, chaos_world
 
 MEMBERS: Final = 3
 WRITERS_MAX: Final = 1_000  # of one client: a session takes no more unacknowledged writes
@@ -77,7 +77,7 @@ class Figures:
 class Trial:
     """A cluster, writers whose answers can be lost, and clients that see what is stored."""
 
-    world: ChaosWorld
+    harness: ChaosHarness
     network: Network
     watchers: dict[str, parti.Client]
     writers: list[Writer]
@@ -88,7 +88,7 @@ class Trial:
         """Stand for the app API of a member that has just begun, and for its streams, whose port
         is another one every time.
         """
-        app = self.world.cluster.addresses(member).app
+        app = self.harness.cluster.addresses(member).app
         ports = {int(app.rpartition(":")[2]), await _stream_port(app)} - self._relayed
         self._relayed |= ports
         await self.network.add(member, ports)
@@ -146,10 +146,10 @@ class Trial:
                 self.figures.connections_reset += 1
 
     async def _kill_leader(self) -> None:
-        leader = await self.world.leader(self.world.cluster.running()[0])
+        leader = await self.harness.leader(self.harness.cluster.running()[0])
         if leader:
-            await self.world.kill(leader, part=Part.SIDECAR)
-            await asyncio.to_thread(self.world.cluster.start_ended)
+            await self.harness.kill(leader, part=Part.SIDECAR)
+            await asyncio.to_thread(self.harness.cluster.start_ended)
             await self.relay(leader)
             self.figures.leaders_killed += 1
 
@@ -164,14 +164,14 @@ async def _stream_port(app: str) -> int:
 @asynccontextmanager
 async def _trial(folder: Path, writers: int) -> AsyncIterator[Trial]:
     async with (
-        chaos_world(folder, MEMBERS, partitions=8, arguments=SNAPSHOT_OFTEN) as world,
+        chaos_cluster(folder, MEMBERS, partitions=8, arguments=SNAPSHOT_OFTEN) as harness,
         AsyncExitStack() as stack,
     ):
         network = Network(lambda: {os.getpid(): _CLIENT})
         stack.push_async_callback(network.close)
-        trial = Trial(world, network, {}, [])
-        for member in world.cluster.running():
-            app = world.cluster.addresses(member).app
+        trial = Trial(harness, network, {}, [])
+        for member in harness.cluster.running():
+            app = harness.cluster.addresses(member).app
             await trial.relay(member)
             trial.watchers[member] = await stack.enter_async_context(parti.Client(app))
             client = await stack.enter_async_context(parti.Client(app.replace(HOST, VIA)))

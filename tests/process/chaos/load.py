@@ -1,7 +1,7 @@
 """Steady load through several clients on every sidecar; each message's outcome is kept.
 
 The load is open: messages come at their rate whatever became of the earlier ones, as from the
-outside world. Only what a client may have in flight is bounded; what that holds back is counted.
+outside harness. Only what a client may have in flight is bounded; what that holds back is counted.
 """
 
 from __future__ import annotations

@@ -13,11 +13,11 @@ from typing import Final
 from parti_cli.dev.cluster import Part
 from parti_cli.errors import CliError
 from parti_proto import admin_pb2
+from tests.process.chaos.harness import ChaosHarness
 from tests.process.chaos.load import Load
 from tests.process.chaos.network import Pair
 from tests.process.chaos.plan import Kind, Lane, Trouble, troubles
 from tests.process.chaos.ways import CLEAR, Condition
-from tests.process.chaos.world import ChaosWorld
 
 MEMBERS_MIN: Final = 3
 MEMBERS_MAX: Final = 5
@@ -40,12 +40,12 @@ _PARTS: Final = {
 class Nemesis:
     """All trouble of one run. `done` counts it by kind."""
 
-    def __init__(self, world: ChaosWorld, load: Load, on_joined: OnJoined) -> None:
+    def __init__(self, harness: ChaosHarness, load: Load, on_joined: OnJoined) -> None:
         self.done: Counter[Kind] = Counter()
-        self._world = world
+        self._harness = harness
         self._load = load
         self._on_joined = on_joined
-        self._members = world.cluster.running()
+        self._members = harness.cluster.running()
         self._leader = self._members[0]  # as last known
         self._stopping = asyncio.Event()
         self._acts: dict[Kind, Callable[[Trouble], Awaitable[None]]] = {
@@ -68,7 +68,7 @@ class Nemesis:
                 lanes.create_task(self._run(lane, seed))
             await asyncio.sleep(seconds)
             self._stopping.set()
-            self._world.network.heal()
+            self._harness.network.heal()
 
     # --- lanes ---
 
@@ -102,7 +102,7 @@ class Nemesis:
 
     async def _find_leader(self) -> None:
         """Ask everybody who leads; perhaps nobody knows."""
-        asked = (self._world.leader(name) for name in self._members)
+        asked = (self._harness.leader(name) for name in self._members)
         for answer in await asyncio.gather(*asked, return_exceptions=True):
             if isinstance(answer, str) and answer:
                 self._leader = answer
@@ -120,32 +120,32 @@ class Nemesis:
     # --- processes ---
 
     async def _kill(self, trouble: Trouble) -> None:
-        await self._world.kill(self._victim(trouble), part=_PARTS.get(trouble.kind, Part.ALL))
+        await self._harness.kill(self._victim(trouble), part=_PARTS.get(trouble.kind, Part.ALL))
         await self._pause(trouble.for_ms)
-        await asyncio.to_thread(self._world.cluster.start_ended)
+        await asyncio.to_thread(self._harness.cluster.start_ended)
 
     async def _freeze(self, trouble: Trouble) -> None:
         victim, part = self._victim(trouble), _PARTS.get(trouble.kind, Part.ALL)
-        self._world.pause(victim, part)
+        self._harness.pause(victim, part)
         try:
             await self._pause(trouble.for_ms)
         finally:
-            self._world.resume(victim, part)
+            self._harness.resume(victim, part)
 
     async def _full_restart(self, trouble: Trouble) -> None:
-        await self._world.kill(*self._members)
+        await self._harness.kill(*self._members)
         await self._pause(trouble.for_ms)
-        await asyncio.to_thread(self._world.cluster.start_ended)
+        await asyncio.to_thread(self._harness.cluster.start_ended)
 
     async def _restart(self, trouble: Trouble) -> None:
-        await asyncio.to_thread(self._world.cluster.restart, self._victim(trouble))
+        await asyncio.to_thread(self._harness.cluster.restart, self._victim(trouble))
 
     # --- membership ---
 
     async def _join(self, trouble: Trouble) -> None:
         if len(self._members) >= MEMBERS_MAX:
             await self._remove(trouble)
-        name = await asyncio.to_thread(self._world.cluster.add)
+        name = await asyncio.to_thread(self._harness.cluster.add)
         self._members.append(name)
         await self._on_joined(name)
 
@@ -155,7 +155,7 @@ class Nemesis:
         victim = self._victim(trouble)
         self._members.remove(victim)
         await self._load.leave(victim)
-        await self._insist(lambda: asyncio.to_thread(self._world.cluster.remove, victim))
+        await self._insist(lambda: asyncio.to_thread(self._harness.cluster.remove, victim))
 
     async def _drain(self, trouble: Trouble) -> None:
         victim = self._victim(trouble)
@@ -164,7 +164,7 @@ class Nemesis:
         await self._insist(lambda: self._intend(victim, admin_pb2.INTENT_NONE))
 
     async def _intend(self, member: str, intent: admin_pb2.Intent) -> None:
-        await self._world.set_intent(member, intent, asked=self._others(member)[0])
+        await self._harness.set_intent(member, intent, asked=self._others(member)[0])
 
     async def _insist(self, order: Callable[[], Awaitable[None]]) -> None:
         """Give an order until it is taken; behind a cut it may not be."""
@@ -182,9 +182,9 @@ class Nemesis:
 
     async def _worsen(self, trouble: Trouble) -> None:
         pairs, condition = self.pairs(trouble), condition_of(trouble)
-        self._world.network.change(pairs, condition)
+        self._harness.network.change(pairs, condition)
         await self._pause(trouble.for_ms)
-        self._world.network.change(pairs, CLEAR)
+        self._harness.network.change(pairs, CLEAR)
 
     def pairs(self, trouble: Trouble) -> list[Pair]:
         """The ways that a trouble of the network touches."""
@@ -209,22 +209,22 @@ class Nemesis:
     async def _reset(self, trouble: Trouble) -> None:
         victim = self._victim(trouble)
         for other in self._others(victim):
-            for relay in self._world.network.between(victim, other):
+            for relay in self._harness.network.between(victim, other):
                 relay.reset()
 
     async def _half_open(self, trouble: Trouble) -> None:
         victim = self._victim(trouble)
         others = self._others(victim)
-        for relay in self._world.network.between(victim, others[trouble.other % len(others)]):
+        for relay in self._harness.network.between(victim, others[trouble.other % len(others)]):
             relay.half_open()
 
     # --- disks ---
 
     async def _slow_disk(self, trouble: Trouble) -> None:
         victim = self._victim(trouble)
-        self._world.set_disk(victim, trouble.strength)
+        self._harness.set_disk(victim, trouble.strength)
         await self._pause(trouble.for_ms)
-        self._world.set_disk(victim, 0)
+        self._harness.set_disk(victim, 0)
 
 
 def condition_of(trouble: Trouble) -> Condition:

@@ -17,13 +17,13 @@ from typing import Final
 import parti
 from tests.lincheck.history import History
 from tests.lincheck.judge import judge as judge_history
+from tests.process.chaos.harness import ChaosHarness, chaos_cluster
 from tests.process.chaos.judge import Judge, Window
 from tests.process.chaos.kv_load import KvHistory, KvProcess
 from tests.process.chaos.load import Demand, Load
 from tests.process.chaos.nemesis import Nemesis
 from tests.process.chaos.pauses import pauses_ms
 from tests.process.chaos.report import Report
-from tests.process.chaos.world import ChaosWorld, chaos_world
 from tests.process.recorder import boottime_ns
 
 KV_PROCESSES: Final = 4  # on each member
@@ -50,17 +50,17 @@ class Settings:
 class Run:
     """A cluster, its load and its nemesis."""
 
-    def __init__(self, world: ChaosWorld, settings: Settings) -> None:
-        self._world = world
+    def __init__(self, harness: ChaosHarness, settings: Settings) -> None:
+        self._harness = harness
         self._settings = settings
         self._judge = Judge()
         self._report = Report(seeds=[settings.seed])
         self._load = Load(Demand(settings.per_s, settings.partitions), settings.seed)
-        self._nemesis = Nemesis(world, self._load, self._joined)
+        self._nemesis = Nemesis(harness, self._load, self._joined)
 
     async def run(self) -> Report:
         """Everything; the report is whole also if there are faults."""
-        for member in self._world.cluster.running():
+        for member in self._harness.cluster.running():
             await self._joined(member)
         count = max(1, round(self._settings.seconds / self._settings.episode_s))
         for episode in range(count):
@@ -73,7 +73,7 @@ class Run:
         return self._report
 
     async def _joined(self, member: str) -> None:
-        address = self._world.cluster.addresses(member).app
+        address = self._harness.cluster.addresses(member).app
         ordered, _ = await self._load.join(member, address, CLIENTS)
         self._judge.ordered.add(ordered)
 
@@ -98,7 +98,7 @@ class Run:
     async def _use_store(self, history: KvHistory, seed: int, stopping: asyncio.Event) -> None:
         """Several processes on each member that is there now."""
         async with asyncio.TaskGroup() as group:
-            for at, member in enumerate(self._world.cluster.running()):
+            for at, member in enumerate(self._harness.cluster.running()):
                 group.create_task(self._use_store_at(member, history, seed + at, stopping))
 
     async def _use_store_at(
@@ -106,7 +106,7 @@ class Run:
     ) -> None:
         pause_s = KV_PAUSES / self._settings.per_s
         async with (
-            parti.Client(self._world.cluster.addresses(member).app) as client,
+            parti.Client(self._harness.cluster.addresses(member).app) as client,
             asyncio.TaskGroup() as group,
         ):
             for number in range(KV_PROCESSES):
@@ -117,7 +117,7 @@ class Run:
 
     async def _expect_served(self) -> None:
         """Every partition answers through every sidecar."""
-        ended = self._world.ended_by_themselves()
+        ended = self._harness.ended_by_themselves()
         assert not ended, f"ended by themselves: {', '.join(ended)}"
         begun = time.monotonic()
         demand = Demand(0, self._settings.partitions, timeouts_s=(SERVED_S_MAX,))
@@ -125,10 +125,10 @@ class Run:
         self._report.recovery_ms.append(round((time.monotonic() - begun) * 1000))
 
     def _look(self, begun_ns: int, ended_ns: int) -> None:
-        stays = self._world.reader.read()
+        stays = self._harness.reader.read()
         sent = self._load.take_sent()
         window = Window(
-            stays, sent, boottime_ns(), self._world.ended_ns, tuple(self._world.freezes)
+            stays, sent, boottime_ns(), self._harness.ended_ns, tuple(self._harness.freezes)
         )
         self._judge.judge(window)
         self._report.add_pauses(pauses_ms(stays, self._settings.partitions, begun_ns, ended_ns))
@@ -154,5 +154,5 @@ def judge_keys(history: History) -> tuple[Counter[str], list[str]]:
 
 async def run(settings: Settings, folder: Path) -> Report:
     """Run once in an empty folder."""
-    async with chaos_world(folder, settings.members, settings.partitions) as world:
-        return await Run(world, settings).run()
+    async with chaos_cluster(folder, settings.members, settings.partitions) as harness:
+        return await Run(harness, settings).run()

@@ -8,12 +8,12 @@ from typing import cast
 import pytest
 
 from tests.process.chaos import nemesis as nemesis_module
+from tests.process.chaos.harness import ChaosHarness
 from tests.process.chaos.load import Load
 from tests.process.chaos.nemesis import CUT, Nemesis, condition_of
 from tests.process.chaos.network import Pair
 from tests.process.chaos.plan import Kind, Trouble
 from tests.process.chaos.ways import Condition
-from tests.process.chaos.world import ChaosWorld
 
 MEMBERS = ("a", "b", "c")
 LATE_S = 0.1
@@ -29,7 +29,7 @@ class Network:
         pass
 
 
-class World:
+class Harness:
     cluster = Cluster()
     network = Network()
 
@@ -47,7 +47,7 @@ def trouble(kind: Kind, strength: int = 0) -> Trouble:
 
 
 def pairs(kind: Kind) -> set[Pair]:
-    nemesis = Nemesis(cast("ChaosWorld", World()), cast("Load", None), nobody)
+    nemesis = Nemesis(cast("ChaosHarness", Harness()), cast("Load", None), nobody)
     return set(nemesis.pairs(trouble(kind)))
 
 
@@ -77,6 +77,6 @@ async def test_nothing_is_done_any_more_once_it_is_over(monkeypatch: pytest.Monk
     monkeypatch.setattr(
         nemesis_module, "troubles", lambda _lane, _seed: iter([trouble(Kind.RESET)])
     )
-    nemesis = Nemesis(cast("ChaosWorld", World()), cast("Load", None), nobody)
+    nemesis = Nemesis(cast("ChaosHarness", Harness()), cast("Load", None), nobody)
     await nemesis.rage(1, LATE_S / 2)  # ends while a member is asked who leads
     assert not nemesis.done

@@ -14,8 +14,8 @@ from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.launching import import_path_environment
 from parti_cli.dev.processes import is_running
 from tests.process.forking import Fork, Program
+from tests.process.harness import Harness, eventually, running_cluster
 from tests.process.history import Outcome
-from tests.process.world import World, eventually, running_world
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -25,8 +25,8 @@ FREE = [f"--{api}-address=127.0.0.1:0" for api in ("app", "peer", "admin", "http
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
-    world = World(tmp_path_factory.mktemp("ends"))
-    with world.cluster as running:
+    harness = Harness(tmp_path_factory.mktemp("ends"))
+    with harness.cluster as running:
         running.up(1, partitions=4, sidecar_arguments=["--cluster-id", "blue"])
         yield running
 
@@ -75,14 +75,14 @@ def test_joining_a_cluster_under_the_id_of_another(cluster: DevCluster, tmp_path
 
 async def test_the_second_sigterm_does_not_wait(tmp_path: Path) -> None:
     """The first drains, which a hanging handler keeps from ending; the second leaves at once."""
-    async with running_world(tmp_path, 2) as world:
-        sender = await world.sender("m1")
-        stuck = (await world.owned("m2", "m1"))[0]
+    async with running_cluster(tmp_path, 2) as harness:
+        sender = await harness.sender("m1")
+        stuck = (await harness.owned("m2", "m1"))[0]
         hanging = asyncio.create_task(sender.send(partition=stuck, order="hang"))
-        await eventually(lambda: world.executions_count() == 1, "it hangs")
-        sidecar = world.cluster.member("m2").sidecar
+        await eventually(lambda: harness.executions_count() == 1, "it hangs")
+        sidecar = harness.cluster.member("m2").sidecar
         assert sidecar is not None
-        log = world.cluster.files.log("m2", "sidecar")
+        log = harness.cluster.files.log("m2", "sidecar")
         os.kill(sidecar.pid, signal.SIGTERM)
         await eventually(lambda: "asked to leave" in log.read_text(), "it begins to drain")
         assert is_running(sidecar)
@@ -90,7 +90,7 @@ async def test_the_second_sigterm_does_not_wait(tmp_path: Path) -> None:
         await eventually(lambda: not is_running(sidecar), "it leaves", timeout_s=2)
         assert "second signal, leaving at once" in log.read_text()
         assert (await hanging).outcome is Outcome.UNKNOWN
-        await world.kill("m2", part=Part.WORKER)
+        await harness.kill("m2", part=Part.WORKER)
         sent = await asyncio.gather(*(sender.send(partition=number) for number in range(64)))
         assert {each.outcome for each in sent} == {Outcome.ACKNOWLEDGED}
-        world.judge()
+        harness.judge()

@@ -16,11 +16,11 @@ from parti_cli.errors import CliError
 from parti_common.net.credentials import load_credentials
 from parti_operator.pki.certificates import KeyPair
 from parti_proto import admin_pb2
+from tests.process.harness import Harness, eventually, running_cluster
 from tests.process.history import Outcome, Sent
 from tests.process.load import Load, settled
 from tests.process.pods import Pod, bootstrap, join_flags, pods, wait_voters
 from tests.process.recorder import boottime_ns
-from tests.process.world import World, eventually, running_world
 from tests.released.programs import TODAY, released
 from tests.support.certificates import CLUSTER, authority, folder
 
@@ -33,8 +33,8 @@ MESSAGES = 60  # of each sender in each step, at least
 class Journey:
     """One cluster on its way, and the longest wait of a message in each step."""
 
-    def __init__(self, world: World, place: Path) -> None:
-        self._world = world
+    def __init__(self, harness: Harness, place: Path) -> None:
+        self._harness = harness
         self._place = place
         self._begun: list[tuple[str, int]] = []
 
@@ -42,11 +42,11 @@ class Journey:
         """Restart all members, one after the other, with certificates or without."""
         self._begin(step)
         for name in MEMBERS:
-            with self._world.cluster._changing() as state:
+            with self._harness.cluster._changing() as state:
                 arguments = ["--tls-dir", str(self._place / name)] if tls else []
                 state.members[name].arguments = arguments
-            await self._world.restart(name, TODAY)
-            await self._world.wait_settled()
+            await self._harness.restart(name, TODAY)
+            await self._harness.wait_settled()
         await self._settled()
 
     async def change(self, step: str, write: Callable[[Path], object]) -> None:
@@ -62,7 +62,7 @@ class Journey:
         """What the operator waits for before members take nothing but TLS."""
 
         async def none() -> bool:
-            tls = [(await self._world.status(name)).tls for name in MEMBERS]
+            tls = [(await self._harness.status(name)).tls for name in MEMBERS]
             return not any(each.plain_connections for each in tls)
 
         await eventually(none, "no plain stream is left")
@@ -81,14 +81,14 @@ class Journey:
         self._begun.append((step, boottime_ns()))
 
     async def _lives_by_its_files(self, name: str) -> bool:
-        tls, files = (await self._world.status(name)).tls, self._place / name
+        tls, files = (await self._harness.status(name)).tls, self._place / name
         sums = (tls.certificate_sha256, tls.trusted_sha256)
         there = tuple(sha256((files / each).read_bytes()).hexdigest() for each in FILES)
         mode = (files / "mode").read_text()
         return (tls.mode, sums, tls.outdated_streams) == (mode, there, 0)
 
     async def _settled(self) -> None:
-        await asyncio.gather(*(settled(sender, MESSAGES) for sender in self._world.senders))
+        await asyncio.gather(*(settled(sender, MESSAGES) for sender in self._harness.senders))
 
 
 FILES = ("tls.crt", "ca.crt")
@@ -110,9 +110,9 @@ async def test_a_released_cluster_gets_certificates_and_gives_them_up_under_load
 
     for name in MEMBERS:
         folder(tmp_path / name, first, mode="accept")
-    async with running_world(tmp_path, 3, programs=released()) as world:
-        journey = Journey(world, tmp_path)
-        senders = await world.senders_everywhere(retry=True)
+    async with running_cluster(tmp_path, 3, programs=released()) as harness:
+        journey = Journey(harness, tmp_path)
+        senders = await harness.senders_everywhere(retry=True)
         async with Load(senders):
             await journey.roll("released -> accept", tls=True)
             await journey.change("prefer", with_mode("prefer"))
@@ -125,10 +125,10 @@ async def test_a_released_cluster_gets_certificates_and_gives_them_up_under_load
             await journey.change("back to prefer", with_mode("prefer"))
             await journey.change("back to accept", with_mode("accept"))
             await journey.roll("accept -> plain", tls=False)
-        verdict = world.judge()
+        verdict = harness.judge()
         assert set(verdict.outcomes) == {Outcome.ACKNOWLEDGED}, f"\n{verdict}"
         waits = "\n".join(
-            f"{ms:7.0f} ms {step}" for step, ms in journey.waits_ms(world.sent).items()
+            f"{ms:7.0f} ms {step}" for step, ms in journey.waits_ms(harness.sent).items()
         )
         with capsys.disabled():
             sys.stdout.write(f"\n{verdict}\nlongest wait of a message:\n{waits}\n")

@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.process.harness import Harness
 from tests.process.ports import claimed_base_port
-from tests.process.world import World
 
 PARTITIONS = 6
 PATIENT = "timeout_ms=60000"
@@ -29,18 +29,18 @@ def ask(address: str, target: str, body: str | None = None) -> Told:
         return Told(answer.status, answer.headers, answer.read().decode())
 
 
-async def send(world: World, member: str, query: str, body: str = "") -> Told:
-    address = world.cluster.addresses(member).http
+async def send(harness: Harness, member: str, query: str, body: str = "") -> Told:
+    address = harness.cluster.addresses(member).http
     return await asyncio.to_thread(ask, address, f"/v1/send?{query}&{PATIENT}", body)
 
 
 @asynccontextmanager
 async def serving(
     folder: Path, members: int, server: Sequence[object], *arguments: str, lease_ms: int = 20_000
-) -> AsyncIterator[World]:
+) -> AsyncIterator[Harness]:
     """The lease is long, so that no epoch ends because the machine is busy."""
-    world = World(folder)
-    with claimed_base_port() as base_port, world.cluster as cluster:
+    harness = Harness(folder)
+    with claimed_base_port() as base_port, harness.cluster as cluster:
         try:
             await asyncio.to_thread(
                 cluster.up,
@@ -51,8 +51,8 @@ async def serving(
                 base_port=base_port,
                 sidecar_arguments=["--lease-ttl-ms", str(lease_ms), *arguments],
             )
-            await world.wait_spread(members, PARTITIONS)
-            yield world
+            await harness.wait_spread(members, PARTITIONS)
+            yield harness
         except BaseException as error:
-            error.add_note(world.logs())
+            error.add_note(harness.logs())
             raise

@@ -18,8 +18,8 @@ from parti_cli.dev.cluster import Part
 from parti_cli.dev.processes import send_signal
 from parti_common.net.addresses import split_address
 from parti_proto import admin_pb2
+from tests.process.harness import Harness, eventually
 from tests.process.http_workers.servers import PARTITIONS, PATIENT, ask, send, serving
-from tests.process.world import World, eventually
 from tests.programs import program
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
@@ -67,12 +67,12 @@ class Traffic:
         assert {sent for sent, told in self.answers.items() if "data" in told} <= ended
 
 
-async def replace_pod(world: World, name: str) -> None:
+async def replace_pod(harness: Harness, name: str) -> None:
     """As the kubelet does: both hooks at once, and SIGTERM for the server after its own."""
-    member = world.cluster.member(name)
+    member = harness.cluster.member(name)
 
     def sidecar_hook() -> None:
-        with world.cluster.admin(name, 60) as admin:
+        with harness.cluster.admin(name, 60) as admin:
             admin.call(admin.stub.PrepareToStop, admin_pb2.PrepareToStopRequest())
 
     def server_hook() -> None:
@@ -81,26 +81,29 @@ async def replace_pod(world: World, name: str) -> None:
         send_signal(member.worker, signal.SIGTERM)
 
     await asyncio.gather(asyncio.to_thread(server_hook), asyncio.to_thread(sidecar_hook))
-    await asyncio.to_thread(world.cluster.restart, name)
+    await asyncio.to_thread(harness.cluster.restart, name)
 
 
 @pytest.mark.external
 async def test_numbered_messages_through_rolling_update_drain_and_kill(tmp_path: Path) -> None:
     ledger = tmp_path / "ledger"
     server = [program("http-ledger"), ledger]
-    async with serving(tmp_path, 3, server, lease_ms=6_000) as world, asyncio.TaskGroup() as group:
-        traffic = Traffic(world.cluster.addresses("m3").http)
+    async with (
+        serving(tmp_path, 3, server, lease_ms=6_000) as harness,
+        asyncio.TaskGroup() as group,
+    ):
+        traffic = Traffic(harness.cluster.addresses("m3").http)
         group.create_task(traffic.run())
         for name in ("m1", "m2", "m3"):
             await traffic.flows()
-            await replace_pod(world, name)
-            traffic.address = world.cluster.addresses("m1").http
+            await replace_pod(harness, name)
+            traffic.address = harness.cluster.addresses("m1").http
         await traffic.flows()
-        await asyncio.to_thread(world.cluster.restart, "m2")  # drains at SIGTERM
-        await eventually(lambda: world.owned("m3", "m1"), "m3 owns something")
+        await asyncio.to_thread(harness.cluster.restart, "m2")  # drains at SIGTERM
+        await eventually(lambda: harness.owned("m3", "m1"), "m3 owns something")
         await traffic.flows()
         assert traffic.failed == []
-        await world.kill("m3")
+        await harness.kill("m3")
         await traffic.flows()
         traffic.stopped = True
     traffic.check(ledger)
@@ -114,34 +117,34 @@ async def test_a_server_killed_in_a_request_and_back_in_time_keeps_its_partition
 ) -> None:
     ledger = tmp_path / "ledger"
     server = [program("http-ledger"), ledger]
-    async with serving(tmp_path, 2, server, "--worker-grace-ms", "60s") as world:
-        owned = await world.owned("m2", "m1")
+    async with serving(tmp_path, 2, server, "--worker-grace-ms", "60s") as harness:
+        owned = await harness.owned("m2", "m1")
         query = f"partition={owned[0]}"
-        before = await send(world, "m1", query)
-        hanging = asyncio.create_task(send(world, "m1", query, "hang"))
+        before = await send(harness, "m1", query)
+        hanging = asyncio.create_task(send(harness, "m1", query, "hang"))
         await eventually(lambda: "hang" in ledger.read_text(), "it has begun")
-        await world.kill("m2", part=Part.WORKER)
+        await harness.kill("m2", part=Part.WORKER)
         told = (await hanging).headers
         assert (told["Parti-Reason"], told["Parti-Executed"]) == ("WORKER_LOST", "unknown")
-        await eventually(lambda: "worker left" in world.logs(), "the sidecar notices")
-        waiting = asyncio.create_task(send(world, "m1", query))
-        await asyncio.to_thread(world.cluster.reload_workers, ["m2"])
+        await eventually(lambda: "worker left" in harness.logs(), "the sidecar notices")
+        waiting = asyncio.create_task(send(harness, "m1", query))
+        await asyncio.to_thread(harness.cluster.reload_workers, ["m2"])
         after = await waiting
         assert after.text == "m2"
         assert int(after.headers["Parti-Epoch"]) > int(before.headers["Parti-Epoch"])
-        await world.wait_settled()
-        assert await world.owned("m2", "m1") == owned
+        await harness.wait_settled()
+        assert await harness.owned("m2", "m1") == owned
 
 
 @pytest.mark.external
 async def test_the_partitions_of_a_frozen_server_move(tmp_path: Path) -> None:
     server = [program("http-ledger"), tmp_path / "ledger"]
     quick = ("--worker-timeout-ms", "1s", "--worker-grace-ms", "200")
-    async with serving(tmp_path, 2, server, *quick) as world:
-        partition = (await world.owned("m2", "m1"))[0]
-        world.pause("m2", Part.WORKER)
-        assert (await send(world, "m1", f"partition={partition}&idempotent")).text == "m1"
-        await world.wait_spread(1, PARTITIONS)
+    async with serving(tmp_path, 2, server, *quick) as harness:
+        partition = (await harness.owned("m2", "m1"))[0]
+        harness.pause("m2", Part.WORKER)
+        assert (await send(harness, "m1", f"partition={partition}&idempotent")).text == "m1"
+        await harness.wait_spread(1, PARTITIONS)
 
 
 @pytest.mark.external
@@ -149,11 +152,11 @@ async def test_probes_are_answered_while_512_messages_wait(tmp_path: Path) -> No
     server = [program("http-ledger"), tmp_path / "ledger"]
 
     async def all_wait() -> bool:
-        return await world.metric("m1", "parti_messages_accepted_total") == 512
+        return await harness.metric("m1", "parti_messages_accepted_total") == 512
 
-    async with serving(tmp_path, 1, server) as world:
-        address = world.cluster.addresses("m1").http
-        world.pause("m1", Part.WORKER)
+    async with serving(tmp_path, 1, server) as harness:
+        address = harness.cluster.addresses("m1").http
+        harness.pause("m1", Part.WORKER)
         with ExitStack() as stack:
             answers, answered = [], select.poll()
             for key in range(512):
@@ -166,17 +169,17 @@ async def test_probes_are_answered_while_512_messages_wait(tmp_path: Path) -> No
             for probe in ("/healthz", "/readyz"):
                 assert ask(address, probe).status == 200
             assert not answered.poll(0), "the probes waited for no message"
-            world.resume("m1", Part.WORKER)
+            harness.resume("m1", Part.WORKER)
             assert {each.readline() for each in answers} == {b"HTTP/1.1 200 OK\r\n"}
 
 
 @pytest.mark.external
 async def test_the_sdk_sends_to_a_server_but_cannot_replace_it(tmp_path: Path) -> None:
-    async with serving(tmp_path, 1, [program("hello-go")]) as world:
-        async with parti.Client(world.cluster.addresses("m1").app) as client:
+    async with serving(tmp_path, 1, [program("hello-go")]) as harness:
+        async with parti.Client(harness.cluster.addresses("m1").app) as client:
             assert (await client.send(key="a", payload=b"")).payload == b"visit 1 of a"
-        world.second_worker("m1")
+        harness.second_worker("m1")
         try:
-            await eventually(lambda: "(worker_url)" in world.logs(), "the second one is told why")
+            await eventually(lambda: "(worker_url)" in harness.logs(), "the second one is told why")
         finally:
-            await world.close()
+            await harness.close()

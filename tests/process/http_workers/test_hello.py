@@ -40,9 +40,9 @@ def command(language: str, folder: Path) -> list[object]:
 @pytest.mark.parametrize("language", SOURCES)
 async def test_hello(language: str, tmp_path: Path) -> None:
     assert len((EXAMPLES / language / SOURCES[language]).read_text().splitlines()) < 20
-    async with serving(tmp_path, 1, command(language, tmp_path)) as world:
+    async with serving(tmp_path, 1, command(language, tmp_path)) as harness:
         sent = [("alice", ""), ("j%C3%BC", "x" * 50_000), ("alice", "hi")]
-        told = [(await send(world, "m1", f"key={key}", body)).text for key, body in sent]
+        told = [(await send(harness, "m1", f"key={key}", body)).text for key, body in sent]
         assert told == ["visit 1 of alice", "visit 1 of j%C3%BC", "visit 2 of alice"]
 
 

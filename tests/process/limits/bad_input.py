@@ -12,7 +12,7 @@ from parti_cli.dev.cluster import DevCluster
 from parti_proto import app_pb2, peer_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from tests.parti_sidecar.api_clients import Client
-from tests.process.world import World
+from tests.process.harness import Harness
 
 PARTITIONS = 16
 STRANGER = 0xBAD  # a member nobody knows
@@ -31,9 +31,9 @@ WRONG_PEERS = [
 @contextmanager
 def serving_cluster(folder: Path) -> Iterator[DevCluster]:
     """Two members that own everything."""
-    world = World(folder)
-    with world.cluster as running:
-        running.up(2, partitions=PARTITIONS, worker=world.worker_command)
+    harness = Harness(folder)
+    with harness.cluster as running:
+        running.up(2, partitions=PARTITIONS, worker=harness.worker_command)
         running.wait_settled()
         yield running
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.process.harness import Harness, running_cluster
 from tests.process.history import Outcome
 from tests.process.load import Sender
-from tests.process.world import World, running_world
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -29,13 +29,13 @@ class Cut:
     refused_until_s: float
 
 
-async def cut_off(world: World, sender: Sender, own: Sequence[int], give_up_s: float) -> Cut:
+async def cut_off(harness: Harness, sender: Sender, own: Sequence[int], give_up_s: float) -> Cut:
     """Freeze the others; send one message after the other until refused for a second.
 
     On a shared machine one may still be under way when its deadline comes: it tells nothing.
     """
-    for name in world.cluster.running()[1:]:
-        world.pause(name)
+    for name in harness.cluster.running()[1:]:
+        harness.pause(name)
     begun = time.monotonic()
     served_s = refused_s = 0.0
     number = 0
@@ -51,35 +51,35 @@ async def cut_off(world: World, sender: Sender, own: Sequence[int], give_up_s: f
             if sent.outcome is Outcome.REFUSED:  # else the deadline met it under way
                 refused_s = at_s
         await asyncio.sleep(0.01)
-    for name in world.cluster.running()[1:]:
-        world.resume(name)
+    for name in harness.cluster.running()[1:]:
+        harness.resume(name)
     return Cut(served_s, refused_s)
 
 
 async def test_strict_refuses_when_the_lease_is_over(tmp_path: Path) -> None:
-    async with running_world(tmp_path, 3) as world:
-        sender = await world.sender("m1")
-        cut = await cut_off(world, sender, await world.owned("m1", "m1"), 10)
+    async with running_cluster(tmp_path, 3) as harness:
+        sender = await harness.sender("m1")
+        cut = await cut_off(harness, sender, await harness.owned("m1", "m1"), 10)
         assert 0.5 < cut.served_until_s < TTL_S
-        assert await world.metric("m1", "parti_gate_overtime_admitted_total") == 0
-        await serves_again(world)
+        assert await harness.metric("m1", "parti_gate_overtime_admitted_total") == 0
+        await serves_again(harness)
 
 
 async def test_available_goes_on_for_its_time_and_counts_it(tmp_path: Path) -> None:
     available = ("--mode", "available", "--available-for-ms", str(int(AVAILABLE_FOR_S * 1000)))
-    async with running_world(tmp_path, 3, arguments=available) as world:
-        sender = await world.sender("m1")
-        assert (await world.status("m1")).mode == "available"
-        cut = await cut_off(world, sender, await world.owned("m1", "m1"), 15)
+    async with running_cluster(tmp_path, 3, arguments=available) as harness:
+        sender = await harness.sender("m1")
+        assert (await harness.status("m1")).mode == "available"
+        cut = await cut_off(harness, sender, await harness.owned("m1", "m1"), 15)
         assert TTL_S + SLACK_S < cut.served_until_s < TTL_S + AVAILABLE_FOR_S
-        assert await world.metric("m1", "parti_gate_overtime_admitted_total") > 0
-        await serves_again(world)
+        assert await harness.metric("m1", "parti_gate_overtime_admitted_total") > 0
+        await serves_again(harness)
 
 
-async def serves_again(world: World) -> None:
-    await world.wait_settled()
-    for name in world.cluster.running():
-        sender = await world.sender(name)
+async def serves_again(harness: Harness) -> None:
+    await harness.wait_settled()
+    for name in harness.cluster.running():
+        sender = await harness.sender(name)
         sent = await asyncio.gather(*(sender.send(partition=number) for number in range(64)))
         assert {each.outcome for each in sent} == {Outcome.ACKNOWLEDGED}
-    world.judge()
+    harness.judge()

@@ -9,44 +9,44 @@ import pytest
 
 from parti_proto import admin_pb2
 from parti_shard.senders import sender_name
+from tests.process.harness import Harness, eventually, running_cluster
 from tests.process.history import Outcome
-from tests.process.world import World, eventually, running_world
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
 
-def set_patience(world: World, patience_ms: int) -> None:
-    policy = world.cluster.status("m1").policy
+def set_patience(harness: Harness, patience_ms: int) -> None:
+    policy = harness.cluster.status("m1").policy
     policy.voter_replace_after_ms = patience_ms
-    with world.cluster.admin("m1") as admin:
+    with harness.cluster.admin("m1") as admin:
         admin.call(admin.stub.SetPolicy, admin_pb2.SetPolicyRequest(policy=policy))
 
 
-async def sends(world: World, member: str) -> None:
-    sent = await (await world.sender(member)).send(key="alice")
+async def sends(harness: Harness, member: str) -> None:
+    sent = await (await harness.sender(member)).send(key="alice")
     assert sent.outcome is Outcome.ACKNOWLEDGED
 
 
 async def test_senders_send_without_a_vote_and_are_removed_when_silent(tmp_path: Path) -> None:
-    async with running_world(tmp_path, 1) as world:
+    async with running_cluster(tmp_path, 1) as harness:
         # Two routers would both be given a vote, and take the quorum with them.
         for _ in range(2):
-            name = await asyncio.to_thread(world.cluster.add, sidecar_arguments=["--role=sender"])
-            await sends(world, name)
-        members = await world.members("m1")
+            name = await asyncio.to_thread(harness.cluster.add, sidecar_arguments=["--role=sender"])
+            await sends(harness, name)
+        members = await harness.members("m1")
         killed, frozen = members[sender_name("m2")], members[sender_name("m3")]
         for each in (killed, frozen):
             assert (each.sender, each.role, each.partitions_owned) == (True, "learner", 0)
 
-        await world.kill("m2")
-        world.pause("m3")
-        await asyncio.to_thread(set_patience, world, 1_000)
+        await harness.kill("m2")
+        harness.pause("m3")
+        await asyncio.to_thread(set_patience, harness, 1_000)
         for each in (killed, frozen):
-            await world.wait_member_gone(each.member_id, "m1")
-        await asyncio.to_thread(set_patience, world, 30_000)
+            await harness.wait_member_gone(each.member_id, "m1")
+        await asyncio.to_thread(set_patience, harness, 30_000)
 
-        world.resume("m3")
-        await eventually(lambda: "m3" not in world.cluster.running(), "m3 ends: it was removed")
-        await asyncio.to_thread(world.cluster.restart, "m3")
-        await sends(world, "m3")
-        world.judge()
+        harness.resume("m3")
+        await eventually(lambda: "m3" not in harness.cluster.running(), "m3 ends: it was removed")
+        await asyncio.to_thread(harness.cluster.restart, "m3")
+        await sends(harness, "m3")
+        harness.judge()

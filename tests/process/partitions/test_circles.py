@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import parti
-from tests.process.world import running_world
+from tests.process.harness import running_cluster
 from tests.released.programs import TODAY, released
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
@@ -22,9 +22,9 @@ async def test_a_circle_of_members_fails_at_once(
 ) -> None:
     """Sidecars of version 0.1 carry the chain and do not look at it: the SDK does."""
     programs = released() if released_sidecars else TODAY
-    async with running_world(tmp_path, 2, programs=programs) as world:
-        here, there = await world.owned("m1", "m1"), await world.owned("m2", "m1")
-        async with parti.Client(world.cluster.addresses("m1").app) as client:
+    async with running_cluster(tmp_path, 2, programs=programs) as harness:
+        here, there = await harness.owned("m1", "m1"), await harness.owned("m2", "m1")
+        async with parti.Client(harness.cluster.addresses("m1").app) as client:
             for other in (there[0], here[0]):
                 begun = time.monotonic()
                 with pytest.raises(parti.HandlerFailed, match="would wait for itself"):

@@ -11,8 +11,8 @@ import pytest
 
 from parti_cli.dev.cluster import Part
 from parti_proto import admin_pb2
+from tests.process.harness import Harness, eventually, running_cluster
 from tests.process.splitting import cli
-from tests.process.world import World, eventually, running_world
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -20,17 +20,17 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 PATIENT = ("--worker-grace-ms=3600000", "--lease-ttl-ms=10000")
 
 
-async def shown(world: World, asked: str, command: str) -> Any:
-    done = await cli(world, asked, command, "--output=json")
+async def shown(harness: Harness, asked: str, command: str) -> Any:
+    done = await cli(harness, asked, command, "--output=json")
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
 
 
-async def with_worker(world: World) -> set[str]:
+async def with_worker(harness: Harness) -> set[str]:
     """By the figures that the live page is made of."""
 
     def ask() -> set[str]:
-        with world.cluster.admin("m1") as admin:
+        with harness.cluster.admin("m1") as admin:
             reply = admin.call(admin.stub.GetTraffic, admin_pb2.GetTrafficRequest())
             return {each.name for each in reply.members if each.worker_attached}
 
@@ -39,7 +39,7 @@ async def with_worker(world: World) -> set[str]:
 
 async def test_a_member_is_not_ready_during_the_grace_of_its_worker(tmp_path: Path) -> None:
     async def ready(asked: str) -> set[str]:
-        return {row["name"] for row in await shown(world, asked, "members") if row["ready"]}
+        return {row["name"] for row in await shown(harness, asked, "members") if row["ready"]}
 
     async def noticed() -> bool:
         return await ready("m1") == {"m1"}
@@ -47,16 +47,16 @@ async def test_a_member_is_not_ready_during_the_grace_of_its_worker(tmp_path: Pa
     async def back() -> bool:
         return await ready("m1") == {"m1", "m2"}
 
-    async with running_world(tmp_path, 2, arguments=PATIENT) as world:
-        theirs = await world.owned("m2", "m1")
-        await world.kill("m2", part=Part.WORKER)
+    async with running_cluster(tmp_path, 2, arguments=PATIENT) as harness:
+        theirs = await harness.owned("m2", "m1")
+        await harness.kill("m2", part=Part.WORKER)
 
         await eventually(noticed, "m2 is not ready")
         assert await ready("m2") == {"m1"}
-        stats = await shown(world, "m2", "stats")
+        stats = await shown(harness, "m2", "stats")
         assert (stats["ready"], stats["member"]["worker_attached"]) == (1, False)
-        assert await with_worker(world) == {"m1"}
-        assert await world.owned("m2", "m1") == theirs
+        assert await with_worker(harness) == {"m1"}
+        assert await harness.owned("m2", "m1") == theirs
 
-        await asyncio.to_thread(world.cluster.start_ended)
+        await asyncio.to_thread(harness.cluster.start_ended)
         await eventually(back, "m2 is ready again")

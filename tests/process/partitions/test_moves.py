@@ -17,10 +17,10 @@ import pytest
 
 from parti_proto import admin_pb2, app_pb2
 from parti_proto.admin_pb2_grpc import AdminStub
+from tests.process.harness import POLL_S, WAIT_S, Harness, running_cluster
 from tests.process.history import Outcome
 from tests.process.load import PARTITIONS, Load, Sender
 from tests.process.recorder import Execution, boottime_ns, read_executions
-from tests.process.world import POLL_S, WAIT_S, World, running_world
 from tests.released.programs import TODAY
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
@@ -31,18 +31,18 @@ MOVES_IN_FLIGHT = 64
 
 
 async def test_two_thousand_moves(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    async with running_world(tmp_path, 3) as world:
-        await allow_many_moves(world)
-        senders = await world.senders_everywhere()
+    async with running_cluster(tmp_path, 3) as harness:
+        await allow_many_moves(harness)
+        senders = await harness.senders_everywhere()
         begun = time.monotonic()
         async with Load(senders, per_s=800):
-            moved = await move_about(world)
+            moved = await move_about(harness)
         elapsed_s = time.monotonic() - begun
-        verdict = world.judge()
+        verdict = harness.judge()
         assert set(verdict.outcomes) == {Outcome.ACKNOWLEDGED}, f"\n{verdict}"
         assert moved >= MOVES_MIN
         assert verdict.changes_of_epoch >= MOVES_MIN // 2  # each seen by a message, not all are
-        pauses = spread(pauses_ms(read_executions(world.notes)))
+        pauses = spread(pauses_ms(read_executions(harness.notes)))
         with capsys.disabled():
             sys.stdout.write(
                 f"\n{moved} moves in {elapsed_s:.1f} s; {verdict}\n"
@@ -51,24 +51,24 @@ async def test_two_thousand_moves(tmp_path: Path, capsys: pytest.CaptureFixture[
             )
 
 
-async def allow_many_moves(world: World) -> None:
+async def allow_many_moves(harness: Harness) -> None:
     """Raise the limit on moves in flight, keep the rest of the policy."""
-    policy = (await world.status("m1")).policy
+    policy = (await harness.status("m1")).policy
     policy.moves_in_flight_max = MOVES_IN_FLIGHT
 
     def ask() -> None:
-        with world.cluster.admin("m1") as admin:
+        with harness.cluster.admin("m1") as admin:
             admin.call(admin.stub.SetPolicy, admin_pb2.SetPolicyRequest(policy=policy))
 
     await asyncio.to_thread(ask)
 
 
-async def move_about(world: World) -> int:
+async def move_about(harness: Harness) -> int:
     """Pin every partition to another member, round after round; counts real moves."""
     chance = random.Random(3)
-    owners = [each.member_id for each in await world.member_list("m1")]
+    owners = [each.member_id for each in await harness.member_list("m1")]
     moved = 0
-    async with grpc.aio.insecure_channel(world.cluster.addresses("m2").admin) as channel:
+    async with grpc.aio.insecure_channel(harness.cluster.addresses("m2").admin) as channel:
         admin = AdminStub(channel)  # type: ignore[no-untyped-call]  # generated
         table = await table_of(admin)
         while moved < MOVES_MIN:
@@ -134,11 +134,11 @@ def spread(values: Sequence[float]) -> str:
 
 
 async def test_without_rebalancing_the_plan_says_that_moves_wait(tmp_path: Path) -> None:
-    async with running_world(tmp_path, 1) as world:
-        address = world.cluster.addresses("m1").admin
+    async with running_cluster(tmp_path, 1) as harness:
+        address = harness.cluster.addresses("m1").admin
         off = [*TODAY.cli, "policy", "set", "rebalance=false", "--addr", address]
         await asyncio.to_thread(subprocess.run, off, check=True, timeout=60)
-        added = await world.add(TODAY)
+        added = await harness.add(TODAY)
         async with grpc.aio.insecure_channel(address) as channel:
             said = ""
             deadline = time.monotonic() + WAIT_S

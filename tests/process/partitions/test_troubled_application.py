@@ -11,17 +11,17 @@ import pytest
 
 from parti_cli.dev.cluster import Part
 from parti_proto import admin_pb2
+from tests.process.harness import Harness, eventually, running_cluster
 from tests.process.history import Outcome
-from tests.process.world import World, eventually, running_world
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 TROUBLE = "OSError: the volume of m2 is not mounted"
 
 
-async def explanation(world: World, partition: int) -> str:
+async def explanation(harness: Harness, partition: int) -> str:
     def ask() -> str:
-        with world.cluster.admin("m1") as admin:
+        with harness.cluster.admin("m1") as admin:
             request = admin_pb2.ExplainPartitionRequest(partition=partition)
             text: str = admin.call(admin.stub.ExplainPartition, request).explanation
             return text
@@ -32,26 +32,26 @@ async def explanation(world: World, partition: int) -> str:
 async def test_partitions_leave_a_member_whose_application_cannot_load_them(
     tmp_path: Path,
 ) -> None:
-    async with running_world(tmp_path, 2) as world:
-        theirs = await world.owned("m2", "m1")
-        (world.notes / "m2.cannot-load").write_text("the volume of m2 is not mounted")
-        await world.kill("m2", part=Part.WORKER)
-        await asyncio.to_thread(world.cluster.start_ended)
+    async with running_cluster(tmp_path, 2) as harness:
+        theirs = await harness.owned("m2", "m1")
+        (harness.notes / "m2.cannot-load").write_text("the volume of m2 is not mounted")
+        await harness.kill("m2", part=Part.WORKER)
+        await asyncio.to_thread(harness.cluster.start_ended)
 
         async def left() -> bool:
-            return await world.owned("m2", "m1") == []
+            return await harness.owned("m2", "m1") == []
 
         await eventually(left, "m2 owns nothing")
-        sender = await world.sender("m1")
+        sender = await harness.sender("m1")
         sent = await asyncio.gather(*(sender.send(partition=number) for number in theirs))
         assert {each.outcome for each in sent} == {Outcome.ACKNOWLEDGED}
-        text = await explanation(world, theirs[0])
+        text = await explanation(harness, theirs[0])
         assert f"The application of m2 could not take it: {TROUBLE}." in text
-        told = (await world.members("m1"))["m2"]
+        told = (await harness.members("m1"))["m2"]
         assert (told.not_taken, told.trouble) == (len(theirs), TROUBLE)
 
-        (world.notes / "m2.cannot-load").unlink()
-        await world.kill("m2", part=Part.WORKER)
-        await asyncio.to_thread(world.cluster.start_ended)
-        await world.wait_spread(2)
-        world.judge()
+        (harness.notes / "m2.cannot-load").unlink()
+        await harness.kill("m2", part=Part.WORKER)
+        await asyncio.to_thread(harness.cluster.start_ended)
+        await harness.wait_spread(2)
+        harness.judge()

@@ -11,9 +11,9 @@ import pytest
 
 import parti
 from parti_cli.dev.launching import import_path_environment
+from tests.process.harness import running_cluster
 from tests.process.history import Outcome
 from tests.process.load import Load, settled
-from tests.process.world import running_world
 from tests.released.programs import RELEASES, TODAY, Programs, released
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
@@ -33,9 +33,9 @@ def sides(sidecars: str) -> tuple[Programs, Programs]:
 @old_sidecars_or_new
 async def test_sidecars_serve_users_of_another_version(tmp_path: Path, sidecars: str) -> None:
     server, users = sides(sidecars)
-    async with running_world(tmp_path, 2, programs=server, sdk=users, partitions=8) as world:
-        places = world.cluster.addresses("m1")
-        assert (await world.status("m1")).version == server.version
+    async with running_cluster(tmp_path, 2, programs=server, sdk=users, partitions=8) as harness:
+        places = harness.cluster.addresses("m1")
+        assert (await harness.status("m1")).version == server.version
         command = users.with_sdk("tests.released.using", places.app, places.admin)
         await asyncio.to_thread(said, command, import_path_environment())
 
@@ -45,19 +45,19 @@ async def test_a_member_joins_a_cluster_of_another_version(tmp_path: Path, sidec
     """It gets the table and the store as a snapshot, and serves."""
     founder, joiner = sides(sidecars)
     often = ("--snapshot-every-entries", "16")
-    async with running_world(tmp_path, 1, programs=founder, arguments=often) as world:
-        async with parti.Client(world.cluster.addresses("m1").app) as client:
+    async with running_cluster(tmp_path, 1, programs=founder, arguments=often) as harness:
+        async with parti.Client(harness.cluster.addresses("m1").app) as client:
             for number in range(40):
                 await client.kv.put(f"k{number}", "v")
-        name = await world.add(joiner)
-        assert (await world.status(name)).version == joiner.version
-        await world.wait_spread(2)
-        async with parti.Client(world.cluster.addresses(name).app) as client:
+        name = await harness.add(joiner)
+        assert (await harness.status(name)).version == joiner.version
+        await harness.wait_spread(2)
+        async with parti.Client(harness.cluster.addresses(name).app) as client:
             assert len((await client.kv.page("k", stale=True)).items) == 40  # its own
-        senders = await world.senders_everywhere()
+        senders = await harness.senders_everywhere()
         async with Load(senders):
             await asyncio.gather(*(settled(sender, 50) for sender in senders))
-        assert set(world.judge().outcomes) == {Outcome.ACKNOWLEDGED}
+        assert set(harness.judge().outcomes) == {Outcome.ACKNOWLEDGED}
 
 
 @old_sidecars_or_new

@@ -12,9 +12,9 @@ import pytest
 
 from parti_proto import admin_pb2
 from parti_shard.levels import FIRST_LEVEL
+from tests.process.harness import Harness, eventually, running_cluster
 from tests.process.history import Outcome
 from tests.process.sending import load_from
-from tests.process.world import World, eventually, running_world
 from tests.released.programs import RELEASES, TODAY, Programs, released
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(120)]
@@ -28,15 +28,15 @@ async def test_a_released_cluster_rolls_forth_and_back_and_forth(
 ) -> None:
     """Its applications and their SDK stay those of the release."""
     old = released(RELEASES[version])
-    async with running_world(tmp_path, 3, programs=old, sdk=old) as world:
-        addresses = {name: world.cluster.addresses(name).app for name in MEMBERS}
+    async with running_cluster(tmp_path, 3, programs=old, sdk=old) as harness:
+        addresses = {name: harness.cluster.addresses(name).app for name in MEMBERS}
         async with load_from(old, addresses, tmp_path) as sent:
             if level > FIRST_LEVEL:
-                await raise_level(world, level)
+                await raise_level(harness, level)
             for programs in (TODAY, old, TODAY):
-                await roll(world, programs)
-            await raise_level(world, level + 1)
-        verdict = world.judge(sent)
+                await roll(harness, programs)
+            await raise_level(harness, level + 1)
+        verdict = harness.judge(sent)
         assert set(verdict.outcomes) == {Outcome.ACKNOWLEDGED}, f"\n{verdict}"
         assert verdict.changes_of_epoch > len(MEMBERS) * 3
         longest_ms = max(each.ended_ns - each.begun_ns for each in sent) / 1e6
@@ -46,20 +46,20 @@ async def test_a_released_cluster_rolls_forth_and_back_and_forth(
             )
 
 
-async def raise_level(world: World, level: int) -> None:
+async def raise_level(harness: Harness, level: int) -> None:
     """Raise the cluster to `level` now, without the waiting time that allows a rollback."""
-    with world.cluster.admin("m1") as admin:
+    with harness.cluster.admin("m1") as admin:
         await asyncio.to_thread(admin.call, admin.stub.RaiseLevel, admin_pb2.RaiseLevelRequest())
     for name in MEMBERS:
 
         async def raised(name: str = name) -> bool:
-            return (await world.status(name)).level == level
+            return (await harness.status(name)).level == level
 
         await eventually(raised, f"{name} is at level {level}")
 
 
-async def roll(world: World, programs: Programs) -> None:
+async def roll(harness: Harness, programs: Programs) -> None:
     """Restart all members, one after the other, as other programs."""
     for name in MEMBERS:
-        await world.restart(name, programs)
-        await world.wait_settled()
+        await harness.restart(name, programs)
+        await harness.wait_settled()

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from tests.process.harness import POLL_S, WAIT_S
 from tests.process.ports import claimed_base_port
-from tests.process.world import POLL_S, WAIT_S
 from tests.programs import program
 
 

@@ -20,7 +20,7 @@ from parti import Client, Message, Outgoing, Worker
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.launching import OWN_PROGRAM
 from parti_proto import app_pb2
-from tests.process.world import eventually
+from tests.process.harness import eventually
 from tests.programs import program
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]

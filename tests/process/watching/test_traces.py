@@ -27,8 +27,8 @@ from parti_proto import app_pb2, app_pb2_grpc
 from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
 from parti_sidecar.http_api.server import HttpServer
 from tests.manual.pages import ROOT, blocks
+from tests.process.harness import WAIT_S, eventually
 from tests.process.watching.collector import Collector, running_collector
-from tests.process.world import WAIT_S, eventually
 
 pytestmark = [pytest.mark.external, pytest.mark.process]
 

@@ -28,7 +28,7 @@ WAIT_S = 30.0
 LOG_LINES_SHOWN = 25
 
 
-class World:
+class Harness:
     """One cluster with its test workers and senders."""
 
     def __init__(
@@ -88,7 +88,7 @@ class World:
     # --- senders ---
 
     async def sender(self, member: str, *, retry: bool = False) -> Sender:
-        """A new client on this member; it is closed with the world."""
+        """A new client on this member; it is closed with the harness."""
         name = f"{member}.{len(self.senders)}"
         sender = Sender(name, self.cluster.addresses(member).app, retry=retry)
         await self._stack.enter_async_context(sender)
@@ -263,7 +263,7 @@ class World:
     def judge(self, others_sent: Sequence[Sent] = ()) -> Verdict:
         """Check everything that happened; fails with what is wrong.
 
-        `others_sent`: messages that did not come from the senders of this world.
+        `others_sent`: messages that did not come from the senders of this harness.
         """
         verdict = judge(
             read_executions(self.notes),
@@ -287,7 +287,7 @@ class World:
 
 
 @asynccontextmanager
-async def running_world(
+async def running_cluster(
     folder: Path,
     members: int,
     *,
@@ -296,20 +296,20 @@ async def running_world(
     worker_limits: Sequence[int] = (),
     programs: Programs = TODAY,
     sdk: Programs = TODAY,
-) -> AsyncIterator[World]:
+) -> AsyncIterator[Harness]:
     """A cluster for one test; on failure its logs are part of the error.
 
     `programs` are those of the sidecars, `sdk` has the `parti` that the applications import.
     """
-    world = World(folder, worker_limits, programs=programs, sdk=sdk)
+    harness = Harness(folder, worker_limits, programs=programs, sdk=sdk)
     try:
-        await world.open(members, arguments, partitions)
-        yield world
+        await harness.open(members, arguments, partitions)
+        yield harness
     except BaseException as error:
-        error.add_note(world.logs())
+        error.add_note(harness.logs())
         raise
     finally:
-        await world.close()
+        await harness.close()
 
 
 async def eventually(

@@ -18,16 +18,16 @@ from tests.process.chaos.network import Network
 from tests.process.chaos.notes import NoteReader
 from tests.process.chaos.sidecar import STREAM_PORT_OFFSET
 from tests.process.chaos.slow_disk import set_slow
+from tests.process.harness import Harness
 from tests.process.history import Freeze
 from tests.process.ports import claimed_base_port
-from tests.process.world import World
 from tests.released.programs import ROOT
 
 MEMBERS_EVER_MAX: Final = 40  # ten ports each
 
 
-class ChaosWorld(World):
-    """`World` with a network in between and disks that can be slow."""
+class ChaosHarness(Harness):
+    """`Harness` with a network in between and disks that can be slow."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
@@ -105,19 +105,19 @@ class ChaosWorld(World):
 
 
 @asynccontextmanager
-async def chaos_world(
+async def chaos_cluster(
     folder: Path, members: int, partitions: int, arguments: Sequence[str] = ()
-) -> AsyncIterator[ChaosWorld]:
-    """A world for one run; on failure its logs are part of the error."""
-    world = ChaosWorld(folder)
+) -> AsyncIterator[ChaosHarness]:
+    """A harness for one run; on failure its logs are part of the error."""
+    harness = ChaosHarness(folder)
     try:
-        await world.open(members, arguments, partitions)
-        yield world
+        await harness.open(members, arguments, partitions)
+        yield harness
     except BaseException as error:
-        error.add_note(world.logs())
+        error.add_note(harness.logs())
         raise
     finally:
-        await world.close()
+        await harness.close()
 
 
 def _import_path() -> str:
