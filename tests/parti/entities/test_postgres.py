@@ -20,8 +20,9 @@ from tests.support.postgres import running_postgres, running_replicated, through
 pytestmark = [pytest.mark.process, pytest.mark.external]
 FENCE = Fence(1, 0, 1, 10)
 WRITE = Write(FENCE, {("K", "a"): Saved(1, b"data")})
-SETTINGS = """SELECT string_agg(name || setting, ',' ORDER BY name),
-    (SELECT count(*) FROM pg_prepared_statements) FROM pg_settings"""
+SESSION_STATE = """SELECT pg_backend_pid(), (SELECT count(*) FROM pg_prepared_statements),
+    (SELECT string_agg(name, ',') FROM pg_settings
+        WHERE source = 'session' AND setting <> reset_val AND name <> 'application_name')"""
 
 
 async def owner_of(url, cluster="c"):
@@ -71,13 +72,17 @@ async def test_every_read_rejects_a_server_that_was_demoted_behind_a_pooler():
 
 async def test_a_pooler_in_transaction_mode_keeps_no_session_state(postgres):
     with through_pgbouncer(postgres.fresh_url(), pool_size=1) as url:
-        other_client = ("psql", "-XAt", "-c", SETTINGS, url.partition("&")[0])
+        other_client = ("psql", "-XAt", "-c", SESSION_STATE, url.partition("&")[0])
         before = postgres.run(*other_client)
-        async with Sandbox(Log, store=url) as box:
-            await asyncio.gather(*(box.entity(Log, key).pass_on("all") for key in "abcdefgh"))
-            await box.advance()
-            await box.restart()
-            assert await box.entity(Log, "all").add() == 9
+        for _ in range(2):  # the second store shares the server connection of the first
+            async with opened(url) as store:
+                assert await store.identity("c")
+                await store.take("c", [FENCE])
+                assert await store.commit([WRITE]) == {FENCE.token}
+                assert await store.load([("K", "a")]) == WRITE.states
+                assert await store.due([Window(0, 1, 0, 0, 1)], 0) == [([], None)]
+                assert await store.receipts(FENCE, 0) == []
+                await store.prune(0)
         assert postgres.run(*other_client) == before
 
 
