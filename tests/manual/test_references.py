@@ -118,9 +118,9 @@ def test_metrics_named_on_pages_exist() -> None:
     assert named - known - PACKAGES == set()
 
 
-def test_every_metric_that_asks_for_an_alarm_is_explained() -> None:
+def test_every_metric_that_asks_for_an_alert_is_explained() -> None:
     explained = words(render_docs.DOCS / "runbooks.md")
-    asking = {one.name for one in CATALOG if "Alarm" in one.help_text}
+    asking = {one.name for one in CATALOG if "Alert on" in one.help_text}
     assert asking
     assert asking - explained == set()
 
@@ -133,7 +133,7 @@ def test_settings_and_fields_named_on_pages_exist() -> None:
         for message in module.DESCRIPTOR.message_types_by_name.values():
             known |= {field.name for field in message.fields}
     known |= {"on_assigned", "on_revoked", *PACKAGES, *product_strings().splitlines()}
-    known |= set(dir(parti.feeds.Source))
+    known |= {*dir(parti.feeds.Source), *dir(parti.entities.EntityCounts), "model_fields_set"}
     for call in (parti.Worker, parti.Client.lock, parti.feeds.Feed):
         known |= set(inspect.signature(call).parameters)
     named = {
