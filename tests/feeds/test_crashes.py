@@ -142,8 +142,18 @@ def test_the_counters_are_not_reset_while_a_suspect_runs() -> None:
     guard = CrashGuard(Checkpoint(2, crashes=1))
     guard.starting("7")
     for _ in range(3):
-        guard.polled(calm=True)
+        guard.polled(failing=False, advancing=True)
     assert guard.added_to(Checkpoint(2)).suspect_runs == 1
+
+
+def test_isolation_ends_after_two_polls_without_an_error_even_with_a_backlog() -> None:
+    guard = CrashGuard(Checkpoint(2, crashes=2))
+    guard.starting("7")
+    isolating = []
+    for failing in (True, True, False, False):
+        guard.polled(failing=failing, advancing=True)
+        isolating.append(guard.isolating)
+    assert isolating == [True, True, True, False]
 
 
 def test_the_backoff_grows_up_to_its_limit() -> None:

@@ -27,7 +27,7 @@ class CrashGuard:
         self._suspect_runs = first.suspect_runs
         self._running = False  # whether `_suspect_runs` includes a run by this owner
         self._active = True
-        self._calm_polls = 0
+        self._healthy_polls = 0
         self._isolated_left = 0
         if first.crashes:
             # One crash is usually a lost node, after which the backlog should be read quickly.
@@ -58,11 +58,16 @@ class CrashGuard:
         """Let records run concurrently again."""
         self._isolated_left = 0
 
-    def polled(self, *, calm: bool) -> None:
-        """Reset the counters after two calm polls in a row, which span a whole poll interval."""
-        self._calm_polls = self._calm_polls + 1 if calm and not self._running else 0
-        if self._calm_polls > 1:
-            self._crashes, self._isolated_left = 0, 0
+    def polled(self, *, failing: bool, advancing: bool) -> None:
+        """End the isolation after a few polls without an error, and later reset the counters.
+
+        Isolated records may run more slowly than new ones arrive, so isolation needs a time limit.
+        """
+        self._healthy_polls = 0 if failing else self._healthy_polls + 1
+        if self._healthy_polls >= limits.ISOLATED_POLLS_MAX:
+            self.stop_isolating()
+        if self._healthy_polls > limits.ISOLATED_POLLS_MAX and advancing and not self._running:
+            self._crashes = 0
             self.finished(self._suspect)
 
     def closed(self) -> None:

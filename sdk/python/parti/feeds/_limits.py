@@ -29,7 +29,8 @@ CANCELS_MAX: Final = 10
 
 # After an owner has crashed, records run one at a time, at the cost of one commit each.
 ISOLATED_AT_FIRST: Final = 16  # records after the first crash
-ISOLATED_MAX: Final = 4_096  # records after a repeated crash
+ISOLATED_MAX: Final = 1_024  # records after a repeated crash
+ISOLATED_POLLS_MAX: Final = 2  # polls without an error, after which isolation ends anyway
 CRASHES_MAX: Final = 3  # of one record, before it becomes a dead letter
 CRASH_BACKOFF_S: Final = 1.0  # quadruples with every crash
 CRASH_BACKOFF_S_MAX: Final = 900.0

@@ -62,7 +62,6 @@ class Reading:
         self._guard = CrashGuard(first)
         self._isolated: FeedMessage | None = None  # the record whose run the guard has counted
         self._isolated_returned = asyncio.Event()
-        self._taken_since_poll = False
         self._owned = owned
         self._slot = slot
         self._slot_name = str(slot)
@@ -195,7 +194,6 @@ class Reading:
             self._done_before.remove(position)
             self._window.add_done(position)
         elif isinstance(item, Record) and self._is_ours(item):
-            self._taken_since_poll = True
             return self._message_of(item)
         else:
             if isinstance(item, Gap):
@@ -293,17 +291,9 @@ class Reading:
             self._first_undone_at_polls.append(self._window.first_undone)
             await self._commits.check_for_writers(self._claim)
             self._update(lag=await self._lag())
-            self._guard.polled(calm=self._is_calm())
-            self._taken_since_poll = False
-
-    def _is_calm(self) -> bool:
-        """Return whether this owner is past the records that the previous owner may have run."""
-        if self._fields.error:
-            return False
-        if self._guard.isolating:
-            return self._fields.lag == 0 or not self._taken_since_poll
-        first = self._window.first_undone
-        return not first or self._first_undone_at_polls.count(first) == 1
+            first = self._window.first_undone
+            advancing = not first or self._first_undone_at_polls.count(first) <= 1
+            self._guard.polled(failing=bool(self._fields.error), advancing=advancing)
 
     async def _lag(self) -> int | None:
         undone = self._window.undone_count
