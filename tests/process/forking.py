@@ -46,7 +46,7 @@ IMPORTED_BEFORE: Final = (
 )
 OPERATOR: Final = "parti_operator"
 OPERATOR_IMPORTS: Final = tuple(
-    f"{OPERATOR}.{name}" for name in ("kube", "lifecycle", "plan", "sidecars")
+    f"{OPERATOR}.{name}" for name in ("kube.client", "process.lifecycle", "plan", "admin_client")
 )
 REQUEST_BYTES_MAX: Final = 1 << 18
 START_S: Final = 60.0
