@@ -50,6 +50,7 @@ _COMMANDS = {
     ),
     "policy": ("policy", "policy", "Show or change how partitions are placed."),
     "level": ("level", "level", "Which versions can run here; what comes next and who is missing."),
+    "backup": ("backup", "backup", "Save the cluster's state to a file, or verify such a file."),
     "bootstrap": ("policy", "bootstrap", "Make a fresh member the first of a new cluster."),
     "dev": ("dev", "dev", "A local cluster of real processes, for development."),
 }

@@ -200,6 +200,23 @@ def report(kubectl: Kubectl, name: str, path: Path | None) -> None:
     output.note(f"wrote {target}" + (f"; not in it: {', '.join(missing)}" if missing else ""))
 
 
+@plugin.command()
+@click.argument("name")
+@click.argument("file", default=".")
+@click.option("--keep", metavar="N", help="Delete all but the newest N backups of the directory.")
+@click.option("-o", "--output", "form", type=click.Choice(["table", "json"]), default="table")
+@_kubectl_options
+def backup(kubectl: Kubectl, name: str, file: str, keep: str | None, form: str) -> None:
+    """Save a backup of NAME to FILE; - is standard output.
+
+    In a directory, by default the current one, the file is named parti-TIME.backup.
+    """
+    options = ["--output", form, *(["--keep", keep] if keep is not None else [])]
+    with kubectl.admin_access(name) as (address, folder):
+        certificate = ["--tls-dir", folder] if folder else []
+        _run("backup", ["save", *options, *certificate, "--addr", address, "--", file])
+
+
 def _forwarding(command: str, text: str) -> click.Command:
     @click.argument("name")
     @click.argument("rest", nargs=-1, type=click.UNPROCESSED, metavar="[ARGUMENTS]...")

@@ -575,6 +575,18 @@ class SplitReply(_message.Message):
     partitions_before: int
     def __init__(self, partitions_before: _Optional[int] = ...) -> None: ...
 
+class BackupRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class BackupChunk(_message.Message):
+    __slots__ = ("data", "estimated_bytes")
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    ESTIMATED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    data: bytes
+    estimated_bytes: int
+    def __init__(self, data: _Optional[bytes] = ..., estimated_bytes: _Optional[int] = ...) -> None: ...
+
 class PingRequest(_message.Message):
     __slots__ = ("partition",)
     PARTITION_FIELD_NUMBER: _ClassVar[int]

@@ -124,6 +124,11 @@ class AdminStub:
                 request_serializer=parti_dot_v1_dot_admin__pb2.SplitRequest.SerializeToString,
                 response_deserializer=parti_dot_v1_dot_admin__pb2.SplitReply.FromString,
                 _registered_method=True)
+        self.Backup = channel.unary_stream(
+                '/parti.v1.Admin/Backup',
+                request_serializer=parti_dot_v1_dot_admin__pb2.BackupRequest.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_admin__pb2.BackupChunk.FromString,
+                _registered_method=True)
         self.Ping = channel.unary_unary(
                 '/parti.v1.Admin/Ping',
                 request_serializer=parti_dot_v1_dot_admin__pb2.PingRequest.SerializeToString,
@@ -176,7 +181,8 @@ class AdminServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Bootstrap(self, request, context):
-        """Make this member, which has no state, the first of a new cluster. Idempotent.
+        """Make this member, which has no state, the first of a new cluster. Idempotent. With the
+        setting `restore`, the cluster starts from that backup, or INVALID_ARGUMENT names the obstacle.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -258,6 +264,14 @@ class AdminServicer:
         """Multiply the number of partitions. Returns when the split has begun; GetStatus shows its
         progress. Idempotent. INVALID_ARGUMENT: not a multiple. CONFLICT: the cluster is at level 1,
         another split is under way, or a worker does not follow splits.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Backup(self, request, context):
+        """Stream a backup file of the cluster, read linearizably at the member asked. OVERLOADED: too
+        many backups are running there.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -362,6 +376,11 @@ def add_AdminServicer_to_server(servicer, server):
                     servicer.Split,
                     request_deserializer=parti_dot_v1_dot_admin__pb2.SplitRequest.FromString,
                     response_serializer=parti_dot_v1_dot_admin__pb2.SplitReply.SerializeToString,
+            ),
+            'Backup': grpc.unary_stream_rpc_method_handler(
+                    servicer.Backup,
+                    request_deserializer=parti_dot_v1_dot_admin__pb2.BackupRequest.FromString,
+                    response_serializer=parti_dot_v1_dot_admin__pb2.BackupChunk.SerializeToString,
             ),
             'Ping': grpc.unary_unary_rpc_method_handler(
                     servicer.Ping,
@@ -855,6 +874,33 @@ class Admin:
             '/parti.v1.Admin/Split',
             parti_dot_v1_dot_admin__pb2.SplitRequest.SerializeToString,
             parti_dot_v1_dot_admin__pb2.SplitReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Backup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/parti.v1.Admin/Backup',
+            parti_dot_v1_dot_admin__pb2.BackupRequest.SerializeToString,
+            parti_dot_v1_dot_admin__pb2.BackupChunk.FromString,
             options,
             channel_credentials,
             insecure,

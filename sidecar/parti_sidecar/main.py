@@ -5,7 +5,7 @@ A failure is reported as one line on standard error and an exit code:
 - 0: stopped on request (even if the drain timed out), or removed from the cluster
 - 1: failed; the log has the reason and its traceback
 - 2: cannot start: bad settings, an address in use, a data directory that is locked, unusable or of
-  another cluster, or a refused join
+  another cluster, or a refused join or restore
 - 3: the stored state is damaged; empty the directory and let the member rejoin as a new one
 - 4: exited after ForceNewQuorum; start it again and it becomes the only voter
 - 128 + N: exited immediately on a second signal N
@@ -144,6 +144,7 @@ def _run_process(
     from parti_sidecar.membership.forced_quorum import NewQuorumOrderedError  # noqa: PLC0415
     from parti_sidecar.membership.join import CannotJoinError  # noqa: PLC0415
     from parti_sidecar.membership.removal import RemovedError  # noqa: PLC0415
+    from parti_sidecar.membership.restore import RestoreRefusedError  # noqa: PLC0415
     from parti_sidecar.metrics.meters import Meters  # noqa: PLC0415
     from parti_sidecar.process.lifecycle import live  # noqa: PLC0415
     from parti_sidecar.process.sidecar import Sidecar  # noqa: PLC0415 - see _run_on_disk
@@ -163,7 +164,7 @@ def _run_process(
     except RemovedError as error:
         storage.close()
         return _end_removed(config, str(error))
-    except ClusterTooNewError as error:
+    except (ClusterTooNewError, RestoreRefusedError) as error:
         return _report([str(error)])
     except ImportError as error:  # from an optional feature that is imported lazily
         return _report([why_not_imported("sidecar", error)])

@@ -16,6 +16,7 @@ from typing import Any, Never
 import click
 
 from parti_cli import output
+from parti_cli.commands.backup import restore_option
 from parti_cli.dev.cluster import START_TIMEOUT_S, STOP_TIMEOUT_S, DevCluster, Part
 from parti_cli.dev.launching import application_environment, log_tail
 from parti_cli.dev.logs import PARTS, check_members, show_logs
@@ -148,6 +149,7 @@ _in_directory_left = _on_cluster_in(partial(nearest_directory, remains_count=Tru
     is_flag=True,
     help="Encrypt traffic between members, with a certificate that the program openssl makes.",
 )
+@restore_option
 @_in_new_directory
 def up(  # noqa: PLR0913 - one for each option
     cluster: DevCluster,

@@ -68,9 +68,7 @@ class ClusterMachine:
 
     def freeze(self) -> Iterator[bytes]:
         """Return a point-in-time snapshot of table and store, as chunks to be consumed later."""
-        table = self._table.snapshot()
-        head = _HEAD.pack(SNAPSHOT_MARK, len(table)) + table
-        return chain((head,), self._store.freeze())
+        return chain((snapshot_head(self._table.snapshot()),), self._store.freeze())
 
     def snapshot(self) -> bytes:
         """Return a complete snapshot of table and store."""
@@ -81,13 +79,24 @@ class ClusterMachine:
         if data[:1] != bytes((SNAPSHOT_MARK,)):
             self._table.restore(index, data)
             return
-        if len(data) < _HEAD.size:
-            raise MalformedFrameError("snapshot header is truncated")
-        _, table_bytes = _HEAD.unpack_from(data)
-        end = _HEAD.size + table_bytes
-        self._table.restore(index, data[_HEAD.size : end])
+        table, store = split_snapshot(data)
+        self._table.restore(index, table)
         self._store.level = self._table.table.level
-        self._store.restore(data[end:])
+        self._store.restore(store)
+
+
+def snapshot_head(table: bytes) -> bytes:
+    """Return the part of a snapshot that precedes the store's chunks, given the encoded table."""
+    return _HEAD.pack(SNAPSHOT_MARK, len(table)) + table
+
+
+def split_snapshot(data: bytes) -> tuple[bytes, bytes]:
+    """Return the encoded table and store of a snapshot. Raises MalformedFrameError."""
+    if len(data) < _HEAD.size:
+        raise MalformedFrameError("snapshot header is truncated")
+    _, table_bytes = _HEAD.unpack_from(data)
+    end = _HEAD.size + table_bytes
+    return data[_HEAD.size : end], data[end:]
 
 
 def level_of_snapshot(data: bytes) -> int:

@@ -21,13 +21,16 @@ from parti_shard.state_machine.cluster_machine import ClusterMachine
 from parti_shard.state_machine.table import Table
 
 EPOCHS_SKIPPED = 1 << 32  # more than the lost majority can have granted for one partition
+_SKIPPED_MIN = 1 << 20  # a second of the clock
 
 
 class CannotSurviveError(Exception):
     """This member cannot be the survivor of a forced quorum."""
 
 
-def survivor(me: MemberId, restored: RestoredState) -> tuple[HardState, Snapshot]:
+def survivor(
+    me: MemberId, restored: RestoredState, now_unix_us: int = 0
+) -> tuple[HardState, Snapshot]:
     """Return the initial state of a cluster whose only voter is `me`. Raises CannotSurviveError."""
     last_index, last_term = restored.floor_index, restored.floor_term
     if restored.entries:
@@ -55,6 +58,15 @@ def survivor(me: MemberId, restored: RestoredState) -> tuple[HardState, Snapshot
     index = LogIndex(last_index + 1)
     term = Term(max(restored.hard_state.term, last_term) + 1)
     table.configured(index)
-    table.skip_epochs(EPOCHS_SKIPPED)
+    table.skip_epochs(_epochs_to_skip(max(table.epoch), now_unix_us))
     snapshot = Snapshot(index, term, ConfState(voters=(me,)), machine.snapshot())
     return HardState(term, NO_MEMBER, index), snapshot
+
+
+def _epochs_to_skip(highest: int, now_unix_us: int) -> int:
+    """Return `EPOCHS_SKIPPED`, or less if a recently restored cluster would overtake the clock.
+
+    No epoch may exceed the Unix time in microseconds, because a restore starts its epochs there.
+    """
+    below_clock = now_unix_us - highest
+    return below_clock if _SKIPPED_MIN <= below_clock < EPOCHS_SKIPPED else EPOCHS_SKIPPED

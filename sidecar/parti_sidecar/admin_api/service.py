@@ -29,6 +29,7 @@ from parti_shard.state_machine.commands import (
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
 from parti_sidecar.admin_api.assign_failures import errors_at
+from parti_sidecar.admin_api.backups import Backups
 from parti_sidecar.admin_api.declared_items import declare_items
 from parti_sidecar.admin_api.levels import (
     level_reply,
@@ -91,6 +92,7 @@ class AdminService:
         self._calls = calls
         self._version = version
         self._intent_changes = asyncio.Lock()
+        self._backups = Backups(host)
 
     async def get_status(
         self, _request: admin_pb2.GetStatusRequest, _context: grpc.aio.ServicerContext
@@ -303,6 +305,11 @@ class AdminService:
             if not request.dry_run:
                 await self._host.propose(Split(request.partitions))
         return admin_pb2.SplitReply(partitions_before=before)
+
+    async def backup(
+        self, _request: admin_pb2.BackupRequest, context: grpc.aio.ServicerContext
+    ) -> None:
+        await self._backups.stream(context.write)
 
     async def ping(
         self, request: admin_pb2.PingRequest, context: grpc.aio.ServicerContext

@@ -166,7 +166,7 @@ class SocketPath(msgspec.Struct, frozen=True):
 
 
 class FolderPath(msgspec.Struct, frozen=True):
-    """The path of a folder that the sidecar only reads; empty for none."""
+    """The path of a folder or file that the sidecar only reads; empty for none."""
 
     label: str = "PATH"
 

@@ -172,6 +172,11 @@ class SidecarConfig:
     bootstrap: bool = _setting(
         Flag(), "become the first member of a new cluster if there is no state yet", default=False
     )
+    restore: str = _setting(
+        FolderPath(),
+        "at bootstrap: start from this backup file, or from the newest one in this directory",
+        default="",
+    )
     cluster_id: str = _setting(
         Text(64), "refuse any other cluster; at bootstrap: its id; empty: any", default=""
     )

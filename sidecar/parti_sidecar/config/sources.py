@@ -138,6 +138,8 @@ def load_config(
     if "data_dir" not in given and not arguments.print_config:
         problems.append(_DIRECTORY_MISSING)
     values, unreadable = _parse(given, problems, warnings)
+    if values.get("restore"):
+        values.setdefault("partitions", 0)  # the backup's count applies, not the default
     config = SidecarConfig(**{"data_dir": _NO_DIRECTORY, **values})
     problems += contradictions(config, unreadable)
     if problems:
@@ -150,6 +152,8 @@ def dump_config(config: SidecarConfig) -> str:
     import yaml  # noqa: PLC0415 - see _from_file
 
     settings, comment = shown(config), ""
+    if not config.partitions:
+        del settings["partitions"]
     if config.data_dir == _NO_DIRECTORY:
         del settings["data_dir"]
         comment = f"# {_DIRECTORY_MISSING}\n"

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import logging
+import time
 from pathlib import Path
 
 import msgspec
@@ -99,8 +100,9 @@ def execute_order(storage: Storage, stored: StoredState, order: Order) -> None:
         raise OrderRefusedError(f"the order is for another member, of {order.cluster_id}")
     if identity.incarnation > order.incarnation:
         return  # a stale order
+    now_unix_us = time.time_ns() // 1000
     try:
-        hard_state, snapshot = survivor(identity.member_id, resumed(storage, stored))
+        hard_state, snapshot = survivor(identity.member_id, resumed(storage, stored), now_unix_us)
     except CannotSurviveError as error:
         raise OrderRefusedError(str(error)) from error
     storage.set_identity(replace(identity, incarnation=order.incarnation))

@@ -32,9 +32,11 @@ def resumed(storage: Storage, stored: StoredState) -> RestoredState:
 
 
 def founded(
-    storage: Storage, stored: StoredState, table: Table, founder: NewMember
+    storage: Storage, stored: StoredState, table: Table, founder: NewMember, data: bytes = b""
 ) -> RestoredState:
     """Write and return the first state of a new cluster: a snapshot of its table, with one voter.
+
+    A restored cluster passes its whole snapshot as `data`.
 
     The caller writes the identity afterwards. A crash in between leaves a member without a cluster,
     and the next start wipes the directory. A leftover snapshot is superseded by a higher index.
@@ -42,9 +44,9 @@ def founded(
     leftover = stored.snapshot
     index = LogIndex(leftover.index + 1 if leftover is not None else 1)
     conf = ConfState(voters=(founder.member,))
-    snapshot = Snapshot(index, _FIRST_TERM, conf, table.snapshot())
+    snapshot = Snapshot(index, _FIRST_TERM, conf, data or table.snapshot())
     state = HardState(_FIRST_TERM, NO_MEMBER, index)
-    storage.write(WriteBatch(hard_state=state, snapshot=snapshot))
+    storage.write(WriteBatch(hard_state=state, snapshot=snapshot, level=table.level))
     return RestoredState(state, snapshot, index, _FIRST_TERM)
 
 

@@ -13,6 +13,7 @@ import secrets
 from collections.abc import Coroutine
 from typing import Any, Protocol, TypeVar
 
+from parti_common.formats.backups import Backup
 from parti_common.logs import event
 from parti_common.net.credentials import Credentials
 from parti_raft.replica.values import RestoredState
@@ -41,6 +42,7 @@ from parti_sidecar.membership.leader_transfer import transfer_leader
 from parti_sidecar.membership.rejoin import rediscover_leader
 from parti_sidecar.membership.removal import REMOVED, RemovedError
 from parti_sidecar.membership.resolver import Resolver
+from parti_sidecar.membership.restore import checked_backup, restored_snapshot
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.storage.base import Identity, Storage, StorageError, StoredState
 
@@ -151,6 +153,10 @@ class LocalMembership:
             refuse(Reason.CONFLICT, REMOVED)
         if config.role is Role.SENDER:
             refuse(Reason.CONFLICT, "a sender has no vote, and cannot bootstrap a cluster")
+        backup = None
+        if config.restore and not self.cluster_id:
+            backup = checked_backup(config, cluster_id, partitions, self._host.newest_level)
+            partitions = backup.summary.partitions
         if self._joiner is not None and not self.cluster_id:
             await self._joiner.stop_for_bootstrap()
         if self.cluster_id:
@@ -161,14 +167,16 @@ class LocalMembership:
             initial_state.check_same(self.cluster_id, known, cluster_id, partitions)
             return cluster_id
         founder = NewMember(self.me, config.name, self._advertised, config.zone)
-        self._found(Table.initial(cluster_id, partitions, policy, founder, lease_ttl_ms), founder)
+        table = Table.initial(cluster_id, partitions, policy, founder, lease_ttl_ms)
+        self._found(table, founder, backup)
         return cluster_id
 
-    def _found(self, table: Table, founder: NewMember) -> None:
+    def _found(self, table: Table, founder: NewMember, backup: Backup | None) -> None:
         cluster_id = table.cluster_id
+        data = b"" if backup is None else restored_snapshot(table, backup)
         try:
-            restored = initial_state.founded(self._storage, self._stored, table, founder)
-            member = self._belong(Identity(cluster_id, self.me), restored)
+            restored = initial_state.founded(self._storage, self._stored, table, founder, data)
+            member = self._belong(Identity(cluster_id, self.me, level=table.level), restored)
         except StorageError as error:
             self._host.fail(error)  # the disk's state is unknown until a restart reloads it
             raise

@@ -32,6 +32,7 @@ ROLES: Final[Mapping[str, Role]] = {
     "Admin.GetLevel": Role.READER,
     "Admin.GetTraffic": Role.READER,  # ADMIN if it asks for keys
     "Admin.SetIntent": Role.ADMIN,  # OPERATOR to remove a member
+    "Admin.Backup": Role.ADMIN,
     "Admin.Move": Role.ADMIN,
     "Admin.TransferLeader": Role.ADMIN,
     "Admin.PrepareToStop": Role.MEMBER,
