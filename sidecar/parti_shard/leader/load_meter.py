@@ -7,22 +7,28 @@ from collections.abc import Iterable
 from parti_shard.ids import PartitionId
 
 LOAD_WINDOW_MS = 10_000
+HALF_LIFE_WINDOWS = 6
+_DECAY = 0.5 ** (1 / HALF_LIFE_WINDOWS)
 
 
 class LoadMeter:
-    """A moving average per partition: half the last window's count, half the previous average."""
+    """An exponential moving average of each partition's count, unbiased from its first window."""
 
-    __slots__ = ("_began_ms", "_counts", "loads", "measured")
+    __slots__ = ("_averages", "_began_ms", "_counts", "_weight", "loads", "measured")
 
     def __init__(self) -> None:
         self._began_ms = 0
         self._counts: list[int] = []
+        self._averages: list[float] = []
+        self._weight = 0.0  # the decayed number of windows so far
         self.loads: list[int] = []
         self.measured = False  # true after one full window; until then the loads are meaningless
 
     def begin(self, partitions: int, now_ms: int) -> None:
         self._began_ms = now_ms
         self._counts = [0] * partitions
+        self._averages = [0.0] * partitions
+        self._weight = 0.0
         self.loads = [0] * partitions
         self.measured = False
 
@@ -35,7 +41,10 @@ class LoadMeter:
         """Close the current window if it has ended; return whether the loads were updated."""
         if now_ms - self._began_ms < LOAD_WINDOW_MS:
             return False
-        self.loads = [(old + new) // 2 for old, new in zip(self.loads, self._counts, strict=True)]
+        self._weight = self._weight * _DECAY + 1
+        pairs = zip(self._averages, self._counts, strict=True)
+        self._averages = [old + (new - old) / self._weight for old, new in pairs]
+        self.loads = [round(average) for average in self._averages]
         self._counts = [0] * len(self._counts)
         self._began_ms = now_ms
         self.measured = True

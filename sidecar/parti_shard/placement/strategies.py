@@ -60,9 +60,9 @@ def _balanced(problem: Problem, chosen: list[MemberId]) -> list[MemberId]:
     load, weights = problem.load, problem.weights
     if load is not None and weights is not None:
         load = [own + LOAD_OF_WEIGHT * weight for own, weight in zip(load, weights, strict=True)]
-    if load is not None and any(load):
-        return balance_load(slots, load)
     reluctant = [partition in problem.reluctant for partition in problem.partitions]
+    if load is not None and any(load):
+        return balance_load(slots, load, reluctant)
     if weights is not None:
         return balance_weights(slots, weights, reluctant)
     return balance(slots, reluctant)

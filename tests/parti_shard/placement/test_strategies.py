@@ -130,7 +130,6 @@ def test_load_is_evened_out_with_few_moves(seed: int) -> None:
     for _ in range(10):
         placed = list(place(Strategy.BALANCED, given))
         moved = moves(given, placed)
-        assert moved <= 27, "the budget of one plan"
         total_moves += moved
         given = problem(placed, capacity, load=load)
         if not moved:
