@@ -152,6 +152,11 @@ spec:
               message: service.ports must say what is exposed outside the Kubernetes cluster
               fieldPath: .service.ports
               reason: FieldValueRequired
+            - rule: '!has(self.service.externalTrafficPolicy) || (has(self.service.type) && self.service.type
+                != ''ClusterIP'')'
+              message: service.externalTrafficPolicy needs the type NodePort or LoadBalancer
+              fieldPath: .service.externalTrafficPolicy
+              reason: FieldValueForbidden
             properties:
               replicas:
                 type: integer
@@ -879,10 +884,7 @@ spec:
                         description: What the sidecar asks for. Each amount that is not named has its
                           default.
                         additionalProperties:
-                          x-kubernetes-int-or-string: true
-                          anyOf:
-                          - type: integer
-                          - type: string
+                          x-kubernetes-preserve-unknown-fields: true
                       limits:
                         type: object
                         default:
@@ -890,10 +892,7 @@ spec:
                         description: What the sidecar may use at most. Each amount that is not named has
                           its default; an empty object means no limits.
                         additionalProperties:
-                          x-kubernetes-int-or-string: true
-                          anyOf:
-                          - type: integer
-                          - type: string
+                          x-kubernetes-preserve-unknown-fields: true
                   env:
                     type: array
                     maxItems: 64
@@ -1113,6 +1112,26 @@ spec:
                     additionalProperties:
                       type: string
                     description: Annotations of the Service.
+                  labels:
+                    type: object
+                    maxProperties: 32
+                    additionalProperties:
+                      type: string
+                      maxLength: 63
+                    description: Labels of the Service, in addition to the operator's.
+                  externalTrafficPolicy:
+                    type: string
+                    enum:
+                    - Cluster
+                    - Local
+                    description: As in a Service. Local preserves the client's address.
+                  ipFamilyPolicy:
+                    type: string
+                    enum:
+                    - SingleStack
+                    - PreferDualStack
+                    - RequireDualStack
+                    description: As in a Service.
                   type:
                     type: string
                     enum:

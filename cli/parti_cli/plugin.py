@@ -1,5 +1,5 @@
 """The program `kubectl-parti`, which kubectl runs as `kubectl parti`: the same commands for the
-cluster of a PartiCluster, and three of its own: `status`, `split` and `report`.
+cluster of a PartiCluster, and its own: `status`, `wait`, `split` and `report`.
 
 A command reaches the sidecar of one of the cluster's pods through a forwarded port. Members have
 the names of their pods.
@@ -20,8 +20,9 @@ from parti_cli import output
 from parti_cli.errors import CliError, UsageError
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_cli.kube.report import write_report
+from parti_cli.kube.rollout import wait_for_rollout
 from parti_cli.main import root
-from parti_cli.params.numbers import Whole
+from parti_cli.params.numbers import Seconds, Whole
 from parti_cli.params.paths import HomePath
 
 __all__ = ["main", "plugin"]
@@ -100,8 +101,9 @@ def _kubectl_options(command: _Command) -> _Command:
 def plugin() -> None:
     """Look at and steer the cluster of a PartiCluster.
 
-    NAME is that of the PartiCluster, MEMBER that of a pod. All commands but `status`, `split` and
-    `report` are those of `parti`; `kubectl parti COMMAND NAME --help` shows their options.
+    NAME is that of the PartiCluster, MEMBER that of a pod. All commands but `status`, `wait`,
+    `split` and `report` are those of `parti`; `kubectl parti COMMAND NAME --help` shows their
+    options.
 
     Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect.
     """
@@ -148,6 +150,26 @@ def _member_row(member: Any, leader: str | None) -> tuple[object, ...]:
     ready = "yes" if member.get("ready") else "no"
     facts = (member.get(key, "") for key in ("partitions", "lag", "version", "zone"))
     return (name, role.lower(), ready, *facts)
+
+
+@plugin.command()
+@click.argument("name")
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=Seconds(min=0),
+    default=600.0,
+    show_default=True,
+    help="How long to wait, in seconds.",
+)
+@_kubectl_options
+def wait(kubectl: Kubectl, name: str, timeout_s: float) -> None:
+    """Wait until NAME is ready and matches its current spec.
+
+    Fails at once if the cluster is paused or its spec is refused.
+    """
+    wait_for_rollout(kubectl, name, timeout_s)
+    click.echo(f"particluster/{name} is rolled out")
 
 
 @plugin.command()

@@ -41,7 +41,7 @@ spec:
     logLevel: info
     resources:
       requests:
-        cpu: 250m
+        cpu: 0.25
         memory: 192Mi
       limits:
         memory: 512Mi
@@ -62,7 +62,10 @@ spec:
   service:
     annotations:
       example/visible: "true"
+    labels: {team: orders}
     type: NodePort
+    externalTrafficPolicy: Local
+    ipFamilyPolicy: PreferDualStack
     ports:
       - {name: web, port: 80, targetPort: http, protocol: TCP, appProtocol: http, nodePort: 30080}
   http:

@@ -85,6 +85,7 @@ URL_VARIABLE: Final = "PARTI_URL"  # base URL for sending over HTTP
 HTTP_URL: Final = f"http://127.0.0.1:{HTTP_PORT}"
 PORT_VARIABLE: Final = "PORT"  # the port on which an HTTP worker should listen
 WAIT_FOR_DRAIN_PATH: Final = "/wait-for-drain"
+SERVICE_PAUSE_PATH: Final = f"{WAIT_FOR_DRAIN_PATH}?pause=true"
 
 
 class ConditionType(StrEnum):

@@ -102,6 +102,7 @@ TAKEN = (
         "a setting of the sidecar",
         {"sidecar.env": [{"name": "PARTI_SNAPSHOT_EVERY_ENTRIES", "value": "5000"}]},
     ),
+    Creation("a fraction as a quantity", {"sidecar.resources.requests": {"cpu": 0.5}}),
     Creation("numbers as quantities", {"sidecar.resources.limits": {"cpu": 2, "memory": "1Gi"}}),
     Creation(
         "a port of another protocol",
@@ -147,6 +148,12 @@ REFUSED_BY_SCHEMA = (
 )
 
 REFUSED_BY_RULES = (
+    Creation(
+        "an external traffic policy of an internal Service",
+        {"service.externalTrafficPolicy": "Local"},
+        "service.externalTrafficPolicy needs the type NodePort or LoadBalancer",
+        by_rule=True,
+    ),
     Creation("a server at a port of the sidecar", {"http.port": 5103}, _TAKEN_PORTS, by_rule=True),
     Creation(
         "no time to answer",

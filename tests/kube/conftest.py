@@ -31,6 +31,7 @@ _ORDER = (
     "test_manual.py",
     "test_graceful.py",
     "test_applications.py",
+    "test_cart.py",
     "test_operating.py",
     "test_encryption.py",
     "test_operator_away.py",

@@ -26,6 +26,7 @@ OPAQUE = {
     "sidecar.resources",
     "sidecar.env[]",
     "service.annotations",
+    "service.labels",
     "service.ports[]",
     "monitoring.podMonitorLabels",
     "volumeClaimTemplates[]",
@@ -88,7 +89,8 @@ class Recorder(dict[str, Any]):
 
 def with_field(path: str, value: Any) -> dict[str, Any]:
     """Return a PartiCluster with the field at `path` set to `value`."""
-    resource = particluster(http={"port": 8080})
+    service = {"type": "NodePort", "ports": [{"name": "web", "port": 80}]}
+    resource = particluster(http={"port": 8080}, service=service)
     *parents, last = path.replace("[]", "").split(".")
     section = resource["spec"]
     for name in parents:

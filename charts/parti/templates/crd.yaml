@@ -146,6 +146,10 @@ spec:
                   message: service.ports must say what is exposed outside the Kubernetes cluster
                   fieldPath: .service.ports
                   reason: FieldValueRequired
+                - rule: '!has(self.service.externalTrafficPolicy) || (has(self.service.type) && self.service.type != ''ClusterIP'')'
+                  message: service.externalTrafficPolicy needs the type NodePort or LoadBalancer
+                  fieldPath: .service.externalTrafficPolicy
+                  reason: FieldValueForbidden
               properties:
                 replicas:
                   type: integer
@@ -746,11 +750,9 @@ spec:
                           default: {cpu: 100m, memory: 128Mi}
                           description: >-
                             What the sidecar asks for. Each amount that is not named has its default.
+                          # No type allows both 0.5 and 500m, so the operator checks the values.
                           additionalProperties:
-                            x-kubernetes-int-or-string: true
-                            anyOf:
-                              - type: integer
-                              - type: string
+                            x-kubernetes-preserve-unknown-fields: true
                         limits:
                           type: object
                           default: {memory: 512Mi}
@@ -758,10 +760,7 @@ spec:
                             What the sidecar may use at most. Each amount that is not named has its
                             default; an empty object means no limits.
                           additionalProperties:
-                            x-kubernetes-int-or-string: true
-                            anyOf:
-                              - type: integer
-                              - type: string
+                            x-kubernetes-preserve-unknown-fields: true
                     env:
                       type: array
                       maxItems: 64
@@ -965,6 +964,21 @@ spec:
                       additionalProperties:
                         type: string
                       description: Annotations of the Service.
+                    labels:
+                      type: object
+                      maxProperties: 32
+                      additionalProperties:
+                        type: string
+                        maxLength: 63
+                      description: Labels of the Service, in addition to the operator's.
+                    externalTrafficPolicy:
+                      type: string
+                      enum: [Cluster, Local]
+                      description: As in a Service. Local preserves the client's address.
+                    ipFamilyPolicy:
+                      type: string
+                      enum: [SingleStack, PreferDualStack, RequireDualStack]
+                      description: As in a Service.
                     type:
                       type: string
                       enum: [ClusterIP, NodePort, LoadBalancer]

@@ -18,6 +18,7 @@ from parti_operator.children.sidecar_container import (
     pod_name_variable,
     sidecar_container,
 )
+from parti_operator.children.stop_hooks import add_service_pause
 from parti_operator.children.tls_files import tls_volume, with_tls
 from parti_operator.spec import ClusterSpec, TopologySpread
 
@@ -25,16 +26,18 @@ _SPREAD_KEYS = ("topology.kubernetes.io/zone", "kubernetes.io/hostname")
 
 
 def pod_template(
-    cluster: ClusterSpec, config_map: str = "", tls_secret: str = ""
+    cluster: ClusterSpec, config_map: str = "", tls_secret: str = "", *, pauses: bool = False
 ) -> dict[str, Any]:
     """Return the template of all pods, which does not depend on the replica count.
 
     `config_map` names the settings to mount (default: the first ConfigMap). `tls_secret` names the
-    members' certificate, or is "" without TLS.
+    members' certificate, or is "" without TLS. `pauses` adds the hooks of `stop_hooks`.
     """
     template: dict[str, Any] = _without_nulls(cluster.template)
     template["metadata"] = _metadata(cluster, template.get("metadata", {}))
     pod = template["spec"]
+    if pauses:  # first, because this hook also does the work of an HTTP worker's hook
+        add_service_pause(cluster, pod)
     for container in pod["containers"]:
         _connect(cluster, container)
     sidecar = sidecar_container(cluster)

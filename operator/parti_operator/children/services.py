@@ -53,11 +53,13 @@ def client_service(cluster: ClusterSpec) -> dict[str, Any]:
         name=cluster.child_names.service,
         component="clients",
         annotations=cluster.service_annotations,
+        own_labels=cluster.service_labels,
         body={
             "spec": {
                 "type": cluster.service_type.value,
                 "selector": names.selector_labels(cluster.ref.name),
                 "ports": ports,
+                **cluster.service_policies,
             }
         },
     )
@@ -67,7 +69,7 @@ def application_ports(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
     """Yield each container port once, with a generated name if its own is missing or taken."""
     seen: set[tuple[int, str]] = set()
     taken = {names.ADMIN_PORT_NAME, names.HTTP_PORT_NAME}
-    for container in (*pod["containers"], *_sidecars(pod)):
+    for container in running_containers(pod):
         for port in container.get("ports") or ():
             number, protocol = port["containerPort"], port.get("protocol") or "TCP"
             if (number, protocol) in seen:
@@ -80,11 +82,10 @@ def application_ports(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
             yield _port(name, number, protocol)
 
 
-def _sidecars(pod: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
-    """Yield the user's restartable init containers (native sidecars)."""
-    for container in pod.get("initContainers") or ():
-        if container.get("restartPolicy") == "Always":
-            yield container
+def running_containers(pod: Mapping[str, Any]) -> list[Any]:
+    """Return the regular containers and the restartable init containers (native sidecars)."""
+    early = pod.get("initContainers") or ()
+    return [*pod["containers"], *(each for each in early if each.get("restartPolicy") == "Always")]
 
 
 def _port(name: str, number: int, protocol: str = "TCP") -> dict[str, Any]:

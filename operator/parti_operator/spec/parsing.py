@@ -16,6 +16,7 @@ from parti_operator.spec.problems import InvalidSpecError
 from parti_operator.spec.reading import Section
 from parti_operator.spec.rules import contradictions
 from parti_operator.spec.settings import read_http, read_settings
+from parti_operator.spec.sidecar_resources import read_resources
 from parti_operator.spec.template_rules import template_problems
 from parti_operator.spec.values import (
     VOTERS_ALLOWED,
@@ -125,11 +126,18 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         settings=tuple(read_settings(spec)),
         service_type=_service_type(spec.section("service")),
         service_ports=tuple(row.value for row in spec.section("service").objects("ports")),
+        service_labels=_texts(spec.section("service"), "labels"),
+        service_policies=_service_policies(spec.section("service")),
     )
 
 
 def _service_type(section: Section) -> ServiceType:
     return section.choice("type", ServiceType) if section.has("type") else ServiceType.CLUSTER_IP
+
+
+def _service_policies(section: Section) -> dict[str, str]:
+    fields = ("externalTrafficPolicy", "ipFamilyPolicy")
+    return {name: section.text(name) for name in fields if section.has(name)}
 
 
 def _placement(section: Section) -> Placement:
@@ -180,7 +188,7 @@ def _sidecar(section: Section, default_image: str) -> Sidecar:
         image=_optional_text(section, "image") or default_image,
         names_image=bool(_optional_text(section, "image")),
         image_pull_policy=section.text("imagePullPolicy"),
-        resources=section.mapping("resources"),
+        resources=read_resources(section),
         env=tuple(row.value for row in section.objects("env")),
         log_level=section.text("logLevel"),
     )

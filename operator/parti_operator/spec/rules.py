@@ -166,6 +166,14 @@ def _service_has_ports(cluster: ClusterSpec) -> list[Problem]:
     return [Problem("spec.service.ports", text)]
 
 
+def _traffic_policy_is_external(cluster: ClusterSpec) -> list[Problem]:
+    is_internal = cluster.service_type is ServiceType.CLUSTER_IP
+    if not is_internal or "externalTrafficPolicy" not in cluster.service_policies:
+        return []
+    text = "needs the type NodePort or LoadBalancer, not ClusterIP"
+    return [Problem("spec.service.externalTrafficPolicy", text)]
+
+
 def _service_spares_the_sidecar(cluster: ClusterSpec) -> list[Problem]:
     """Reject Service ports that expose the sidecar, which is unauthenticated without TLS."""
     own = {*names.SIDECAR_PORTS, *names.SIDECAR_PORT_NAMES}
@@ -208,6 +216,7 @@ _RULES: tuple[Rule, ...] = (
     _weights_are_apart,
     _size_is_a_quantity,
     _service_has_ports,
+    _traffic_policy_is_external,
     _service_spares_the_sidecar,
     _variables_are_free,
     _variables_are_distinct,

@@ -1,4 +1,4 @@
-"""Fill in the sidecar's requests and limits when the spec gives only some of them. Pure.
+"""Read the sidecar's requests and limits, and fill in those that the spec omits. Pure.
 
 The CRD's defaults apply only to a field that is entirely absent, so `requests: {cpu: 250m}` would
 lose the memory request. Here each quantity is defaulted separately. An empty object stays empty,
@@ -11,12 +11,34 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from parti_operator.quantities import amount
+from parti_operator.spec.reading import Section
 
 # The same defaults as in the CRD.
 DEFAULTS: Final[Mapping[str, Mapping[str, str]]] = {
     "requests": {"cpu": "100m", "memory": "128Mi"},
     "limits": {"memory": "512Mi"},
 }
+
+
+def read_resources(sidecar: Section) -> dict[str, Any]:
+    """Return `sidecar.resources` with fractions as text, such as "0.5". Raises InvalidSpecError.
+
+    A CRD has no type for "number or string", so the schema accepts any value here.
+    """
+    resources = dict(sidecar.mapping("resources"))
+    for field in DEFAULTS:
+        if resources.get(field):
+            amounts = sidecar.section("resources").section(field)
+            resources[field] = {name: _quantity(amounts, name) for name in amounts.value}
+    return resources
+
+
+def _quantity(amounts: Section, name: str) -> int | str:
+    value = amounts.value[name]
+    if isinstance(value, bool) or not isinstance(value, int | float | str):
+        text = f"must be a quantity such as 0.5, 500m or 1Gi, not {value!r}"
+        raise amounts.refusal(name, text)
+    return str(value) if isinstance(value, float) else value
 
 
 def filled(resources: Mapping[str, Any]) -> dict[str, Any]:

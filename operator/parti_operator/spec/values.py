@@ -7,7 +7,7 @@ kept as the user wrote it; `children.pod_template` merges in the operator's addi
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, NamedTuple
 
@@ -242,6 +242,8 @@ class ClusterSpec:
     settings: tuple[tuple[str, str], ...] = ()  # sidecar variables derived from spec fields
     service_type: ServiceType = ServiceType.CLUSTER_IP
     service_ports: tuple[Mapping[str, Any], ...] = ()  # empty: use the containers' ports
+    service_labels: Mapping[str, str] = field(default_factory=dict)
+    service_policies: Mapping[str, str] = field(default_factory=dict)  # by field of a Service
 
     def voters_for(self, replicas: int) -> int:
         """Return the voter count: as specified, or the largest odd number that `replicas`

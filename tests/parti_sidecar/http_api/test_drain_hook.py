@@ -10,6 +10,7 @@ import pytest
 
 from parti_sidecar.http_api import drain_hook
 from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
+from tests.parti_operator.virtual_time import now_ms, run_virtual
 
 
 class Member:
@@ -24,12 +25,12 @@ class Member:
         await self.ended.wait()
 
 
-async def ask(member: Member, drain_ms: int, times: int = 1) -> list[HttpResponse]:
+async def ask(member: Member, drain_ms: int, times: int = 1, query: str = "") -> list[HttpResponse]:
     answers: list[HttpResponse] = []
     async with asyncio.TaskGroup() as group:
         hook = drain_hook.DrainHook(member, drain_ms, group.create_task)
         for _ in range(times):
-            hook._take(HttpRequest("GET", "", "", {}, peer="192.0.2.1"), answers.append)
+            hook._take(HttpRequest("GET", "", query, {}, peer="192.0.2.1"), answers.append)
     return answers
 
 
@@ -43,6 +44,18 @@ async def test_the_hook_reports_the_state_of_the_drain(monkeypatch: pytest.Monke
     answers += await ask(member, 3_600_000)
     states = [(each.status, json.loads(each.body)["drain"]) for each in answers]
     assert states == [(200, "not begun"), (200, "running"), (200, "ended")]
+
+
+@pytest.mark.parametrize(("query", "waited_ms"), [("", 0), ("pause=true", 5_000)])
+def test_the_pause_outlasts_a_drain_that_is_already_over(query: str, waited_ms: int) -> None:
+    async def main() -> None:
+        member, began_ms = Member(), now_ms()
+        member.begun.set()
+        member.ended.set()
+        await ask(member, 1_000, query=query)
+        assert now_ms() - began_ms == pytest.approx(waited_ms, abs=2)
+
+    run_virtual(main())
 
 
 async def test_waiting_hook_requests_are_limited() -> None:

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from itertools import product
 from typing import Any, Final
 
 from parti_operator import names
@@ -114,9 +115,9 @@ def _templates(state: ClusterState, cluster: ClusterSpec, secret: str) -> list[d
     """Return the newest pod template, followed by older variants that need no replacement.
 
     A cluster with a pinned image keeps the pods of parti 0.1. Later additions are made here, for
-    the other clusters only: defaults for omitted `sidecar.resources`, and the members' TLS `secret`
-    unless the spec asks for it. Defaults are also filled in if a request exceeds its limit, because
-    such pods cannot exist.
+    the other clusters only: defaults for omitted `sidecar.resources`, the pause of the Service's
+    containers, and the members' TLS `secret` unless the spec asks for it. Defaults are also filled
+    in if a request exceeds its limit, because such pods cannot exist.
     """
     specs, name = [cluster], config_name(state)
     resources = filled(cluster.sidecar.resources)
@@ -125,7 +126,11 @@ def _templates(state: ClusterState, cluster: ClusterSpec, secret: str) -> list[d
         newest = replace(cluster.sidecar, resources=resources)
         specs.insert(0, replace(cluster, sidecar=newest))
     secrets = [secret] if cluster.tls.is_asked_for else list(dict.fromkeys([secret, ""]))
-    return [pod_template(each, name, mounted) for mounted in secrets for each in specs]
+    pauses = (False,) if cluster.sidecar.names_image else (True, False)
+    return [
+        pod_template(each, name, mounted, pauses=pause)
+        for pause, mounted, each in product(pauses, secrets, specs)
+    ]
 
 
 def slot_marker(state: ClusterState) -> str:

@@ -1,0 +1,86 @@
+"""`kubectl parti wait` returns only when the status and the pods match the current spec."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from parti_cli.kube import rollout
+from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
+from parti_cli.plugin import plugin
+
+STABLE = {
+    "Ready": ("True", "Serving"),
+    "Progressing": ("False", "Stable"),
+    "Degraded": ("False", "AsExpected"),
+    "Paused": ("False", "NotPaused"),
+}
+HELD = {"Progressing": ("False", "Held")}
+
+
+def objects(observed=2, set_observed=5, revision="new", **conditions):
+    rows = [
+        {"type": kind, "status": status, "reason": reason}
+        for kind, (status, reason) in (STABLE | conditions).items()
+    ]
+    pod = {"metadata": {"name": "orders-1", "labels": {"controller-revision-hash": revision}}}
+    return {
+        PARTI_CLUSTERS: {
+            "metadata": {"generation": 2},
+            "status": {"observedGeneration": observed, "conditions": rows, "selector": "a=b"},
+        },
+        "statefulsets.apps": {
+            "metadata": {"generation": 5},
+            "status": {"observedGeneration": set_observed, "updateRevision": "new"},
+        },
+        "pods": {"items": [pod]},
+    }
+
+
+@pytest.fixture
+def wait(monkeypatch):
+    """Run the command on virtual time against one state per second; the last state persists."""
+
+    def run(*states):
+        slept = []
+        clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append)
+        monkeypatch.setattr(rollout, "time", clock)
+        monkeypatch.setattr(
+            Kubectl, "get", lambda _, kind, *__: states[min(len(slept), len(states) - 1)][kind]
+        )
+        return CliRunner().invoke(plugin, ["wait", "orders", "--timeout=10s"]), len(slept)
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("before", "shown"),
+    [
+        (objects(observed=1), "generation 2"),
+        (objects(observed=1, **HELD), "generation 2"),
+        (objects(Progressing=("True", "RollingUpdate")), "RollingUpdate"),
+        (objects(Ready=("False", "PartitionsUnowned")), "PartitionsUnowned"),
+        (objects(set_observed=4), "StatefulSet controller"),
+        (objects(revision="old"), "orders-1"),
+    ],
+)
+def test_wait_outlasts_each_incomplete_state(wait, before, shown):
+    result, polls = wait(before, before, objects())
+    assert (result.exit_code, polls) == (0, 2), result.output
+    assert result.stderr.count(shown) == 1
+
+
+def test_a_timeout_names_what_degrades_the_cluster(wait):
+    stuck = objects(Progressing=("True", "RollingUpdate"), Degraded=("True", "ImagePullBackOff"))
+    result, polls = wait(stuck)
+    assert (result.exit_code, polls) == (1, 10)
+    assert "after 10 s: ImagePullBackOff" in result.stderr
+
+
+@pytest.mark.parametrize(("kind", "reason"), [("Paused", "Paused"), ("Degraded", "InvalidSpec")])
+def test_a_cluster_on_hold_fails_at_once(wait, kind, reason):
+    result, polls = wait(objects(**HELD, **{kind: ("True", reason)}))
+    assert (result.exit_code, polls) == (1, 0)
+    assert reason in result.stderr
