@@ -7,6 +7,7 @@ use_directory_urls: false
 hooks: [tools/site_pages.py]
 validation:
   anchors: warn
+  omitted_files: warn
 theme:
   name: material
   font: false

@@ -41,7 +41,7 @@ def comparisons(line: list[str]) -> Iterator[str]:
         case ["helm", *rest]:
             for name in re.findall(r"--set ([\w.]+)=", " ".join(rest)):
                 yield "" if is_value(name) else f"no value {name}"
-        case ["python", "-m", module, *arguments]:
+        case ["python" | "python3", "-m", module, *arguments]:
             yield _wrong_module(module, *arguments)
         case ["python", "-c", code]:
             exec(code, {})
@@ -55,7 +55,7 @@ def _source(module: str) -> str:
     if spec and spec.submodule_search_locations:
         return _source(f"{module}.__main__")
     text = Path(spec.origin).read_text(encoding="utf-8") if spec and spec.origin else ""
-    return text + "".join(map(_source, re.findall(r"from (\S+) import main\n", text)))
+    return text + "".join(map(_source, re.findall(r"from (\w\S*) import main\n", text)))
 
 
 def _wrong_module(module: str, *arguments: str) -> str:

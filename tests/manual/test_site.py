@@ -52,7 +52,7 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
     page.on("pageerror", lambda error: errors.append(error.message))
 
     await page.goto("index.html")
-    assert await page.locator("article img").evaluate("image => image.naturalWidth")
+    assert await page.locator("article img").first.evaluate("image => image.naturalWidth")
     await page.get_by_placeholder("Search").click()
     await expect(page.locator(".md-search-result__meta")).to_have_text("Type to start searching")
     await page.keyboard.insert_text("unschedulable")

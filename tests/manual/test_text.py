@@ -10,7 +10,7 @@ from tests.manual.pages import DOCS, PAGES, ROOT, product_strings, written
 
 
 def test_the_figures_of_the_readme_are_the_measured_ones() -> None:
-    figure = re.compile(r"\d+,\d{3}")
+    figure = re.compile(r"\d+,\d{3}|\d+\.\d+(?= ms| \|)")
     quoted = set(figure.findall(written(ROOT / "README.md")))
     assert quoted
     assert quoted <= set(figure.findall(written(DOCS / "performance.md")))
