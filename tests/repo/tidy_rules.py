@@ -30,10 +30,11 @@ _PIN = re.compile(r"[A-Za-z0-9][\w.-]*==[\w.+!-]+( --hash=sha256:[0-9a-f]{64})+"
 _MAKE_TARGET = re.compile(r"\bmake ([a-z][a-z-]*)")
 _MAKE_RULE = re.compile(r"^([a-z][a-z-]*):", re.MULTILINE)
 
-# The hosts that a text may link to: loopback, example names, licence and changelog standards, and
-# the project's home.
+# The hosts that a text may link to: loopback, example names, licence and changelog standards, the
+# project's home, and the sources of the comparison.
 HOSTS_ALLOWED = frozenset(
     {"127.0.0.1", "localhost", "a", "www.apache.org", "keepachangelog.com", "github.com"}
+    | {"docs.restate.dev", "rivet.dev", "developers.cloudflare.com"}
 )
 
 
