@@ -1,7 +1,7 @@
-"""One connection to a sidecar's admin or app API, and its failures in words.
+"""Blocking connections to a sidecar's admin and app APIs.
 
-Calls block: the command line does one thing at a time. A failure becomes a `CliError` whose exit
-code tells apart that nobody answers (3) and that somebody refused (1).
+A gRPC failure becomes a `CliError`, whose exit code distinguishes an unreachable sidecar (3) from a
+rejected request (1).
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ __all__ = ["AdminConnection", "AppConnection"]
 
 _Reply = TypeVar("_Reply")
 _PROBE_TIMEOUT_S = 2.0
-_TIMEOUT_S_MAX = 3_650 * 86_400.0  # gRPC takes a deadline centuries away for one that has passed
-# By gRPC, or by this program for a stream that does not begin.
-_TIME_IS_OVER = frozenset({grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED})
+_TIMEOUT_S_MAX = 3_650 * 86_400.0  # gRPC treats a deadline centuries away as expired
+# Timeouts: gRPC's deadline, or our cancellation of a stream that did not start in time.
+_TIMEOUT_CODES = frozenset({grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED})
 _OPTIONS = [
-    ("grpc.enable_http_proxy", 0),  # a proxy of the environment is not meant for cluster addresses
+    ("grpc.enable_http_proxy", 0),  # never reach cluster addresses through $http_proxy
     ("grpc.use_local_subchannel_pool", 1),  # no back-off inherited from an earlier connection
 ]
 _UNSAFE_TO_REPEAT = (
@@ -41,7 +41,7 @@ _UNSAFE_TO_REPEAT = (
     kv_pb2.KvDeleteRequest,
     kv_pb2.KvCompareAndSetRequest,
 )
-# gRPC has one code for a connection that broke and for one that was never made.
+# gRPC reports UNAVAILABLE both for a broken connection and for one that was never established.
 _NEVER_CONNECTED = re.compile("failed to connect|resol(ving|ution)", re.IGNORECASE)
 _UNKNOWN = " (it may have been executed)"
 _HINTS = {
@@ -49,17 +49,17 @@ _HINTS = {
     "`parti members` shows them.",
     errors_pb2.REASON_NOT_READY: "The member is still starting. If it is the first of a new "
     "cluster, run `parti bootstrap`; otherwise try again in a moment.",
-    errors_pb2.REASON_UNKNOWN_MEMBER: "`parti members` lists the members there are.",
+    errors_pb2.REASON_UNKNOWN_MEMBER: "`parti members` lists the members.",
     errors_pb2.REASON_BAD_PARTITION: "`parti stats` shows how many partitions there are.",
     errors_pb2.REASON_NO_WORKER: "Start the application beside the member that owns it.",
     errors_pb2.REASON_STORE_FULL: "Delete something, or raise `kv_bytes_max` of all members.",
     errors_pb2.REASON_COMPACTED: "Watch without --after, or from a newer revision.",
-    errors_pb2.REASON_INTERNAL: "This is a bug of parti: please report it.",
+    errors_pb2.REASON_INTERNAL: "This is a bug in parti: please report it.",
 }
 
 
 class _Connection:
-    """A channel, and what its failures mean."""
+    """A gRPC channel whose failures are translated into `CliError`."""
 
     what = ""
     variable = ""
@@ -85,7 +85,7 @@ class _Connection:
         self.channel.close()
 
     def call(self, method: Callable[..., _Reply], request: object) -> _Reply:
-        """One unary call within the time given at the command line."""
+        """Make a unary call with the connection's timeout and return the reply."""
         try:
             return method(request, timeout=self._timeout_s)
         except grpc.RpcError as error:
@@ -95,15 +95,15 @@ class _Connection:
             raise failure from error
 
     def stream(self, method: Callable[..., Any], request: object) -> Iterator[Any]:
-        """A stream without an end, whose first item comes within the time."""
+        """Yield the items of a server stream. The timeout applies only to the first item."""
         call = method(request)
-        impatience = threading.Timer(self._timeout_s, call.cancel)
-        impatience.daemon = True
-        impatience.start()
+        timer = threading.Timer(self._timeout_s, call.cancel)
+        timer.daemon = True
+        timer.start()
         begun = False
         try:
             for item in call:
-                impatience.cancel()
+                timer.cancel()
                 begun = True
                 yield item
         except grpc.RpcError as error:
@@ -111,11 +111,11 @@ class _Connection:
                 raise CliError(f"lost the connection to {self.address}") from error
             raise self._translate(error) from error
         finally:
-            impatience.cancel()
+            timer.cancel()
             call.cancel()
 
     def _is_listening(self) -> bool:
-        """Whether a connection is accepted there: a frozen process does, a dead machine not."""
+        """Return whether the address accepts TCP connections, as even a frozen process does."""
         try:
             self._probe().close()
         except (OSError, ValueError):
@@ -129,10 +129,10 @@ class _Connection:
     def _cannot_connect(self, reason: str) -> CannotConnectError:
         return CannotConnectError(
             f"cannot connect to the {self.what} at {self.address}: {reason}",
-            hint=f"Is the sidecar running? {self._how_to_name()}",
+            hint=f"Is the sidecar running? {self._address_hint()}",
         )
 
-    def _how_to_name(self) -> str:
+    def _address_hint(self) -> str:
         return (
             f"Name its {self.what} (by default {self.default_address}) "
             f"with --addr or {self.variable}."
@@ -149,27 +149,27 @@ class _Connection:
             return AnotherApiError(
                 f"{self.address} is not the {self.what} of a parti sidecar, "
                 "or the sidecar is older than this program",
-                hint=self._how_to_name(),
+                hint=self._address_hint(),
             )
-        if code in _TIME_IS_OVER and self._is_listening():
+        if code in _TIMEOUT_CODES and self._is_listening():
             return CliError(
                 f"{self.address} did not answer within {self._timeout_s:g} s",
                 hint="Allow more time with --timeout, or ask another member.",
             )
-        if code is grpc.StatusCode.UNAVAILABLE or code in _TIME_IS_OVER:
+        if code is grpc.StatusCode.UNAVAILABLE or code in _TIMEOUT_CODES:
             return self._cannot_connect(text)
         return CliError(f"{self.address} answered {code.name}: {text}")
 
 
 class AdminConnection(_Connection):
-    """Speaks `parti.v1.Admin`."""
+    """A connection to the `parti.v1.Admin` service."""
 
     what = "admin API"
     variable = "PARTI_ADMIN"
     default_address = "127.0.0.1:5102"
 
     def __init__(self, address: str, timeout_s: float, tls_dir: str = "") -> None:
-        """`tls_dir`: a folder with the certificate to show; empty: speak without TLS."""
+        """Connect with the client certificate in `tls_dir`, or without TLS if that is empty."""
         self._tls_dir = tls_dir
         super().__init__(address, timeout_s)
         self.stub = AdminStub(self.channel)  # type: ignore[no-untyped-call]  # generated
@@ -180,26 +180,26 @@ class AdminConnection(_Connection):
         from parti_common.net.credentials import CredentialsError, load_credentials  # noqa: PLC0415
 
         try:
-            shown = load_credentials(Path(self._tls_dir), serves=False)
+            credentials = load_credentials(Path(self._tls_dir), serves=False)
         except CredentialsError as error:
             hint = "Name another folder with --tls-dir or PARTI_TLS_DIR."
             raise UsageError(str(error), hint=hint) from None
-        name = [("grpc.ssl_target_name_override", shown.cluster)]
-        return grpc.secure_channel(self.address, shown.channel, options=[*_OPTIONS, *name])
+        name = [("grpc.ssl_target_name_override", credentials.cluster)]
+        return grpc.secure_channel(self.address, credentials.channel, options=[*_OPTIONS, *name])
 
     def _cannot_connect(self, reason: str) -> CannotConnectError:
         if not self._is_listening():
             return super()._cannot_connect(reason)
         encrypted = self._speaks_tls()
         if encrypted and not self._tls_dir:
-            reason = "it wants callers to show a certificate"
-            hint = "Name the folder with yours by --tls-dir or PARTI_TLS_DIR."
+            reason = "it requires a client certificate"
+            hint = "Pass the certificate's folder with --tls-dir or PARTI_TLS_DIR."
         elif encrypted:
-            reason = f"it refuses the certificate in {self._tls_dir}, or is of another cluster"
-            hint = "The log of the sidecar tells why."
+            reason = f"it rejects the certificate in {self._tls_dir}, or belongs to another cluster"
+            hint = "The sidecar's log has the reason."
         elif self._tls_dir:
-            reason = "it speaks without TLS"
-            hint = "Leave --tls-dir and PARTI_TLS_DIR away."
+            reason = "it does not use TLS"
+            hint = "Omit --tls-dir and unset PARTI_TLS_DIR."
         else:
             return super()._cannot_connect(reason)
         text = f"cannot connect to the {self.what} at {self.address}: {reason}"
@@ -207,7 +207,8 @@ class AdminConnection(_Connection):
 
     def _speaks_tls(self) -> bool:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # nothing is said there
+        # only a handshake: no data is sent
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         try:
             with self._probe() as probe, context.wrap_socket(probe):
                 return True
@@ -216,7 +217,7 @@ class AdminConnection(_Connection):
 
 
 class AppConnection(_Connection):
-    """Speaks `parti.v1.Router` and `parti.v1.KV`."""
+    """A connection to the `parti.v1.Router` and `parti.v1.KV` services."""
 
     what = "app API"
     variable = "PARTI_ADDRESS"
@@ -229,12 +230,14 @@ class AppConnection(_Connection):
 
 
 def _is_unanswered(error: Any) -> bool:
-    """Whether the request may have arrived, and the sidecar has not said what became of it."""
+    """Return whether the request may have reached the sidecar without its outcome being
+    reported.
+    """
     if error_detail(error.trailing_metadata()) is not None:
         return False
     if error.code() is grpc.StatusCode.UNAVAILABLE:
         return not _NEVER_CONNECTED.search(str(error.details()))
-    return error.code() in _TIME_IS_OVER
+    return error.code() in _TIMEOUT_CODES
 
 
 def _refusal(detail: errors_pb2.ErrorDetail) -> CliError:

@@ -1,7 +1,7 @@
-"""What can go wrong at the command line, and the exit code each kind ends with.
+"""The errors of the command line and their exit codes.
 
-0 ok, 1 failed, 2 usage (click's own code), 3 cannot connect, 130 ended by Ctrl-C.
-Scripts rely on these numbers.
+0 ok, 1 failed, 2 usage (click's own code), 3 cannot connect, 130 interrupted by Ctrl-C. Scripts
+rely on these numbers.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ __all__ = [
 
 
 class ExitCode(IntEnum):
-    """How `parti` ends."""
+    """The exit codes of `parti`."""
 
     OK = 0
     FAILED = 1
     USAGE = 2
     CANNOT_CONNECT = 3
-    INTERRUPTED = 130  # as shells say it
+    INTERRUPTED = 130  # 128 + SIGINT, as in shells
 
 
 class CliError(Exception):
-    """It did not work. `hint` says what to do about it."""
+    """A command failed. `hint` tells the user how to fix it."""
 
     exit_code = ExitCode.FAILED
 
@@ -49,16 +49,16 @@ class UsageError(CliError):
 
 
 class CannotConnectError(CliError):
-    """Nobody answers at the address; a sidecar that is starting may do so soon."""
+    """The address is unreachable. A retry may succeed if the sidecar is still starting."""
 
     exit_code = ExitCode.CANNOT_CONNECT
 
 
 class AnotherApiError(CliError):
-    """Somebody answers at the address who does not know the call: waiting does not help."""
+    """The server at the address does not implement the call, so retrying cannot help."""
 
     exit_code = ExitCode.CANNOT_CONNECT
 
 
 class DevClusterError(CliError):
-    """The local development cluster could not do what was asked."""
+    """An operation on the local development cluster failed."""

@@ -1,7 +1,7 @@
-"""The program `parti`: the list of its commands, and how it ends.
+"""The `parti` program: its command table and error handling.
 
 Command modules are imported only when their command runs, so that `parti --help` and shell
-completion answer at once.
+completion are fast.
 """
 
 from __future__ import annotations
@@ -22,34 +22,34 @@ __all__ = ["main", "root"]
 _COMMANDS = {
     "stats": ("show", "stats", "The cluster at a glance, seen by one member."),
     "members": ("show", "members", "All members: roles, readiness, partitions."),
-    "partitions": ("show", "partitions", "Who owns each partition."),
-    "top": ("top", "top", "Who sends most: members, partitions and keys."),
+    "partitions": ("show", "partitions", "The owner of each partition."),
+    "top": ("top", "top", "The busiest members, partitions and keys."),
     "explain": ("show", "explain", "Why a partition is where it is; its last changes."),
     "plan": ("show", "plan", "What placement would do now; changes nothing."),
     "ping": ("show", "ping", "Send an empty message to a partition's owner and time it."),
     "send": ("messages", "send", "Send messages by key or partition and print the replies."),
-    "locate": ("messages", "locate", "Where a key or partition lives now."),
+    "locate": ("messages", "locate", "The current owner of a key or partition."),
     "watch": ("messages", "watch", "Print every change of ownership until Ctrl-C."),
     "kv": ("kv", "kv", "Read and change the replicated key-value store."),
     "items": ("items", "items", "Add, remove and find named items."),
     "lock": ("lock", "lock", "Run a command while holding a lock of the cluster."),
     "feeds": ("feeds", "feeds", "How far workers have read their streams; set positions."),
-    "nats": ("nats", "nats", "Make a stream of NATS JetStream fit for workers to read."),
+    "nats": ("nats", "nats", "Prepare a NATS JetStream stream for workers to read."),
     "drain": ("change", "drain", "Hand over all partitions of a member."),
     "cordon": ("change", "cordon", "Give a member no more partitions."),
     "uncordon": ("change", "uncordon", "End a drain or cordon."),
-    "remove": ("change", "remove", "Drain a member and take it out of the cluster."),
+    "remove": ("change", "remove", "Drain a member and remove it from the cluster."),
     "move": ("change", "move", "Move a partition to a member, or back to automatic placement."),
     "split": ("split", "split", "Multiply the number of partitions of the running cluster."),
     "transfer-leader": ("change", "transfer_leader", "Hand Raft leadership over."),
-    "member": ("member", "member", "Set what the cluster knows of a member."),
+    "member": ("member", "member", "Override a member's zone and capacity."),
     "prepare-to-stop": (
         "member",
         "prepare_to_stop",
-        "Let a member hand over everything before its process is ended.",
+        "Hand over a member's partitions and leadership before shutdown.",
     ),
     "policy": ("policy", "policy", "Show or change how partitions are placed."),
-    "level": ("level", "level", "Which versions can run here; what comes next and who is missing."),
+    "level": ("level", "level", "Show or raise the level, which decides what versions can run."),
     "backup": ("backup", "backup", "Save the cluster's state to a file, or verify such a file."),
     "bootstrap": ("policy", "bootstrap", "Make a fresh member the first of a new cluster."),
     "dev": ("dev", "dev", "A local cluster of real processes, for development."),
@@ -75,7 +75,7 @@ class LazyGroup(click.Group):
     """A group whose help comes from a table and whose commands are imported when they run."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002 - click's signature
-        """In the order of the table, which groups what belongs together."""
+        """Return the command names in table order, which keeps related commands together."""
         return list(_COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002 - click's signature
@@ -95,7 +95,7 @@ class LazyGroup(click.Group):
             formatter.write_dl([(name, text) for name, (_, _, text) in _COMMANDS.items()])
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Run a command; its failure becomes words on stderr and an exit code."""
+        """Run a command; print a failure to stderr and exit with its code."""
         try:
             return super().invoke(ctx)
         except CliError as error:
@@ -105,11 +105,11 @@ class LazyGroup(click.Group):
             ctx.exit(error.exit_code)
         except UnicodeEncodeError as error:
             if error.reason != "surrogates not allowed":
-                raise  # a terminal that cannot show something
-            # An argument that is no UTF-8 where text is meant; keys and the like are bytes.
+                raise  # the terminal cannot display a character
+            # A text argument is not valid UTF-8. (Keys and values are bytes and never get here.)
             raise click.UsageError(f"{error.object!a} is not UTF-8", ctx) from None
         except KeyboardInterrupt:
-            click.echo(err=True)  # what follows is not to stand behind the ^C
+            click.echo(err=True)  # start a new line after the ^C
             ctx.exit(ExitCode.INTERRUPTED)
 
 
@@ -119,17 +119,17 @@ class LazyGroup(click.Group):
 )
 @click.version_option(package_name="parti", message="%(version)s")
 def root() -> None:
-    """Look at and steer a parti cluster.
+    """Inspect and manage a parti cluster.
 
     MEMBER is a name, a member id, or the beginning of an id as `parti members` prints it.
     --addr is the admin API of any member (or PARTI_ADMIN, port 5102), but for send, locate, watch,
     kv, items and lock the app API of a sidecar (or PARTI_ADDRESS, port 5100).
 
     `-o json` prints one JSON document on stdout (send, ping, watch, kv watch and lists: one per
-    line); member ids in it are strings of 16 hex digits. Messages for people go to stderr.
+    line); member ids in it are strings of 16 hex digits. Progress and errors go to stderr.
 
-    Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect, 130 ended by Ctrl-C; lock: that
-    of its command.
+    Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect, 130 interrupted; `lock` exits
+    with its command's code.
     """
 
 
@@ -142,7 +142,7 @@ def main() -> None:
         dashes = [argument for argument in sys.argv[1:] if has_typeset_dash(argument)]
         if ended.code == ExitCode.USAGE and dashes:
             click.echo(
-                f"{dashes[0]} begins with a dash of Word or a web page, not with hyphens", err=True
+                f"{dashes[0]} begins with a typographic dash: retype it with hyphens", err=True
             )
         raise
 

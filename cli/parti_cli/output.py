@@ -1,6 +1,6 @@
-"""What commands print: tables for people, JSON for programs.
+"""Print command output as tables or JSON.
 
-On a terminal tables are drawn by rich. Elsewhere they are plain columns, never cut to a width, so
+On a terminal, rich draws the tables. Elsewhere they are plain columns that are never truncated, so
 that `parti partitions | grep m2` works.
 """
 
@@ -21,7 +21,7 @@ _GAP = "  "
 
 
 def escape_unencodable() -> None:
-    """From now on, print what the locale's encoding lacks as escapes, which JSON reads back."""
+    """Make stdout write characters that its encoding lacks as JSON escapes."""
     stdout = sys.stdout
     if isinstance(stdout, io.TextIOWrapper) and codecs.lookup(stdout.encoding).name != "utf-8":
         codecs.register_error("json-escape", _escaped)
@@ -34,34 +34,34 @@ def _escaped(error: UnicodeError) -> tuple[str, int]:
 
 
 def document(value: object) -> None:
-    """One JSON document."""
+    """Print an indented JSON document."""
     click.echo(json.dumps(value, indent=2, ensure_ascii=False))
 
 
 def line(value: object) -> None:
-    """One JSON document in one line: an item of a sequence."""
+    """Print a JSON document on a single line."""
     click.echo(json.dumps(value, ensure_ascii=False))
 
 
 def note(text: str) -> None:
-    """Words for people beside the result: progress, confirmation."""
+    """Print a progress message or warning to stderr."""
     try:
         click.echo(text, err=True)
-    except BrokenPipeError:  # as with `2>&1 | head`, which is no reason to give up the work
+    except BrokenPipeError:  # as with `2>&1 | head`; the command must still finish
         nowhere = os.open(os.devnull, os.O_WRONLY)
         os.dup2(nowhere, sys.stderr.fileno())
         os.close(nowhere)
 
 
 def fields(pairs: Sequence[tuple[str, object]]) -> None:
-    """Names with values, one a line."""
+    """Print aligned name-value pairs, one per line."""
     width = max(len(name) for name, _ in pairs)
     for name, value in pairs:
         click.echo(f"{name:<{width}}{_GAP}{value}".rstrip())
 
 
 def table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
-    """Rows below column titles."""
+    """Print rows below their column titles."""
     cells = [[str(cell) for cell in row] for row in rows]
     if sys.stdout.isatty():
         _draw(columns, cells)

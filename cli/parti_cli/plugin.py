@@ -1,8 +1,7 @@
-"""The program `kubectl-parti`, which kubectl runs as `kubectl parti`: the same commands for the
-cluster of a PartiCluster, and its own: `status`, `wait`, `split` and `report`.
+"""The `kubectl parti` plugin: the `parti` commands for a PartiCluster.
 
-A command reaches the sidecar of one of the cluster's pods through a forwarded port. Members have
-the names of their pods.
+It adds `status`, `wait`, `split` and `report`. The other commands reach the sidecar of one pod
+through a forwarded port. Members are named after their pods.
 """
 
 from __future__ import annotations
@@ -29,20 +28,20 @@ __all__ = ["main", "plugin"]
 
 _FORWARDED = {
     "members": "All members: roles, readiness, partitions.",
-    "partitions": "Who owns each partition.",
+    "partitions": "The owner of each partition.",
     "explain": "Why a partition is where it is; its last changes.",
     "plan": "What placement would do now; changes nothing.",
     "stats": "The cluster at a glance, seen by one member.",
-    "top": "Who sends most: members, partitions and keys.",
+    "top": "The busiest members, partitions and keys.",
     "ping": "Send an empty message to a partition's owner and time it.",
     "drain": "Hand over all partitions of a member.",
     "cordon": "Give a member no more partitions.",
     "uncordon": "End a drain or cordon.",
     "move": "Move a partition to a member, or back to automatic placement.",
     "transfer-leader": "Hand Raft leadership over.",
-    "level": "Which versions can run here; what comes next and who is missing.",
+    "level": "Show or raise the level, which decides what versions can run.",
 }
-_OF_THE_APP_API = {
+_FORWARDED_TO_APP_API = {
     "items": "Add, remove and find named items.",
     "feeds": "How far the streams of brokers are read; set their positions.",
 }
@@ -52,10 +51,12 @@ _LONG = {"n": "--namespace", "o": "--output"}
 
 
 class _Plugin(click.Group):
-    """A group whose failures become words and an exit code."""
+    """A command group that prints a `CliError` to stderr and exits with its code."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Read -n=shop and -ojson as kubectl does; click sees "=shop", and an -n in -ojson."""
+        """Parse -n=shop and -ojson as kubectl does; click would see "=shop", and an -n in
+        -ojson.
+        """
         end = args.index("--") if "--" in args else len(args)
         return super().parse_args(ctx, [*map(_as_long_option, args[:end]), *args[end:]])
 
@@ -83,7 +84,7 @@ def _kubectl_options(command: _Command) -> _Command:
         command(Kubectl(namespace, context, str(HomePath(readable=False)(kubeconfig))), **others)
 
     options = (
-        click.option("-n", "--namespace", default="", help="Default: that of the context."),
+        click.option("-n", "--namespace", default="", help="Default: the context's namespace."),
         click.option("--context", default="", help="Default: the current one."),
         click.option("--kubeconfig", default="", help="Default: as kubectl finds it."),
     )
@@ -99,11 +100,10 @@ def _kubectl_options(command: _Command) -> _Command:
 )
 @click.version_option(package_name="parti", message="%(version)s")
 def plugin() -> None:
-    """Look at and steer the cluster of a PartiCluster.
+    """Inspect and manage a PartiCluster.
 
-    NAME is that of the PartiCluster, MEMBER that of a pod. All commands but `status`, `wait`,
-    `split` and `report` are those of `parti`; `kubectl parti COMMAND NAME --help` shows their
-    options.
+    NAME is the PartiCluster's name, MEMBER a pod's name. All commands but `status`, `wait`, `split`
+    and `report` are those of `parti`; `kubectl parti COMMAND NAME --help` shows their options.
 
     Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect.
     """
@@ -113,7 +113,7 @@ def plugin() -> None:
 @click.argument("name")
 @_kubectl_options
 def status(kubectl: Kubectl, name: str) -> None:
-    """Show what the operator knows of the cluster NAME: conditions and members."""
+    """Show the conditions and members in the status of the PartiCluster NAME."""
     cluster = kubectl.get(PARTI_CLUSTERS, name)
     known = cluster.get("status", {})
     partitions = known.get("partitions", {})
@@ -175,8 +175,8 @@ def wait(kubectl: Kubectl, name: str, timeout_s: float) -> None:
 @plugin.command()
 @click.argument("name")
 @click.argument("partitions", type=Whole(min=1))
-@click.option("--force", is_flag=True, help="Also if workers do not follow splits.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--force", is_flag=True, help="Split even if workers do not follow splits.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @_kubectl_options
 def split(kubectl: Kubectl, name: str, partitions: int, *, force: bool, yes: bool) -> None:
     """Multiply the partitions of NAME, to PARTITIONS in all. It cannot be undone.
@@ -209,17 +209,17 @@ def split(kubectl: Kubectl, name: str, partitions: int, *, force: bool, yes: boo
 )
 @_kubectl_options
 def report(kubectl: Kubectl, name: str, path: Path | None) -> None:
-    """Collect what is needed to understand a problem of NAME: objects, events, logs, members.
+    """Collect diagnostics of NAME in a zip file: objects, events, logs and members.
 
-    The operator's log is in it, where you may read that. It holds no payloads and no Secrets;
-    environment variables of the pods are in it.
+    The report includes the pods' environment variables and, if you may read it, the operator's log.
+    It contains no payloads and no Secrets.
     """
     target = path or Path(f"parti-report-{name}.zip")
     try:
         missing = write_report(kubectl, name, target)
     except OSError as error:
         raise CliError(f"cannot write the report: {error}") from error
-    output.note(f"wrote {target}" + (f"; not in it: {', '.join(missing)}" if missing else ""))
+    output.note(f"wrote {target}" + (f"; missing: {', '.join(missing)}" if missing else ""))
 
 
 @plugin.command()
@@ -245,11 +245,11 @@ def _forwarding(command: str, text: str) -> click.Command:
     @_kubectl_options
     def run(kubectl: Kubectl, name: str, rest: tuple[str, ...]) -> None:
         if not {"-h", "--help"}.isdisjoint((name, *rest)):
-            _run(command, [*rest, "--help"] if command in _OF_THE_APP_API else ["--help"])
-        elif name.startswith("-"):  # kubectl would take it for an option of its own
+            _run(command, [*rest, "--help"] if command in _FORWARDED_TO_APP_API else ["--help"])
+        elif name.startswith("-"):  # kubectl would parse the name as one of its options
             usage = f"kubectl parti {command} NAME {name} ..."
             raise UsageError(f"the name of the PartiCluster comes before {name}: `{usage}`")
-        elif command in _OF_THE_APP_API:
+        elif command in _FORWARDED_TO_APP_API:
             verb, *others = rest or ["list"]
             with kubectl.app_address(name) as address:
                 _run(command, [verb, "--addr", address, *others])
@@ -263,7 +263,7 @@ def _forwarding(command: str, text: str) -> click.Command:
 
 
 def _run(command: str, arguments: list[str]) -> None:
-    """Run a command of `parti` here; it says itself what went wrong."""
+    """Run a `parti` command in this process, and exit with its code if it fails."""
     try:
         code = root.main([command, *arguments], prog_name="parti", standalone_mode=False)
     except click.ClickException as error:
@@ -273,7 +273,7 @@ def _run(command: str, arguments: list[str]) -> None:
         click.get_current_context().exit(code)
 
 
-for _name, _text in (_FORWARDED | _OF_THE_APP_API).items():
+for _name, _text in (_FORWARDED | _FORWARDED_TO_APP_API).items():
     plugin.add_command(_forwarding(_name, _text))
 
 

@@ -1,7 +1,7 @@
-"""Loads gRPC without the lines that its core writes to standard error: we say it in words.
+"""Import gRPC with its C core's logging turned off, because the CLI reports failures itself.
 
-From 1.86 on the core reads the variable at the first channel. It stays out of `os.environ`, where
-the programs that people start through us get their variables.
+Since 1.86 the core reads the variable when the first channel is created. `putenv` keeps it out of
+`os.environ`, from which the user's programs get their environment.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Ends the processes of a local cluster when the program that owns it dies, however it dies.
+"""Kill a local cluster's processes when the program that owns the cluster dies.
 
-`python -m parti_cli.reaper DIR` waits until its standard input closes, which the kernel sees to
-even after kill -9 of the owner, then kills what the directory's state remembers as running, and
-forgets it. An owner that ends in an orderly way leaves nothing to do.
+`python -m parti_cli.reaper DIR` waits until its stdin closes, which happens even if the owner is
+killed with SIGKILL. It then kills the processes in the state file and deletes that file. After a
+clean exit of the owner there is nothing left to do.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from parti_cli.dev.state import ClusterFiles
 
 
 def main() -> None:
-    """Wait for the owner's end, then clean up."""
+    """Wait for the owner to exit, then clean up."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     sys.stdin.buffer.read()
     files = ClusterFiles(Path(sys.argv[1]))

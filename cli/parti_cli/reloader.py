@@ -1,8 +1,8 @@
-"""Starts the workers of a local cluster again when their source changes: `parti dev up --reload`.
+"""Restart a local cluster's workers when their source changes: `parti dev up --reload`.
 
-`python -m parti_cli.reloader DIR` looks at the files, for as long as the cluster of the directory
-remembers this process. Source is every Python file below the folder that the workers start in, and
-the files that their command names; what is hidden, installed or made by Python does not count.
+`python -m parti_cli.reloader DIR` polls for as long as the state file names this process. It
+watches the Python files below the workers' folder and the files named in their command, and skips
+hidden folders, installed packages and caches.
 """
 
 from __future__ import annotations
@@ -19,27 +19,27 @@ from parti_cli.dev.processes import identify
 from parti_cli.errors import CliError
 
 _POLL_S = 0.3
-_REST = 20  # times as long as a look takes: a folder of many files costs a twentieth of a processor
-_PASSED_BY = frozenset({"__pycache__", "node_modules", "site-packages"})
+_SLEEP_FACTOR = 20  # sleep this many times as long as a scan took, which caps CPU use at about 5%
+_SKIPPED = frozenset({"__pycache__", "node_modules", "site-packages"})
 
-Seen = dict[str, tuple[int, int]]  # path: time of the last change, size
+Snapshot = dict[str, tuple[int, int]]  # path: (mtime, size)
 
 
-def look(folder: Path, command: Sequence[str]) -> Seen:
-    """The source as it is now."""
+def scan(folder: Path, command: Sequence[str]) -> Snapshot:
+    """Return the modification time and size of each watched file."""
     seen = {}
     for path in (*_python_files(folder), *(folder / word for word in command)):
         try:
             found = path.stat()
-        except OSError:  # deleted just now, or no file but an option
+        except OSError:  # just deleted, or a command word that is not a file
             continue
         if stat.S_ISREG(found.st_mode):
             seen[str(path)] = (found.st_mtime_ns, found.st_size)
     return seen
 
 
-def changed(before: Seen, now: Seen) -> list[str]:
-    """Names of the files that are new, gone or different."""
+def changed(before: Snapshot, now: Snapshot) -> list[str]:
+    """Return the paths that were added, removed or modified."""
     return sorted(path for path in before.keys() | now.keys() if before.get(path) != now.get(path))
 
 
@@ -50,21 +50,21 @@ def _python_files(folder: Path) -> Iterator[Path]:
 
 
 def _is_source(folder: Path) -> bool:
-    hidden = folder.name.startswith(".") or folder.name in _PASSED_BY
+    hidden = folder.name.startswith(".") or folder.name in _SKIPPED
     return not hidden and not os.path.exists(folder / "pyvenv.cfg")  # noqa: PTH110 - never raises
 
 
 def main() -> None:
-    """Look until the cluster has ended."""
+    """Poll the files and restart the workers on changes, until the cluster is down."""
     cluster = DevCluster(Path(sys.argv[1]))
-    with cluster.files.locked():  # whoever starts this process remembers it first
+    with cluster.files.locked():  # the parent holds the lock until it has recorded this process
         state = cluster.files.load()
     folder = Path(state.worker_directory)
-    seen = look(folder, state.worker_command)
-    while _is_wanted(cluster):
+    seen = scan(folder, state.worker_command)
+    while _is_current_reloader(cluster):
         began = time.monotonic()
-        now = look(folder, state.worker_command)
-        looked_s = time.monotonic() - began
+        now = scan(folder, state.worker_command)
+        scan_s = time.monotonic() - began
         different, seen = changed(seen, now), now
         if different:
             names = ", ".join(os.path.relpath(path, folder) for path in different)
@@ -72,10 +72,10 @@ def main() -> None:
                 cluster.reload_workers(because=f"{names} changed")
             except CliError as error:  # the next change tries again
                 print(error, flush=True)
-        time.sleep(max(_POLL_S, _REST * looked_s))
+        time.sleep(max(_POLL_S, _SLEEP_FACTOR * scan_s))
 
 
-def _is_wanted(cluster: DevCluster) -> bool:
+def _is_current_reloader(cluster: DevCluster) -> bool:
     try:
         return cluster.files.load().reloader == identify(os.getpid())
     except CliError:

@@ -1,4 +1,4 @@
-"""Runs `parti` inside the test against the fake cluster."""
+"""Fixtures that run `parti` in the test process against the fake cluster."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def cluster() -> FakeCluster:
 
 @pytest.fixture
 def run(cluster: FakeCluster) -> Iterator[Run]:
-    """`run("members", "-o", "json")`, with the fake's address in the environment."""
+    """Return a function that runs a command, with the fake's address in the environment."""
     with served(cluster) as address:
 
         def invoke(*arguments: str, stdin: str | None = None) -> Result:
@@ -34,7 +34,7 @@ def run(cluster: FakeCluster) -> Iterator[Run]:
 
 @pytest.fixture
 def run_json(run: Run) -> Callable[..., Any]:
-    """The JSON that a command prints; it must succeed."""
+    """Return a function that runs a command, requires success and parses its JSON output."""
 
     def invoke(*arguments: str) -> Any:
         result = run(*arguments, "-o", "json")

@@ -1,4 +1,4 @@
-"""A cluster that exists only as answers: what the CLI asks is noted, what it gets is set."""
+"""A fake cluster that records the CLI's requests and returns canned replies."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ NAMES = {M1: "m1", M2: "m2", M3: "m3"}
 
 
 def refuse(context: Any, code: grpc.StatusCode, detail: errors_pb2.ErrorDetail) -> None:
-    """As sidecars do: a status with our detail in the trailing metadata."""
+    """Abort a call as sidecars do, with an `ErrorDetail` in the trailing metadata."""
     packed = Packed()
     packed.Pack(detail)
     status = RpcStatus(code=code.value[0], message=detail.message, details=[packed])
@@ -69,8 +69,8 @@ class FakeCluster(admin_pb2_grpc.AdminServicer, app_pb2_grpc.RouterServicer):
             raised_in_ms=3_570_000,
         )
         self.prepare_time_s = 0.0
-        self.drained_after = 2  # ListMembers calls until an intended member owns nothing
-        self.ends_without = 0  # the sidecar asked ends when this member is gone
+        self.drained_after = 2  # ListMembers calls until a draining member owns nothing
+        self.ends_without = 0  # simulate the sidecar's exit once this member is removed
         self.events: list[app_pb2.TableEvent] = []
 
     def _answer(self, request: Any, context: Any) -> None:
@@ -90,7 +90,7 @@ class FakeCluster(admin_pb2_grpc.AdminServicer, app_pb2_grpc.RouterServicer):
         return admin_pb2.ListMembersReply(members=self.members, config_index=self.config_index)
 
     def _progress(self) -> None:
-        """Drains and removals go on with every look."""
+        """Advance drains and removals by one step; called on each ListMembers."""
         for member in list(self.members):
             if member.intent in {admin_pb2.INTENT_DRAIN, admin_pb2.INTENT_REMOVE}:
                 self.drained_after -= 1
@@ -104,7 +104,7 @@ class FakeCluster(admin_pb2_grpc.AdminServicer, app_pb2_grpc.RouterServicer):
         for item in self.members:
             if item.member_id == request.member_id:
                 item.set_zone = request.zone
-                item.zone = request.zone or "said"
+                item.zone = request.zone or "own-zone"
                 item.set_capacity = request.capacity
                 item.capacity = request.capacity or 100
         return admin_pb2.SetMemberReply()
@@ -210,7 +210,7 @@ def state(
     phase: app_pb2.Phase | None = None,
     target: int = 0,
 ) -> app_pb2.PartitionState:
-    """A row of the table; without a phase: owned if somebody owns it."""
+    """Return a partition table row; the phase defaults to owned, or to free without an owner."""
     default = app_pb2.PHASE_OWNED if owner else app_pb2.PHASE_FREE
     return app_pb2.PartitionState(
         partition=partition,
@@ -223,7 +223,7 @@ def state(
 
 @contextmanager
 def served(cluster: FakeCluster, tls: grpc.ServerCredentials | None = None) -> Iterator[str]:
-    """Serve both APIs on a free port; gives the address."""
+    """Serve the admin and app APIs on a free port and yield the address."""
     server = grpc.server(ThreadPoolExecutor(4), options=[("grpc.so_reuseport", 0)])
     admin_pb2_grpc.add_AdminServicer_to_server(cluster, server)  # type: ignore[no-untyped-call]
     app_pb2_grpc.add_RouterServicer_to_server(cluster, server)  # type: ignore[no-untyped-call]

@@ -1,6 +1,6 @@
-"""A stand-in for `parti-sidecar`: same flags and files, an admin API that knows only itself.
+"""A stub of `parti-sidecar`: the same flags and files, and an admin API that lists only itself.
 
-What it is told by the environment: STUB_FAIL ends it at once with that text.
+If STUB_FAIL is set, it exits immediately with that text.
 """
 
 from __future__ import annotations
@@ -64,10 +64,10 @@ def main() -> None:
     temporary.replace(Path(known.data_dir) / "addresses.json")
     ended = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: ended.set())
-    while not ended.wait(0.05):  # a signal that another thread took does not end a wait
+    while not ended.wait(0.05):  # a signal delivered to another thread does not wake the wait
         pass
     server.stop(0).wait(1)
-    os._exit(0)  # on a busy machine gRPC's threads may hold up an orderly end for ever
+    os._exit(0)  # on a busy machine gRPC's threads may block a normal exit forever
 
 
 if __name__ == "__main__":

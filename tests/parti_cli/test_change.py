@@ -1,4 +1,4 @@
-"""Commands that change something: what they ask of the cluster, and when they are done."""
+"""Commands that change the cluster: the requests that they send, and what they wait for."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_drain_waits_until_the_member_owns_nothing(run: Run, cluster: FakeCluste
     assert result.stderr.splitlines() == ["m2 owns 3 partitions", "m2 owns 0 partitions"]
 
 
-def test_drain_without_waiting_only_asks(run_json: RunJson, cluster: FakeCluster) -> None:
+def test_drain_with_no_wait_only_sets_the_intent(run_json: RunJson, cluster: FakeCluster) -> None:
     cluster.drained_after = 1_000
     document = run_json("drain", "m2", "--no-wait")
     assert document == {
@@ -38,7 +38,7 @@ def test_drain_without_waiting_only_asks(run_json: RunJson, cluster: FakeCluster
     }
 
 
-def test_drain_that_takes_too_long_fails_and_says_how_far_it_is(
+def test_drain_that_times_out_fails_and_reports_its_progress(
     run: Run, cluster: FakeCluster
 ) -> None:
     cluster.drained_after = 1_000
@@ -53,16 +53,16 @@ def test_remove_waits_until_the_member_is_gone(run: Run, cluster: FakeCluster) -
     assert [member.name for member in cluster.members] == ["m1", "m2"]
 
 
-def test_remove_of_the_member_asked_ends_well_when_that_member_ends(
+def test_remove_of_the_queried_member_succeeds_when_it_exits(
     run: Run, cluster: FakeCluster
 ) -> None:
     cluster.ends_without = M1
     result = run("remove", "m1")
     assert result.exit_code == 0, result.output
-    assert "m1 accepted to leave and has ended" in result.stdout
+    assert "m1 accepted its removal" in result.stdout
 
 
-def test_remove_fails_when_another_member_than_the_removed_one_is_lost(
+def test_remove_fails_when_the_queried_member_is_lost_and_is_not_the_removed_one(
     run: Run, cluster: FakeCluster
 ) -> None:
     cluster.ends_without = M3
@@ -95,7 +95,9 @@ def test_move_pins_and_auto_unpins(run_json: RunJson, cluster: FakeCluster) -> N
     assert [(move.partition, move.to_member) for move in moves] == [(5, M3), (5, 0)]
 
 
-def test_move_promises_no_more_than_the_member_can_do(run: Run, cluster: FakeCluster) -> None:
+def test_move_reports_that_a_target_without_a_worker_must_wait(
+    run: Run, cluster: FakeCluster
+) -> None:
     assert run("move", "5", "m2").stdout == "partition 5 moves to m2 and stays there\n"
     cluster.members[1].ready = False
     later = "partition 5 is pinned to m2 and moves once m2 has a worker\n"
@@ -113,7 +115,7 @@ def test_transfer_leader(
 
 
 @pytest.mark.parametrize("text", ["m1", str(M1), f"{M1:016x}", f"0x{M1:X}", "1111a"])
-def test_a_member_is_found_by_name_or_id_or_beginning_of_its_id(
+def test_a_member_is_found_by_name_id_or_id_prefix(
     run: Run, cluster: FakeCluster, text: str
 ) -> None:
     assert run("cordon", text).exit_code == 0
@@ -123,9 +125,9 @@ def test_a_member_is_found_by_name_or_id_or_beginning_of_its_id(
 
 @pytest.mark.parametrize(
     ("text", "words"),
-    [("m9", "no member is called 'm9'"), ("2222", "may mean several members"), ("", "no member")],
+    [("m9", "no member is called 'm9'"), ("2222", "matches several members"), ("", "no member")],
 )
-def test_an_unclear_member_is_refused_and_nothing_changes(
+def test_an_unknown_or_ambiguous_member_is_refused_and_nothing_changes(
     run: Run, cluster: FakeCluster, text: str, words: str
 ) -> None:
     result = run("drain", text)
@@ -144,7 +146,7 @@ def test_policy_set_changes_only_what_is_named(run_json: RunJson) -> None:
 @pytest.mark.parametrize(
     "assignment", ["nonsense=1", "rebalance", "rebalance=perhaps", "voters_max=-1", "voters_max=x"]
 )
-def test_policy_set_refuses_what_it_does_not_understand(
+def test_policy_set_refuses_invalid_assignments(
     run: Run, cluster: FakeCluster, assignment: str
 ) -> None:
     result = run("policy", "set", assignment)
@@ -159,7 +161,7 @@ def test_bootstrap_names_the_new_cluster(run_json: RunJson, cluster: FakeCluster
     assert not request.HasField("policy")
 
 
-def test_the_level_is_shown_with_who_holds_it_back(run: Run, run_json: RunJson) -> None:
+def test_level_shows_the_members_that_block_it(run: Run, run_json: RunJson) -> None:
     shown = run("level").stdout.splitlines()
     assert shown[:2] == ["level  1", "next   2, held back"]
     assert "m3" in shown[-1]
@@ -173,16 +175,16 @@ def test_the_level_is_shown_with_who_holds_it_back(run: Run, run_json: RunJson) 
     }
 
 
-def test_the_level_says_when_it_rises(run: Run, cluster: FakeCluster) -> None:
+def test_level_shows_the_time_until_it_is_raised(run: Run, cluster: FakeCluster) -> None:
     del cluster.level.held_by[:]
     assert run("level").stdout.splitlines()[1] == "next   2, in 59 min 30 s"
     cluster.level.raised_in_ms = 0
     assert run("level").stdout.splitlines()[1] == "next   2, now"
     cluster.level.next_level = 0
-    assert run("level").stdout.splitlines()[1] == "next   none that the leader's program knows"
+    assert run("level").stdout.splitlines()[1] == "next   none known to the leader's version"
 
 
-def test_the_level_is_raised_by_order(run: Run, run_json: RunJson, cluster: FakeCluster) -> None:
+def test_level_raise_raises_the_level(run: Run, run_json: RunJson, cluster: FakeCluster) -> None:
     assert run("level", "raise").stdout == "the cluster is at level 2\n"
     assert run_json("level", "raise") == {"level": 2}
     assert len(asked(cluster, admin_pb2.RaiseLevelRequest)) == 2

@@ -1,4 +1,6 @@
-"""`parti dev` as people use it: from any folder, interrupted, after edits, with Git beside it."""
+"""`parti dev` in everyday use: from subfolders, interrupted, after edits, inside a Git
+repository.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ from parti_cli.dev.processes import Process, is_running, wait_ended
 from parti_cli.dev.state import ClusterFiles
 from parti_cli.errors import DevClusterError
 from parti_cli.main import root
-from parti_cli.reloader import look
+from parti_cli.reloader import scan
 
 _STUB = (sys.executable, str(Path(__file__).with_name("stub_sidecar.py")))
 _SLEEP = f"{sys.executable} -c 'import signal; signal.pause()'"
@@ -36,7 +38,7 @@ _DEADLINE_S = 30.0
 
 @pytest.fixture
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """The folder of somebody's project; clusters in it have stand-ins for sidecars."""
+    """A project folder, made the working directory, whose clusters use stub sidecars."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(dev_commands, "DevCluster", partial(DevCluster, sidecar_command=_STUB))
     yield tmp_path
@@ -60,27 +62,27 @@ def processes(cluster: DevCluster) -> list[Process]:
     return [process for process in both if process is not None]
 
 
-def test_what_an_ended_cluster_left_can_be_looked_at(project: Path) -> None:
+def test_logs_stay_readable_after_down(project: Path) -> None:
     assert dev("up", "-n", "1").exit_code == 0
     (project / ".parti/dev/members/m1/sidecar.log").write_text("one\ntwo\n")
-    assert dev("down").stdout == "ended m1\n"
+    assert dev("down").stdout == "stopped m1\n"
     assert dev("logs", "m1", "-n", "1").stdout == "two\n"
     again = dev("down")
     assert again.exit_code == 1
     assert "`parti dev down --wipe` deletes what the last one left" in again.stderr
 
 
-def test_what_an_ended_cluster_left_can_be_wiped(project: Path) -> None:
+def test_down_wipe_deletes_the_files_of_a_stopped_cluster(project: Path) -> None:
     assert dev("up", "-n", "1").exit_code == 0
     assert dev("down").exit_code == 0
     wiped = dev("down", "--wipe")
     assert (wiped.exit_code, "deleted" in wiped.stdout) == (0, True), wiped.output
     assert not (project / ".parti/dev/members").exists()
-    assert dev("down", "--wipe").exit_code == 1, "there is nothing any more"
+    assert dev("down", "--wipe").exit_code == 1, "nothing is left to delete"
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_up_that_is_interrupted_late_ends_what_it_started(
+def test_up_that_is_interrupted_late_stops_its_processes(
     tmp_path: Path, number: signal.Signals
 ) -> None:
     program = f"""
@@ -102,28 +104,28 @@ root()
     ):
         until(lambda: cluster.files.exists() and len(processes(cluster)) == 4)
         started = processes(cluster)
-        for _ in range(3):  # people press it again
+        for _ in range(3):  # users press Ctrl-C repeatedly
             running.send_signal(number)
             time.sleep(0.01)
-        _, said = running.communicate(timeout=_DEADLINE_S)
+        _, stderr = running.communicate(timeout=_DEADLINE_S)
         assert not any(is_running(process) for process in started)
         assert not cluster.files.exists()
     assert running.returncode == (130 if number == signal.SIGINT else 128 + number)
-    assert "interrupted: the new cluster has been ended" in said
+    assert "interrupted: the new cluster was stopped" in stderr
 
 
 @pytest.mark.usefixtures("project")
-def test_up_fails_when_workers_end_at_once_and_shows_their_words() -> None:
+def test_up_fails_and_shows_the_log_when_workers_exit_immediately() -> None:
     result = dev("up", "-n", "1", "--worker", f"{sys.executable} -c 'import no_such_module'")
     assert result.exit_code == 1, result.output
     assert "ended" in result.stdout
-    said = "the worker of m1 has ended: see `parti dev logs m1 --part worker`"
-    assert said in result.stderr
+    stderr = "the worker of m1 has exited: see `parti dev logs m1 --part worker`"
+    assert stderr in result.stderr
     assert "No module named 'no_such_module'" in result.stderr
     assert dev("add").exit_code == 1
     assert dev("restart", "m1").exit_code == 1
     assert dev("reload").exit_code == 1
-    assert dev("status", "-o", "json").exit_code == 0, "the cluster goes on"
+    assert dev("status", "-o", "json").exit_code == 0, "the cluster keeps running"
 
 
 def test_the_cluster_is_found_from_every_folder_below(
@@ -173,7 +175,7 @@ def test_a_directory_with_other_things_in_it_is_not_hidden_from_git(tmp_path: Pa
     assert [path.name for path in tmp_path.iterdir()] == ["app.py"]
 
 
-def test_an_edit_starts_all_workers_again(project: Path) -> None:
+def test_an_edit_restarts_all_workers(project: Path) -> None:
     app = project / "app.py"
     app.write_text("print('old', flush=True); import signal; signal.pause()")
     assert dev("up", "-n", "2", "--reload", "--worker", f"{sys.executable} app.py").exit_code == 0
@@ -182,7 +184,7 @@ def test_an_edit_starts_all_workers_again(project: Path) -> None:
     until(lambda: all("old\n" in log.read_text() for log in logs))
     app.write_text("print('newer', flush=True); import signal; signal.pause()")
     until(lambda: all("newer\n" in log.read_text() for log in logs))
-    assert logs[0].read_text() == "old\nparti: app.py changed: starts again\nnewer\n"
+    assert logs[0].read_text() == "old\nparti: app.py changed: restarting\nnewer\n"
     reloader = files.load().reloader
     assert reloader is not None
     assert dev("down").exit_code == 0
@@ -209,7 +211,7 @@ def test_reload_needs_workers() -> None:
     assert "no application was started" in dev("reload").stderr
 
 
-def test_logs_of_several_members_are_one_in_order_of_time(project: Path) -> None:
+def test_logs_of_several_members_are_merged_by_time(project: Path) -> None:
     files = ClusterFiles(project / ".parti/dev")
     for name, part, text in (
         ("m1", "sidecar", "2026-01-01T10:00:00.100+00:00 a\n2026-01-01T10:00:03.000+00:00 d\n"),
@@ -229,7 +231,7 @@ def test_logs_of_several_members_are_one_in_order_of_time(project: Path) -> None
     ]
     assert dev("logs", "m2", "--part", "worker").stdout == "no time\n"
     assert len(dev("logs", "m1", "m2", "--part", "sidecar", "-n", "1").stdout.splitlines()) == 2
-    assert "There are: m1, m2." in dev("logs", "m3").stderr
+    assert "Members: m1, m2." in dev("logs", "m3").stderr
 
 
 def test_a_folder_of_the_project_named_members_is_kept(project: Path) -> None:
@@ -254,14 +256,14 @@ def test_only_the_certificate_of_a_local_cluster_is_replaced(tmp_path: Path) -> 
     assert (tmp_path / "tls.key").read_bytes() == key
 
 
-def test_a_disk_that_was_deleted_by_hand_can_be_lost(project: Path) -> None:
+def test_lose_disk_tolerates_a_deleted_data_directory(project: Path) -> None:
     assert dev("up", "-n", "1").exit_code == 0
     shutil.rmtree(project / ".parti/dev/members/m1/data")
     assert dev("restart", "m1", "--lose-disk").exit_code == 0
 
 
 def dev_run(*command: str) -> str:
-    """In a process of its own, since it becomes the command."""
+    """Run `parti dev run` in a subprocess, because it replaces its process; return the output."""
     line = [sys.executable, "-m", "parti_cli.main", "dev", "run", *command]
     done = subprocess.run(
         line,
@@ -275,7 +277,7 @@ def dev_run(*command: str) -> str:
 
 
 @pytest.mark.usefixtures("project")
-def test_run_passes_a_frozen_member_by() -> None:
+def test_run_skips_a_frozen_member() -> None:
     assert dev("up", "-n", "2").exit_code == 0
     assert dev("pause", "m1").exit_code == 0
     until(lambda: "paused" in dev("status").stdout)
@@ -288,7 +290,7 @@ def test_a_pipe_ends_under_run_as_in_a_shell() -> None:
     assert dev_run("sh", "-c", "yes | head -n 1") == "y\n"
 
 
-def test_a_script_saved_on_windows_is_named_as_such(project: Path) -> None:
+def test_a_script_with_crlf_line_ends_is_diagnosed(project: Path) -> None:
     (project / "app").write_bytes(b"#!/bin/sh\r\n")
     (project / "app").chmod(0o755)
     assert "CRLF" in dev("up", "-n", "1", "--worker", "./app").stderr
@@ -299,14 +301,14 @@ def test_a_script_saved_on_windows_is_named_as_such(project: Path) -> None:
 
 
 @pytest.mark.usefixtures("project")
-def test_a_worker_that_needs_a_shell_is_told_so() -> None:
+def test_a_worker_command_with_shell_syntax_gets_a_hint() -> None:
     assert "sh -c" in dev("up", "-n", "1", "--worker", "DEBUG=1 python app.py").stderr
 
 
-def test_reload_passes_a_folder_by_that_it_may_not_enter(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Such as a database's volume. The refusal is made up, since root may enter everything."""
+def test_reload_skips_an_unreadable_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An example is a database's volume. The error is simulated, because root can read
+    everything.
+    """
     (tmp_path / "pgdata").mkdir()
     (tmp_path / "app.py").touch()
     real = os.stat
@@ -317,11 +319,11 @@ def test_reload_passes_a_folder_by_that_it_may_not_enter(
         return real(path, **options)
 
     monkeypatch.setattr(os, "stat", stat)
-    assert list(look(tmp_path, [])) == [str(tmp_path / "app.py")]
+    assert list(scan(tmp_path, [])) == [str(tmp_path / "app.py")]
 
 
 @pytest.mark.usefixtures("project")
-def test_what_a_worker_prints_reaches_its_log(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_worker_output_reaches_its_log_unbuffered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     worker = f"{sys.executable} -c 'import os; print(42); os._exit(1)'"  # as when it is killed
     dev("up", "-n", "1", "--worker", worker)
@@ -330,7 +332,7 @@ def test_what_a_worker_prints_reaches_its_log(monkeypatch: pytest.MonkeyPatch) -
 
 
 @pytest.mark.parametrize("setting", ["data_dir", "name"])
-def test_up_refuses_one_value_for_what_each_member_needs_alone(project: Path, setting: str) -> None:
+def test_up_refuses_a_setting_that_must_differ_per_member(project: Path, setting: str) -> None:
     result = dev("up", "--set", f"{setting}=x")
     assert result.exit_code == 1
     assert f"{setting} cannot be set" in result.output

@@ -1,4 +1,4 @@
-"""`parti dev` after mishaps: interrupted, killed, moved, copied, without a quorum or a reader."""
+"""`parti dev` after accidents: interrupted, killed, moved, copied, no quorum, a closed pipe."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _DEADLINE_S = 30.0
 
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[DevCluster]:
-    """In the folder `first`, not started yet; a test may move or copy it to `second`."""
+    """A cluster in the folder `first`, not started yet; a test may move or copy it to `second`."""
     (tmp_path / "first").mkdir()
     monkeypatch.chdir(tmp_path / "first")
     monkeypatch.setattr(dev_commands, "DevCluster", partial(DevCluster, sidecar_command=_STUB))
@@ -66,7 +66,9 @@ def test_status_shows_no_ports_of_a_member_that_never_listened(
 
 
 def orphan(cluster: DevCluster, first: str = "pass") -> Process:
-    """Start a cluster whose worker ends and leaves a child, which runs `first` and then sleeps."""
+    """Start a cluster whose worker forks and exits; return the child, which runs `first` and
+    sleeps.
+    """
     program = f"import os, signal, time; os.fork() and os._exit(0); {first}; "
     cluster.up(1, worker=(sys.executable, "-c", program + "print(os.getpid()); time.sleep(600)"))
     log = cluster.files.log("m1", "worker")
@@ -78,13 +80,13 @@ def orphan(cluster: DevCluster, first: str = "pass") -> Process:
 
 
 @pytest.mark.parametrize("line", ["down", "kill m1", "stop m1", "reload", "restart"])
-def test_a_child_that_outlives_its_worker_is_ended(cluster: DevCluster, line: str) -> None:
+def test_a_child_that_outlives_its_worker_is_stopped(cluster: DevCluster, line: str) -> None:
     child = orphan(cluster)
     assert dev(*line.split()).exit_code == 0
     assert wait_ended(child, _DEADLINE_S)
 
 
-def test_a_child_that_refuses_to_end_is_killed_before_the_next_worker(
+def test_a_child_that_ignores_sigterm_is_killed_before_the_next_worker(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(devcluster, "_WORKER_END_S", 0.0)
@@ -100,21 +102,21 @@ def test_a_daemon_that_a_worker_started_is_left_alone(cluster: DevCluster) -> No
     assert send_signal(daemon, signal.SIGKILL)
 
 
-def test_a_stranger_with_the_pid_of_a_worker_is_left_alone(cluster: DevCluster) -> None:
+def test_an_unrelated_process_with_the_pid_of_a_worker_is_left_alone(cluster: DevCluster) -> None:
     cluster.up(1, worker=("true",))
     assert wait_ended(processes(cluster)[1], _DEADLINE_S)
     state = cluster.files.load()
     environment = launching.application_environment(state.members["m1"])  # as under `dev run`
-    stranger = spawn(_SLEEP, log=Path("log"), environment=environment)
-    state.members["m1"].worker = replace(stranger, started="earlier")
+    unrelated = spawn(_SLEEP, log=Path("log"), environment=environment)
+    state.members["m1"].worker = replace(unrelated, started="earlier")
     cluster.files.save(state)
     assert dev("down").exit_code == 0
-    assert not wait_ended(stranger, 0.2)
-    assert send_signal(stranger, signal.SIGKILL)
-    assert wait_ended(stranger, _DEADLINE_S)
+    assert not wait_ended(unrelated, 0.2)
+    assert send_signal(unrelated, signal.SIGKILL)
+    assert wait_ended(unrelated, _DEADLINE_S)
 
 
-def test_a_missing_quorum_is_named_before_the_wait(
+def test_a_missing_quorum_is_reported_before_the_wait(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster.up(3)
@@ -126,17 +128,17 @@ def test_a_missing_quorum_is_named_before_the_wait(
     until(lambda: cluster.answering() == ["m1"])
     assert "quorum" not in dev("restart", "m2").stderr
     for line in ("restart m1", "add", "stop m1", "remove m1"):
-        said = dev(*line.split()).stderr
-        assert "quorum" in said
-        assert "m2 has ended: `parti dev restart`" in said
-        assert "m3 is frozen: `parti dev resume m3`" in said
+        stderr = dev(*line.split()).stderr
+        assert "quorum" in stderr
+        assert "m2 has stopped: `parti dev restart`" in stderr
+        assert "m3 is frozen: `parti dev resume m3`" in stderr
 
 
-def test_commands_say_that_no_member_runs(cluster: DevCluster) -> None:
+def test_commands_report_that_no_member_is_running(cluster: DevCluster) -> None:
     cluster.up(2, worker=_SLEEP)
     for name in ("m1", "m2"):
         cluster.kill(name)
-    assert "no member runs: `parti dev restart`" in dev("reload").stderr
+    assert "no member is running: `parti dev restart`" in dev("reload").stderr
     assert "last running member" not in dev("remove", "m1").stderr
 
 
@@ -160,10 +162,10 @@ def test_a_copy_leaves_the_original_cluster_alone(
 ) -> None:
     cluster.up(1, worker=_SLEEP)
     monkeypatch.chdir(shutil.copytree(tmp_path / "first", tmp_path / "second"))
-    said = [dev(*line.split()).stderr for line in ("restart m1", "restart", "add")]
+    stderr = [dev(*line.split()).stderr for line in ("restart m1", "restart", "add")]
     assert dev("down").exit_code == 0
     assert all(map(is_running, processes(cluster)))
-    assert all(f"a copy of {cluster.files.directory}" in each for each in said)
+    assert all(f"a copy of {cluster.files.directory}" in each for each in stderr)
     assert dev("up", "-n", "1").exit_code == 0
 
 
@@ -185,7 +187,9 @@ def test_workers_start_in_the_new_folder(
     assert Path(f"/proc/{worker.pid}/cwd").resolve() == tmp_path / "second"
 
 
-def test_a_directory_moved_alone_takes_certificates_along_but_not_workers(tmp_path: Path) -> None:
+def test_moving_only_the_cluster_directory_relocates_certificates_but_not_workers(
+    tmp_path: Path,
+) -> None:
     old, new = ClusterFiles(tmp_path / "app/dev"), ClusterFiles(tmp_path / "dev")
     old.directory.mkdir(parents=True)
     state = ClusterState(1, ["--tls-dir", str(old.certificates)], [], 0)
@@ -202,7 +206,7 @@ def test_a_missing_folder_is_not_blamed_on_the_program(cluster: DevCluster) -> N
     assert f"cannot run sleep in {gone}: No such" in dev("reload").stderr
 
 
-def test_up_goes_on_when_nobody_reads_its_progress(cluster: DevCluster) -> None:
+def test_up_continues_when_stderr_is_a_closed_pipe(cluster: DevCluster) -> None:
     program = f"""
 from functools import partial
 from parti_cli.commands import dev

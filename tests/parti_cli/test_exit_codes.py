@@ -1,4 +1,4 @@
-"""How `parti` ends: real processes, every code, and words that say what to do."""
+"""The exit codes of `parti` and the hints in its error messages."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ def parti(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.fixture
-def deaf_port() -> Iterator[str]:
-    """Accepts connections and never says a word, as a frozen process."""
+def silent_port() -> Iterator[str]:
+    """An address that accepts connections but never answers, like a frozen process."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         yield f"127.0.0.1:{listener.getsockname()[1]}"
 
@@ -52,16 +52,16 @@ def test_ok_is_0(cluster: FakeCluster) -> None:
 
 
 def test_a_refusal_is_1_and_gives_reason_and_advice(cluster: FakeCluster) -> None:
-    detail = errors_pb2.ErrorDetail(reason=errors_pb2.REASON_NO_LEADER, message="nobody leads")
+    detail = errors_pb2.ErrorDetail(reason=errors_pb2.REASON_NO_LEADER, message="no leader")
     cluster.refusal = (grpc.StatusCode.UNAVAILABLE, detail)
     with served(cluster) as address:
         ended = parti("members", "--addr", address)
     assert ended.returncode == 1
-    assert ended.stderr.startswith("parti: NO_LEADER: nobody leads\n")
+    assert ended.stderr.startswith("parti: NO_LEADER: no leader\n")
     assert "voters" in ended.stderr
 
 
-def test_a_lock_is_refused_like_all_else(run: Run, cluster: FakeCluster) -> None:
+def test_lock_reports_a_refusal_like_other_commands(run: Run, cluster: FakeCluster) -> None:
     detail = errors_pb2.ErrorDetail(reason=errors_pb2.REASON_NOT_READY, message="no table yet")
     cluster.refusal = (grpc.StatusCode.UNAVAILABLE, detail)
     ended = run("lock", "l", "--", "true")
@@ -113,7 +113,7 @@ def test_text_that_is_not_utf_8_is_2(run: Run, arguments: tuple[str, ...]) -> No
 
 
 @pytest.mark.parametrize("command", [("stats",), ("watch",), ("send", "--key", "k", "x")])
-def test_nobody_there_is_3(command: tuple[str, ...], closed_port: str) -> None:
+def test_an_unreachable_sidecar_is_3(command: tuple[str, ...], closed_port: str) -> None:
     ended = parti(*command, "--addr", closed_port, "--timeout", "5")
     assert ended.returncode == 3
     assert f"at {closed_port}" in ended.stderr
@@ -152,31 +152,31 @@ def test_another_api_is_3_at_once(
         ("https://localhost:5102", "https is not supported"),
     ],
 )
-def test_an_address_of_nothing_is_2(run: Run, address: str, cause: str) -> None:
+def test_an_invalid_address_is_2(run: Run, address: str, cause: str) -> None:
     ended = run("watch", "--addr", address)
     assert ended.exit_code == 2
     assert f"'{address}' is not a valid sidecar address: {cause}" in " ".join(ended.stderr.split())
 
 
-def test_an_address_may_be_written_as_a_link(run: Run, closed_port: str) -> None:
+def test_an_address_may_be_written_as_a_url(run: Run, closed_port: str) -> None:
     ended = run("stats", "--addr", f"http://{closed_port}/")
     assert ended.exit_code == 3
     assert f"cannot connect to the admin API at {closed_port}: " in ended.stderr
 
 
-def test_no_answer_in_time_is_1(run: Run, deaf_port: str) -> None:
-    result = run("stats", "--addr", deaf_port, "--timeout", "0.3")
+def test_no_answer_in_time_is_1(run: Run, silent_port: str) -> None:
+    result = run("stats", "--addr", silent_port, "--timeout", "0.3")
     assert result.exit_code == 1
     assert "did not answer within 0.3 s" in result.stderr
 
 
-def test_a_watch_that_does_not_begin_is_1(run: Run, deaf_port: str) -> None:
-    result = run("watch", "--addr", deaf_port, "--timeout", "0.3")
+def test_a_watch_that_does_not_begin_is_1(run: Run, silent_port: str) -> None:
+    result = run("watch", "--addr", silent_port, "--timeout", "0.3")
     assert result.exit_code == 1
     assert "did not answer within 0.3 s" in result.stderr
 
 
-def test_the_end_of_a_watch_by_hand_is_130(
+def test_ctrl_c_during_a_watch_is_130(
     run: Run, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def interrupt(*_: object) -> None:
@@ -213,7 +213,9 @@ def test_every_command_has_help(run: Run) -> None:
         assert run(name, "--help").exit_code == 0, name
 
 
-def test_a_script_that_may_not_be_run_is_not_called_missing(run: Run, tmp_path: Path) -> None:
+def test_a_script_that_is_not_executable_is_not_reported_as_missing(
+    run: Run, tmp_path: Path
+) -> None:
     script = tmp_path / "report.sh"
     script.write_text("#!/bin/sh\n")
     ended = run("lock", "nightly", str(script))

@@ -48,7 +48,7 @@ async def run(fake: FakeSidecar, line: str, stdin: str | bytes | None = None) ->
         "tenants:\n- <<: {weight: 1200, name: x}\n  name: Müller, Inc.\n- '007'",
     ],
 )
-def test_the_same_items_however_they_were_saved(text: str) -> None:
+def test_all_file_formats_give_the_same_items(text: str) -> None:
     assert read_items(text) == [ItemSpec("Müller, Inc.", 1200), ItemSpec("007")]
 
 
@@ -68,7 +68,7 @@ def test_a_header_below_a_comment_is_no_item() -> None:
 
 
 def test_one_object_may_take_several_lines() -> None:
-    """PowerShell writes a list of one so."""
+    """PowerShell writes a one-element list this way."""
     assert read_items('{\n  "Name": "a",\n  "Weight": 2\n}\n') == [ItemSpec("a", 2)]
 
 
@@ -91,7 +91,7 @@ def test_a_name_on_each_line() -> None:
     ("text", "words"),
     [
         ("a\nb,5", "line 2 seems to have columns"),
-        ("name,wieght\na,5", "line 2: 'wieght' is none of"),
+        ("name,wieght\na,5", "line 2: 'wieght' is not one of"),
         ("name,name\na,b", "twice"),
         ("name,weight\na,1,5", "line 2 has more columns"),
         ("name;weight\na;1,000", "may mean 1000 or 1"),
@@ -113,7 +113,7 @@ def test_a_name_on_each_line() -> None:
         ("acme:\n  weight: 2", "not a list"),
         ("---\nacme\nglobex", "not a list"),
         ("- name: a\n  name: b", "line 2: 'name' is given twice"),
-        ("- name: a\n  wieght: 2", "line 1: 'wieght' is none of"),
+        ("- name: a\n  wieght: 2", "line 1: 'wieght' is not one of"),
         ("- a\n- [b, c]", "line 2: expected a single value"),
         ("- a\n-\n", "line 2: "),
         ("- a\nb", "invalid YAML"),
@@ -128,7 +128,7 @@ def test_a_name_on_each_line() -> None:
         ("[[]]", r"entry 1: \[\] is not a name"),
     ],
 )
-def test_what_is_unclear_is_refused_with_its_place(text: str, words: str) -> None:
+def test_ambiguous_input_is_refused_with_its_position(text: str, words: str) -> None:
     with pytest.raises(ValueError, match=words):
         read_items(text)
 
@@ -140,9 +140,9 @@ async def test_add_list_explain_remove(fake: FakeSidecar, tmp_path: Path) -> Non
     added = await run(fake, 'items add t é1 acme --weight 5 --data {"a":1} -o json')
     assert json.loads(added.stdout) == {"added": 1, "replaced": 1}
     assert (await run(fake, "items list")).stdout.split()[3:] == ["t", "1101", "1109"]
-    told = json.loads((await run(fake, "items explain t acme -o json")).stdout)
-    assert (told["weight"], told["data"], told["declared"]) == (5, {"a": 1}, False)
-    assert told["partition"] == fake.partition_of("acme")
+    explained = json.loads((await run(fake, "items explain t acme -o json")).stdout)
+    assert (explained["weight"], explained["data"], explained["declared"]) == (5, {"a": 1}, False)
+    assert explained["partition"] == fake.partition_of("acme")
     listed = (await run(fake, "items list t -o json")).stdout
     await run(fake, "items add copy -f -", listed)
     assert (await run(fake, "items list copy -o json")).stdout == listed
@@ -181,7 +181,7 @@ async def test_failures_name_their_cause(fake: FakeSidecar, tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "warning"),
     [
         ("name,\na,5\nb,6", "column 2 has no title and is left out\n"),
         (",name\neu,a\nus,b", "column 1 has no title and is left out\n"),
@@ -191,9 +191,9 @@ async def test_failures_name_their_cause(fake: FakeSidecar, tmp_path: Path) -> N
         ('["a", {"name": "b", "name": "b", "Name": "b", "data": {"x": 1, "X": 2}}]', ""),
     ],
 )
-async def test_what_may_be_a_mistake_is_said(fake: FakeSidecar, text: str, said: str) -> None:
+async def test_a_likely_mistake_gives_a_warning(fake: FakeSidecar, text: str, warning: str) -> None:
     result = await run(fake, "items add t -f -", text)
-    assert (result.stdout, result.stderr) == ("2 added, 0 replaced\n", said)
+    assert (result.stdout, result.stderr) == ("2 added, 0 replaced\n", warning)
 
 
 async def test_every_file_is_read_before_anything_is_written(

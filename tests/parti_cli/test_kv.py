@@ -19,7 +19,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 import parti
-from parti_cli.lock import exec_child as tether
+from parti_cli.lock import exec_child
 from parti_cli.lock.exec_child import CANNOT_RUN
 from parti_cli.main import root
 from tests.parti.real_sidecar import Sidecar, sidecar
@@ -53,14 +53,14 @@ class Served:
         self.loop.close()
 
     @property
-    def world(self) -> Sidecar:
+    def running(self) -> Sidecar:
         assert self.sidecar is not None
         return self.sidecar
 
     @property
     def environment(self) -> dict[str, str]:
         path = os.pathsep.join(str(ROOT / folder) for folder in (*SOURCE_FOLDERS, "."))
-        return os.environ | {"PARTI_ADDRESS": self.world.address, "PYTHONPATH": path}
+        return os.environ | {"PARTI_ADDRESS": self.running.address, "PYTHONPATH": path}
 
 
 @pytest.fixture
@@ -76,7 +76,7 @@ def served(monkeypatch: pytest.MonkeyPatch) -> Iterator[Served]:
 @pytest.fixture
 def run(served: Served) -> Callable[..., Result]:
     def invoke(*arguments: str, stdin: bytes | None = None) -> Result:
-        environment = {"PARTI_ADDRESS": served.world.address}
+        environment = {"PARTI_ADDRESS": served.running.address}
         return CliRunner().invoke(root, ("kv", *arguments), input=stdin, env=environment)
 
     return invoke
@@ -104,7 +104,7 @@ def test_values_may_be_any_bytes(run: Callable[..., Result]) -> None:
 
 def test_arguments_may_be_any_bytes(run: Callable[..., Result], served: Served) -> None:
     run("put", "a\udcff", "\udcfe")
-    assert served.world.value(b"a\xff") == b"\xfe"
+    assert served.running.value(b"a\xff") == b"\xfe"
     assert json.loads(run("get", "a\udcff", "-o", "json").stdout)["key_base64"] == "Yf8="
     assert run("list", "a\udcff", "--keys-only").stdout.splitlines()[1].split() == [r"a\xff", "1"]
     assert run("delete", "a\udcff").exit_code == 0
@@ -123,7 +123,7 @@ def test_compare_and_set(run: Callable[..., Result]) -> None:
 
 def test_list_goes_through_all_pages(run: Callable[..., Result], served: Served) -> None:
     async def fill() -> None:
-        async with parti.Client(served.world.address) as client:
+        async with parti.Client(served.running.address) as client:
             await asyncio.gather(*(client.kv.put(f"a/{n:04}", "v") for n in range(1_100)))
             await client.kv.put("b", "w")
 
@@ -133,7 +133,7 @@ def test_list_goes_through_all_pages(run: Callable[..., Result], served: Served)
     assert run("list", "b").stdout.splitlines() == ["KEY  REVISION  VALUE", "b    1101      w"]
 
 
-def test_watch_tells_changes(served: Served, run: Callable[..., Result]) -> None:
+def test_watch_prints_changes(served: Served, run: Callable[..., Result]) -> None:
     run("put", "a", "1")
     run("put", "b", "1")
     run("delete", "a")
@@ -192,12 +192,12 @@ def wait_for(condition: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_lock_runs_a_command_and_ends_with_its_code(served: Served) -> None:
+def test_lock_runs_a_command_and_exits_with_its_code(served: Served) -> None:
     script = "echo $PARTI_LOCK_NAME $PARTI_LOCK_TOKEN; exit 7"
     code, out, _ = finish(start_lock(served, "l", "--", "sh", "-c", script))
     assert code == 7
     assert out.split() == ["l", "1"]
-    wait_for(lambda: not served.world.store.locks.queues)
+    wait_for(lambda: not served.running.store.locks.queues)
 
 
 @pytest.mark.parametrize("words", ["-sh x", "-h db", "-o out -o table", "-s --all x"])
@@ -208,10 +208,10 @@ def test_the_command_keeps_its_short_options_without_two_hyphens(
     assert finish(process) == (0, f"{words}\n", "")
 
 
-def test_an_option_of_lock_behind_the_command_is_taken_and_named(served: Served) -> None:
+def test_a_lock_option_after_the_command_is_consumed_with_a_note(served: Served) -> None:
     code, out, err = finish(start_lock(served, "l", "echo", "--timeout", "30", "x", "--", "--ttl"))
     assert (code, out) == (0, "x --ttl\n")
-    assert err == "parti: takes --timeout itself; write `-- echo` to pass it on\n"
+    assert err == "parti: consumed --timeout; write `-- echo` to pass it on\n"
     code, _, err = finish(start_lock(served, "l", "echo", "--ttl"))
     assert code == 2
     assert "requires an argument" in err
@@ -221,70 +221,70 @@ def test_the_name_of_a_lock_may_be_any_bytes(served: Served) -> None:
     assert finish(start_lock(served, "\udcff", "--", "true")) == (0, "", "")
 
 
-def test_lock_waits_or_does_not(served: Served) -> None:
+def test_lock_waits_for_the_holder_unless_limited_by_an_option(served: Served) -> None:
     first = start_lock(served, "l", "--", "sleep", "60")
-    wait_for(lambda: served.world.store.lock(b"l").session)
+    wait_for(lambda: served.running.store.lock(b"l").session)
     code, _, err = finish(start_lock(served, "l", "--no-wait", "--", "true"))
     assert code == 1
-    assert "somebody else holds the lock l" in err
+    assert "another client holds the lock l" in err
     code, _, err = finish(start_lock(served, "l", "--wait", "0.2", "--", "true"))
     assert code == 1
     second = start_lock(served, "l", "--", "true")
-    wait_for(lambda: served.world.store.lock(b"l").waiting)
+    wait_for(lambda: served.running.store.lock(b"l").waiting)
     first.send_signal(signal.SIGTERM)
     assert finish(first)[0] == 128 + signal.SIGTERM
     assert finish(second)[0] == 0
 
 
-def test_no_lock_is_said_to_be_held_when_nobody_answers(
+def test_a_timeout_without_a_quorum_is_not_reported_as_a_held_lock(
     served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("open_session", "read"):  # as without a quorum
-        monkeypatch.setattr(served.world.kv, name, lambda *_call: None)
+        monkeypatch.setattr(served.running.kv, name, lambda *_call: None)
     code, _, err = finish(start_lock(served, "l", "--wait", "0.2", "--", "true"))
     assert code == 1
-    assert "nobody answered for the lock l" in err
+    assert "timed out acquiring the lock l" in err
 
 
-@pytest.mark.parametrize("patience", [("--wait", "0.3"), ("--no-wait", "--timeout", "0.5")])
-def test_a_free_lock_is_not_said_to_be_held_when_the_sidecar_was_too_slow(
-    served: Served, monkeypatch: pytest.MonkeyPatch, patience: tuple[str, ...]
+@pytest.mark.parametrize("limits", [("--wait", "0.3"), ("--no-wait", "--timeout", "0.5")])
+def test_a_timeout_on_a_free_lock_is_not_reported_as_a_held_lock(
+    served: Served, monkeypatch: pytest.MonkeyPatch, limits: tuple[str, ...]
 ) -> None:
-    monkeypatch.setattr(served.world.kv, "open_session", lambda *_call: None)
-    code, _, err = finish(start_lock(served, "l", *patience, "--", "true"))
+    monkeypatch.setattr(served.running.kv, "open_session", lambda *_call: None)
+    code, _, err = finish(start_lock(served, "l", *limits, "--", "true"))
     assert code == 1
-    assert "nobody answered for the lock l in time, and nobody holds it now" in err
+    assert "the lock l, which is free now" in err
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-def test_who_is_told_to_end_while_waiting_gives_the_place_back(
+def test_a_signal_while_waiting_leaves_the_lock_queue(
     served: Served, number: signal.Signals
 ) -> None:
     first = start_lock(served, "l", "--", "sleep", "60")
-    wait_for(lambda: served.world.store.lock(b"l").session)
+    wait_for(lambda: served.running.store.lock(b"l").session)
     second = start_lock(served, "l", "--ttl", "3600", "--", "true")
-    wait_for(lambda: served.world.store.lock(b"l").waiting)
+    wait_for(lambda: served.running.store.lock(b"l").waiting)
     second.send_signal(number)
     assert finish(second) == (128 + number, "", "")
-    wait_for(lambda: not served.world.store.lock(b"l").waiting)
+    wait_for(lambda: not served.running.store.lock(b"l").waiting)
     first.send_signal(signal.SIGTERM)
     finish(first)
 
 
-def test_a_command_whose_lock_is_lost_is_ended(served: Served) -> None:
+def test_a_command_whose_lock_is_lost_is_killed(served: Served) -> None:
     script = "trap '' TERM; echo begun; while :; do sleep 0.1; done"
     process = start_lock(served, "l", "--ttl", "3", "--", "sh", "-c", script)
     assert process.stdout is not None
     assert process.stdout.readline() == "begun\n"
-    served.run(served.world.close())
+    served.run(served.running.close())
     code, _, err = finish(process)
     assert code == 1
     assert "the lock l was lost" in err
-    served.run(served.world.open())
+    served.run(served.running.open())
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="the kernel's help is Linux's")
-def test_a_command_dies_with_the_killed_keeper_of_its_lock(served: Served) -> None:
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's parent-death signal")
+def test_a_command_dies_when_parti_lock_is_killed(served: Served) -> None:
     script = "trap '' TERM INT HUP; echo $$; while :; do sleep 0.1; done"
     process = start_lock(served, "l", "--ttl", "3", "--", "sh", "-c", script)
     assert process.stdout is not None
@@ -300,35 +300,35 @@ def test_a_command_dies_with_the_killed_keeper_of_its_lock(served: Served) -> No
     process.kill()
     wait_for(gone)
     finish(process)
-    wait_for(lambda: not served.world.store.locks.queues)
+    wait_for(lambda: not served.running.store.locks.queues)
 
 
-def test_what_cannot_be_executed_is_told(served: Served, tmp_path: Path) -> None:
+def test_an_exec_failure_is_reported(served: Served, tmp_path: Path) -> None:
     program = tmp_path / "program"
     program.write_bytes(b"\x7fELF that is none")
     program.chmod(0o755)
     code, _, err = finish(start_lock(served, "l", "--", str(program)))
     assert code == CANNOT_RUN
     assert f"cannot run {program}: Exec format error" in err
-    wait_for(lambda: not served.world.store.locks.queues)
+    wait_for(lambda: not served.running.store.locks.queues)
 
 
-def test_a_command_without_its_keeper_never_begins(tmp_path: Path) -> None:
+def test_a_command_does_not_start_if_its_parent_is_already_dead(tmp_path: Path) -> None:
     begun = tmp_path / "begun"
-    tethered = [sys.executable, "-I", "-S", tether.__file__, str(os.getpid() + 1)]
-    ended = subprocess.run([*tethered, "touch", str(begun)], check=False, timeout=WAIT_S)
+    wrapper = [sys.executable, "-I", "-S", exec_child.__file__, str(os.getpid() + 1)]
+    ended = subprocess.run([*wrapper, "touch", str(begun)], check=False, timeout=WAIT_S)
     assert ended.returncode == -signal.SIGKILL
     assert not begun.exists()
 
 
-def test_a_command_that_does_not_exist_is_told_before_the_lock_is_asked_for() -> None:
+def test_a_missing_program_is_reported_before_the_lock_is_requested() -> None:
     command = ("lock", "l", "--addr", "127.0.0.1:1", "--", "/no/such/program")
     ended = CliRunner().invoke(root, command)
     assert ended.exit_code == 1
     assert "cannot run /no/such/program" in ended.stderr
 
 
-def test_without_a_sidecar(served: Served) -> None:
+def test_lock_without_a_sidecar_exits_with_3(served: Served) -> None:
     code, _, err = finish(
         start_lock(served, "l", "--addr", "127.0.0.1:1", "--timeout", "0.5", "--", "true")
     )
@@ -356,7 +356,7 @@ def test_a_lock_under_nohup_outlasts_its_terminal(served: Served) -> None:
         (b"#!/moved/bin/python -u\n", "/moved/bin/python, which does not exist"),
     ],
 )
-def test_why_a_script_cannot_start_is_told(
+def test_a_broken_shebang_line_is_diagnosed(
     served: Served, tmp_path: Path, first_line: bytes, cause: str
 ) -> None:
     script = tmp_path / "script"

@@ -1,4 +1,4 @@
-"""Commands about one member: facts set from outside, and what goes before its end."""
+"""`parti member set` and `parti prepare-to-stop`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ def settings_asked(cluster: FakeCluster) -> list[admin_pb2.SetMemberRequest]:
     return [each for each in cluster.asked if isinstance(each, admin_pb2.SetMemberRequest)]
 
 
-def test_what_is_not_given_stays(run: Run, run_json: RunJson, cluster: FakeCluster) -> None:
+def test_member_set_keeps_the_values_that_are_not_given(
+    run: Run, run_json: RunJson, cluster: FakeCluster
+) -> None:
     assert run("member", "set", "m2", "--zone", "b").stdout == "m2 has zone b and capacity 100\n"
     document = run_json("member", "set", "m2", "--capacity", "300")
     assert document == {
@@ -38,7 +40,7 @@ def test_what_is_not_given_stays(run: Run, run_json: RunJson, cluster: FakeClust
 
 
 @pytest.mark.parametrize("arguments", [(), ("--capacity", "1001")])
-def test_nothing_is_set_without_a_fact_or_beyond_its_bounds(
+def test_member_set_refuses_missing_and_out_of_range_values(
     run: Run, cluster: FakeCluster, arguments: tuple[str, ...]
 ) -> None:
     assert run("member", "set", "m2", *arguments).exit_code == 2
@@ -46,22 +48,24 @@ def test_nothing_is_set_without_a_fact_or_beyond_its_bounds(
 
 
 @pytest.mark.parametrize(("wait", "seconds"), [("4s", 4), ("4", 4), ("4000ms", 4), ("0.1m", 6)])
-def test_preparing_waits_as_long_as_it_is_told(
+def test_prepare_to_stop_uses_wait_as_its_deadline(
     run: Run, cluster: FakeCluster, wait: str, seconds: float
 ) -> None:
     result = run("prepare-to-stop", "--wait", wait)
     assert (result.exit_code, result.stdout) == (0, "owns nothing and does not lead\n")
-    # gRPC sends what is left in coarse units, rounded up.
+    # gRPC sends the remaining time in coarse units, rounded up.
     assert seconds - 1 < cluster.prepare_time_s < seconds + 0.5
 
 
 @pytest.mark.parametrize("wait", ["0", "-1s", "soon", "5 MB", ""])
-def test_a_time_that_is_none_is_refused(run: Run, cluster: FakeCluster, wait: str) -> None:
+def test_prepare_to_stop_refuses_an_invalid_wait(run: Run, cluster: FakeCluster, wait: str) -> None:
     assert run("prepare-to-stop", "--wait", wait).exit_code == 2
     assert not cluster.asked
 
 
-def test_what_remains_is_told_and_fails(run: Run, run_json: RunJson, cluster: FakeCluster) -> None:
+def test_prepare_to_stop_fails_with_what_the_member_still_owns(
+    run: Run, run_json: RunJson, cluster: FakeCluster
+) -> None:
     assert run_json("prepare-to-stop") == {"prepared": True}
     detail = errors_pb2.ErrorDetail(
         reason=errors_pb2.REASON_DEADLINE_EXCEEDED, message="not yet: it owns 3 partitions"

@@ -37,12 +37,12 @@ def test_key_and_message_may_be_any_bytes(run: Run, cluster: FakeCluster) -> Non
     assert (sent.key, sent.payload, located.key) == (b"\xff", b"\xfe", b"\xff")
 
 
-def test_a_reply_that_is_no_text_comes_as_base64(run: Run) -> None:
+def test_a_binary_reply_is_printed_as_base64(run: Run) -> None:
     result = run("send", "--key", "k", "-", "-o", "json", stdin="ä")
     assert json.loads(result.stdout) == {"partition": 5, "epoch": 9, "payload_base64": "pMM="}
 
 
-def test_send_stops_at_the_first_failure_and_says_what_is_known(
+def test_send_stops_at_the_first_failure_and_reports_its_progress(
     run: Run, cluster: FakeCluster
 ) -> None:
     result = run("send", "--key", "k", "good", "bad", "never")
@@ -82,7 +82,7 @@ def events() -> list[app_pb2.TableEvent]:
     ]
 
 
-def test_watch_tells_the_owners_and_then_each_change(run: Run, cluster: FakeCluster) -> None:
+def test_watch_prints_the_owners_and_then_each_change(run: Run, cluster: FakeCluster) -> None:
     cluster.events = events()
     result = run("watch")
     assert result.stdout.splitlines() == [
@@ -95,7 +95,7 @@ def test_watch_tells_the_owners_and_then_each_change(run: Run, cluster: FakeClus
     assert "ended the watch" in result.stderr
 
 
-def test_watch_json_is_one_line_an_event(run: Run, cluster: FakeCluster) -> None:
+def test_watch_json_is_one_line_per_event(run: Run, cluster: FakeCluster) -> None:
     cluster.events = events()
     lines = run("watch", "-o", "json").stdout.splitlines()
     assert [json.loads(line)["whole"] for line in lines] == [True, False, False]

@@ -84,7 +84,7 @@ def pod(name: str, *, ready: bool) -> dict[str, Any]:
 
 
 class Kubectl:
-    """The folder of the fake program."""
+    """A fake kubectl program in a folder, with its canned answers and recorded calls."""
 
     def __init__(self, folder: Path, address: str) -> None:
         self.folder = folder
@@ -201,7 +201,7 @@ def test_the_next_pod_is_asked_when_one_cannot_be_reached(run: Run, kubectl: Kub
     assert len(forwards) == 2
 
 
-def test_no_reachable_pod_is_exit_code_3_with_the_words_of_kubectl(
+def test_no_reachable_pod_is_exit_code_3_with_the_error_of_kubectl(
     run: Run, kubectl: Kubectl
 ) -> None:
     (kubectl.folder / "unreachable").write_text("orders")
@@ -217,14 +217,16 @@ def test_a_refusal_of_kubectl_is_exit_code_1(run: Run, kubectl: Kubectl) -> None
     assert "NotFound" in result.stderr
 
 
-def test_a_cluster_that_nobody_looked_at_is_said(run: Run, kubectl: Kubectl) -> None:
+def test_the_error_for_an_unreconciled_cluster_points_to_the_operator(
+    run: Run, kubectl: Kubectl
+) -> None:
     kubectl.answer(PARTI_CLUSTERS, {"metadata": CLUSTER["metadata"]})
     result = run("members", "orders")
     assert result.exit_code == 1
     assert "operator" in result.stderr
 
 
-def test_without_kubectl_the_error_says_so(
+def test_a_missing_kubectl_is_reported(
     run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path / "nowhere"))
@@ -239,7 +241,7 @@ def test_wrong_arguments_of_the_command_are_exit_code_2(run: Run) -> None:
     assert "seven" in result.stderr
 
 
-def test_a_report_holds_what_can_be_had_and_names_the_rest(
+def test_a_report_holds_the_available_files_and_names_the_missing_ones(
     run: Run, kubectl: Kubectl, tmp_path: Path
 ) -> None:
     (kubectl.folder / f"{PARTI_CLUSTERS}.yaml").write_text("kind: PartiCluster")
@@ -260,7 +262,7 @@ def test_a_report_holds_what_can_be_had_and_names_the_rest(
     assert "--namespace=parti-system" in asked
 
 
-def test_a_report_without_a_right_to_the_operator_says_so(run: Run, tmp_path: Path) -> None:
+def test_a_report_notes_that_the_operator_log_is_unavailable(run: Run, tmp_path: Path) -> None:
     target = tmp_path / "report.zip"
     assert "operator" in run("report", "orders", "--file", str(target)).stderr
     with zipfile.ZipFile(target) as archive:
@@ -275,7 +277,7 @@ def test_a_split_changes_the_spec(run: Run, kubectl: Kubectl) -> None:
     }
 
 
-def test_a_split_needs_a_multiple_and_consent(run: Run, kubectl: Kubectl) -> None:
+def test_a_split_needs_a_multiple_and_confirmation(run: Run, kubectl: Kubectl) -> None:
     assert "The next one is 128" in run("split", "orders", "100", "--yes").stderr
     assert CliRunner().invoke(plugin, ["split", "orders", "128"], input="n\n").exit_code == 1
     assert not any("patch" in call for call in kubectl.calls)
@@ -295,7 +297,9 @@ def test_a_report_that_cannot_be_written_says_why(run: Run, tmp_path: Path) -> N
     assert (result.exit_code, "cannot write" in result.stderr) == (1, True)
 
 
-def test_a_report_takes_logs_that_are_not_utf_8(run: Run, kubectl: Kubectl, tmp_path: Path) -> None:
+def test_a_report_accepts_logs_that_are_not_utf_8(
+    run: Run, kubectl: Kubectl, tmp_path: Path
+) -> None:
     (kubectl.folder / "log").write_bytes(b"caf\xe9")
     assert run("report", "orders", "--file", str(tmp_path / "x.zip")).exit_code == 0
     with zipfile.ZipFile(tmp_path / "x.zip") as archive:
@@ -312,19 +316,19 @@ def test_a_report_of_a_cluster_without_status_has_the_operators_log(
         assert "operator/parti-operator-x/app.log" in archive.namelist()
 
 
-def secret(text: str, manager: str = "somebody") -> dict[str, Any]:
+def secret(text: str, manager: str = "user") -> dict[str, Any]:
     data = dict.fromkeys(("tls.crt", "tls.key", "ca.crt"), base64.b64encode(text.encode()).decode())
     return {"metadata": {"labels": {MANAGED_BY_LABEL: manager}}, "data": data}
 
 
 CERTIFICATES: dict[str, tuple[str, dict[str, Any] | None, str]] = {
-    # what the pod mounts, the Secret orders-admin -> what is shown
+    # case: (Secret mounted by the pod, Secret orders-admin, expected client certificate)
     "as usual": ("orders-tls", secret("admin", OPERATOR), "admin"),
     "the members' other name": ("orders-parti-tls", secret("admin", OPERATOR), "admin"),
     "TLS is off, or not on yet": ("", secret("admin", OPERATOR), ""),
-    "an own Secret": ("mine", None, ""),
-    "an own Secret after the operator's": ("mine", secret("admin", OPERATOR), ""),
-    "an own one for people, too": ("mine", secret("admin"), "admin"),
+    "a user's Secret": ("mine", None, ""),
+    "a user's Secret after the operator's": ("mine", secret("admin", OPERATOR), ""),
+    "a user's admin Secret, too": ("mine", secret("admin"), "admin"),
     "the name is taken": ("orders-tls", {"metadata": {}, "data": {"password": ""}}, ""),
 }
 

@@ -1,4 +1,4 @@
-"""The lines of gRPC's core reach only those who ask for them."""
+"""The log lines of gRPC's core appear only if GRPC_VERBOSITY is set."""
 
 from __future__ import annotations
 

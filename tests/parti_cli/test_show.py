@@ -1,4 +1,4 @@
-"""Commands that look: what they print for people and for programs."""
+"""The table and JSON output of the read-only commands."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_stats_sums_what_the_members_own(run_json: RunJson) -> None:
     assert document["member"]["raft_role"] == "leader"
 
 
-def test_stats_of_a_member_without_a_cluster_says_what_to_do(
+def test_stats_of_a_member_without_a_cluster_suggests_bootstrap(
     run: Run, cluster: FakeCluster
 ) -> None:
     cluster.status.Clear()
@@ -38,7 +38,7 @@ def test_stats_of_a_member_without_a_cluster_says_what_to_do(
     assert "parti bootstrap" in result.stderr
 
 
-def test_stats_for_people_names_the_leader(run: Run) -> None:
+def test_the_stats_table_names_the_leader(run: Run) -> None:
     result = run("stats")
     assert "8: 7 owned, 0 moving, 1 free" in result.stdout
     assert "m1  (term 3)" in result.stdout
@@ -70,7 +70,7 @@ def test_members_table_is_plain_columns_when_piped(run: Run) -> None:
     assert lines[1].split()[:4] == ["m1", f"{M1:016x}", "leader", "yes"]
 
 
-def test_members_says_why_one_is_not_ready(run: Run, cluster: FakeCluster) -> None:
+def test_members_shows_why_a_member_is_not_ready(run: Run, cluster: FakeCluster) -> None:
     cluster.members[1].ready = False
     cluster.members[2].ready = False
     cluster.members[2].session = 0
@@ -79,7 +79,7 @@ def test_members_says_why_one_is_not_ready(run: Run, cluster: FakeCluster) -> No
     assert "no session" in lines[3]
 
 
-def test_members_claims_nothing_of_a_worker_that_no_leader_has_heard_of(
+def test_members_shows_unknown_readiness_if_the_leader_has_no_report(
     run: Run, cluster: FakeCluster
 ) -> None:
     cluster.members[1].ready = False
@@ -87,14 +87,16 @@ def test_members_claims_nothing_of_a_worker_that_no_leader_has_heard_of(
     assert run("members").stdout.splitlines()[2].split()[3] == "unknown"
 
 
-def test_members_says_whose_application_cannot_load(run: Run, cluster: FakeCluster) -> None:
+def test_members_names_an_application_that_fails_to_accept_partitions(
+    run: Run, cluster: FakeCluster
+) -> None:
     cluster.members[1].not_taken = 5
     cluster.members[1].trouble = "OSError: no volume"
-    said = run("members").stderr
-    assert said == "m2: its application could not take 5 partitions: OSError: no volume\n"
+    stderr = run("members").stderr
+    assert stderr == "m2: its application failed to accept 5 partitions: OSError: no volume\n"
 
 
-def test_partitions_json_says_null_for_nobody(run_json: RunJson) -> None:
+def test_partitions_json_has_null_for_no_owner(run_json: RunJson) -> None:
     document = run_json("partitions")
     assert document["table_index"] == 42
     assert document["partitions"][1] == {
@@ -125,13 +127,13 @@ def test_plan_names_both_ends_of_a_move(run: Run, run_json: RunJson) -> None:
     assert (move["from_name"], move["to_name"], move["partition"]) == ("m1", "m3", 7)
 
 
-def test_plan_tells_moves_that_wait_for_a_person(run: Run, run_json: RunJson) -> None:
+def test_plan_lists_waiting_moves(run: Run, run_json: RunJson) -> None:
     assert "9          m1    m2  rebalance, waits" in run("plan").stdout
     (move,) = run_json("plan")["waiting"]
     assert (move["from_name"], move["to_name"], move["partition"]) == ("m1", "m2", 9)
 
 
-def test_ping_times_the_way_as_often_as_asked(run: Run, cluster: FakeCluster) -> None:
+def test_ping_is_repeated_count_times(run: Run, cluster: FakeCluster) -> None:
     result = run("ping", "3", "-c", "2")
     assert (
         result.stdout.splitlines()

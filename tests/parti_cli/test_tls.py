@@ -1,4 +1,4 @@
-"""Certificates at the command line: what is said where the two sides do not fit."""
+"""Client certificates on the command line, and the errors for each TLS mismatch."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ def serving(ca: KeyPair, place: Path) -> grpc.ServerCredentials:
     return grpc.ssl_server_credentials([pair], ca.certificate, require_client_auth=True)
 
 
-def persons(ca: KeyPair, place: Path) -> Path:
-    """As the operator makes it for people: no name that a member has."""
+def admin_certificate(ca: KeyPair, place: Path) -> Path:
+    """Write an admin certificate as the operator issues it, without a member's DNS name."""
     made = folder(place, ca)
     pair = issue(ca, datetime.now(UTC), uris=[f"parti://{CLUSTER}/admin"])
     (made / "tls.key").write_bytes(pair.key)
@@ -39,34 +39,34 @@ def persons(ca: KeyPair, place: Path) -> Path:
     return made
 
 
-def test_each_misfit_has_its_words(cluster: FakeCluster, tmp_path: Path) -> None:
+def test_each_tls_mismatch_has_its_own_error(cluster: FakeCluster, tmp_path: Path) -> None:
     ca = authority()
-    mine = str(persons(ca, tmp_path / "mine"))
+    mine = str(admin_certificate(ca, tmp_path / "mine"))
     other = str(folder(tmp_path / "other", authority()))
     with served(cluster, serving(ca, tmp_path / "server")) as address:
         ended = parti("members", "--addr", address, "--tls-dir", mine)
         assert (ended.returncode, ended.stderr) == (0, "")
-        for shown, said in (
-            ([], "it wants callers to show a certificate\nName the folder with yours"),
-            (["--tls-dir", other], f"it refuses the certificate in {other}, or is of another"),
+        for shown, stderr in (
+            ([], "it requires a client certificate"),
+            (["--tls-dir", other], f"it rejects the certificate in {other}"),
         ):
             ended = parti("members", "--addr", address, *shown)
             assert ended.returncode == 3
             assert ended.stderr.startswith(f"parti: cannot connect to the admin API at {address}: ")
-            assert said in ended.stderr
+            assert stderr in ended.stderr
     with served(cluster) as address:
         ended = parti("members", "--addr", address, "--tls-dir", mine)
-    assert (ended.returncode, "it speaks without TLS" in ended.stderr) == (3, True)
+    assert (ended.returncode, "it does not use TLS" in ended.stderr) == (3, True)
     ended = parti("members", "--tls-dir", str(tmp_path))
     assert ended.returncode == 2
     assert ended.stderr.startswith(f"parti: {tmp_path}/tls.crt: No such file or directory\n")
 
 
-def test_kubectl_parti_finds_the_certificate_for_people(
+def test_kubectl_parti_uses_the_admin_certificate(
     run: Run, kubectl: Kubectl, tmp_path: Path
 ) -> None:
     ca = authority()
-    files = persons(ca, tmp_path / "mine")
+    files = admin_certificate(ca, tmp_path / "mine")
     data = {each.name: base64.b64encode(each.read_bytes()).decode() for each in files.iterdir()}
     kubectl.answer("orders-admin", {"data": data})
     spec = pod_template(cluster_spec(), "", "orders-tls")["spec"]
@@ -79,13 +79,13 @@ def test_kubectl_parti_finds_the_certificate_for_people(
     assert "orders-admin" in asked
 
 
-def test_a_local_certificate_serves(tmp_path: Path) -> None:
+def test_the_local_cluster_certificate_is_valid_and_private(tmp_path: Path) -> None:
     make_certificate(tmp_path / "tls")
     assert load_credentials(tmp_path / "tls").cluster == "dev.parti.internal"
     assert (tmp_path / "tls").stat().st_mode & 0o077 == 0
 
 
-def test_without_openssl_it_says_what_to_install(
+def test_a_missing_openssl_is_reported_with_an_install_hint(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
@@ -94,11 +94,11 @@ def test_without_openssl_it_says_what_to_install(
 
 
 @pytest.mark.external
-def test_the_lines_of_the_page_make_certificates(tmp_path: Path) -> None:
+def test_the_documented_openssl_commands_create_valid_certificates(tmp_path: Path) -> None:
     page = (Path(__file__).parents[2] / "docs" / "security.md").read_text()
     lines = page.partition("```bash\n")[2].partition("```")[0]
     subprocess.run(["sh", "-e"], input=lines, text=True, cwd=tmp_path, check=True, timeout=30)
     assert load_credentials(tmp_path).cluster == "orders.internal"
-    persons = lines.replace("DNS:orders.internal", "URI:parti://orders.internal/admin")
-    subprocess.run(["sh", "-e"], input=persons, text=True, cwd=tmp_path, check=True, timeout=30)
+    admin_lines = lines.replace("DNS:orders.internal", "URI:parti://orders.internal/admin")
+    subprocess.run(["sh", "-e"], input=admin_lines, text=True, cwd=tmp_path, check=True, timeout=30)
     assert load_credentials(tmp_path, serves=False).cluster == "orders.internal"

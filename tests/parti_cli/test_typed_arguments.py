@@ -1,4 +1,4 @@
-"""Numbers and settings at the command line, as people type and copy them."""
+"""Numbers and settings on the command line, in the spellings that users type and paste."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_a_time_is_read(typed: str, seconds: float) -> None:
     assert Seconds(min=0).convert(typed, None, None) == seconds
 
 
-def test_nan_is_no_time() -> None:
+def test_nan_is_refused_as_a_time() -> None:
     with pytest.raises(click.BadParameter, match="not a time"):
         Seconds(min=1, max=2).convert("NaN", None, None)
 
@@ -44,14 +44,15 @@ def test_a_whole_number_is_read(typed: str, number: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("typed", "says"), [("1,000", "may mean 1000 or 1"), ("1.5", "not a valid"), ("many", "many")]
+    ("typed", "expected"),
+    [("1,000", "may mean 1000 or 1"), ("1.5", "not a valid"), ("many", "many")],
 )
-def test_what_is_no_whole_number_is_refused(typed: str, says: str) -> None:
-    with pytest.raises(click.BadParameter, match=says):
+def test_an_ambiguous_or_invalid_whole_number_is_refused(typed: str, expected: str) -> None:
+    with pytest.raises(click.BadParameter, match=expected):
         Whole(min=0).convert(typed, None, None)
 
 
-def test_a_policy_is_set_in_words_of_people(run: Run, cluster: FakeCluster) -> None:
+def test_policy_set_accepts_any_case_spacing_and_units(run: Run, cluster: FakeCluster) -> None:
     set_as = ("Strategy=Balanced", "coalesce-quiet-ms=1.5 s", "rebalance = Off")
     assert run("policy", "set", *set_as).exit_code == 0
     policy = cluster.status.policy
@@ -66,23 +67,23 @@ def test_a_policy_is_set_in_words_of_people(run: Run, cluster: FakeCluster) -> N
 @pytest.mark.parametrize(
     "command", [("bootstrap", "--cluster-id"), ("member", "set", "m1", "--zone")]
 )
-def test_quotes_do_not_become_part_of_a_name_for_ever(run: Run, command: tuple[str, ...]) -> None:
+def test_a_name_in_typographic_quotes_is_refused(run: Run, command: tuple[str, ...]) -> None:
     refused = run(*command, "\u201ca\u201d")
     assert refused.exit_code == 2
     assert "write a" in refused.stderr
 
 
-def test_dashes_of_a_web_page_are_named(
+def test_a_typographic_dash_is_diagnosed(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(sys, "argv", ["parti", "members", "\u2014timeout", "5"])
     with pytest.raises(SystemExit) as ended:
         main.main()
     assert ended.value.code == 2
-    assert "\u2014timeout begins with a dash of Word or a web page" in capsys.readouterr().err
+    assert "\u2014timeout begins with a typographic dash" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("typed", ["inf", "9999999999"])
-def test_an_endless_timeout_is_not_over_at_once(run: Run, typed: str) -> None:
+def test_a_huge_timeout_does_not_expire_immediately(run: Run, typed: str) -> None:
     ended = run("members", "--timeout", typed)
     assert (ended.exit_code, ended.stderr) == (0, "")

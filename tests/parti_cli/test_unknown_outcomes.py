@@ -16,27 +16,27 @@ from parti_cli.main import root
 UNKNOWN = "it may have been executed"
 
 
-def complaint(line: str, port: int) -> str:
+def error_output(line: str, port: int) -> str:
     return CliRunner().invoke(root, [*line.split(), "--addr", f"127.0.0.1:{port}"]).stderr
 
 
 @pytest.mark.parametrize("line", ["send --key a b", "kv put a b", "kv delete a", "kv get a"])
-def test_a_frozen_sidecar(line: str) -> None:
+def test_a_timeout_is_an_unknown_outcome_except_for_reads(line: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as frozen:
-        said = complaint(f"{line} --timeout 0.1", frozen.getsockname()[1])
-    assert "did not answer" in said
-    assert (UNKNOWN in said) == ("get" not in line)
+        stderr = error_output(f"{line} --timeout 0.1", frozen.getsockname()[1])
+    assert "did not answer" in stderr
+    assert (UNKNOWN in stderr) == ("get" not in line)
 
 
-def test_an_absent_sidecar_has_run_nothing() -> None:
+def test_a_refused_connection_is_not_an_unknown_outcome() -> None:
     with socket.socket() as reserved:
         reserved.bind(("127.0.0.1", 0))
-        said = complaint("send --key a b --timeout 60", reserved.getsockname()[1])
-    assert "cannot connect" in said
-    assert UNKNOWN not in said
+        stderr = error_output("send --key a b --timeout 60", reserved.getsockname()[1])
+    assert "cannot connect" in stderr
+    assert UNKNOWN not in stderr
 
 
-def test_a_sidecar_that_ends_while_the_message_runs() -> None:
+def test_a_sidecar_that_stops_during_a_send_gives_an_unknown_outcome() -> None:
     answered = threading.Event()
 
     def end(_request: bytes, _context: object) -> bytes:
@@ -51,7 +51,7 @@ def test_a_sidecar_that_ends_while_the_message_runs() -> None:
         )
         port = server.add_insecure_port("127.0.0.1:0")
         server.start()
-        said = complaint("send --key a b --timeout 60", port)
+        stderr = error_output("send --key a b --timeout 60", port)
         answered.set()
         server.stop(0).wait(60)
-    assert UNKNOWN in said
+    assert UNKNOWN in stderr

@@ -1,1 +1,1 @@
-"""The commands of `parti`, by what they do."""
+"""The commands of `parti`, grouped by topic."""

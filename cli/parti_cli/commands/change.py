@@ -1,7 +1,7 @@
-"""Commands that change what members and partitions do.
+"""Commands that change member intents, partition placement and leadership.
 
-`drain` and `remove` wait until it has happened. The wait itself has a deadline (--wait-timeout);
-when it is over the intent stays set and the cluster goes on, which the error says.
+`drain` and `remove` wait for the change to complete. If --wait-timeout expires first, the intent
+stays set and the cluster keeps working on it.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _AUTOMATIC = "auto"
 def wait_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add --no-wait and --wait-timeout."""
     no_wait = click.option(
-        "--no-wait", is_flag=True, help="Only ask for it; do not wait until it is done."
+        "--no-wait", is_flag=True, help="Request the change; do not wait for it."
     )
     limit = click.option(
         "--wait-timeout",
@@ -38,7 +38,7 @@ def wait_options(command: Callable[..., None]) -> Callable[..., None]:
         default=_WAIT_TIMEOUT_S,
         show_default=True,
         metavar="SECONDS",
-        help="How long to wait until it is done.",
+        help="How long to wait for the change.",
     )
     return no_wait(limit(command))
 
@@ -60,7 +60,7 @@ def drain(settings: Settings, member: str, *, no_wait: bool, wait_timeout_s: flo
         if not no_wait:
             _wait_until_empty(admin, found, wait_timeout_s)
             owned = 0
-    text = "is asked to hand everything over" if no_wait else "owns nothing any more"
+    text = "was asked to hand over its partitions" if no_wait else "owns no partitions"
     _report(settings, found, "drain", text, partitions_owned=owned)
 
 
@@ -69,13 +69,14 @@ def drain(settings: Settings, member: str, *, no_wait: bool, wait_timeout_s: flo
 @wait_options
 @admin_options
 def remove(settings: Settings, member: str, *, no_wait: bool, wait_timeout_s: float) -> None:
-    """Drain MEMBER, take it out of the cluster and wait until it is gone.
+    """Drain MEMBER, remove it from the cluster and wait until it is gone.
 
-    A dead member can be removed as well. The sidecar of a living one ends by itself; if it is the
-    one asked (--addr), its end is taken for its leave.
+    A dead member can be removed too. A running sidecar exits once it is removed; if that is the
+    sidecar at --addr, its exit counts as success.
+
     JSON: {member_id, name, intent}.
     """
-    text = "is asked to leave"
+    text = "was asked to leave"
     with settings.admin() as admin:
         found = find_member(admin, member)
         asked_id = admin.call(admin.stub.GetStatus, admin_pb2.GetStatusRequest()).member_id
@@ -118,9 +119,9 @@ def uncordon(settings: Settings, member: str) -> None:
 @click.argument("target", metavar="MEMBER|auto")
 @admin_options
 def move(settings: Settings, partition: int, target: str) -> None:
-    """Move PARTITION to a member and keep it there, or give it back to placement with `auto`.
+    """Move PARTITION to a member and keep it there, or return it to placement with `auto`.
 
-    The move itself goes on after the command has ended: see `parti explain PARTITION`.
+    The command does not wait for the move: see `parti explain PARTITION`.
     JSON: {partition, pinned_to, pinned_to_name}.
     """
     with settings.admin() as admin:
@@ -181,13 +182,13 @@ def _report(
 
 def _wait_until_empty(admin: AdminConnection, found: admin_pb2.Member, timeout_s: float) -> None:
     deadline = time.monotonic() + timeout_s
-    said = -1
+    reported = -1
     while True:
         now = _current(admin, found)
         left = now.partitions_owned if now is not None else 0
-        if left != said:
+        if left != reported:
             output.note(f"{found.name} owns {left} partitions")
-            said = left
+            reported = left
         if left == 0:
             return
         sleep_until(deadline, f"{found.name} still owns {left} partitions")
@@ -196,36 +197,38 @@ def _wait_until_empty(admin: AdminConnection, found: admin_pb2.Member, timeout_s
 def _wait_until_left(
     admin: AdminConnection, found: admin_pb2.Member, asked_id: int, timeout_s: float
 ) -> str:
-    """Wait, and tell what is known: a removed sidecar ends and cannot confirm its own leave."""
+    """Wait for the removal and return a description of the outcome.
+
+    A removed sidecar exits, so it cannot confirm its own removal.
+    """
     try:
         _wait_until_gone(admin, found, timeout_s)
     except CannotConnectError:
         if found.member_id != asked_id:
             raise
         return (
-            "accepted to leave and has ended, so it can tell no more; "
-            "`parti members --addr` of another member shows that it is gone"
+            "accepted its removal and exited; confirm with `parti members --addr` at another member"
         )
     return "has left the cluster"
 
 
 def _wait_until_gone(admin: AdminConnection, found: admin_pb2.Member, timeout_s: float) -> None:
     deadline = time.monotonic() + timeout_s
-    said = -1
+    reported = -1
     while (now := _current(admin, found)) is not None:
-        if now.partitions_owned != said:
+        if now.partitions_owned != reported:
             output.note(f"{found.name} owns {now.partitions_owned} partitions")
-            said = now.partitions_owned
+            reported = now.partitions_owned
         sleep_until(deadline, f"{found.name} is still a member")
 
 
 def sleep_until(deadline: float, state: str) -> None:
-    """Pause before the next look; past the deadline, fail with the state that was reached."""
+    """Sleep for one poll interval, or raise CliError with `state` if the deadline has passed."""
     if time.monotonic() >= deadline:
         raise CliError(
-            f"{state} and the time to wait is over",
-            hint="The cluster goes on with it; `parti members` shows how far it is and "
-            "`parti plan` what keeps it.",
+            f"timed out: {state}",
+            hint="The cluster keeps working on it; `parti members` shows the progress and "
+            "`parti plan` shows what blocks it.",
         )
     time.sleep(_POLL_S)
 

@@ -151,7 +151,7 @@ def _read(app: AppConnection, feed: str | None) -> dict[Slot, Checkpoint]:
             break
         request.after = reply.items[-1].key
     if feed is not None and not found:
-        raise CliError(f"there is no feed {feed}: `parti feeds list` names them")
+        raise CliError(f"there is no feed {feed}: `parti feeds list` shows all feeds")
     return found
 
 

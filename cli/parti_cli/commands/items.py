@@ -38,7 +38,7 @@ _file_option = click.option(
     multiple=True,
     type=HomePath(readable=False),
     metavar="FILE",
-    help="With more; - is standard input. May be repeated.",
+    help="Read more items from FILE; - is standard input. May be repeated.",
 )
 
 
@@ -56,7 +56,7 @@ def items() -> None:
 @click.argument("names", nargs=-1)
 @_file_option
 @click.option("--weight", type=Whole(1, stored.WEIGHT_MAX), default=1, help="Default: 1.")
-@click.option("--data", metavar="JSON", default="null", help="What the item's coroutine gets.")
+@click.option("--data", metavar="JSON", default="null", help="Passed to the item's coroutine.")
 @app_options
 def add(
     settings: Settings,
@@ -67,7 +67,7 @@ def add(
     weight: int,
     data: str,
 ) -> None:
-    """Add items, or replace their weight and data. What a FILE says outranks the options.
+    """Add items, or replace their weight and data. Values in a FILE override the options.
 
     JSON: {added, replaced}.
     """
@@ -89,7 +89,7 @@ def add(
 def remove(
     settings: Settings, set_name: str, names: tuple[str, ...], files: tuple[str, ...]
 ) -> None:
-    """Remove items; fails if none of them is there.
+    """Remove items; fails if none of them exists.
 
     JSON: {removed, absent}.
     """
@@ -168,7 +168,7 @@ def explain(settings: Settings, set_name: str, name: str) -> None:
         output.document(facts)
         return
     output.fields([(title, _shown(value)) for title, value in facts.items()])
-    output.note(f"`parti explain {state.partition}` tells why its partition is there.")
+    output.note(f"`parti explain {state.partition}` explains the placement of its partition.")
 
 
 @contextmanager
@@ -199,7 +199,7 @@ def _read(file: str, weight: int, data: Any) -> list[ItemSpec]:
 
 
 def _write(settings: Settings, prefix: bytes, values: Mapping[bytes, bytes | None]) -> int:
-    """Put the keys, or delete those without a value; return how many were there before."""
+    """Put the keys, or delete those without a value; return how many already existed."""
     pairs, found = list(values.items()), 0
     with settings.app() as app:
         for mark in _range(app, stored.mark_of(prefix)):
@@ -284,7 +284,7 @@ def _sets(found: list[tuple[bytes, dict[str, Any]]]) -> list[dict[str, Any]]:
 
 
 def _shown(value: object) -> str:
-    """For people: what would move the cursor is escaped."""
+    """Format a value for a table cell, escaping control characters."""
     if value is None:
         return "-"
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
@@ -299,5 +299,5 @@ def _print_counts(settings: Settings, counts: Mapping[str, int]) -> None:
 
 
 def _no_such_item(set_name: str) -> CliError:
-    hint = f"`parti items list {set_name}` shows those there are; upper and lower case differ."
+    hint = f"`parti items list {set_name}` lists the items; names are case-sensitive."
     return CliError(f"there is no such item in {set_name}", hint=hint)

@@ -23,17 +23,17 @@ _STDIN = "-"
 def kv() -> None:
     """Read and change the replicated key-value store.
 
-    Reads are linearizable. KEY and VALUE are text; VALUE `-` is standard input, as it is. Every
+    Reads are linearizable. KEY and VALUE are text; VALUE `-` is standard input, unchanged. Every
     change has a revision. JSON shows what is not UTF-8 as key_base64 and value_base64.
     """
 
 
 @kv.command()
 @click.argument("key")
-@click.option("--stale", is_flag=True, help="What this sidecar knows, at once.")
+@click.option("--stale", is_flag=True, help="Read this sidecar's copy, which may lag.")
 @app_options
 def get(settings: Settings, key: str, *, stale: bool) -> None:
-    """Print the value of a key, as it is; fails if there is none.
+    """Print the raw value of a key; fails if the key does not exist.
 
     JSON: {key, value, revision, created}.
     """
@@ -72,7 +72,7 @@ def put(settings: Settings, key: str, value: str) -> None:
 @click.option("--expect", type=Whole(1, REVISION_MAX), help="Only at this revision.")
 @app_options
 def delete(settings: Settings, key: str, expect: int | None) -> None:
-    """Delete a key; fails if there is none.
+    """Delete a key; fails if it does not exist.
 
     JSON: {revision}.
     """
@@ -93,7 +93,7 @@ def delete(settings: Settings, key: str, expect: int | None) -> None:
     "--expect",
     type=Whole(0, REVISION_MAX),
     required=True,
-    help="The revision of the key now; 0: it does not exist.",
+    help="The key's current revision; 0 if it must not exist.",
 )
 @app_options
 def cas(settings: Settings, key: str, value: str, expect: int) -> None:
@@ -113,10 +113,10 @@ def cas(settings: Settings, key: str, value: str, expect: int) -> None:
 
 @kv.command(name="list")
 @click.argument("prefix", default="")
-@click.option("--keys-only", is_flag=True, help="Without the values.")
+@click.option("--keys-only", is_flag=True, help="Omit the values.")
 @app_options
 def list_keys(settings: Settings, prefix: str, *, keys_only: bool) -> None:
-    """List the keys below a prefix, in order.
+    """List the keys with a prefix, in order.
 
     JSON, one line each: {key, value, revision, created}.
     """
@@ -141,10 +141,12 @@ def list_keys(settings: Settings, prefix: str, *, keys_only: bool) -> None:
 
 @kv.command()
 @click.argument("prefix", default="")
-@click.option("--after", type=Whole(0, REVISION_MAX), help="Begin after this revision, not now.")
+@click.option(
+    "--after", type=Whole(0, REVISION_MAX), help="Start after this revision; default: now."
+)
 @app_options
 def watch(settings: Settings, prefix: str, after: int | None) -> None:
-    """Print every change below a prefix until Ctrl-C.
+    """Print every change to keys with a prefix until Ctrl-C.
 
     JSON, one line each: {revision, key, value} or {revision, key, deleted: true}.
     """
@@ -197,7 +199,7 @@ def _text(name: str, data: bytes) -> dict[str, Any]:
 
 
 def _shown(data: bytes) -> str:
-    """For people: what would move the cursor or is no text is escaped."""
+    """Format bytes for a table cell, escaping control characters and invalid UTF-8."""
     text = data.decode(errors="backslashreplace")
     if text.isprintable():
         return text

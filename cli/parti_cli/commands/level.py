@@ -1,4 +1,4 @@
-"""The cluster's level: what its members may write, and so which versions can run in it."""
+"""`parti level`: show or raise the level, which decides the formats that members may write."""
 
 from __future__ import annotations
 
@@ -18,12 +18,13 @@ _MS_OF = (("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1_000))
 @click.argument("order", type=click.Choice(["raise"]), required=False)
 @admin_options
 def level(settings: Settings, order: str | None) -> None:
-    """Show the cluster's level, the next one, and who holds it back.
+    """Show the cluster's level, the next level, and the members that block it.
 
-    The level says what members write, and so which versions can run. It rises by itself when all
-    members can follow, and could for a while (the setting `level_after_ms`): until then one can go
-    back to the version before, and afterwards never. `parti level raise` does not wait; it is
-    refused while a member could not follow.
+    The level decides which formats members write, and so which versions can run. It rises
+    automatically once all members have supported the next level for `level_after_ms`. A rollback to
+    the previous version is possible only until then. `parti level raise` skips the delay; it fails
+    if a member does not support the level.
+
     JSON: {level, next_level, brings, raised_in_ms, held_by: [{member_id, name, why}]};
     with `raise`: {level}.
     """
@@ -65,14 +66,14 @@ def _level_json(found: admin_pb2.GetLevelReply) -> dict[str, object]:
 
 def _next_text(found: admin_pb2.GetLevelReply) -> str:
     if not found.next_level:
-        return "none that the leader's program knows"
+        return "none known to the leader's version"
     if found.held_by:
         return f"{found.next_level}, held back"
-    return f"{found.next_level}, {_soon(found.raised_in_ms)}"
+    return f"{found.next_level}, {_delay_text(found.raised_in_ms)}"
 
 
-def _soon(wait_ms: int) -> str:
-    """A time to wait in the two largest units that it has."""
+def _delay_text(wait_ms: int) -> str:
+    """Format a delay with its two largest units, such as "in 2 h 5 min"."""
     parts = []
     for unit, unit_ms in _MS_OF:
         count, wait_ms = divmod(wait_ms, unit_ms)

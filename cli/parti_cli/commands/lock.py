@@ -1,4 +1,4 @@
-"""`parti lock`: a command that runs only while this machine holds a lock of the cluster."""
+"""`parti lock`: run a command only while this process holds a cluster lock."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import click
 import parti
 from parti_cli import output
 from parti_cli.errors import CannotConnectError, CliError, UsageError
-from parti_cli.lock import exec_child as tether
+from parti_cli.lock import exec_child
 from parti_cli.lock.shebang import explain_script
 from parti_cli.params.numbers import Seconds
 from parti_cli.params.options import Settings, app_options, as_bytes
@@ -25,15 +25,20 @@ from parti_proto import app_pb2
 __all__ = ["lock"]
 
 RETRY_S = 0.2  # a sidecar may be starting beside this command
-WHY_S = 1.0  # whoever did not get the lock waits so much longer to be told why
-TERMINATE_S = 5.0  # what the command has left when the lock is lost
+HOLDER_LOOKUP_S = 1.0  # after a timeout, the extra time allowed for looking up the holder
+TERMINATE_S = 5.0  # grace period between SIGTERM and SIGKILL when the lock is lost
 
 
 class _WithCommand(click.Command):
-    """Where `--` is left out, click would take the h of `du -sh` for a wish for help."""
+    """A command that leaves short options to the wrapped program, even without `--`.
+
+    Otherwise click would read the h of `du -sh` as a request for help.
+    """
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Behind the program only long options are ours, as scripts may have them there."""
+        """Separate our options from COMMAND. Our long options may follow it, as in existing
+        scripts.
+        """
         options = [each for each in self.get_params(ctx) if isinstance(each, click.Option)]
         has_value = {name: not each.is_flag for each in options for name in each.opts}
         ours: list[str] = []
@@ -50,10 +55,10 @@ class _WithCommand(click.Command):
                 ours.append(word)
                 if has_value[name] and word == name:
                     if (value := next(rest, None)) is None:
-                        return super().parse_args(ctx, ours)  # which says that it is missing
+                        return super().parse_args(ctx, ours)  # click reports the missing value
                     ours.append(value)
                 if is_behind and not ctx.resilient_parsing:
-                    output.note(f"parti: takes {name} itself; write `-- {words[1]}` to pass it on")
+                    output.note(f"parti: consumed {name}; write `-- {words[1]}` to pass it on")
         return super().parse_args(ctx, [*ours, "--", *words])
 
 
@@ -66,15 +71,15 @@ class _WithCommand(click.Command):
     default=10.0,
     show_default=True,
     metavar="SECONDS",
-    help="A holder that falls silent loses the lock after this time.",
+    help="An unresponsive holder loses the lock after this time.",
 )
-@click.option("--no-wait", is_flag=True, help="Fail at once if somebody else holds it.")
+@click.option("--no-wait", is_flag=True, help="Fail immediately if the lock is held.")
 @click.option(
     "--wait",
     "wait_s",
     type=Seconds(min=0, min_open=True),
     metavar="SECONDS",
-    help="Wait at most so long for it.  [default: as long as it takes]",
+    help="Maximum wait for the lock.  [default: no limit]",
 )
 @app_options
 def lock(
@@ -88,13 +93,13 @@ def lock(
 ) -> None:
     """Run COMMAND while holding the lock NAME: `parti lock nightly -- ./report.sh`.
 
-    The command finds the fencing token in PARTI_LOCK_TOKEN: it rises from holder to holder, so that
-    a database can refuse a former one. If the lock is lost the command is told to end with SIGTERM
-    and is killed 5 s later; if `parti lock` itself is killed, so is the command (Linux). Ends with
-    the exit code of the command; 1 if the lock was not held, or was lost.
+    The command gets the fencing token in PARTI_LOCK_TOKEN. It increases with each holder, so a
+    database can reject a former holder. If the lock is lost, the command receives SIGTERM and is
+    killed 5 s later; if `parti lock` itself is killed, so is the command (Linux). Exits with the
+    command's exit code, or 1 if the lock was not acquired or was lost.
     """
     if settings.as_json:
-        raise UsageError("a lock prints nothing of its own: there is no JSON")
+        raise UsageError("`parti lock` has no JSON output: omit -o json")
     if shutil.which(command[0]) is None:
         exists = shutil.which(command[0], os.F_OK)
         why = "it is not executable (chmod +x)" if exists else "there is no such program"
@@ -111,7 +116,10 @@ def lock(
 
 
 def _wait_for_sidecar(settings: Settings) -> None:
-    """One that listens says at once why it cannot be; a client would go on trying."""
+    """Retry until the sidecar accepts connections, or until --timeout expires.
+
+    Any other error is raised immediately; the SDK client would hide it by retrying.
+    """
     deadline = time.monotonic() + settings.timeout_s
     while True:
         try:
@@ -136,16 +144,16 @@ async def _run(
 ) -> int:
     task = asyncio.current_task()
     assert task is not None
-    for number in _ending_signals():  # whoever waits gives the place back
+    for number in _termination_signals():  # cancelling also leaves the lock's queue
         asyncio.get_running_loop().add_signal_handler(number, task.cancel, number)
     async with parti.Client(settings.address) as client:
         held = client.lock(as_bytes(name), ttl=ttl, value=f"{os.uname().nodename}:{os.getpid()}")
         try:
             async with asyncio.timeout(wait_s if wait else settings.timeout_s):
-                had = await held.acquire(wait=wait)
+                acquired = await held.acquire(wait=wait)
         except TimeoutError:
-            raise CliError(await _why_not(client, name)) from None
-        if not had:
+            raise CliError(await _timeout_message(client, name)) from None
+        if not acquired:
             raise CliError(f"the lock {name} was lost" if wait else _held_by_other(name))
         try:
             code = await _run_while_held(held, command)
@@ -153,40 +161,42 @@ async def _run(
             lost = held.lost.is_set()
             await held.release()
     if lost:
-        raise CliError(f"the lock {name} was lost, and the command was ended")
+        raise CliError(f"the lock {name} was lost, and the command was stopped")
     return code
 
 
-def _ending_signals() -> list[signal.Signals]:
-    """Under nohup SIGHUP stays ignored, here and in the command."""
+def _termination_signals() -> list[signal.Signals]:
+    """Return the signals that stop the command. SIGHUP is omitted under nohup, so it stays
+    ignored.
+    """
     nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
     return [signal.SIGTERM] if nohup else [signal.SIGTERM, signal.SIGHUP]
 
 
-async def _why_not(client: parti.Client, name: str) -> str:
-    """Say why the lock was not had in time: perhaps nobody holds it, or nobody knows."""
+async def _timeout_message(client: parti.Client, name: str) -> str:
+    """Return the error message for a lock timeout: another holder, or no answer from the
+    cluster.
+    """
     try:
-        async with asyncio.timeout(WHY_S):
+        async with asyncio.timeout(HOLDER_LOOKUP_S):
             holder = await client.elect(as_bytes(name)).leader()
     except (TimeoutError, parti.PartiError):
-        return (
-            f"nobody answered for the lock {name} in time: `parti stats` shows if there is a leader"
-        )
+        return f"timed out acquiring the lock {name}: `parti stats` shows if there is a leader"
     if holder.token:
         return _held_by_other(name)
-    return f"nobody answered for the lock {name} in time, and nobody holds it now: try again"
+    return f"timed out acquiring the lock {name}, which is free now: try again"
 
 
 def _held_by_other(name: str) -> str:
-    return f"somebody else holds the lock {name}"
+    return f"another client holds the lock {name}"
 
 
 async def _run_while_held(held: parti.Lock, command: Sequence[str]) -> int:
     environment = os.environ | {"PARTI_LOCK_NAME": held.name, "PARTI_LOCK_TOKEN": str(held.token)}
-    tethered = (sys.executable, "-I", "-S", tether.__file__, str(os.getpid()), *command)
-    process = await asyncio.create_subprocess_exec(*tethered, env=environment)
+    wrapped = (sys.executable, "-I", "-S", exec_child.__file__, str(os.getpid()), *command)
+    process = await asyncio.create_subprocess_exec(*wrapped, env=environment)
     loop = asyncio.get_running_loop()
-    for number in _ending_signals():
+    for number in _termination_signals():
         loop.add_signal_handler(number, _signal, process, number)
     # The terminal sends Ctrl-C to the command as well, which decides what it means.
     loop.add_signal_handler(signal.SIGINT, lambda: None)
@@ -195,7 +205,7 @@ async def _run_while_held(held: parti.Lock, command: Sequence[str]) -> int:
     try:
         await asyncio.wait({ending, losing}, return_when=asyncio.FIRST_COMPLETED)
         if not ending.done():
-            await _end(process, ending)
+            await _terminate(process, ending)
         code = await ending
     finally:
         losing.cancel()
@@ -203,11 +213,11 @@ async def _run_while_held(held: parti.Lock, command: Sequence[str]) -> int:
 
 
 def _signal(process: asyncio.subprocess.Process, number: int) -> None:
-    with contextlib.suppress(ProcessLookupError):  # it has just ended
+    with contextlib.suppress(ProcessLookupError):  # it has just exited
         process.send_signal(number)
 
 
-async def _end(process: asyncio.subprocess.Process, ending: asyncio.Future[int]) -> None:
+async def _terminate(process: asyncio.subprocess.Process, ending: asyncio.Future[int]) -> None:
     _signal(process, signal.SIGTERM)
     await asyncio.wait({ending}, timeout=TERMINATE_S)
     if not ending.done():

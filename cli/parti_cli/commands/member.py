@@ -1,4 +1,4 @@
-"""Commands about one member: what an operator knows of it, and the end of its process."""
+"""Commands for one member: override its zone and capacity, or prepare it for shutdown."""
 
 from __future__ import annotations
 
@@ -17,24 +17,25 @@ _PREPARE_WAIT = "20s"
 
 @click.group()
 def member() -> None:
-    """Set what the cluster knows of a member."""
+    """Override a member's zone and capacity."""
 
 
 @member.command("set")
 @click.argument("name", metavar="MEMBER")
 @click.option(
-    "--zone", callback=as_label, help="Its failure domain; empty: as the member says itself."
+    "--zone", callback=as_label, help="Its failure domain; empty restores the member's own."
 )
 @click.option(
     "--capacity",
     type=Whole(0, 1000),
-    help="Its share of partitions; 0: as the member says itself.",
+    help="Its share of partitions; 0 restores the member's own.",
 )
 @admin_options
 def set_member(settings: Settings, name: str, *, zone: str | None, capacity: int | None) -> None:
-    """Set facts that MEMBER cannot know itself; what is not given stays.
+    """Override the zone or capacity of MEMBER; an omitted option is left unchanged.
 
-    What is set wins over the member's own settings, also after its restart.
+    Overrides take precedence over the member's own settings and survive its restarts.
+
     JSON: {member_id, name, zone, capacity, set_zone, set_capacity}.
     """
     if zone is None and capacity is None:
@@ -70,15 +71,15 @@ def _show(settings: Settings, found: admin_pb2.Member) -> None:
     default=_PREPARE_WAIT,
     metavar="TIME",
     show_default=True,
-    help="How long to wait until nothing is left.",
+    help="How long to wait for the handover.",
 )
 @admin_options
 def prepare_to_stop(settings: Settings, wait_s: float) -> None:
-    """Let the member at --addr hand over its partitions and leadership before its process is ended.
+    """Make the member at --addr hand over its partitions and leadership before shutdown.
 
-    It receives no more until its process ends, and goes on as an origin for its application. Made
-    for the preStop hook of a container. Ends with 1 if something is left when the time is over; the
-    member goes on handing over.
+    It receives no partitions until it exits, but keeps routing its application's messages. Intended
+    for a container's preStop hook. Exits with 1 if --wait expires first; the handover continues.
+
     JSON: {prepared}.
     """
     with settings.admin(wait_s) as admin:

@@ -23,7 +23,7 @@ _STDIN = "-"
 @click.command()
 @click.option("--key", help="Route by the hash of this text.")
 @click.option("--partition", type=PARTITION, help="Route to this partition.")
-@click.option("--idempotent", is_flag=True, help="May run more than once: sent again when unsure.")
+@click.option("--idempotent", is_flag=True, help="Resend a message if its outcome is unknown.")
 @click.argument("messages", nargs=-1, required=True, metavar="MESSAGE...")
 @app_options
 def send(
@@ -66,11 +66,11 @@ def _print_reply(settings: Settings, reply: app_pb2.SendReply) -> None:
 
 
 @click.command()
-@click.option("--key", help="Where messages of this key go.")
+@click.option("--key", help="Locate the partition of this key.")
 @click.option("--partition", type=PARTITION)
 @app_options
 def locate(settings: Settings, key: str | None, partition: int | None) -> None:
-    """Show where a key or partition lives now, as this sidecar knows.
+    """Show the owner of a key or partition, according to this sidecar.
 
     JSON: {partition, owner, owner_name, epoch, phase, target, table_index}.
     """
@@ -93,7 +93,7 @@ def locate(settings: Settings, key: str | None, partition: int | None) -> None:
 def watch(settings: Settings) -> None:
     """Print every change of ownership until Ctrl-C; first the number of partitions of each owner.
 
-    JSON, one line an event: {table_index, whole, partitions, changed: [{partition, owner,
+    JSON, one line per event: {table_index, whole, partitions, changed: [{partition, owner,
     owner_name, epoch, phase, target}]}; the first event is whole, then only what changed.
     """
     with settings.app() as app:

@@ -1,4 +1,4 @@
-"""Commands about the cluster as a whole: its policy, and its beginning."""
+"""Cluster-wide commands: `parti policy` and `parti bootstrap`."""
 
 from __future__ import annotations
 
@@ -105,8 +105,8 @@ def _assign(changed: admin_pb2.Policy, assignment: str) -> None:
     except AmbiguousNumberError as error:
         raise UsageError(f"{name} {error}") from None
     except (KeyError, ValueError):
-        kind = "on or off" if isinstance(before, bool) else "a number that is not negative"
-        raise UsageError(f"{name} takes {kind}, not {text!r}") from None
+        kind = "on or off" if isinstance(before, bool) else "a non-negative number"
+        raise UsageError(f"{name} must be {kind}, not {text!r}") from None
 
 
 def _value(name: str, before: object, text: str) -> object:

@@ -1,4 +1,4 @@
-"""Commands that look at the cluster and change nothing."""
+"""Read-only commands that inspect the cluster."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _INTENTS = {
 
 
 def phase_name(phase: app_pb2.Phase) -> str:
-    """`free`, `owned` or `revoking`."""
+    """Return the phase as `free`, `owned` or `revoking`."""
     return app_pb2.Phase.Name(phase).removeprefix("PHASE_").lower()
 
 
@@ -43,11 +43,11 @@ def stats(settings: Settings) -> None:
     """
     with settings.admin() as admin:
         status = admin.call(admin.stub.GetStatus, admin_pb2.GetStatusRequest())
-        everyone = list_members(admin, ask_members=True) if status.partitions else []
-    names = {item.member_id: item.name for item in everyone}
-    owned = sum(item.partitions_owned for item in everyone)
+        all_members = list_members(admin, ask_members=True) if status.partitions else []
+    names = {item.member_id: item.name for item in all_members}
+    owned = sum(item.partitions_owned for item in all_members)
     if settings.as_json:
-        output.document(_stats_json(status, everyone, owned))
+        output.document(_stats_json(status, all_members, owned))
         return
     moving, free = status.partitions_revoking, status.partitions_free
     partitions = f"{status.partitions}: {owned} owned, {moving} moving, {free} free"
@@ -57,7 +57,7 @@ def stats(settings: Settings) -> None:
         [
             ("cluster", f"{status.cluster_id or 'none yet'}  ({status.mode})"),
             ("partitions", partitions),
-            ("members", f"{len(everyone)}, {sum(item.ready for item in everyone)} ready"),
+            ("members", f"{len(all_members)}, {sum(item.ready for item in all_members)} ready"),
             ("leader", f"{named(status.leader, names)}  (term {status.term})"),
             ("asked", f"{status.name} {format_id(status.member_id)}, version {status.version}"),
             ("  state", f"{_state(status)}, {status.raft_role}"),
@@ -76,24 +76,24 @@ def stats(settings: Settings) -> None:
 
 
 def _state(status: admin_pb2.Status) -> str:
-    """A member that is cut off keeps its state, but serves nothing."""
+    """Return the member's state, or "no lease" if it is ready but its lease has expired."""
     lapsed = status.state == "ready" and status.lease_remaining_ms <= 0
     return "no lease" if lapsed else status.state
 
 
 def _tls(status: admin_pb2.Status) -> str:
-    """What a change of certificates or of the mode waits for."""
+    """Summarize the member's TLS mode, certificate, trusted CAs and plaintext connections."""
     if not status.HasField("tls"):
         return "no certificate"
     tls = status.tls
     end = datetime.fromtimestamp(tls.expires_unix_ms / 1000, UTC).date()
     text = f"{tls.mode}, certificate {tls.certificate_sha256[:8]} until {end}"
     text += f", trusts {tls.trusted_sha256[:8]}, {tls.plain_connections} plain connections"
-    return f"{text}; newer files do not serve: {tls.complaint}" if tls.complaint else text
+    return f"{text}; newer files are unusable: {tls.complaint}" if tls.complaint else text
 
 
 def _stats_json(
-    status: admin_pb2.Status, everyone: list[admin_pb2.Member], owned: int
+    status: admin_pb2.Status, all_members: list[admin_pb2.Member], owned: int
 ) -> dict[str, object]:
     copied = (
         "name",
@@ -123,8 +123,8 @@ def _stats_json(
             "unsplit": status.partitions_unsplit,
         },
         "leader": _id_or_none(status.leader),
-        "members": len(everyone),
-        "ready": sum(item.ready for item in everyone),
+        "members": len(all_members),
+        "ready": sum(item.ready for item in all_members),
         "member": {"member_id": format_id(status.member_id)}
         | {name: getattr(status, name) for name in copied}
         | {"tls": _tls_json(status)},
@@ -132,7 +132,7 @@ def _stats_json(
 
 
 def _tls_json(status: admin_pb2.Status) -> dict[str, object] | None:
-    """All that the member says of its certificate; None without one."""
+    """Return all fields of the member's TLS status, or None if it has no certificate."""
     if not status.HasField("tls"):
         return None
     return {field.name: getattr(status.tls, field.name) for field in status.tls.DESCRIPTOR.fields}
@@ -145,20 +145,20 @@ def members(settings: Settings) -> None:
 
     JSON: [{member_id, name, address, zone, role, leader, session, intent, draining, ready,
     capacity, partitions_owned, match_index, caught_up, last_heard_ms, version, not_taken,
-    trouble}]; not_taken counts the partitions that its application could not take, trouble is what
-    it said of one of them.
+    trouble}]; not_taken counts the partitions that its application failed to accept; trouble is
+    the error for one of them.
     """
     with settings.admin() as admin:
-        everyone = list_members(admin, ask_members=True)
+        all_members = list_members(admin, ask_members=True)
     if settings.as_json:
-        output.document([_member_json(item) for item in everyone])
+        output.document([_member_json(item) for item in all_members])
         return
     columns = ("name", "id", "role", "ready", "owns", "intent", "zone", "heard", "address")
-    output.table(columns, [_member_row(item) for item in everyone])
-    for item in everyone:
+    output.table(columns, [_member_row(item) for item in all_members])
+    for item in all_members:
         if item.not_taken:
-            said = f": {item.trouble}" if item.trouble else ""
-            text = f"its application could not take {item.not_taken} partitions{said}"
+            reported = f": {item.trouble}" if item.trouble else ""
+            text = f"its application failed to accept {item.not_taken} partitions{reported}"
             output.note(f"{item.name}: {text}")
 
 
@@ -190,7 +190,8 @@ def _readiness(item: admin_pb2.Member) -> str:
         return "yes"
     if not item.session:
         return "no session"
-    return "no worker" if item.last_heard_ms >= 0 else "unknown"  # only a leader hears of workers
+    # only the leader receives worker reports
+    return "no worker" if item.last_heard_ms >= 0 else "unknown"
 
 
 def _member_row(item: admin_pb2.Member) -> tuple[object, ...]:
@@ -210,7 +211,7 @@ def _member_row(item: admin_pb2.Member) -> tuple[object, ...]:
 @click.command()
 @admin_options
 def partitions(settings: Settings) -> None:
-    """List who owns each partition.
+    """List the owner of each partition.
 
     JSON: {table_index, partitions: [{partition, owner, owner_name, epoch, phase, target}]}; phase
     is free, owned or revoking; owner and target are null if there is none.
@@ -238,7 +239,7 @@ def partitions(settings: Settings) -> None:
 
 
 def partition_json(item: app_pb2.PartitionState, names: Mapping[int, str]) -> dict[str, object]:
-    """A row of the table, as every command writes it."""
+    """Return the JSON form of a partition table row, shared by all commands."""
     return {
         "partition": item.partition,
         "owner": _id_or_none(item.owner),
@@ -253,7 +254,7 @@ def partition_json(item: app_pb2.PartitionState, names: Mapping[int, str]) -> di
 @click.argument("partition", type=PARTITION)
 @admin_options
 def explain(settings: Settings, partition: int) -> None:
-    """Say who owns PARTITION, since when, why, and what happened to it last.
+    """Show the owner of PARTITION, since when and why it owns it, and the latest changes.
 
     JSON: {partition, owner, owner_name, epoch, phase, target, since_unix_ms, pinned_to,
     explanation, changes: [{index, at_unix_ms, change, member, epoch, cause}]}.
@@ -317,7 +318,7 @@ def _explanation_json(reply: admin_pb2.ExplainPartitionReply) -> dict[str, objec
 def plan(settings: Settings) -> None:
     """Show what placement would do now; changes nothing.
 
-    With `rebalance` off, moves that would only improve placement wait for a person.
+    With `rebalance` off, moves that would only improve placement are listed as waiting.
     JSON: {moves: [{partition, from, from_name, to, to_name, cause}], waiting: [the same],
     explanation}.
     """

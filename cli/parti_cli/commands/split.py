@@ -1,4 +1,4 @@
-"""Multiply the partitions of a running cluster."""
+"""`parti split`: multiply the partitions of a running cluster."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def split(
     no_wait: bool,
     wait_timeout_s: float,
 ) -> None:
-    """Grow the cluster to PARTITIONS, a multiple of the present number, and wait until it has.
+    """Grow the cluster to PARTITIONS, a multiple of the current count, and wait for the split.
 
     Each partition pauses once, as for a move, and messages keep their order. Most keys get another
     partition, so an application that keeps state or fences by partition has to be prepared. A
@@ -69,19 +69,19 @@ def _confirm(before: int, after: int) -> None:
     )
     if not sys.stdin.isatty():
         raise UsageError("a split has to be confirmed with --yes", hint=warning)
-    if not click.confirm(f"{warning} Go on?", err=True):
+    if not click.confirm(f"{warning} Continue?", err=True):
         raise CliError("nothing was split")
 
 
 def _wait_until_split(admin: AdminConnection, partitions: int, timeout_s: float) -> None:
-    deadline, said = time.monotonic() + timeout_s, ""
+    deadline, reported = time.monotonic() + timeout_s, ""
     while True:
         status = admin.call(admin.stub.GetStatus, admin_pb2.GetStatusRequest())
-        # The member that is asked may not have heard of this split yet, or be in the next one.
+        # The queried member may not have applied this split yet, or may be in the next one.
         left = status.partitions if status.partitions < partitions else status.partitions_unsplit
         if not left or status.partitions > partitions:
             return
         state = f"{left} partitions are still to be divided"
-        if state != said:
-            output.note(said := state)
+        if state != reported:
+            output.note(reported := state)
         sleep_until(deadline, state)

@@ -1,4 +1,4 @@
-"""Who sends most: rates of members, the busiest partitions and keys."""
+"""`parti top`: message rates per member, and the busiest partitions and keys."""
 
 from __future__ import annotations
 
@@ -23,18 +23,19 @@ _COLUMNS = ("sent/s", "delivered/s", "errors/s", "p50", "p99", "parked")
 
 @click.command()
 @click.option(
-    "-n", "--count", type=Whole(1, 50), default=10, show_default=True, help="Of each list."
+    "-n", "--count", type=Whole(1, 50), default=10, show_default=True, help="Rows per list."
 )
-@click.option("-w", "--watch", is_flag=True, help="Go on until Ctrl-C; JSON: a document a line.")
-@click.option("--no-keys", is_flag=True, help="Leave out the keys, which need the role admin.")
+@click.option("-w", "--watch", is_flag=True, help="Repeat until Ctrl-C; JSON: one per line.")
+@click.option("--no-keys", is_flag=True, help="Omit the keys, which need the admin role.")
 @admin_options
 def top(settings: Settings, *, count: int, watch: bool, no_keys: bool) -> None:
-    """Show who sends most: members, partitions and keys, over the last seconds.
+    """Show the busiest members, partitions and keys over the last few seconds.
 
-    Members measure only while somebody asks, so the first answer takes a second. Above 1,000
-    messages a second at one member, latency and the two lists come from samples.
-    JSON: {total, members: [{member_id, name, traffic}], partitions, keys}; `traffic` is null for
-    a member that gave no figures.
+    Members measure only on demand, so the first answer takes a second. Above 1,000 messages a
+    second at one member, latency and the two lists come from samples.
+
+    JSON: {total, members: [{member_id, name, traffic}], partitions, keys}; `traffic` is null for a
+    member that gave no figures.
     """
     request = admin_pb2.GetTrafficRequest(keys=not no_keys)
     with settings.admin() as admin:
@@ -53,7 +54,7 @@ def top(settings: Settings, *, count: int, watch: bool, no_keys: bool) -> None:
 def _measured(
     admin: AdminConnection, request: admin_pb2.GetTrafficRequest
 ) -> admin_pb2.GetTrafficReply:
-    """Ask again while a member that answers has only just begun to measure."""
+    """Fetch the traffic, retrying a few times while a member has only just begun to measure."""
     reply: admin_pb2.GetTrafficReply = admin.call(admin.stub.GetTraffic, request)
     for _ in range(_WAITS_MAX):
         if all(each.traffic.measured_ms for each in reply.members if each.HasField("traffic")):
@@ -79,7 +80,7 @@ def _show(reply: admin_pb2.GetTrafficReply, *, clear: bool) -> None:
         output.table(("key", *columns), keys)
     silent = ", ".join(each.name for each in reply.members if not each.traffic.measured_ms)
     if silent:
-        output.note(f"No figures of {silent} (unreachable, or an older version): sums lack them.")
+        output.note(f"The totals omit {silent} (unreachable, or an older version).")
 
 
 def _cells(traffic: admin_pb2.Traffic) -> list[object]:

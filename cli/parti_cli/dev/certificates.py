@@ -1,6 +1,6 @@
-"""A certificate for a local cluster, made by the `openssl` of the machine.
+"""Generate a certificate for a local cluster with the `openssl` program.
 
-It signs itself, so one file is everybody's certificate and all that anybody trusts.
+The certificate is self-signed: all members share it, and it is also their only trusted CA.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ _TIMEOUT_S: Final = 30.0
 
 
 def make_certificate(folder: Path) -> None:
-    """Fill a folder for `tls_dir`."""
+    """Write tls.crt, tls.key and ca.crt to `folder`, unless it holds a user's own certificate."""
     program = shutil.which("openssl")
     if program is None:
         raise DevClusterError(
-            "--tls makes certificates with the program openssl, which is not on the PATH",
+            "--tls needs the program openssl, which is not on the PATH",
             hint="Install it: `apt install openssl`, `brew install openssl` and so on.",
         )
     if _is_foreign(folder / "tls.crt"):
@@ -41,10 +41,10 @@ def make_certificate(folder: Path) -> None:
             command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False
         )
     except subprocess.TimeoutExpired:
-        raise DevClusterError(f"openssl did not end within {_TIMEOUT_S:g} s") from None
+        raise DevClusterError(f"openssl did not finish within {_TIMEOUT_S:g} s") from None
     if done.returncode:
-        last = (done.stderr.strip().splitlines() or ["it says nothing"])[-1]
-        raise DevClusterError(f"openssl makes no certificate: {last}")
+        last = (done.stderr.strip().splitlines() or ["no output"])[-1]
+        raise DevClusterError(f"openssl failed to create a certificate: {last}")
     shutil.copyfile(folder / "tls.crt", folder / "ca.crt")
 
 

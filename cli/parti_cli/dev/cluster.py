@@ -1,13 +1,12 @@
-"""A local cluster of real sidecar processes, and of applications beside them, in one directory.
+"""A local cluster of real sidecar and worker processes, with its state in one directory.
 
-`DevCluster` serves `parti dev`, the demo, the process tests and the benchmarks. Everything it
-knows stands in the directory, so a later program can take over where an earlier one ended. Used as
-a context manager it *owns* the cluster: every process ends with the block, and also when this
-program is killed (a small helper process watches it).
+`DevCluster` serves `parti dev`, the demo, the process tests and the benchmarks. All its state is on
+disk, so a later program can manage a cluster that an earlier one started. As a context manager it
+*owns* the cluster: all processes are killed when the block exits, or by `parti_cli.reaper` if this
+program is killed.
 
-All methods block, each with a deadline, and may be called from several threads
-(`await asyncio.to_thread(cluster.kill, "m1")`). Members are called m1, m2...; a number is never
-used twice.
+All methods block, each with a deadline, and may be called from several threads (`await
+asyncio.to_thread(cluster.kill, "m1")`). Members are named m1, m2...; a number is never reused.
 """
 
 from __future__ import annotations
@@ -44,8 +43,8 @@ __all__ = ["DevCluster", "Part"]
 _POLL_S = 0.05
 _CALL_TIMEOUT_S = 2.0
 _KILL_TIMEOUT_S = 10.0
-_WORKER_TIMEOUT_S = 3.0  # for a worker to attach, or to end because it cannot
-_WORKER_END_S = 10.0  # for a worker to end before it is replaced by another run of the command
+_WORKER_TIMEOUT_S = 3.0  # for a new worker to attach or exit
+_WORKER_END_S = 10.0  # for a worker to exit before it is killed and replaced
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 40.0  # a sidecar drains for 20 s at most by default
 
@@ -63,11 +62,11 @@ class DevCluster:
         whole = directory if directory.is_absolute() else current_folder() / directory
         self.files = ClusterFiles(whole.resolve())
         self._sidecar_command = tuple(sidecar_command)
-        self._say = on_progress
+        self._on_progress = on_progress
         self._reaper: subprocess.Popen[bytes] | None = None
 
     def __enter__(self) -> Self:
-        """Own the cluster from here on."""
+        """Take ownership: kill the cluster when the block exits or this program dies."""
         self._reaper = subprocess.Popen(
             [*launching.OWN_PROGRAM, "parti_cli.reaper", str(self.files.directory)],
             stdin=subprocess.PIPE,
@@ -85,7 +84,7 @@ class DevCluster:
     ) -> None:
         self.close()
 
-    # --- the life of the cluster ---
+    # --- cluster lifecycle ---
 
     def up(  # noqa: PLR0913 - all but one are named
         self,
@@ -100,7 +99,7 @@ class DevCluster:
         tls: bool = False,
         timeout_s: float = START_TIMEOUT_S,
     ) -> None:
-        """Start a new cluster and wait until every member is ready; if that fails, end it."""
+        """Start a new cluster and wait until every member is ready; on failure, kill it."""
         assert members >= 1, "a cluster has at least one member"
         launching.check_common_flags(sidecar_arguments, members)
         deadline = time.monotonic() + timeout_s
@@ -109,7 +108,7 @@ class DevCluster:
                 raise DevClusterError(
                     f"there is a local cluster in {self.files.directory} already",
                     hint=f"`{self.files.command('status')}` shows it, "
-                    f"`{self.files.command('down')}` ends it, "
+                    f"`{self.files.command('down')}` stops it, "
                     f"`{self.files.command('restart')}` starts it again.",
                 )
             self.files.wipe()
@@ -134,7 +133,7 @@ class DevCluster:
     def add(
         self, *, sidecar_arguments: Sequence[str] = (), timeout_s: float = START_TIMEOUT_S
     ) -> str:
-        """Start one more member, wait until it is ready and give its name."""
+        """Start one more member, wait until it is ready and return its name."""
         deadline = time.monotonic() + timeout_s
         name = self._create(sidecar_arguments, founding=False)
         self._await_addresses([name], deadline)
@@ -143,7 +142,7 @@ class DevCluster:
         return name
 
     def close(self) -> None:
-        """End every process at once and forget the cluster; logs and data stay on the disk."""
+        """Kill all processes and delete the state file; logs and data stay on disk."""
         atexit.unregister(self.close)
         with self.files.locked():
             if self.files.exists():
@@ -156,39 +155,42 @@ class DevCluster:
                     self._await_end(member, Part.ALL, _KILL_TIMEOUT_S)
                 self.files.forget()
         if self._reaper is not None:
-            self._reaper.communicate(timeout=_KILL_TIMEOUT_S)  # closes its input, which ends it
+            self._reaper.communicate(timeout=_KILL_TIMEOUT_S)  # closes its stdin, so it exits
             self._reaper = None
 
     # --- one member ---
 
     def kill(self, name: str, part: Part = Part.ALL) -> None:
-        """Kill -9, and wait until it is gone."""
+        """Send SIGKILL to the member's processes and wait until they have exited."""
         member = self.member(name)
         signal_parts(self.files, member, part, signal.SIGKILL)
         self._await_end(member, part, _KILL_TIMEOUT_S)
 
     def pause(self, name: str, part: Part = Part.ALL) -> None:
-        """Freeze it (SIGSTOP)."""
+        """Freeze the member's processes (SIGSTOP)."""
         self._signal_running(name, part, signal.SIGSTOP)
 
     def resume(self, name: str, part: Part = Part.ALL) -> None:
-        """Let a frozen one go on (SIGCONT)."""
+        """Resume the member's frozen processes (SIGCONT)."""
         self._signal_running(name, part, signal.SIGCONT)
 
     def stop_gracefully(self, name: str, timeout_s: float = STOP_TIMEOUT_S) -> None:
-        """End worker and sidecar as Kubernetes does: each is asked, hands over and ends."""
+        """Send SIGTERM to the worker and the sidecar in turn, as Kubernetes does, and wait for
+        each.
+        """
         deadline = time.monotonic() + timeout_s
         member = self.member(name)
         parts = (Part.WORKER, Part.SIDECAR)
-        for part in reversed(parts) if member.worker_port else parts:  # a server cannot hand over
+        # An HTTP worker cannot hand over its partitions, so its sidecar stops first.
+        for part in reversed(parts) if member.worker_port else parts:
             signal_parts(self.files, member, part, signal.SIGTERM)
-            signal_parts(self.files, member, part, signal.SIGCONT)  # a frozen one hears nothing
+            signal_parts(self.files, member, part, signal.SIGCONT)  # in case it is frozen
             self._await_end(member, part, deadline - time.monotonic())
 
     def restart(
         self, name: str, *, lose_disk: bool = False, timeout_s: float = START_TIMEOUT_S
     ) -> None:
-        """Start it again at its old addresses; stop it gracefully first if it runs."""
+        """Restart the member at its previous addresses, stopping it gracefully first if it runs."""
         deadline = time.monotonic() + timeout_s
         self.stop_gracefully(name, timeout_s)
         self.start([name], lose_disk=lose_disk)
@@ -197,7 +199,7 @@ class DevCluster:
         self._start_workers([name])
 
     def start(self, names: Iterable[str], *, lose_disk: bool = False) -> None:
-        """Start the sidecars of ended members again without waiting until they are ready."""
+        """Start the sidecars of stopped members without waiting until they are ready."""
         with self._changing() as state:
             for name in names:
                 member = self._find(state, name)
@@ -213,12 +215,12 @@ class DevCluster:
                 )
 
     def start_ended(self, *, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Start all members that have ended, as after a reboot, and wait until they are ready."""
+        """Start all stopped members, as after a reboot, and wait until they are ready."""
         deadline = time.monotonic() + timeout_s
         ended = [member.name for member in self.members() if not runs(member.sidecar)]
         self.start(ended)
         for member in self.members():
-            if not runs(member.worker):  # its children may
+            if not runs(member.worker):  # its children may still run
                 signal_parts(self.files, member, Part.WORKER, signal.SIGTERM)
         names = [member.name for member in self.members()]
         self._await_addresses(names, deadline)
@@ -227,7 +229,9 @@ class DevCluster:
         self._start_workers(names)
 
     def reload_workers(self, names: Sequence[str] = (), *, because: str = "") -> None:
-        """End the workers of these members (default: all that run) and start them again."""
+        """Restart the workers of these members (default: all running); `because` goes to their
+        logs.
+        """
         state = self.files.load()
         if not state.worker_command:
             text = "no application was started beside the sidecars of this cluster"
@@ -235,7 +239,7 @@ class DevCluster:
         chosen = [self._find(state, name) for name in names or self.running()]
         for member in chosen:
             if not runs(member.sidecar):
-                raise DevClusterError(f"the sidecar of {member.name} does not run")
+                raise DevClusterError(f"the sidecar of {member.name} is not running")
             signal_parts(self.files, member, Part.WORKER, signal.SIGTERM)
             signal_parts(self.files, member, Part.WORKER, signal.SIGCONT)
         deadline = time.monotonic() + _WORKER_END_S
@@ -244,20 +248,20 @@ class DevCluster:
                 self.kill(member.name, Part.WORKER)
             if because:
                 with self.files.log(member.name, "worker").open("a", encoding="utf-8") as log:
-                    log.write(f"parti: {because}: starts again\n")
+                    log.write(f"parti: {because}: restarting\n")
         self._start_workers([member.name for member in chosen])
 
     def remove(self, name: str, timeout_s: float = STOP_TIMEOUT_S) -> None:
-        """Take it out of the cluster for good: drained, removed, ended, its data deleted."""
+        """Remove a member permanently: drain it, stop it and delete its data."""
         deadline = time.monotonic() + timeout_s
         helper = next((other for other in self.answering() if other != name), None)
         if helper is None and any(member.name != name for member in self.members()):
-            hint = f"`{self.files.command('status')}` shows which have ended or are frozen."
-            raise DevClusterError(f"no other member answers that could remove {name}", hint=hint)
+            hint = f"`{self.files.command('status')}` shows which are stopped or frozen."
+            raise DevClusterError(f"cannot remove {name}: no other member answers", hint=hint)
         if helper is None:
             raise DevClusterError(
                 f"{name} is the last running member",
-                hint=f"End the whole cluster with `{self.files.command('down')}`.",
+                hint=f"Stop the whole cluster with `{self.files.command('down')}`.",
             )
         found = self._reported(helper, name)
         if found is not None:
@@ -282,42 +286,42 @@ class DevCluster:
             del state.members[name]
         shutil.rmtree(self.files.member_directory(name))
 
-    # --- what there is ---
+    # --- queries ---
 
     def members(self) -> list[MemberState]:
-        """All members, as remembered."""
+        """Return all members in the state file."""
         return list(self.files.load().members.values())
 
     def member(self, name: str) -> MemberState:
-        """One member, as remembered."""
+        """Return the named member from the state file."""
         return self._find(self.files.load(), name)
 
     def running(self) -> list[str]:
-        """Names of the members whose sidecar lives."""
+        """Return the names of the members whose sidecar is alive."""
         return [member.name for member in self.members() if runs(member.sidecar)]
 
     def answering(self) -> list[str]:
-        """Names of the members whose sidecar lives and is not frozen."""
+        """Return the names of the members whose sidecar is alive and not frozen."""
         return [member.name for member in self.members() if answers(member.sidecar)]
 
     def addresses(self, name: str) -> Addresses:
-        """Where the sidecar of a member listens."""
+        """Return the addresses on which the member's sidecar listens."""
         return self.member(name).addresses
 
     def admin(self, name: str, timeout_s: float = _CALL_TIMEOUT_S) -> AdminConnection:
-        """A connection to its admin API, to be used as a context manager."""
+        """Return a connection to the member's admin API, to be used as a context manager."""
         state = self.files.load()
         member = self._find(state, name)
         return AdminConnection(member.addresses.admin, timeout_s, state.tls_dir(member))
 
     def status(self, name: str, timeout_s: float = _CALL_TIMEOUT_S) -> admin_pb2.Status:
-        """What the member says about itself."""
+        """Return the status that the member reports."""
         with self.admin(name, timeout_s) as admin:
             reply: admin_pb2.Status = admin.call(admin.stub.GetStatus, admin_pb2.GetStatusRequest())
             return reply
 
     def partitions(self, name: str) -> list[app_pb2.PartitionState]:
-        """The table as this member sees it."""
+        """Return the partition table as this member sees it."""
         with self.admin(name) as admin:
             reply = admin.call(admin.stub.ListPartitions, admin_pb2.ListPartitionsRequest())
         return list(reply.partitions)
@@ -329,7 +333,7 @@ class DevCluster:
         deadline = time.monotonic() + timeout_s
         for name in names or [member.name for member in self.members()]:
             self._poll(deadline, lambda: self._is_ready(name), lambda: f"{name} is not ready")  # noqa: B023 - called at once
-            self._say(f"{name} is ready")
+            self._on_progress(f"{name} is ready")
 
     def wait_settled(self, *, timeout_s: float = START_TIMEOUT_S) -> None:
         """Wait until every running member knows an owner for every partition."""
@@ -340,19 +344,22 @@ class DevCluster:
     def workers_ended(
         self, among: Sequence[str] = (), *, timeout_s: float = _WORKER_TIMEOUT_S
     ) -> list[str]:
-        """Members (default: of all) whose worker has ended; others have a moment to attach."""
+        """Return the members (default: among all) whose worker has exited.
+
+        First waits up to `timeout_s` for starting workers to attach or exit.
+        """
         deadline = time.monotonic() + timeout_s
         members = [self.member(name) for name in among] or self.members()
         names = [member.name for member in members if member.worker is not None]
-        while time.monotonic() < deadline and any(map(self._worker_starts, names)):
+        while time.monotonic() < deadline and any(map(self._worker_is_starting, names)):
             time.sleep(_POLL_S)
         return [name for name in names if not runs(self.member(name).worker)]
 
-    # --- inside ---
+    # --- internals ---
 
     @contextlib.contextmanager
     def _changing(self) -> Iterator[ClusterState]:
-        """Change what is remembered; also kept when the change fails half way."""
+        """Lock and yield the state, then save it, even if the block raises."""
         with self.files.locked():
             state = self.files.load()
             self.files.check_no_copy(state)
@@ -370,7 +377,7 @@ class DevCluster:
         self._start_workers([first, *others])
 
     def _create(self, arguments: Sequence[str], *, founding: bool) -> str:
-        """Remember a new member and start its sidecar."""
+        """Add a new member to the state, start its sidecar and return its name."""
         with self._changing() as state:
             state.members_ever += 1
             name = f"m{state.members_ever}"
@@ -381,7 +388,7 @@ class DevCluster:
             member.sidecar = launching.start_sidecar(
                 self.files, state, member, command=self._sidecar_command, founding=founding
             )
-        self._say(f"{name} started")
+        self._on_progress(f"{name} started")
         return name
 
     def _await_addresses(self, names: Sequence[str], deadline: float) -> None:
@@ -393,7 +400,7 @@ class DevCluster:
     def _start_workers(self, names: Sequence[str]) -> None:
         deadline = time.monotonic() + _WORKER_END_S
         for member in map(self.member, names):
-            if not runs(member.worker):  # once it is replaced, nobody finds its children
+            if not runs(member.worker):  # its children cannot be found once it is replaced
                 end_orphans(self.files, member, deadline)
         with self._changing() as state:
             for name in names:
@@ -408,14 +415,14 @@ class DevCluster:
         if not runs(member.sidecar):
             log = self.files.log(name, "sidecar")
             raise DevClusterError(
-                f"the sidecar of {name} does not run", hint=launching.log_tail(log)
+                f"the sidecar of {name} is not running", hint=launching.log_tail(log)
             )
         try:
             return self.status(name).state == "ready"
         except CliError:
             return False
 
-    def _worker_starts(self, name: str) -> bool:
+    def _worker_is_starting(self, name: str) -> bool:
         try:
             attached = self.status(name).worker_attached
         except CliError:
@@ -433,7 +440,7 @@ class DevCluster:
         return f"{name} still sees {self._unsettled(name)} partitions without an owner"
 
     def _reported(self, helper: str, name: str) -> admin_pb2.Member | None:
-        """What the cluster says about the member called `name`, None if it has none."""
+        """Return member `name` as listed by member `helper`, or None if it is not listed."""
         with self.admin(helper) as admin:
             reply = admin.call(admin.stub.ListMembers, admin_pb2.ListMembersRequest())
         return next((item for item in reply.members if item.name == name), None)
@@ -446,21 +453,21 @@ class DevCluster:
         member = state.members.get(name)
         if member is None:
             known = ", ".join(state.members) or "none"
-            raise DevClusterError(f"no local member is called {name}", hint=f"There are: {known}.")
+            raise DevClusterError(f"no local member is called {name}", hint=f"Members: {known}.")
         return member
 
     def _signal_running(self, name: str, part: Part, number: signal.Signals) -> None:
         member = self.member(name)
         if not any(runs(process) for _, process in processes_of(member, part)):
             what = name if part is Part.ALL else f"the {part} of {name}"
-            raise DevClusterError(f"{what} does not run")
+            raise DevClusterError(f"{what} is not running")
         signal_parts(self.files, member, part, number)
 
     def _await_end(self, member: MemberState, part: Part, timeout_s: float) -> None:
         for kind, process in processes_of(member, part):
             if not wait_ended(process, timeout_s):
                 raise DevClusterError(
-                    f"the {kind} of {member.name} (pid {process.pid}) did not end in time",
+                    f"the {kind} of {member.name} (pid {process.pid}) did not exit in time",
                     hint=launching.log_tail(self.files.log(member.name, kind)),
                 )
 
@@ -468,7 +475,7 @@ class DevCluster:
         while not done():
             if time.monotonic() >= deadline:
                 raise DevClusterError(
-                    f"{describe()}, and the time for it is over",
+                    f"timed out: {describe()}",
                     hint=f"The logs are in {self.files.directory / 'members'}.",
                 )
             time.sleep(_POLL_S)

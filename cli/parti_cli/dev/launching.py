@@ -1,4 +1,4 @@
-"""How a sidecar or a worker of the local cluster is started: command, environment, first words."""
+"""Start the sidecars and workers of a local cluster: commands, ports and environment."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ __all__ = [
     "wait_for_addresses",
 ]
 
-# -P: a module of the folder in which somebody works, say queue.py, is not Python's own.
+# -P keeps a file in the user's folder, such as queue.py, from shadowing the standard library.
 OWN_PROGRAM = (sys.executable, "-P", "-m")
 SIDECAR_COMMAND = (*OWN_PROGRAM, "parti_sidecar.main")
 _HOST = "127.0.0.1"
 _PORTS_PER_MEMBER = 10
-# Below the ports that the kernel gives away, which it might do while a worker is not running.
+# Below the kernel's ephemeral range, so that the port stays free while its worker is down.
 _WORKER_PORTS = range(30_000, 32_768)
-_UNBUFFERED = {"PYTHONUNBUFFERED": "1"}  # else prints reach the log late, and after a kill never
+_UNBUFFERED = {"PYTHONUNBUFFERED": "1"}  # buffered output is logged late, or lost on a kill
 _MARK = "_PARTI_DEV_WORKER"
 _POLL_S = 0.02
 _TAIL_LINES = 8
@@ -45,14 +45,14 @@ _TAIL_BYTES = 8192
 
 
 def planned_addresses(base_port: int, number: int) -> Addresses:
-    """Four fixed ports of the member with this number, or port 0: any free one."""
+    """Return the four addresses of member `number`; without a base port, all use port 0."""
     first = base_port + _PORTS_PER_MEMBER * (number - 1) if base_port else 0
     ports = [first + offset if first else 0 for offset in range(4)]
     return Addresses(*(f"{_HOST}:{port}" for port in ports))
 
 
 def planned_worker_port(state: ClusterState) -> int:
-    """Where the worker of the newest member is to listen; 0 unless it is an HTTP server."""
+    """Choose the port for the newest member's HTTP worker; return 0 for other kinds of worker."""
     if not state.http_path:
         return 0
     if state.base_port:
@@ -65,9 +65,9 @@ def planned_worker_port(state: ClusterState) -> int:
 
 
 def check_common_flags(flags: Sequence[str], members: int) -> None:
-    """Refuse what members cannot have in common; the wait for them would only run out."""
+    """Reject flags that members cannot share, which would otherwise cause a startup timeout."""
     if "--data-dir" in flags:
-        hint = "--dir says where the whole cluster is kept."
+        hint = "Use --dir to choose the directory of the whole cluster."
         raise DevClusterError("data_dir cannot be set: each member has its own", hint=hint)
     if "--name" in flags and members > 1:
         raise DevClusterError("name cannot be set: each member has its own")
@@ -81,7 +81,9 @@ def start_sidecar(
     command: Sequence[str],
     founding: bool,
 ) -> Process:
-    """Start the sidecar; the first of a new cluster is `founding`, all others join."""
+    """Start the member's sidecar. It bootstraps the cluster if `founding`, and joins it
+    otherwise.
+    """
     data = files.data_directory(member.name)
     data.mkdir(parents=True, exist_ok=True)
     files.address_file(member.name).unlink(missing_ok=True)
@@ -96,7 +98,8 @@ def start_sidecar(
     else:
         others = [other.addresses for other in state.members.values() if other is not member]
         flags += ["--join", ",".join(other.peer for other in others if other.chosen)]
-    # Paths among the settings mean what they meant to `up`; a sidecar without any runs anywhere.
+    # Run in the folder of `up`, for relative paths in the settings. If that folder is gone, a
+    # sidecar without such paths still starts.
     folder = state.worker_directory if os.access(state.worker_directory, os.X_OK) else None
     return spawn(
         [*command, *flags, *state.arguments, *member.arguments],
@@ -121,23 +124,27 @@ def start_worker(files: ClusterFiles, state: ClusterState, member: MemberState) 
     except OSError as error:
         program = state.worker_command[0]
         for_shell = program in ("cd", "source", "export") or set(program) & set("=~$")
-        hint = "No shell reads the command: write --worker \"sh -c '...'\"." if for_shell else ""
+        hint = (
+            "The command is not run by a shell: write --worker \"sh -c '...'\"."
+            if for_shell
+            else ""
+        )
         if error.filename == state.worker_directory:
             program += f" in {error.filename}"
         raise DevClusterError(f"cannot run {program}: {error.strerror}", hint=hint) from error
 
 
 def start_reloader(files: ClusterFiles) -> Process:
-    """Start what starts the workers again when their source changes."""
+    """Start the process that restarts the workers when their source files change."""
     return spawn(
         (*OWN_PROGRAM, "parti_cli.reloader", str(files.directory)),
         log=files.reload_log,
-        environment=os.environ,  # its workers get what the first ones got
+        environment=os.environ,  # restarted workers inherit the same environment
     )
 
 
 def application_environment(member: MemberState, tls_dir: str = "") -> dict[str, str]:
-    """Where an application beside this member finds its sidecar."""
+    """Return the environment through which an application finds this member's sidecar."""
     shown = {"PARTI_TLS_DIR": tls_dir} if tls_dir else {}
     return (
         os.environ
@@ -152,13 +159,15 @@ def application_environment(member: MemberState, tls_dir: str = "") -> dict[str,
 
 
 def import_path_environment() -> dict[str, str]:
-    """For programs of parti itself: the same modules as here, and no settings from outside."""
+    """Return the environment for parti's own subprocesses: our import path, no PARTI_*
+    variables.
+    """
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("PARTI_")}
     return inherited | {"PYTHONPATH": os.pathsep.join(path for path in sys.path if path)}
 
 
 def wait_for_addresses(files: ClusterFiles, member: MemberState, deadline: float) -> Addresses:
-    """The ports that the sidecar chose, once it listens."""
+    """Wait until the member's sidecar listens and return the addresses that it chose."""
     if member.addresses.chosen:
         return member.addresses
     while True:
@@ -169,17 +178,17 @@ def wait_for_addresses(files: ClusterFiles, member: MemberState, deadline: float
         log = files.log(member.name, "sidecar")
         if not is_running(member.sidecar):
             raise DevClusterError(
-                f"the sidecar of {member.name} ended while starting", hint=log_tail(log)
+                f"the sidecar of {member.name} exited during startup", hint=log_tail(log)
             )
         if time.monotonic() >= deadline:
             raise DevClusterError(
-                f"the sidecar of {member.name} does not listen yet", hint=log_tail(log)
+                f"the sidecar of {member.name} did not start listening in time", hint=log_tail(log)
             )
         time.sleep(_POLL_S)
 
 
 def log_tail(log: Path) -> str:
-    """The last words of a process and where to read the rest."""
+    """Return a message with the path of a log and its last lines."""
     try:
         with log.open("rb") as lines:
             lines.seek(max(0, log.stat().st_size - _TAIL_BYTES))

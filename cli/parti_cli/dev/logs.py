@@ -1,4 +1,4 @@
-"""The logs of a local cluster: of one process as they are, of several as one, in order of time."""
+"""Print the logs of a local cluster, merging several logs by time."""
 
 from __future__ import annotations
 
@@ -19,20 +19,22 @@ __all__ = ["PARTS", "check_members", "show_logs"]
 
 PARTS = ("sidecar", "worker")
 _FOLLOW_POLL_S = 0.2
-_TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+")  # as sidecars begin their lines
+_TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+")  # the timestamp that starts a sidecar's line
 
 
 class _Log:
-    """One file, read once from its beginning to whatever comes later."""
+    """An open log file that is read incrementally."""
 
     def __init__(self, path: Path, label: str) -> None:
         self.label = label
         self._path = path
         self._file: TextIO = path.open(encoding="utf-8", errors="replace")
-        self._begun = ""  # a line whose end is not written yet
+        self._partial_line = ""  # the last line, until its newline is written
 
     def last(self, lines: int) -> list[tuple[str, str]]:
-        """The last lines, each with its time, or that of the line before."""
+        """Return the last lines as (timestamp, text); a line without one gets the previous
+        line's.
+        """
         texts = [line.rstrip("\n") for line in deque(self._file, maxlen=lines)]
         times = [found[0] for text in texts if (found := _TIME.match(text))]
         written = datetime.fromtimestamp(self._path.stat().st_mtime, UTC)
@@ -44,33 +46,35 @@ class _Log:
             timed.append((at, text))
         return timed
 
-    def news(self) -> list[str]:
-        """The lines that came since."""
-        *whole, self._begun = (self._begun + self._file.read()).split("\n")
+    def new_lines(self) -> list[str]:
+        """Return the complete lines written since the last read."""
+        *whole, self._partial_line = (self._partial_line + self._file.read()).split("\n")
         return whole
 
     def close(self) -> None:
-        """Nothing is read any more."""
+        """Close the file."""
         self._file.close()
 
 
 def check_members(files: ClusterFiles, names: Sequence[str]) -> None:
-    """Complain of the first member that has no logs here."""
+    """Raise DevClusterError if there are no logs at all, or none for one of the names."""
     known = files.logged()
     if not known:
         raise files.absent()
     for name in names:
         if name not in known:
             text = f"no local member is called {name}"
-            raise DevClusterError(text, hint=f"There are: {', '.join(known)}.")
+            raise DevClusterError(text, hint=f"Members: {', '.join(known)}.")
 
 
 def show_logs(
     files: ClusterFiles, names: Sequence[str], parts: Sequence[str], *, lines: int, follow: bool
 ) -> None:
-    """Print the last lines of each log, then what comes; without names: of all members."""
+    """Print the last lines of the members' logs (default: all), and new lines if `follow` is
+    set.
+    """
     alone = len(names) == len(parts) == 1
-    logs = dict(_found(files, names, parts))
+    logs = dict(_open_logs(files, names, parts))
     if not logs:
         text = f"{', '.join(names or files.logged())} has no {' or '.join(parts)} log"
         raise DevClusterError(text, hint="Was it started with --worker?")
@@ -79,9 +83,9 @@ def show_logs(
         for _, text, label in timed if alone else sorted(timed, key=lambda line: line[0]):
             _print(text, "" if alone else label)
         while follow:
-            logs |= dict(_found(files, names, parts, logs))  # of members that came, a new cluster
+            logs |= dict(_open_logs(files, names, parts, logs))  # new members, or a new cluster
             for log in logs.values():
-                for text in log.news():
+                for text in log.new_lines():
                     _print(text, "" if alone else log.label)
             time.sleep(_FOLLOW_POLL_S)
     finally:
@@ -89,13 +93,13 @@ def show_logs(
             log.close()
 
 
-def _found(
+def _open_logs(
     files: ClusterFiles,
     names: Sequence[str],
     parts: Sequence[str],
     known: dict[int, _Log] | None = None,
 ) -> Iterator[tuple[int, _Log]]:
-    """The logs there are and that are not known yet, by what the disk calls them."""
+    """Open and yield (inode, log) for each existing log file that is not in `known`."""
     for name in names or files.logged():
         for part in parts:
             path = files.log(name, part)

@@ -1,4 +1,4 @@
-"""The processes of one local member: its sidecar, its worker, and what the worker has started."""
+"""The processes of one local member: its sidecar, its worker and the worker's children."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _POLL_S = 0.05
 
 
 class Part(StrEnum):
-    """Which processes of a member are meant."""
+    """Selects the processes of a member that an operation applies to."""
 
     ALL = "all"
     SIDECAR = "sidecar"
@@ -30,17 +30,17 @@ class Part(StrEnum):
 
 
 def runs(process: Process | None) -> bool:
-    """Whether it was started and lives."""
+    """Return whether the process was started and is alive."""
     return process is not None and is_running(process)
 
 
 def answers(process: Process | None) -> bool:
-    """Whether it lives and is not frozen."""
+    """Return whether the process is alive and not frozen."""
     return process is not None and is_running(process) and not is_paused(process)
 
 
 def processes_of(member: MemberState, part: Part) -> list[tuple[Part, Process]]:
-    """The worker first: it may want to tell its sidecar something when it ends."""
+    """Return the selected processes, worker first: it may need its sidecar while shutting down."""
     both = ((Part.WORKER, member.worker), (Part.SIDECAR, member.sidecar))
     return [
         (kind, process)
@@ -52,16 +52,17 @@ def processes_of(member: MemberState, part: Part) -> list[tuple[Part, Process]]:
 def signal_parts(
     files: ClusterFiles, member: MemberState, part: Part, number: signal.Signals
 ) -> None:
-    """Signal these processes with their children, also those that have outlived the worker."""
-    # The search comes last: a sidecar that is killed with its worker must not see it end first.
+    """Signal the selected processes and their children, including orphans of the worker."""
+    # Search for orphans last: a sidecar killed with its worker must not see the worker exit first.
     reached = {each.pid for _, each in processes_of(member, part) if send_signal(each, number)}
     if part is not Part.SIDECAR:
-        for group in _worker_groups(files, member) - reached:  # a second SIGTERM often means "now"
+        # a second SIGTERM often forces an exit
+        for group in _worker_groups(files, member) - reached:
             signal_group(group, number)
 
 
 def end_orphans(files: ClusterFiles, member: MemberState, deadline: float) -> None:
-    """Let the children of an ended worker end until the deadline, then kill them."""
+    """Wait until the deadline for the children of an exited worker, then kill those that remain."""
     while (groups := _worker_groups(files, member)) and time.monotonic() < deadline:
         time.sleep(_POLL_S)
     for group in groups:

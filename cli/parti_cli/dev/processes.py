@@ -1,9 +1,8 @@
-"""Start, recognise and end processes, also those an earlier program has started.
+"""Start, identify and signal processes, including those that an earlier program started.
 
-A pid alone is no identity: the kernel gives it to somebody else later. A process is therefore
-remembered as pid and start time, and no signal is ever sent unless both still match. Each process
-is started as the leader of its own group, so that a signal reaches what it has started as well
-and Ctrl-C at the terminal does not. Children that outlive it are recognised by its session together
+The kernel reuses pids, so a process is stored as pid and start time, and is signalled only if both
+still match. Each process leads its own process group, so that our signals reach its children and
+Ctrl-C at the terminal does not. Children that outlive it are recognised by its session id together
 with a mark in their environment.
 """
 
@@ -43,7 +42,7 @@ _children: dict[int, subprocess.Popen[bytes]] = {}
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """A process as it can be found again, by whoever reads this."""
+    """The identity of a process, which other programs can store and look up."""
 
     pid: int
     started: str  # differs between any two processes that ever had this pid
@@ -68,34 +67,34 @@ def spawn(
             start_new_session=True,
         )
     _children[child.pid] = child
-    # Nobody else reaps it, so even if it has ended already its pid is still its own.
+    # Only we can reap the child, so its pid cannot have been reused even if it has exited.
     return Process(child.pid, _started(child.pid))
 
 
 def identify(pid: int) -> Process | None:
-    """The process that has this pid now."""
+    """Return the process that currently has this pid, or None."""
     started = _started(pid)
     return Process(pid, started) if started else None
 
 
 def is_running(process: Process) -> bool:
-    """Whether it is alive; paused counts as alive, ended but not yet reaped does not."""
+    """Return whether the process is alive. A paused process counts; a zombie does not."""
     child = _children.get(process.pid)
     if child is None:
         return _started(process.pid) == process.started and _state(process.pid) != "Z"
-    if child.poll() is None:  # until then a thread of it may still hold its files and ports
+    if child.poll() is None:  # until it is reaped, its threads may hold files and ports
         return _started(process.pid) == process.started
-    _children.pop(process.pid, None)  # another thread may have seen it first
+    _children.pop(process.pid, None)  # another thread may have removed it already
     return False
 
 
 def is_paused(process: Process) -> bool:
-    """Whether it was stopped by SIGSTOP."""
+    """Return whether the process is stopped by SIGSTOP."""
     return is_running(process) and _state(process.pid) == "T"
 
 
 def send_signal(process: Process, number: signal.Signals) -> bool:
-    """Signal the process and its group; False if it has ended."""
+    """Signal the process and its group; return False if it has exited."""
     if not is_running(process):
         return False
     try:
@@ -106,15 +105,16 @@ def send_signal(process: Process, number: signal.Signals) -> bool:
 
 
 def marked_groups(leader: Process, mark: bytes) -> set[int]:
-    """The groups in its session in which a process has `mark`, NAME=VALUE, in its environment.
+    """Return the process groups in the leader's session that have `mark` in an environment.
 
-    The session alone proves nothing once its leader has ended: the number may have been used again.
-    The mark alone would include daemons, which others may use. Without /proc none is found.
+    `mark` is NAME=VALUE. The session id alone may have been reused after its leader exited. The
+    mark alone would include daemons, which other programs may be using. Without /proc the result is
+    empty.
     """
     groups = set()
     with contextlib.suppress(FileNotFoundError):
         for entry in Path("/proc").iterdir():
-            with contextlib.suppress(OSError):  # it has ended, or is another user's
+            with contextlib.suppress(OSError):  # it has exited, or belongs to another user
                 inside = entry.name.isdecimal() and os.getsid(int(entry.name)) == leader.pid
                 if inside and mark in (entry / "environ").read_bytes().split(b"\0"):
                     groups.add(os.getpgid(int(entry.name)))
@@ -128,7 +128,7 @@ def signal_group(group: int, number: signal.Signals) -> None:
 
 
 def wait_ended(process: Process, timeout_s: float) -> bool:
-    """Wait until it has ended; False if it has not within the time."""
+    """Wait until the process has exited; return False on timeout."""
     deadline = time.monotonic() + timeout_s
     while is_running(process):
         if time.monotonic() >= deadline:
@@ -142,11 +142,11 @@ def _stat(pid: int) -> list[str]:
         text = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
     except OSError:
         return []
-    return text.rpartition(")")[2].split()  # the command before it may hold anything
+    return text.rpartition(")")[2].split()  # the command name may contain ")" and spaces
 
 
 def _started(pid: int) -> str:
-    """When the process was started; empty if there is none."""
+    """Return the start time of the process as text, or "" if there is no such process."""
     if sys.platform != "linux":
         return _ps(pid, "lstart")
     fields = _stat(pid)

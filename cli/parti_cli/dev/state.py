@@ -1,12 +1,12 @@
-"""What is remembered of a local cluster in its directory: one JSON file, guarded by a lock.
+"""The state of a local cluster in its directory: one JSON file, guarded by a lock.
 
     DIR/cluster.json             the members with their processes and addresses
-    DIR/cluster.origin           where DIR was when that was written: it may be moved or copied
-    DIR/lock                     held by whoever changes the cluster, for the time of the change
+    DIR/cluster.origin           the path of DIR at the last write, to detect a move or copy
+    DIR/lock                     held while a command changes the cluster
     DIR/tls                      the certificate of `up --tls`
-    DIR/reload.log               what the process of `up --reload` has to complain about
+    DIR/reload.log               errors of the `up --reload` process
     DIR/members/NAME/data        the data directory of the sidecar
-    DIR/members/NAME/*.log       what the sidecar and the worker wrote
+    DIR/members/NAME/*.log       the output of the sidecar and the worker
     DIR/members/NAME/worker.mark the variable by which the worker's children are recognised
 
 The file is replaced as a whole, so a reader never sees half of it and needs no lock.
@@ -51,7 +51,7 @@ _CERTIFICATES = "tls"
 
 @dataclass(frozen=True, slots=True)
 class Addresses:
-    """Where the four servers of a sidecar listen, as `host:port`."""
+    """The `host:port` addresses of a sidecar's four servers."""
 
     app: str
     peer: str
@@ -69,11 +69,11 @@ class MemberState:
     """One member of the local cluster."""
 
     name: str
-    arguments: list[str]  # flags of its sidecar beyond those every member has
+    arguments: list[str]  # sidecar flags for this member only
     addresses: Addresses
     sidecar: Process | None = None
     worker: Process | None = None
-    worker_port: int = 0  # of a worker that is an HTTP server
+    worker_port: int = 0  # 0 unless the worker is an HTTP server
 
 
 @dataclass(slots=True)
@@ -84,14 +84,14 @@ class ClusterState:
     arguments: list[str]  # flags that every sidecar of this cluster gets
     worker_command: list[str]  # empty: no application is started beside the sidecars
     base_port: int  # 0: free ports are chosen
-    members_ever: int = 0  # numbers names and ports; never goes back
+    members_ever: int = 0  # count of members ever added; determines names and ports
     members: dict[str, MemberState] = field(default_factory=dict)
-    worker_directory: str = ""  # where all processes start; empty: where the command is given
-    reloader: Process | None = None  # starts the workers again when their source changes
-    http_path: str = ""  # not empty: the workers are HTTP servers, and take messages here
+    worker_directory: str = ""  # working directory of all processes; empty: the current one
+    reloader: Process | None = None  # restarts the workers when their source changes
+    http_path: str = ""  # the path to which messages are posted, if the workers are HTTP servers
 
     def tls_dir(self, member: MemberState) -> str:
-        """Where the certificate for this member's admin API lies; empty: it wants none."""
+        """Return the certificate folder for this member's admin API, or "" if it has no TLS."""
         flags = [*self.arguments, *member.arguments]
         found = [value for flag, value in pairwise(flags) if flag == "--tls-dir"]
         if not found or not found[-1]:
@@ -100,7 +100,7 @@ class ClusterState:
 
 
 def current_folder() -> Path:
-    """Where the command is given; a switch of branches may delete that under a shell."""
+    """Return the working directory, or raise if it was deleted (for example by a git checkout)."""
     try:
         return Path.cwd()
     except FileNotFoundError:
@@ -109,10 +109,10 @@ def current_folder() -> Path:
 
 
 def nearest_directory(*, remains_count: bool = False) -> Path:
-    """The default directory here, or that of the nearest folder above that has a cluster.
+    """Return the nearest cluster directory in or above the current folder, else the default here.
 
-    With `remains_count`, logs and data of an ended cluster are enough. What belongs to another
-    user is passed by, as git does: its commands would run in the name of this one.
+    With `remains_count`, the logs and data of a stopped cluster also match. Like git, skip
+    directories owned by another user: their worker command would run as the current user.
     """
     here = current_folder()
     for folder in (here, *here.parents):
@@ -133,79 +133,83 @@ class ClusterFiles:
         self._origin = self._path.with_suffix(".origin")
 
     def exists(self) -> bool:
-        """Whether a cluster is remembered here."""
+        """Return whether the directory has a state file."""
         return self._path.exists()
 
     def has_remains(self) -> bool:
-        """Whether there are logs and data, of a cluster that runs or of one that has ended."""
+        """Return whether the directory has logs and data, of a running or a stopped cluster."""
         return bool(self.logged())
 
     def command(self, name: str, arguments: str = "") -> str:
-        """A command of `parti dev` for this cluster, as people can type it."""
+        """Return a `parti dev` command line for this cluster, with --dir if that is needed."""
         words = ["parti dev", name]
         try:
             is_found = self.directory == nearest_directory().resolve()
-        except DevClusterError:  # nothing is found from a deleted folder
+        except DevClusterError:  # the current folder was deleted
             is_found = False
         if not is_found:
             words.append(f"--dir {shlex.quote(str(self.directory))}")
         return " ".join([*words, arguments] if arguments else words)
 
     def member_directory(self, name: str) -> Path:
-        """Everything of one member."""
+        """Return the directory with the member's logs and data."""
         return self.directory / _MEMBERS / name
 
     def data_directory(self, name: str) -> Path:
-        """The sidecar's disk."""
+        """Return the data directory of the member's sidecar."""
         return self.member_directory(name) / "data"
 
     def address_file(self, name: str) -> Path:
-        """Where a sidecar that listens names its ports."""
+        """Return the file to which the sidecar writes its addresses once it listens."""
         return self.data_directory(name) / "addresses.json"
 
     def chosen_addresses(self, name: str) -> Addresses | None:
-        """What that file says; None while it is absent or being written."""
+        """Read the sidecar's address file; return None while it is absent or incomplete."""
         try:
             return Addresses(**json.loads(self.address_file(name).read_text(encoding="utf-8")))
         except (OSError, ValueError):
             return None
 
     def log(self, name: str, part: str) -> Path:
-        """What the `sidecar` or the `worker` of a member wrote."""
+        """Return the path of the member's `sidecar` or `worker` log."""
         return self.member_directory(name) / f"{part}.log"
 
     def worker_mark(self, name: str) -> Path:
-        """Holds NAME=VALUE of a variable that only the latest worker and its children have."""
+        """Return the file with the NAME=VALUE that identifies the latest worker and its
+        children.
+        """
         return self.member_directory(name) / "worker.mark"
 
     def logged(self) -> list[str]:
-        """Names of the members that have logs here, also after the end of the cluster."""
+        """Return the names of the members that have logs here, even if the cluster is down."""
         names = (path.name for path in (self.directory / _MEMBERS).glob("m*"))
         return sorted((name for name in names if name[1:].isdecimal()), key=lambda n: int(n[1:]))
 
     @property
     def certificates(self) -> Path:
-        """The certificate of `up --tls`."""
+        """The certificate folder of `up --tls`."""
         return self.directory / _CERTIFICATES
 
     @property
     def reload_log(self) -> Path:
-        """What the process that starts workers again has to complain about."""
+        """The log file of the reloader process."""
         return self.directory / _RELOAD_LOG
 
     def load(self) -> ClusterState:
-        """What is remembered; an error that says what to do if nothing is."""
+        """Read the state file, adjusting for a moved or copied directory. Raises
+        DevClusterError.
+        """
         state = self._read()
         if (former := self._former()) is not None:
             self._relocate(state, former)
             _disown(state, self._original())
         for member in state.members.values():
-            if not member.addresses.chosen:  # whoever waited for them may have been interrupted
+            if not member.addresses.chosen:  # the command that waited for them was interrupted
                 member.addresses = self.chosen_addresses(member.name) or member.addresses
         return state
 
     def check_no_copy(self, state: ClusterState) -> None:
-        """Refuse if what is started here would join the cluster that this one was copied from."""
+        """Raise if this directory is a copy of a running cluster, which its members would join."""
         original = self._original()
         ours = {member.addresses for member in state.members.values()}
         for member in original.members.values() if original else ():
@@ -217,7 +221,7 @@ class ClusterFiles:
                 )
 
     def _former(self) -> Path | None:
-        """Where this directory was before it was moved or copied."""
+        """Return this directory's previous path if it was moved or copied, else None."""
         try:
             text = os.fsdecode(self._origin.read_bytes())
         except OSError:  # older versions do not write it
@@ -231,7 +235,7 @@ class ClusterFiles:
         former = self._former()
         try:
             return ClusterFiles(former)._read() if former else None  # noqa: SLF001 - same class
-        except DevClusterError:  # it was moved, or has ended
+        except DevClusterError:  # the directory was moved, or the original is down
             return None
 
     def _relocate(self, state: ClusterState, former: Path) -> None:
@@ -258,14 +262,14 @@ class ClusterFiles:
         return self._parse(document)
 
     def absent(self) -> DevClusterError:
-        """There is no cluster, and what to do about it."""
+        """Return the error for a directory without a cluster."""
         hint = f"Start one with `{self.command('up')}`, or name its directory with --dir."
         if self.has_remains():
             hint += f" `{self.command('down', '--wipe')}` deletes what the last one left."
         return DevClusterError(f"there is no local cluster in {self.directory}", hint=hint)
 
     def save(self, state: ClusterState) -> None:
-        """Replace what is remembered."""
+        """Replace the state file atomically, and record the directory's path."""
         document = {"format": _FORMAT, **asdict(state)}
         temporary = self._path.with_suffix(".new")
         temporary.write_text(json.dumps(document, indent=2) + "\n", encoding="utf-8")
@@ -274,12 +278,14 @@ class ClusterFiles:
             self._origin.write_bytes(os.fsencode(self.directory.resolve()))
 
     def forget(self) -> None:
-        """Nothing runs any more; logs and data stay until the next cluster starts here."""
+        """Delete the state file; logs and data stay until the next cluster starts here."""
         self._path.unlink()
         self._origin.unlink(missing_ok=True)
 
     def wipe(self) -> None:
-        """Delete what an earlier cluster left here. With `--dir .` the rest is somebody's own."""
+        """Delete an earlier cluster's logs and data. Other files stay: with `--dir .` they are the
+        user's.
+        """
         self.reload_log.unlink(missing_ok=True)
         try:
             for name in self.logged():
@@ -292,7 +298,7 @@ class ClusterFiles:
             (self.directory / _MEMBERS).rmdir()
 
     def hide_from_git(self) -> None:
-        """Keep logs and data out of `git add .`, unless the directory holds other things, too."""
+        """Write a .gitignore for the directory, unless it also holds the user's files."""
         ignore = self.directory / ".gitignore"
         ours = {_STATE, _LOCK, _RELOAD_LOG, _MEMBERS, _CERTIFICATES}
         if not ignore.exists() and {each.name for each in self.directory.iterdir()} <= ours:
@@ -300,7 +306,7 @@ class ClusterFiles:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Keep every other program, and thread, from changing the cluster meanwhile."""
+        """Hold the lock that keeps other processes and threads from changing the cluster."""
         try:
             self.directory.mkdir(parents=True, exist_ok=True)
             descriptor = os.open(self.directory / "lock", os.O_RDWR | os.O_CREAT, 0o644)
@@ -308,12 +314,12 @@ class ClusterFiles:
             text = f"cannot write to {self.directory}: {error.strerror}"
             raise DevClusterError(text, hint="Name another directory with --dir.") from error
         try:
-            self._take(descriptor)
+            self._acquire(descriptor)
             yield
         finally:
             os.close(descriptor)
 
-    def _take(self, descriptor: int) -> None:
+    def _acquire(self, descriptor: int) -> None:
         deadline = time.monotonic() + _LOCK_WAIT_S
         while True:
             try:
@@ -322,7 +328,7 @@ class ClusterFiles:
                 if time.monotonic() >= deadline:
                     raise DevClusterError(
                         f"another program is changing the cluster in {self.directory}",
-                        hint="Wait until it has ended, or use another --dir.",
+                        hint="Wait until it has finished, or use another --dir.",
                     ) from None
                 time.sleep(_LOCK_POLL_S)
             else:
@@ -342,16 +348,17 @@ class ClusterFiles:
     def _unreadable(self, reason: str) -> DevClusterError:
         return DevClusterError(
             f"{self._path} cannot be used: {reason}",
-            hint=f"End its processes by hand if any are left, then delete {self.directory}.",
+            hint=f"Kill any of its processes that are left, then delete {self.directory}.",
         )
 
 
 def _disown(copy: ClusterState, original: ClusterState | None) -> None:
-    """Forget the processes that belong to the original."""
+    """Remove from a copied state the processes that belong to the original cluster."""
     if original is None:
         return
     if copy.reloader is not None and copy.reloader == original.reloader:
-        copy.reloader = Process(copy.reloader.pid, "never")  # the copy wants one of its own
+        # matches no process, so the copy starts its own
+        copy.reloader = Process(copy.reloader.pid, "never")
     for name in copy.members.keys() & original.members.keys():
         ours, theirs = copy.members[name], original.members[name]
         ours.sidecar = None if ours.sidecar == theirs.sidecar else ours.sidecar

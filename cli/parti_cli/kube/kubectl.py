@@ -1,7 +1,7 @@
-"""What this program asks of `kubectl`: one JSON answer, some text, or a forwarded port.
+"""Run `kubectl` to get JSON, text or a forwarded port.
 
-`kubectl` itself finds the cluster, the credentials and the way to the pods, as the person who runs
-it has set up; so the plugin needs no Kubernetes library and has no rights of its own.
+`kubectl` uses the user's own kubeconfig and credentials, so the plugin needs no Kubernetes library
+and no permissions of its own.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from parti_cli.errors import CannotConnectError, CliError, UsageError
 
 __all__ = ["CALL_TIMEOUT_S", "PARTI_CLUSTERS", "Kubectl"]
 
-# With its group: another CRD may have the same short name.
+# Fully qualified, because another CRD may have the same short name.
 PARTI_CLUSTERS = "particlusters.parti.dev"
 CALL_TIMEOUT_S = 30.0
 _FORWARD_TIMEOUT_S = 15.0
@@ -39,18 +39,18 @@ _FORWARDING = re.compile(r"Forwarding from 127\.0\.0\.1:(\d+)")
 
 @dataclass(frozen=True, slots=True)
 class Kubectl:
-    """`kubectl` with the options that say which cluster and which namespace."""
+    """Runs `kubectl` with a fixed namespace, context and kubeconfig."""
 
     namespace: str = ""
     context: str = ""
     kubeconfig: str = ""
 
     def get(self, *arguments: str) -> Any:
-        """The JSON document of `kubectl get ARGUMENTS`."""
+        """Run `kubectl get ARGUMENTS` and return the parsed JSON."""
         return json.loads(self.text("get", *arguments, "-o", "json"))
 
     def text(self, *arguments: str) -> str:
-        """What a call prints. Raises CliError with the words of kubectl."""
+        """Run kubectl and return its stdout. Raises CliError with its stderr if it fails."""
         try:
             done = subprocess.run(
                 self._command(arguments),
@@ -66,24 +66,25 @@ class Kubectl:
                 hint="Does `kubectl get nodes` work?",
             ) from error
         if done.returncode:
-            raise CliError(done.stderr.strip() or f"kubectl ended with {done.returncode}")
+            raise CliError(done.stderr.strip() or f"kubectl exited with code {done.returncode}")
         return done.stdout
 
     def pods_of(self, cluster: str) -> list[Any]:
-        """The pods of a PartiCluster, those that are ready first."""
+        """Return the pods of a PartiCluster, ready ones first."""
         selector = self.get(PARTI_CLUSTERS, cluster).get("status", {}).get("selector", "")
         if not selector:
             raise CliError(
-                f"particluster/{cluster} has no pods yet: its operator has not looked at it",
-                hint="Is the operator running? `kubectl describe particluster` tells.",
+                f"particluster/{cluster} has no pods yet: the operator has not reconciled it",
+                hint="Is the operator running? See `kubectl describe particluster`.",
             )
         pods = self.get("pods", "-l", selector)["items"]
         return sorted(pods, key=lambda pod: (not _is_ready(pod), pod["metadata"]["name"]))
 
     @contextlib.contextmanager
     def admin_access(self, cluster: str) -> Iterator[tuple[str, str]]:
-        """The admin API of one of its pods, reachable here while the context lasts, and a folder
-        with the certificate to show there; that is empty if there is none.
+        """Forward the admin port of one of the cluster's pods; yield (address, certificate folder).
+
+        The folder is "" if there is no client certificate.
         """
         with (
             self._reached(cluster, _ADMIN_PORT) as (address, pod),
@@ -96,7 +97,7 @@ class Kubectl:
 
     @contextlib.contextmanager
     def app_address(self, cluster: str) -> Iterator[str]:
-        """The same for the app API, which asks for no certificate."""
+        """Forward the app port of one of the cluster's pods and yield the local address."""
         with self._reached(cluster, _APP_PORT) as (address, _):
             yield address
 
@@ -116,10 +117,12 @@ class Kubectl:
         raise failure
 
     def _certificate(self, cluster: str, mounted: str) -> dict[str, bytes]:
-        """The files for people, if they fit the pod. The members' key is never fetched.
+        """Return the files of the admin Secret, or {} if they are unavailable or do not fit the
+        pod.
 
-        The operator's Secrets are there before pods encrypt by them, and stay afterwards. Who may
-        not read a Secret goes on without: perhaps the members want to see none.
+        The members' key is never fetched. The operator's Secrets exist before and after pods use
+        them, so the mounted Secret decides. If the user may not read the Secret, continue without a
+        certificate: the members may not require one.
         """
         if not mounted:
             return {}
@@ -127,12 +130,14 @@ class Kubectl:
         try:
             found = self.text("get", "secret", name, "--ignore-not-found", "-o", "json")
         except CliError as error:
-            output.note(f"goes on without a certificate: {error.message}")
+            output.note(f"continuing without a certificate: {error.message}")
             return {}
         secret = json.loads(found.strip() or "{}")
         data = secret.get("data", {})
         has_own_ca = mounted not in (f"{cluster}-tls", f"{cluster}-parti-tls")
-        if (has_own_ca and _is_of_operator(secret)) or any(file not in data for file in _TLS_FILES):
+        if (has_own_ca and _is_managed_by_operator(secret)) or any(
+            file not in data for file in _TLS_FILES
+        ):
             return {}
         return {file: base64.b64decode(data[file]) for file in _TLS_FILES}
 
@@ -173,13 +178,13 @@ class Kubectl:
 
 
 def _mounted_secret(pod: Any) -> str:
-    """The Secret with the certificate of its sidecar; empty if it speaks without TLS."""
+    """Return the name of the Secret with the sidecar's certificate, or "" if it has no TLS."""
     volumes = (one for one in pod.get("spec", {}).get("volumes", []) if one["name"] == _TLS_VOLUME)
     sources = (each for one in volumes for each in one.get("projected", {}).get("sources", []))
     return next((each["secret"]["name"] for each in sources if "secret" in each), "")
 
 
-def _is_of_operator(secret: Any) -> bool:
+def _is_managed_by_operator(secret: Any) -> bool:
     labels = secret.get("metadata", {}).get("labels", {})
     return bool(labels.get("app.kubernetes.io/managed-by") == "parti-operator")
 
@@ -190,21 +195,21 @@ def _is_ready(pod: Any) -> bool:
 
 
 def _forwarded_port(lines: queue.SimpleQueue[str | None], pod: str) -> int:
-    said = ""
+    last_line = ""
     with contextlib.suppress(queue.Empty):
         while (line := lines.get(timeout=_FORWARD_TIMEOUT_S)) is not None:
             found = _FORWARDING.search(line)
             if found:
                 return int(found[1])
-            said = line.strip() or said
+            last_line = line.strip() or last_line
     raise CannotConnectError(
-        f"cannot reach pod/{pod}: {said or 'kubectl port-forward says nothing'}",
-        hint="Is the pod running? May you port-forward to it?",
+        f"cannot reach pod/{pod}: {last_line or 'no output from kubectl port-forward'}",
+        hint="Is the pod running? Are you allowed to port-forward to it?",
     )
 
 
 def _read(process: subprocess.Popen[str], lines: queue.SimpleQueue[str | None]) -> None:
-    """Read all that kubectl prints, also what nobody waits for: it must never block."""
+    """Copy kubectl's output to `lines` until EOF, so that it never blocks on a full pipe."""
     assert process.stdout is not None, "a pipe was asked for"
     with process.stdout:
         for line in process.stdout:

@@ -1,4 +1,4 @@
-"""A report about the cluster of a PartiCluster: one zip file of texts, for somebody far away."""
+"""`kubectl parti report`: collect the diagnostics of a PartiCluster in one zip file."""
 
 from __future__ import annotations
 
@@ -23,13 +23,16 @@ _LOG_LINES = 5_000
 _OPERATOR = "app.kubernetes.io/name=parti-operator"
 _KINDS = "statefulsets,services,poddisruptionbudgets,configmaps,persistentvolumeclaims,pods"
 
-# The name of a file of the report, and how to get its text.
+# Adds a file to the report, given its name and a function that returns its text.
 _Add = Callable[[str, Callable[[], str]], None]
 
 
 def write_report(kubectl: Kubectl, cluster: str, target: Path) -> list[str]:
-    """Write what can be had; gives the names of what could not. Raises CliError if nothing can."""
-    # Without a status the operator's log is needed most.
+    """Write the report and return the names of the files that could not be collected.
+
+    Raises CliError if the PartiCluster or its pods cannot be read.
+    """
+    # Tolerate a missing status: that is when the operator's log is needed most.
     status = kubectl.get(PARTI_CLUSTERS, cluster).get("status", {})
     selector = status.get("selector") or f"parti.dev/cluster={cluster}"
     pods = kubectl.get("pods", "-l", selector)["items"]
@@ -49,7 +52,7 @@ def write_report(kubectl: Kubectl, cluster: str, target: Path) -> list[str]:
         )
         add("objects.yaml", lambda: kubectl.text("get", _KINDS, "-l", selector, "-o", "yaml"))
         add("events.txt", lambda: kubectl.text("get", "events", "--sort-by=.lastTimestamp"))
-        add("admin.json", lambda: _asked(kubectl, cluster))
+        add("admin.json", lambda: _admin_json(kubectl, cluster))
         for pod in pods:
             _add_logs(kubectl, pod, "logs", add)
         _add_operator(kubectl, str(status.get("operator", "")), add)
@@ -57,7 +60,7 @@ def write_report(kubectl: Kubectl, cluster: str, target: Path) -> list[str]:
 
 
 def _add_operator(kubectl: Kubectl, operator: str, add: _Add) -> None:
-    """The logs of the operator, of which the status names the namespace."""
+    """Add the operator's logs. `operator` is status.operator, which starts with its namespace."""
     namespace = operator.partition("/")[0]
     home = replace(kubectl, namespace=namespace) if namespace else kubectl
     everywhere = [] if namespace else ["--all-namespaces"]
@@ -89,8 +92,8 @@ def _add_logs(kubectl: Kubectl, pod: Any, folder: str, add: _Add) -> None:
             add(f"{folder}/{name}/{container}.before.log", before)
 
 
-def _asked(kubectl: Kubectl, cluster: str) -> str:
-    """What one member says of itself, of all members and of all partitions."""
+def _admin_json(kubectl: Kubectl, cluster: str) -> str:
+    """Return one member's status, member list, partition table and plan as JSON."""
     with (
         kubectl.admin_access(cluster) as (address, folder),
         AdminConnection(address, CALL_TIMEOUT_S, folder) as admin,

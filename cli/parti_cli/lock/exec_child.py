@@ -1,10 +1,10 @@
-"""Becomes a command that dies with the program that keeps its lock, also when that is killed -9.
+"""Execute a command that is killed when `parti lock` dies, even by SIGKILL.
 
-`python -I -S tether.py PARENT COMMAND...`: asks the kernel (Linux) for a SIGKILL at the death of
-the parent, and then becomes COMMAND. It is a program of its own, with the standard library alone,
-because after a fork in a process with threads no Python code may run.
+`python -I -S exec_child.py PARENT COMMAND...` sets the parent-death signal (Linux) and then
+executes COMMAND. It is a separate program that uses only the standard library, because no Python
+code may run after a fork in a process with threads.
 
-What the command has started itself is not reached; for that there is the fencing token.
+The command's own children are not killed; the fencing token protects against them.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import signal
 import sys
 from collections.abc import Mapping, Sequence
 
-CANNOT_RUN = 126  # what a shell gives for this
+CANNOT_RUN = 126  # the shell's exit code for a command that cannot be executed
 
 _PR_SET_PDEATHSIG = 1
 
@@ -31,11 +31,11 @@ def become(command: Sequence[str], environment: Mapping[str, str]) -> None:
 
 
 def main() -> None:
-    """Tether this process, then become the command."""
+    """Set the parent-death signal, then execute the command."""
     parent, command = int(sys.argv[1]), sys.argv[2:]
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
-        if os.getppid() != parent:  # it died before it could be noticed
+        if os.getppid() != parent:  # the parent died before the signal was set
             os.kill(os.getpid(), signal.SIGKILL)
     try:
         become(command, os.environ)

@@ -1,4 +1,4 @@
-"""Scripts that cannot start. The kernel says "No such file" of them, although they are there."""
+"""Diagnose scripts with a broken #! line, for which the kernel only reports "No such file"."""
 
 from __future__ import annotations
 
@@ -18,14 +18,17 @@ _INTERPRETER = re.compile(rb"#![ \t]*(/\S+)\s")
 
 
 def explain_script(program: str) -> None:
-    """Say why its first line keeps the program from starting; the attempt gives the exit code."""
+    """Print a note if the program's #! line will keep it from starting.
+
+    This does not raise: the caller still tries to run it, which determines the exit code.
+    """
     line = _first_line(program)
     interpreter = _INTERPRETER.match(line)
     if line.startswith(codecs.BOM_UTF8 + b"#!"):
         why = "it begins with a byte order mark; save it as UTF-8 without BOM"
     elif _NAME_ENDS_IN_CR.match(line):
         why = "it has Windows line endings (CRLF); save it with LF"
-    # Without a slash, the search of PATH goes on to the next program of that name.
+    # Without a slash, the PATH search would continue to the next program of that name.
     elif "/" in program and interpreter and not os.access(interpreter[1], os.F_OK):
         why = f"its first line names {os.fsdecode(interpreter[1])}, which does not exist"
     else:

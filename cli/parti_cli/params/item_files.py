@@ -40,7 +40,7 @@ def _item(given: Mapping[str, Any], weight: int, data: Any) -> ItemSpec:
         (key.lower(), value) for key, value in given.items() if value is not None
     )
     if unknown := fields.keys() - _COLUMNS:
-        raise ValueError(f"{min(unknown)!r} is none of name, weight and data")
+        raise ValueError(f"{min(unknown)!r} is not one of name, weight and data")
     name = fields.get("name")
     if type(name) not in (str, int):
         raise ValueError("the name is missing" if name is None else f"{name!r} is not a name")

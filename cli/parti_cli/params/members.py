@@ -1,4 +1,4 @@
-"""MEMBER at the command line: a name, an id, or the beginning of an id."""
+"""Resolve the MEMBER argument: a name, an id, or an id prefix."""
 
 from __future__ import annotations
 
@@ -12,31 +12,33 @@ __all__ = ["find_member", "format_id", "list_members", "named", "resolve"]
 
 
 def format_id(member_id: int) -> str:
-    """As ids are printed everywhere."""
+    """Format a member id as 16 hex digits."""
     return f"{member_id:016x}"
 
 
 def named(member_id: int, names: Mapping[int, str]) -> str:
-    """A member as people call it."""
+    """Return the member's name, its id if the name is unknown, or "-" for no member."""
     if not member_id:
         return "-"
     return names.get(member_id) or format_id(member_id)
 
 
 def list_members(admin: AdminConnection, *, ask_members: bool = False) -> list[admin_pb2.Member]:
-    """All members of the cluster; with `ask_members`, a lost worker shows at once."""
+    """Return all members. With `ask_members` each is queried, so a lost worker shows
+    immediately.
+    """
     request = admin_pb2.ListMembersRequest(ask_members=ask_members)
     reply = admin.call(admin.stub.ListMembers, request)
     return list(reply.members)
 
 
 def find_member(admin: AdminConnection, text: str) -> admin_pb2.Member:
-    """The one member that `text` means."""
+    """Return the member that `text` identifies. Raises CliError unless exactly one matches."""
     return resolve(list_members(admin), text)
 
 
 def resolve(members: Sequence[admin_pb2.Member], text: str) -> admin_pb2.Member:
-    """Try `text` as a name, then as a whole id, then as the beginning of an id."""
+    """Return the member whose name, full id or id prefix is `text`, tried in that order."""
     wanted = text.lower().removeprefix("0x")
     attempts = (
         [member for member in members if member.name == text],
@@ -49,5 +51,5 @@ def resolve(members: Sequence[admin_pb2.Member], text: str) -> admin_pb2.Member:
         return found[0]
     listing = ", ".join(f"{item.name} ({format_id(item.member_id)})" for item in found or members)
     if found:
-        raise CliError(f"{text!r} may mean several members: {listing}", hint="Give the id.")
-    raise CliError(f"no member is called {text!r}", hint=f"There are: {listing or 'none'}.")
+        raise CliError(f"{text!r} matches several members: {listing}", hint="Give the id.")
+    raise CliError(f"no member is called {text!r}", hint=f"Members: {listing or 'none'}.")

@@ -1,4 +1,4 @@
-"""Numbers at the command line, in every form that has one obvious meaning."""
+"""Parameter types for numbers, which accept every unambiguous spelling."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Whole(click.IntRange):
     """A whole number, also with digits in groups: 10 000."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """Give the number, or end with the usage."""
+        """Return the number, or fail with a usage error."""
         return super().convert(_as_number(self, int, value, {}, param, ctx), param, ctx)
 
 
@@ -31,12 +31,12 @@ class Size(click.IntRange):
 
 
 class Seconds(click.FloatRange):
-    """A time: 20, 1,5, 20s or 500 ms."""
+    """A duration in seconds: 20, 1,5, 20s or 500 ms."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """Give the seconds, or end with the usage."""
+        """Return the seconds, or fail with a usage error."""
         seconds = super().convert(_as_number(self, float, value, SECONDS, param, ctx), param, ctx)
-        if math.isnan(seconds):  # it passes every comparison with a bound
+        if math.isnan(seconds):  # NaN passes the range check
             self.fail(f"{value} is not a time", param, ctx)
         return seconds
 

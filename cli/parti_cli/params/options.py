@@ -27,14 +27,14 @@ __all__ = [
 
 DEFAULT_TIMEOUT_S = 10.0
 PARTITION = Whole(0, 65_535)
-REVISION_MAX = 2**64 - 2  # one more means no condition
+REVISION_MAX = 2**64 - 2  # 2**64 - 1 is reserved for "no condition"
 
 _Command = Callable[..., None]
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What the shared options say."""
+    """The values of the shared options."""
 
     as_json: bool
     address: str
@@ -42,23 +42,23 @@ class Settings:
     tls_dir: str = ""
 
     def admin(self, timeout_s: float = 0.0) -> AdminConnection:
-        """A connection to the admin API; 0: with the time that was given for each call."""
+        """Connect to the admin API; a `timeout_s` of 0 means the value of --timeout."""
         return AdminConnection(self.address, timeout_s or self.timeout_s, self.tls_dir)
 
     def app(self) -> AppConnection:
-        """A connection to the app API."""
+        """Connect to the app API."""
         return AppConnection(self.address, self.timeout_s)
 
 
 def admin_options(command: _Command) -> _Command:
-    """Add -o, --addr and --timeout; the command gets them as its first argument `settings`."""
+    """Add -o, --addr, --timeout and --tls-dir, passed to the command as a `Settings`."""
     tls_option = click.option(
         "--tls-dir",
         type=HomePath(readable=False),
         envvar="PARTI_TLS_DIR",
         default="",
         metavar="FOLDER",
-        help="With tls.crt, tls.key and ca.crt, for members that want to see a certificate; or "
+        help="Folder with tls.crt, tls.key and ca.crt, if members require a certificate; or "
         "PARTI_TLS_DIR.",
     )
     shared = _shared(_address_option(AdminConnection, "Admin API of any member"))
@@ -66,21 +66,21 @@ def admin_options(command: _Command) -> _Command:
 
 
 def app_options(command: _Command) -> _Command:
-    """The same for commands that speak with the app API."""
+    """Add -o, --addr and --timeout for the app API, passed to the command as a `Settings`."""
     return _shared(_address_option(AppConnection, "App API of a sidecar"))(command)
 
 
 def as_bytes(argument: str) -> bytes:
-    """An argument as it was typed, also where it is no UTF-8."""
+    """Return the original bytes of an argument, even if they are not UTF-8."""
     return argument.encode(errors="surrogateescape")
 
 
 def as_label(_context: click.Context, _option: click.Parameter, text: str | None) -> str | None:
-    """A name that the cluster keeps; quotes that no shell took away would belong to it."""
+    """Trim a name that the cluster will store; reject it if the shell left quotes around it."""
     if text is None:
         return None
     if bare(text) != trimmed(text):
-        words = f"{text} stands in quotes that would belong to it: write {bare(text)}"
+        words = f"{text} has quotes that would become part of the name: write {bare(text)}"
         raise click.BadParameter(words)
     return trimmed(text)
 
@@ -116,7 +116,7 @@ def _shared(address_option: Callable[[_Command], _Command]) -> Callable[[_Comman
         type=click.Choice(["table", "json"]),
         default="table",
         show_default=True,
-        help="For people or for programs.",
+        help="Output format.",
     )
     timeout_option = click.option(
         "--timeout",
@@ -125,7 +125,7 @@ def _shared(address_option: Callable[[_Command], _Command]) -> Callable[[_Comman
         default=DEFAULT_TIMEOUT_S,
         metavar="SECONDS",
         show_default=True,
-        help="For each call.",
+        help="Timeout of each call.",
     )
 
     def decorate(command: _Command) -> _Command:

@@ -1,4 +1,4 @@
-"""Paths at the command line: no shell expands the ~ of `--dir=~/x`, or of a file of variables."""
+"""A path parameter that expands ~, which shells do not do in `--dir=~/x` or in env files."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ __all__ = ["HomePath"]
 
 
 class HomePath(click.Path):
-    """A path that may begin with ~. One that exists as it is written stays as it is."""
+    """A path whose leading ~ is expanded, unless the path exists as written."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """Give the path, or end with the usage."""
+        """Return the expanded path, or fail with a usage error."""
         return super().convert(typed_path(os.fspath(value)), param, ctx)

@@ -1,4 +1,4 @@
-"""The local cluster: processes start, end, are found again and never stay behind."""
+"""`DevCluster`: processes are started, stopped, found again and never leaked."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _SLEEPER = (sys.executable, "-c", "import signal; signal.pause()")
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[DevCluster]:
-    """Not started yet."""
+    """An owned cluster of stub sidecars that is not started yet."""
     with DevCluster(tmp_path / "dev", sidecar_command=_STUB) as owned:
         yield owned
 
@@ -40,7 +40,7 @@ def processes(cluster: DevCluster) -> list[Process]:
     return [process for process in both if process is not None]
 
 
-def test_up_starts_all_the_first_founds_and_the_others_join_it(cluster: DevCluster) -> None:
+def test_up_bootstraps_the_first_member_and_the_others_join_it(cluster: DevCluster) -> None:
     cluster.up(3, partitions=16, sidecar_arguments=["--mode", "strict"])
     assert cluster.running() == ["m1", "m2", "m3"]
     # The stub repeats its flags as the cluster id.
@@ -53,7 +53,7 @@ def test_up_starts_all_the_first_founds_and_the_others_join_it(cluster: DevClust
     assert all(not address.endswith(":0") for address in (cluster.addresses("m3").admin,))
 
 
-def test_close_ends_everything_and_forgets(cluster: DevCluster) -> None:
+def test_close_kills_all_processes_and_deletes_the_state(cluster: DevCluster) -> None:
     cluster.up(2, worker=_SLEEPER)
     started = processes(cluster)
     assert len(started) == 4
@@ -76,7 +76,7 @@ def test_add_and_remove(cluster: DevCluster) -> None:
     assert cluster.add(sidecar_arguments=["--zone", "z2"]) == "m2"
     assert cluster.status("m2").cluster_id.endswith("--zone z2")
     gone = cluster.member("m2").sidecar
-    cluster.remove("m2")  # the stub m1 knows only itself: m2 is no member any more
+    cluster.remove("m2")  # the stub m1 lists only itself, so m2 counts as removed
     assert gone is not None
     assert not is_running(gone)
     assert not cluster.files.member_directory("m2").exists()
@@ -94,10 +94,8 @@ def test_a_member_is_removed_though_another_one_is_frozen(cluster: DevCluster) -
     assert [member.name for member in cluster.members()] == ["m1", "m3"]
 
 
-def test_a_command_that_is_told_to_end_undoes_what_it_began(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    before = {number: signal.getsignal(number) for number in dev_commands.ENDING}
+def test_sigterm_makes_up_roll_back(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    before = {number: signal.getsignal(number) for number in dev_commands.TERMINATION_SIGNALS}
     undone: list[int | str | None] = []
 
     def up(*_given: object, **_more: object) -> None:
@@ -139,7 +137,7 @@ def test_kill_and_restart_keep_addresses_and_disk(cluster: DevCluster) -> None:
     assert not marker.exists()
 
 
-def test_start_ended_brings_all_back(cluster: DevCluster) -> None:
+def test_start_ended_restarts_all_stopped_processes(cluster: DevCluster) -> None:
     cluster.up(2, worker=_SLEEPER)
     cluster.kill("m1")
     cluster.kill("m2", Part.WORKER)
@@ -182,13 +180,13 @@ def test_pause_and_resume_one_part(cluster: DevCluster) -> None:
     assert cluster.running() == []
 
 
-def test_what_does_not_run_cannot_be_frozen(cluster: DevCluster) -> None:
+def test_a_stopped_process_cannot_be_paused_or_resumed(cluster: DevCluster) -> None:
     cluster.up(1)
-    with pytest.raises(DevClusterError, match="the worker of m1 does not run"):
+    with pytest.raises(DevClusterError, match="the worker of m1 is not running"):
         cluster.pause("m1", Part.WORKER)
     cluster.kill("m1")
     for change in (cluster.pause, cluster.resume):
-        with pytest.raises(DevClusterError, match="m1 does not run"):
+        with pytest.raises(DevClusterError, match="m1 is not running"):
             change("m1")
 
 
@@ -199,36 +197,36 @@ def test_a_frozen_member_can_be_stopped_gracefully(cluster: DevCluster) -> None:
     assert cluster.running() == []
 
 
-def test_a_sidecar_that_ends_while_starting_shows_its_last_words(
+def test_a_sidecar_that_exits_during_startup_shows_its_log(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("STUB_FAIL", "the port is taken")
-    with pytest.raises(DevClusterError, match="ended while starting") as caught:
+    with pytest.raises(DevClusterError, match="exited during startup") as caught:
         cluster.up(1)
     assert "| the port is taken" in caught.value.hint
 
 
-def test_a_member_that_ends_is_noticed_while_waiting(cluster: DevCluster) -> None:
+def test_wait_ready_notices_a_dead_member(cluster: DevCluster) -> None:
     cluster.up(2)
     cluster.kill("m2")
-    with pytest.raises(DevClusterError, match="m2 does not run"):
+    with pytest.raises(DevClusterError, match="m2 is not running"):
         cluster.wait_ready(timeout_s=30)
 
 
-def test_waiting_has_a_limit(cluster: DevCluster) -> None:
+def test_wait_ready_times_out(cluster: DevCluster) -> None:
     cluster.up(1)
     cluster.pause("m1")
     with pytest.raises(DevClusterError, match="m1 is not ready"):
         cluster.wait_ready(timeout_s=0)
 
 
-def test_an_unknown_member_is_named_with_those_there_are(cluster: DevCluster) -> None:
+def test_the_error_for_an_unknown_member_lists_the_members(cluster: DevCluster) -> None:
     cluster.up(1)
-    with pytest.raises(DevClusterError, match="There are: m1"):
+    with pytest.raises(DevClusterError, match="Members: m1"):
         cluster.kill("m7")
 
 
-def test_workers_find_their_sidecar_and_sidecars_no_foreign_settings(
+def test_workers_get_their_sidecar_address_and_sidecars_inherit_no_settings(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PARTI_LEASE_TTL_MS", "1")
@@ -242,7 +240,7 @@ def test_workers_find_their_sidecar_and_sidecars_no_foreign_settings(
     assert "PARTI_LEASE_TTL_MS" not in import_path_environment()
 
 
-def test_nothing_stays_behind_when_the_owner_is_killed(tmp_path: Path) -> None:
+def test_no_process_is_leaked_when_the_owner_is_killed(tmp_path: Path) -> None:
     directory = tmp_path / "dev"
     owner = f"""
 import signal
@@ -271,18 +269,18 @@ def dev(directory: Path, command: str, *arguments: str) -> str:
     return result.stdout
 
 
-def test_dev_commands_steer_a_cluster_another_program_started(cluster: DevCluster) -> None:
+def test_dev_commands_manage_a_cluster_that_another_program_started(cluster: DevCluster) -> None:
     cluster.up(2, worker=_SLEEPER)
     directory = cluster.files.directory
     assert f"m2 is dead; `parti dev restart --dir {directory} m2`" in dev(directory, "kill", "m2")
     assert "ended" in dev(directory, "status")
     assert '"state": "running"' in dev(directory, "status", "-o", "json")
     assert "the worker of m1 is frozen" in dev(directory, "pause", "m1", "--only", "worker")
-    assert dev(directory, "resume", "m1") == "m1 goes on\n"
+    assert dev(directory, "resume", "m1") == "m1 is resumed\n"
     assert "the worker of m1 is dead" in dev(directory, "kill", "m1", "--only", "worker")
     cluster.files.log("m1", "sidecar").write_text("one\ntwo\nthree\n")
     assert dev(directory, "logs", "m1", "-n", "2") == "two\nthree\n"
-    assert dev(directory, "down", "--wipe") == "ended m1, m2\n"
+    assert dev(directory, "down", "--wipe") == "stopped m1, m2\n"
     assert not cluster.files.member_directory("m1").exists()
 
 
@@ -303,24 +301,24 @@ def test_dev_run_gives_a_program_its_sidecar_and_its_exit_code(cluster: DevClust
 
 
 @pytest.mark.parametrize(
-    ("arguments", "code", "says"),
+    ("arguments", "code", "expected"),
     [
         (("--worker", "no-such-program -x"), 1, "cannot run no-such-program: No such file"),
         (("--worker", "foo 'bar"), 2, "No closing quotation"),
         (("--dir", "/dev/null/below"), 1, "cannot write to /dev/null/below: Not a directory"),
     ],
 )
-def test_up_says_what_it_cannot_use(
+def test_up_names_an_unusable_argument(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     arguments: tuple[str, ...],
     code: int,
-    says: str,
+    expected: str,
 ) -> None:
     monkeypatch.setattr(dev_commands, "DevCluster", partial(DevCluster, sidecar_command=_STUB))
     command = ["dev", "up", "-n", "1", "--dir", str(tmp_path), *arguments]
     result = CliRunner().invoke(root, command)
-    assert (result.exit_code, says in result.stderr) == (code, True), result.output
+    assert (result.exit_code, expected in result.stderr) == (code, True), result.output
     assert not DevCluster(tmp_path).files.exists()
 
 
@@ -338,13 +336,13 @@ def test_up_leaves_a_cluster_alone_that_was_started_at_the_same_moment(
     assert cluster.running() == ["m1"]
 
 
-def test_a_worker_that_runs_has_not_ended(cluster: DevCluster) -> None:
+def test_workers_ended_omits_a_running_worker(cluster: DevCluster) -> None:
     cluster.up(1, worker=_SLEEPER)
     assert cluster.workers_ended(timeout_s=0.1) == []
 
 
 @pytest.mark.parametrize("command", [("status",), ("kill", "m1"), ("down",), ("run", "true")])
-def test_dev_commands_without_a_cluster_say_how_to_start_one(
+def test_dev_commands_without_a_cluster_suggest_up(
     tmp_path: Path, command: tuple[str, ...]
 ) -> None:
     name, *arguments = command

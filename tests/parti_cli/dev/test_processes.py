@@ -1,4 +1,4 @@
-"""Processes are recognised again, and nobody else's is ever touched."""
+"""Processes are identified by pid and start time, and unrelated ones are never signalled."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_a_process_is_found_again_by_its_pid(sleeper: Process) -> None:
     assert is_running(sleeper)
 
 
-def test_a_pid_that_was_given_to_somebody_else_is_not_ours(sleeper: Process) -> None:
+def test_a_reused_pid_is_not_signalled(sleeper: Process) -> None:
     stranger = replace(sleeper, started="another boot:1")
     assert not is_running(stranger)
     assert not send_signal(stranger, signal.SIGKILL)
@@ -61,7 +61,7 @@ def test_pause_and_resume_are_seen(sleeper: Process) -> None:
     wait_for(lambda: not is_paused(sleeper))
 
 
-def test_waiting_for_the_end_has_a_limit(sleeper: Process) -> None:
+def test_wait_ended_times_out(sleeper: Process) -> None:
     assert not wait_ended(sleeper, 0.02)
     send_signal(sleeper, signal.SIGKILL)
     assert wait_ended(sleeper, 10)
@@ -69,7 +69,7 @@ def test_waiting_for_the_end_has_a_limit(sleeper: Process) -> None:
     assert not send_signal(sleeper, signal.SIGKILL)
 
 
-def test_a_signal_reaches_what_the_process_has_started(tmp_path: Path) -> None:
+def test_a_signal_reaches_the_children_of_the_process(tmp_path: Path) -> None:
     log = tmp_path / "log"
     script = f"{sys.executable} -c 'import signal; signal.pause()' & echo $!; wait"
     process = spawn(("sh", "-c", script), log=log, environment=os.environ)

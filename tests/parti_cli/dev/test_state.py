@@ -1,4 +1,4 @@
-"""What is remembered of a local cluster survives, and is refused when it makes no sense."""
+"""The state file of a local cluster: round trips, invalid contents and locking."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ def example() -> ClusterState:
     return ClusterState(64, ["--mode", "strict"], ["sleep", "1"], 6000, 2, members)
 
 
-def test_what_is_saved_is_loaded(tmp_path: Path) -> None:
+def test_the_saved_state_is_loaded_unchanged(tmp_path: Path) -> None:
     files = ClusterFiles(tmp_path)
     files.save(example())
     assert files.load() == example()
 
 
-def test_an_absent_cluster_says_how_to_start_one(tmp_path: Path) -> None:
+def test_the_error_for_an_absent_cluster_suggests_up(tmp_path: Path) -> None:
     with pytest.raises(DevClusterError, match="parti dev up"):
         ClusterFiles(tmp_path).load()
 
@@ -50,7 +50,7 @@ def test_a_command_names_the_directory_unless_it_is_the_default(
 
 @pytest.mark.parametrize(
     "change",
-    [{"format": 99}, {"members": {"m1": {}}}, {"members": []}, {"stranger": 1}, {"format": None}],
+    [{"format": 99}, {"members": {"m1": {}}}, {"members": []}, {"unknown": 1}, {"format": None}],
 )
 def test_a_file_of_another_shape_is_refused(tmp_path: Path, change: dict[str, object]) -> None:
     files = ClusterFiles(tmp_path)
@@ -67,9 +67,7 @@ def test_a_file_cut_short_is_refused(tmp_path: Path) -> None:
         ClusterFiles(tmp_path).load()
 
 
-def test_only_one_changes_the_cluster_at_a_time(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_state_lock_is_exclusive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(devstate, "_LOCK_WAIT_S", 0.05)
     first, second = ClusterFiles(tmp_path), ClusterFiles(tmp_path)
     with (

@@ -1,4 +1,4 @@
-"""Paths at the command line: no shell expands the ~ of `--dir=~/x`, or of a file of variables."""
+"""Path options expand ~, which shells do not do in `--dir=~/x` or in env files."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         "nats prepare S --subject a.* --partitions 1 --dry-run --creds=~/x",
     ],
 )
-def test_a_path_of_the_home_is_looked_for_there(run: Run, home: Path, line: str) -> None:
+def test_a_tilde_expands_to_the_home_folder(run: Run, home: Path, line: str) -> None:
     assert f"{home}/x" in run(*line.split()).stderr
 
 
-def test_what_lies_in_a_folder_named_tilde_is_still_found(run: Run, home: Path) -> None:
+def test_an_existing_folder_named_tilde_is_not_expanded(run: Run, home: Path) -> None:
     Path("~/x").mkdir(parents=True)
     assert f"{home.parent}/~/x" in run("dev", "status", "--dir=~/x").stderr
 
 
-def test_quotes_and_line_ends_of_a_file_of_variables_are_dropped(run: Run, home: Path) -> None:
+def test_quotes_and_line_ends_from_an_env_file_are_dropped(run: Run, home: Path) -> None:
     assert f"cluster in {home}/x\n" in run("dev", "status", '--dir="~/x"\r').stderr
