@@ -1,4 +1,4 @@
-"""What all tests of real processes have in common."""
+"""Fixtures shared by all tests of real processes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.process.forking import spawn
 
 @pytest.fixture(scope="package", autouse=True)
 def _forks() -> Iterator[None]:
-    """Local clusters start their processes in a tenth of the time."""
+    """Start the processes of local clusters by forking, which takes a tenth of the time."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(launching, "spawn", spawn)
         yield

@@ -1,11 +1,10 @@
-"""Starts sidecars and workers as forks of a process that has imported what they need.
+"""Start sidecars and workers by forking a template process that has already imported them.
 
-Importing is nine tenths of what a start costs, and the tests here start some hundred processes. A
-fork is a process like any other, with a session, an environment and an output of its own; only its
-imports were done before. It is a child of the process that was forked, which reaps it when it is
-asked for the exit code and not before: until then the pid is nobody else's.
+Imports are 90% of the startup cost, and these tests start hundreds of processes. A fork has its own
+session, environment and output. It is a child of the template, which reaps it only when asked for
+its exit code, so its pid cannot be reused before then.
 
-    python -m tests.process.forking SOCKET      the process that is forked; ends with its socket
+    python -m tests.process.forking SOCKET      the template; exits when its socket closes
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ OPERATOR_IMPORTS: Final = tuple(
 REQUEST_BYTES_MAX: Final = 1 << 18
 START_S: Final = 60.0
 _ENV: Final = "/usr/bin/env"
-_ASKING: Final = threading.Lock()  # one question at a time, and each thread has its own answer
+_ASKING: Final = threading.Lock()  # serializes requests, so each thread gets its own reply
 
 
 class Program(NamedTuple):
@@ -60,7 +59,7 @@ class Program(NamedTuple):
     module: str
     arguments: list[str]
     environment: dict[str, str]
-    directory: str | None = None  # None: that of the tests
+    directory: str | None = None  # None: the tests' directory
 
 
 def spawn(
@@ -70,26 +69,26 @@ def spawn(
     environment: Mapping[str, str],
     directory: str | None = None,
 ) -> Process:
-    """As `parti_cli.dev.processes.spawn`, for the same commands."""
+    """Replace `parti_cli.dev.processes.spawn`, forking where the command allows it."""
     program = as_program(command, environment)
     if program is None:
         return processes.spawn(command, log=log, environment=environment, directory=directory)
     fork = Fork(program._replace(directory=directory), log)
     process = identify(fork.pid)
-    assert process is not None, "nobody has asked for its exit code"
+    assert process is not None, "it has not been reaped yet"
     processes._children[fork.pid] = cast("subprocess.Popen[bytes]", fork)
     return process
 
 
 def as_program(command: Sequence[str], environment: Mapping[str, str]) -> Program | None:
-    """What a command line runs, if that is a module in this interpreter."""
+    """Parse a command that runs a module in this interpreter; return None for other commands."""
     words, given = list(command), dict(environment)
     if words[0] == _ENV:
         del words[0]
         while "=" in words[0]:
             name, _, value = words.pop(0).partition("=")
             given[name] = value
-    if words[1:2] == ["-P"]:  # the folder of the tests holds no module that hides another
+    if words[1:2] == ["-P"]:  # not needed: no module in the tests' folder shadows another
         del words[1]
     if words[:2] != [sys.executable, "-m"]:
         return None
@@ -107,21 +106,21 @@ class Fork:
         weakref.finalize(self, os.close, self._descriptor)
 
     def send_signal(self, number: signal.Signals) -> None:
-        """Signal the process, not its group; nothing happens if it has ended."""
+        """Signal the process, not its group; do nothing if it has exited."""
         with suppress(ProcessLookupError):
             signal.pidfd_send_signal(self._descriptor, number)
 
     def poll(self) -> int | None:
-        """The exit code, -N after signal N; None while it runs."""
+        """Return the exit code (-N after signal N), or None while the process runs."""
         try:
             return self.wait(0)
         except subprocess.TimeoutExpired:
             return None
 
     def wait(self, timeout_s: float) -> int:
-        """The exit code once it has ended. Raises subprocess.TimeoutExpired."""
+        """Wait for the process and return its exit code. Raises subprocess.TimeoutExpired."""
         end = select.poll()
-        end.register(self._descriptor, select.POLLIN)  # comes when all its threads are gone
+        end.register(self._descriptor, select.POLLIN)  # readable once all its threads have exited
         if not end.poll(timeout_s * 1000):
             raise subprocess.TimeoutExpired(f"process {self.pid}", timeout_s)
         with _ASKING:
@@ -131,19 +130,21 @@ class Fork:
 
 
 def _ask(request: Program | int, *descriptors: int) -> int:
-    """Given a program: start it, its pid. Given the pid of an ended one: reap it, its exit code."""
+    """Ask the template to start a program (returns its pid) or reap a pid (returns its exit
+    code).
+    """
     template = _template()
     try:
         socket.send_fds(template, [json.dumps(request).encode()], descriptors)
         return int(template.recv(REQUEST_BYTES_MAX))
     except BaseException:
-        template.close()  # a late answer would be taken for that to the next question
+        template.close()  # a late reply would be mistaken for the next request's
         raise
 
 
 @cache
 def _template() -> socket.socket:
-    """The connection to the process that is forked; both end with this one."""
+    """Start the template process once and return the socket to it; both end with this process."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     ours.settimeout(START_S)
     with theirs:
@@ -154,14 +155,14 @@ def _template() -> socket.socket:
             pass_fds=[theirs.fileno()],
         )
     atexit.register(process.wait, START_S)
-    atexit.register(ours.close)  # first
+    atexit.register(ours.close)  # runs first: atexit is last in, first out
     return ours
 
 
 def main() -> None:
-    """Answer `_ask`; a fork leaves this function and is the program."""
+    """Serve the requests of `_ask`. A forked child runs its program and then returns from here."""
     requests = socket.socket(fileno=int(sys.argv[1]))
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # at a terminal: its owner decides
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the owner handles Ctrl-C
     os.environ.update(grpc_environment())
     while True:
         message, outputs, _, _ = socket.recv_fds(requests, REQUEST_BYTES_MAX, 1)
@@ -169,15 +170,15 @@ def main() -> None:
             return
         request = json.loads(message)
         if isinstance(request, int):
-            _, status = os.waitpid(request, 0)  # at once: it has ended
+            _, status = os.waitpid(request, 0)  # does not block: it has exited
             requests.send(b"%d" % os.waitstatus_to_exitcode(status))
             continue
         program = Program(*request)
         for module in OPERATOR_IMPORTS if program.module == OPERATOR else IMPORTED_BEFORE:
             importlib.import_module(module)
-        gc.freeze()  # else each fork looks through all that was imported, and so copies it
+        gc.freeze()  # otherwise each fork's garbage collector touches, and so copies, all imports
         if os.fork() == 0:
-            os.setsid()  # before anybody can signal its group
+            os.setsid()  # before its pid is known and its group can be signalled
             requests.send(b"%d" % os.getpid())
             requests.close()
             _become(program, outputs[0])

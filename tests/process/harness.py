@@ -1,4 +1,4 @@
-"""A cluster of real processes, what was done to it, and the judgement at the end."""
+"""The harness of the process tests: it starts a cluster, injects faults and checks the history."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class Harness:
 
     async def open(self, members: int, arguments: Sequence[str], partitions: int) -> None:
         """Start everything and wait until every partition is served."""
-        # A port that the kernel chose could go to another test while its member is down.
+        # An ephemeral port could be taken by another test while its member is down.
         base_port = self._stack.enter_context(claimed_base_port())
         await asyncio.to_thread(self.cluster.__enter__)
         self._stack.push_async_callback(asyncio.to_thread, self.cluster.close)
@@ -71,24 +71,24 @@ class Harness:
         await self.wait_spread(members, partitions)
 
     async def close(self) -> None:
-        """End everything."""
+        """Close all senders and kill all processes."""
         await self._stack.aclose()
 
     async def restart(self, member: str, programs: Programs) -> None:
-        """Stop a member gracefully and go on with the sidecar of another version."""
+        """Stop a member gracefully and restart it with the sidecar of `programs`."""
         self.cluster._sidecar_command = programs.sidecar
         await asyncio.to_thread(self.cluster.restart, member)
         assert (await self.status(member)).version == programs.version
 
     async def add(self, programs: Programs) -> str:
-        """Let a sidecar of another version join; gives its name."""
+        """Add a member that runs the sidecar of `programs`, and return its name."""
         self.cluster._sidecar_command = programs.sidecar
         return await asyncio.to_thread(self.cluster.add)
 
     # --- senders ---
 
     async def sender(self, member: str, *, retry: bool = False) -> Sender:
-        """A new client on this member; it is closed with the harness."""
+        """Open a new client on this member; it is closed with the harness."""
         name = f"{member}.{len(self.senders)}"
         sender = Sender(name, self.cluster.addresses(member).app, retry=retry)
         await self._stack.enter_async_context(sender)
@@ -96,17 +96,17 @@ class Harness:
         return sender
 
     async def senders_everywhere(self, *, retry: bool = False) -> list[Sender]:
-        """One client on each running member."""
+        """Open one client on each running member."""
         return [await self.sender(name, retry=retry) for name in self.cluster.running()]
 
     @property
     def sent(self) -> list[Sent]:
         return [each for sender in self.senders for each in sender.sent]
 
-    # --- trouble ---
+    # --- faults ---
 
     async def kill(self, *members: str, part: Part = Part.ALL) -> None:
-        """Kill -9, and note when the workers were dead."""
+        """Kill the members with SIGKILL, and record their workers' time of death."""
         kills = (asyncio.to_thread(self.cluster.kill, member, part) for member in members)
         await asyncio.gather(*kills)
         if part is not Part.SIDECAR:
@@ -114,13 +114,13 @@ class Harness:
                 self._ended_ns[self.worker_name(member)] = boottime_ns()
 
     def pause(self, member: str, part: Part = Part.ALL) -> None:
-        """Freeze."""
+        """Freeze the member (SIGSTOP), and record when its worker's freeze began."""
         if part is not Part.SIDECAR:
             self._frozen_since_ns[self.worker_name(member)] = boottime_ns()
         self.cluster.pause(member, part)
 
     def resume(self, member: str, part: Part = Part.ALL) -> None:
-        """Let it go on."""
+        """Resume the member (SIGCONT), and record its worker's freeze."""
         self.cluster.resume(member, part)
         if part is not Part.SIDECAR:
             worker = self.worker_name(member)
@@ -128,7 +128,7 @@ class Harness:
             self._freezes.append(Freeze(worker, since_ns, boottime_ns()))
 
     def second_worker(self, member: str) -> Process:
-        """Another process beside the same sidecar; it ends when it is let go or stopped."""
+        """Start a second worker beside the member's sidecar; it is killed with the harness."""
         state = self.cluster.member(member)
         log = self.cluster.files.log(member, "second-worker")
         environment = application_environment(state)
@@ -137,11 +137,11 @@ class Harness:
         return process
 
     def end(self, process: Process) -> None:
-        """Kill a process beside the cluster's."""
+        """Kill a process that is not part of the cluster, and wait for it."""
         send_signal(process, signal.SIGKILL)
         assert wait_ended(process, WAIT_S)
 
-    # --- looking ---
+    # --- queries ---
 
     def worker_name(self, member: str) -> str:
         worker = self.cluster.member(member).worker
@@ -156,7 +156,7 @@ class Harness:
         await self._wait_row(partition, asked, lambda row: row.phase == phase, f"be in {phase}")
 
     async def metric(self, member: str, name: str) -> float:
-        """The sum of a metric's samples at one member."""
+        """Return the sum of a metric's samples at one member."""
 
         def ask() -> str:
             url = f"http://{self.cluster.addresses(member).http}/metrics"
@@ -170,7 +170,7 @@ class Harness:
         return sum(each.value for each in samples)
 
     async def move(self, partition: int, member: str, asked: str) -> None:
-        """Ask for a move, as `parti move` does; it has happened when the table says so."""
+        """Request a move, as `parti move` does, without waiting for it."""
         member_id = (await self.members(asked))[member].member_id
 
         def ask() -> None:
@@ -181,13 +181,13 @@ class Harness:
         await asyncio.to_thread(ask)
 
     async def wait_owner(self, partition: int, member: str, asked: str) -> int:
-        """Wait until the table gives a partition to a member; the epoch it has there."""
+        """Wait until `member` owns the partition in the table of `asked`; return the epoch."""
         member_id = (await self.members(asked))[member].member_id
 
         def owns(row: app_pb2.PartitionState) -> bool:
             return row.owner == member_id and row.phase == app_pb2.PHASE_OWNED
 
-        return (await self._wait_row(partition, asked, owns, f"be of {member}")).epoch
+        return (await self._wait_row(partition, asked, owns, f"be owned by {member}")).epoch
 
     async def _wait_row(
         self,
@@ -206,7 +206,7 @@ class Harness:
         return await asyncio.to_thread(self.cluster.partitions, member)
 
     async def member_list(self, asked: str) -> list[admin_pb2.Member]:
-        """What the cluster says of its members."""
+        """Return the members as listed by the member `asked`."""
 
         def ask() -> admin_pb2.ListMembersReply:
             with self.cluster.admin(asked) as admin:
@@ -218,24 +218,24 @@ class Harness:
         return list((await asyncio.to_thread(ask)).members)
 
     async def members(self, asked: str) -> dict[str, admin_pb2.Member]:
-        """The same by name."""
+        """Return the members by name, as listed by the member `asked`."""
         return {member.name: member for member in await self.member_list(asked)}
 
     async def member_ids(self, asked: str) -> set[int]:
         return {member.member_id for member in await self.member_list(asked)}
 
     async def leader(self, asked: str) -> str:
-        """The leader's name; empty if there is none now."""
+        """Return the leader's name, or "" if there is none."""
         return next((name for name, each in (await self.members(asked)).items() if each.leader), "")
 
     async def owned(self, member: str, asked: str) -> list[int]:
-        """Partitions that the table gives to a member."""
+        """Return the partitions that `member` owns in the table of `asked`."""
         table, members = await self.table(asked), await self.members(asked)
         member_id = members[member].member_id
         return [each.partition for each in table if each.owner == member_id]
 
     async def wait_member_gone(self, member_id: int, asked: str) -> None:
-        """Wait until a member was taken out."""
+        """Wait until the member is removed from the cluster."""
 
         async def gone() -> bool:
             return member_id not in await self.member_ids(asked)
@@ -243,7 +243,7 @@ class Harness:
         await eventually(gone, f"{member_id:x} is no member any more")
 
     async def wait_spread(self, members: int, partitions: int = PARTITIONS) -> None:
-        """Wait until so many members own equal shares."""
+        """Wait until `members` members own equal shares of all partitions."""
         deadline = time.monotonic() + WAIT_S
         fair = {partitions // members, -(-partitions // members)}
         while True:
@@ -261,9 +261,9 @@ class Harness:
         return len(read_executions(self.notes))
 
     def judge(self, others_sent: Sequence[Sent] = ()) -> Verdict:
-        """Check everything that happened; fails with what is wrong.
+        """Check the recorded history, assert that it has no violations, and return the verdict.
 
-        `others_sent`: messages that did not come from the senders of this harness.
+        `others_sent` holds messages that did not come from this harness's senders.
         """
         verdict = judge(
             read_executions(self.notes),
@@ -276,7 +276,7 @@ class Harness:
         return verdict
 
     def logs(self) -> str:
-        """The last lines of every process."""
+        """Return the last log lines of every process."""
         texts = []
         for path in sorted(self.cluster.files.directory.glob("members/*/*.log")):
             lines = path.read_text(encoding="utf-8", errors="replace").splitlines()
@@ -297,9 +297,9 @@ async def running_cluster(
     programs: Programs = TODAY,
     sdk: Programs = TODAY,
 ) -> AsyncIterator[Harness]:
-    """A cluster for one test; on failure its logs are part of the error.
+    """Start a cluster and yield its harness; on failure, attach the logs to the error.
 
-    `programs` are those of the sidecars, `sdk` has the `parti` that the applications import.
+    `programs` selects the version of the sidecars, `sdk` that of the workers' `parti` package.
     """
     harness = Harness(folder, worker_limits, programs=programs, sdk=sdk)
     try:
@@ -315,7 +315,7 @@ async def running_cluster(
 async def eventually(
     condition: Callable[[], object | Awaitable[object]], what: str, timeout_s: float = WAIT_S
 ) -> None:
-    """Wait for a condition with a deadline; it may have to be awaited."""
+    """Poll a sync or async condition until it holds; on timeout, fail with `what`."""
     deadline = time.monotonic() + timeout_s
     while not (await held if isinstance(held := condition(), Awaitable) else held):
         assert time.monotonic() < deadline, f"{what}: not within {timeout_s:g} s"

@@ -1,21 +1,20 @@
-"""Judges what happened: the senders' view of every message against the workers' notes.
+"""Check the outcomes reported to senders against the executions that workers recorded.
 
-What must hold, whatever was killed, paused, moved or restarted meanwhile:
+These rules must hold, whatever was killed, paused, moved or restarted:
 
 - G1: no two executions of a partition overlap.
-- G2: the epochs of a partition never go back in the order of entries, and another worker process
-  always means a higher epoch.
-- G3: an acknowledged message was executed under the epoch its reply names; a refused one was not
+- G2: a partition's epochs never decrease in entry order, and a new worker process always has a
+  higher epoch.
+- G3: an acknowledged message was executed under the epoch in its reply; a refused one was not
   executed; only idempotent messages were executed more than once.
-- G4: messages of one sender and one partition were entered in the order they were sent, as far as
-  the sender asked for it (the SDK's own retries change places).
+- G4: messages of one sender and partition entered in the order of sending, unless the sender uses
+  the SDK's retries, which reorder messages.
 
-Two rules about processes that were not in the position to note an exit:
+Two rules cover processes that could not record an exit in time:
 
-- A killed or crashed worker was inside until the moment it was seen to be dead.
-- A worker that was frozen (SIGSTOP) in the middle of a handler finishes late, and nobody can stop
-  it from that: that is what the epoch is for. Such executions are left out of G1, G2 and G4, but
-  listed as `thawed`, and what G3 says holds for them too.
+- An execution in a killed or crashed worker lasts until the worker was seen dead.
+- A worker frozen (SIGSTOP) inside a handler unavoidably finishes late; epochs exist to fence it.
+  Such executions are listed as `thawed` and are exempt from G1, G2 and G4, but not from G3.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ FAULTS_SHOWN_MAX = 10
 
 
 class Outcome(StrEnum):
-    """What the sender was told."""
+    """The outcome reported to the sender."""
 
     ACKNOWLEDGED = "acknowledged"
     REFUSED = "refused"  # certainly not executed
@@ -41,7 +40,7 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Sent:
-    """One message, as its sender knows it."""
+    """A message and the outcome reported to its sender."""
 
     message: str
     sender: str
@@ -57,7 +56,7 @@ class Sent:
 
 @dataclass(frozen=True, slots=True)
 class Freeze:
-    """A worker process that could do nothing for a while."""
+    """A period in which a worker process was frozen."""
 
     worker: str
     from_ns: int
@@ -66,7 +65,7 @@ class Freeze:
 
 @dataclass(slots=True)
 class Verdict:
-    """What was found, and how much was looked at."""
+    """The violations found, and counts of what was checked."""
 
     faults: list[str] = field(default_factory=list)
     thawed: list[Execution] = field(default_factory=list)
@@ -76,8 +75,8 @@ class Verdict:
     changes_of_epoch: int = 0
 
     def __str__(self) -> str:
-        told = ", ".join(f"{count} {outcome}" for outcome, count in self.outcomes.items())
-        lines = [f"{self.executions} executions, {self.changes_of_epoch} new epochs; {told}"]
+        counts = ", ".join(f"{count} {outcome}" for outcome, count in self.outcomes.items())
+        lines = [f"{self.executions} executions, {self.changes_of_epoch} new epochs; {counts}"]
         lines += [f"{reason}: {count}" for reason, count in self.reasons.items()]
         lines += self.faults[:FAULTS_SHOWN_MAX]
         lines += [f"... {len(self.faults)} faults"] if self.faults else []
@@ -92,7 +91,10 @@ def judge(
     ended_ns: Mapping[str, int] | None = None,
     freezes: Iterable[Freeze] = (),
 ) -> Verdict:
-    """Check everything. `ended_ns`: when killed workers were seen dead; others live `now_ns`."""
+    """Check all rules and return the verdict.
+
+    `ended_ns` has the times of death of killed workers; the others are alive at `now_ns`.
+    """
     frozen = [_is_inside(execution, freezes) for execution in executions]
     free = [each for each, is_frozen in zip(executions, frozen, strict=True) if not is_frozen]
     verdict = Verdict(executions=len(executions))
@@ -101,15 +103,15 @@ def judge(
     verdict.reasons.update(each.reason for each in sent if each.reason != "OK")
     verdict.changes_of_epoch = len({(each.partition, each.epoch) for each in executions})
     ends = ended_ns or {}
-    stays = [_stay(each, ends.get(each.worker, now_ns)) for each in free]
+    stays = [_handler_call(each, ends.get(each.worker, now_ns)) for each in free]
     verdict.faults += faults(stays)
-    verdict.faults += _lies(executions, sent)
+    verdict.faults += _wrong_outcomes(executions, sent)
     verdict.faults += _out_of_order(free, sent)
     return verdict
 
 
 def _is_inside(execution: Execution, freezes: Iterable[Freeze]) -> bool:
-    """Whether its worker was frozen while the message was in the handler."""
+    """Return whether the execution's worker was frozen while the message was in the handler."""
     return any(
         freeze.worker == execution.worker
         and execution.enter_ns < freeze.until_ns
@@ -118,15 +120,15 @@ def _is_inside(execution: Execution, freezes: Iterable[Freeze]) -> bool:
     )
 
 
-def _stay(execution: Execution, end_ns: int) -> HandlerCall:
+def _handler_call(execution: Execution, end_ns: int) -> HandlerCall:
     exit_ns = end_ns if execution.exit_ns is None else execution.exit_ns
     return HandlerCall(
         execution.worker, execution.partition, execution.epoch, execution.enter_ns, exit_ns
     )
 
 
-def _lies(executions: Iterable[Execution], sent: Iterable[Sent]) -> Iterator[str]:
-    """What a sender was told and is not so."""
+def _wrong_outcomes(executions: Iterable[Execution], sent: Iterable[Sent]) -> Iterator[str]:
+    """Yield a description of each reported outcome that contradicts the executions (G3)."""
     epochs: dict[str, list[int]] = {}
     for execution in executions:
         epochs.setdefault(execution.message, []).append(execution.epoch)
@@ -141,7 +143,7 @@ def _lies(executions: Iterable[Execution], sent: Iterable[Sent]) -> Iterator[str
 
 
 def _out_of_order(executions: Iterable[Execution], sent: Iterable[Sent]) -> Iterator[str]:
-    """Entries against the order of sending, per sender and partition."""
+    """Yield a description of each message that entered out of sending order (G4)."""
     ordered = {each.message: each for each in sent if each.in_order and not each.idempotent}
     last: dict[tuple[str, int], Sent] = {}
     for execution in sorted(executions, key=lambda each: each.enter_ns):

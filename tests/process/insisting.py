@@ -1,4 +1,4 @@
-"""Admin calls that wait and are repeated: the machine may be busy, or there may be no leader."""
+"""Admin calls with long timeouts and retries, for a busy machine or a cluster without a leader."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def insist(harness: Harness, member: str, method: str, **fields: Any) -> N
     request = getattr(admin_pb2, f"{method}Request")(**fields)
     refusals: set[str] = set()
 
-    def taken() -> bool:
+    def accepted() -> bool:
         try:
             with harness.cluster.admin(member, WAIT_S) as admin:
                 admin.call(getattr(admin.stub, method), request)
@@ -38,14 +38,14 @@ async def insist(harness: Harness, member: str, method: str, **fields: Any) -> N
         return True
 
     try:
-        await eventually(lambda: asyncio.to_thread(taken), f"{method} is taken", 3 * WAIT_S)
+        await eventually(lambda: asyncio.to_thread(accepted), f"{method} is accepted", 3 * WAIT_S)
     except AssertionError as error:
         error.add_note("\n".join(refusals))
         raise
 
 
 async def shorten_cooldown(harness: Harness, member: str) -> None:
-    """Otherwise a member that comes back may wait ten seconds for its share."""
+    """Shorten the move cooldown, so that a restarted member need not wait 10 s for its share."""
     policy = (await harness.status(member)).policy
     policy.partition_cooldown_ms = 500
     await insist(harness, member, "SetPolicy", policy=policy)

@@ -1,4 +1,7 @@
-"""Calls from real workers to a database in the test's process, where no freeze can hold a lock."""
+"""A line-based RPC from workers to a database in the test process.
+
+The database lives there so that a frozen worker cannot hold one of its locks.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +16,11 @@ from typing import Any
 
 from tests.process.ports import HOST
 
-DIE = "die"  # the answer that kills the caller
+DIE = "die"  # the reply that makes the caller kill itself
 
 
 class Line:
-    """The worker's end. Calls are answered in order."""
+    """The worker's connection. Calls are answered in order."""
 
     async def open(self, port: int) -> None:
         reader, self._writer = await asyncio.open_connection(HOST, port)
@@ -40,16 +43,19 @@ class Line:
 
 @contextlib.asynccontextmanager
 async def answering(answer: Callable[..., Awaitable[object]]) -> AsyncIterator[int]:
-    """Gives the port. `answer` gets the member and its words; the workers have to end first."""
+    """Serve calls with `answer(member, *arguments)` and yield the port.
+
+    The workers must exit before the block does.
+    """
     serving: list[Any] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         serving.append(asyncio.current_task())
         with contextlib.closing(writer), contextlib.suppress(OSError, EOFError):
             while True:
-                said = await answer(*json.loads(await reader.readuntil()))
+                output = await answer(*json.loads(await reader.readuntil()))
                 if not writer.is_closing():
-                    writer.write(json.dumps(said).encode() + b"\n")
+                    writer.write(json.dumps(output).encode() + b"\n")
 
     async with await asyncio.start_server(serve, HOST, 0) as server:
         try:

@@ -1,4 +1,4 @@
-"""Senders that remember every outcome, and a steady load made of them."""
+"""Senders that record every outcome, and a steady load that uses them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ GIVEN_UP = "GIVEN_UP"  # the reason of messages whose sender did not wait for th
 
 
 class Sender:
-    """One client on one member. What it sends has an id of its own and ends up in `sent`."""
+    """A client on one member. It gives each message a unique id and records it in `sent`."""
 
     def __init__(self, name: str, address: str, *, retry: bool = False) -> None:
         self.name = name
@@ -51,7 +51,7 @@ class Sender:
         timeout_s: float = 30.0,
         idempotent: bool = False,
     ) -> Sent:
-        """Send one message and remember what became of it."""
+        """Send one message, then record and return its outcome."""
         self._number += 1
         number, name, begun_ns = self._number, f"{self.name}:{self._number}", boottime_ns()
         outcome, reason, epoch = Outcome.ACKNOWLEDGED, "OK", 0
@@ -69,7 +69,7 @@ class Sender:
         except parti.UnknownOutcome as error:
             outcome, reason = Outcome.UNKNOWN, error.reason.name
         except asyncio.CancelledError:
-            # It may be executed all the same.
+            # A cancelled message may still be executed.
             self._note(number, begun_ns, Outcome.UNKNOWN, GIVEN_UP, 0, idempotent=idempotent)
             raise
         return self._note(number, begun_ns, outcome, reason, epoch, idempotent=idempotent)
@@ -114,7 +114,7 @@ class Load:
         give_up_s: float | None = None,
         by_key_share: float = BY_KEY_SHARE,
     ) -> None:
-        """`give_up_s`: for how long outcomes are waited for in the end; None: for all of them."""
+        """Configure the load. On exit it waits `give_up_s` for outcomes, or for all if None."""
         self._give_up_s = give_up_s
         self._by_key_share = by_key_share
         self._senders = list(senders)
@@ -149,18 +149,18 @@ class Load:
             self._task.result()
 
     def leave(self, sender: Sender) -> None:
-        """Send nothing more through this one."""
+        """Stop sending through this sender."""
         self._senders.remove(sender)
 
     def join(self, sender: Sender) -> None:
-        """Send through this one, too."""
+        """Start sending through this sender, too."""
         self._senders.append(sender)
 
     async def _run(self) -> None:
         due = 0.0
         while True:
             due += self._burst
-            sender = self._chance.choice(self._senders)  # what it sends at once shares frames
+            sender = self._chance.choice(self._senders)  # one sender per burst, to share frames
             for _ in range(int(due)):
                 self._launch(sender)
             due %= 1
@@ -181,7 +181,7 @@ class Load:
 
 
 async def settled(sender: Sender, count: int) -> None:
-    """Wait until a sender has so many outcomes more than now."""
+    """Wait until the sender has recorded `count` more outcomes."""
     goal = len(sender.sent) + count
     deadline = asyncio.get_running_loop().time() + SETTLE_S
     while len(sender.sent) < goal:

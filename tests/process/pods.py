@@ -1,7 +1,7 @@
-"""Sidecars as Kubernetes runs them: each its own process, all with one list of names to join.
+"""Sidecars as Kubernetes runs them: separate processes that share one join list.
 
-A pod keeps its ports and its disk when its process is started again; `localhost` with the port
-stands for its name in the headless service. Nobody is told to bootstrap at the start.
+A pod keeps its ports and disk across restarts; `localhost:PORT` stands in for its name in the
+headless service. No pod starts with --bootstrap.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ WAIT_S = 30.0
 POLL_S = 0.05
 CALL_S = 5.0
 PARTITIONS = 8
-NAMES_NOBODY_HAS = ("pod-9.nobody.invalid:5101",)
+UNRESOLVABLE_NAMES = ("pod-9.nobody.invalid:5101",)
 
 
 class Pod:
@@ -36,14 +36,14 @@ class Pod:
 
     def __init__(self, folder: Path, name: str, ports: Iterator[int]) -> None:
         self.name = name
-        self.ports = ports  # of the whole test; a pod takes the next ones
+        self.ports = ports  # shared by the whole test; each pod takes four
         self.data = folder / name
         self.log = folder / f"{name}.log"
         own = [f"{HOST}:{port}" for port in islice(ports, 4)]
         self.app, self.peer, self.admin, self.http = own
         self.dns_name = self.peer.replace(HOST, "localhost")
         self.process: Fork | None = None
-        self.shown = ""  # a folder with the certificate of whoever calls it here
+        self.shown = ""  # the client certificate folder for admin calls, if any
 
     def start(self, *flags: str) -> None:
         """Start the container."""
@@ -52,7 +52,7 @@ class Pod:
         self.process = Fork(program, self.log)
 
     def arguments(self, *flags: str) -> list[str]:
-        """What a sidecar of any version is started with here."""
+        """Return the pod's sidecar arguments, which all versions accept."""
         addresses = (
             *("--app-address", self.app, "--peer-address", self.peer),
             *("--admin-address", self.admin, "--http-address", self.http),
@@ -61,31 +61,31 @@ class Pod:
         return [*own, *addresses, *flags]
 
     def terminate(self) -> None:
-        """SIGTERM."""
+        """Send SIGTERM."""
         assert self.process is not None
         self.process.send_signal(signal.SIGTERM)
 
     def kill(self) -> None:
-        """SIGKILL, and gone."""
+        """Send SIGKILL and wait for the exit."""
         if self.process is not None:
             self.process.send_signal(signal.SIGKILL)
             self.process.wait(WAIT_S)
             self.process = None
 
     async def ended(self, timeout_s: float = WAIT_S) -> int:
-        """Wait until the process has ended by itself; its exit code."""
+        """Wait until the process exits by itself, and return its exit code."""
         assert self.process is not None
         code = await asyncio.to_thread(self.process.wait, timeout_s)
         self.process = None
         return code
 
     def call(self, method: str, request: object, timeout_s: float = CALL_S) -> object:
-        """One call of the admin API. Raises CliError."""
+        """Call the admin API and return the reply. Raises CliError."""
         with AdminConnection(self.admin, timeout_s, self.shown) as admin:
             return admin.call(getattr(admin.stub, method), request)
 
     def status(self) -> admin_pb2.Status | None:
-        """What it says of itself; None while it does not answer."""
+        """Return the sidecar's status, or None if it does not answer."""
         try:
             found = self.call("GetStatus", admin_pb2.GetStatusRequest())
         except CliError:
@@ -94,13 +94,13 @@ class Pod:
         return found
 
     def members(self) -> dict[str, admin_pb2.Member]:
-        """The members as this one knows them, by name."""
+        """Return the members by name, as this sidecar lists them."""
         found = self.call("ListMembers", admin_pb2.ListMembersRequest())
         assert isinstance(found, admin_pb2.ListMembersReply)
         return {member.name: member for member in found.members}
 
     def probe(self, path: str) -> tuple[int, list[str]]:
-        """The answer of a probe: status and reasons."""
+        """Request a health probe and return its HTTP status and reasons."""
         try:
             with urllib.request.urlopen(f"http://{self.http}{path}", timeout=CALL_S) as answer:
                 return answer.status, json.load(answer)["reasons"]
@@ -109,7 +109,7 @@ class Pod:
                 return error.code, json.load(error)["reasons"]
 
     async def wait_state(self, *states: str) -> admin_pb2.Status:
-        """Wait until it says that it is in one of these states."""
+        """Wait until the sidecar reports one of these states, and return its status."""
         status: admin_pb2.Status | None = None
 
         def there() -> bool:
@@ -122,13 +122,13 @@ class Pod:
         return status
 
     async def wait_probe(self, path: str) -> None:
-        """Wait until this probe succeeds, with no reason against it."""
+        """Wait until this probe succeeds."""
         await self.wait(
             lambda: self.probe(path) == (200, []), lambda: f"answers {self.probe(path)} to {path}"
         )
 
     async def wait(self, condition: Callable[[], bool], what: Callable[[], str]) -> None:
-        """Wait for something, asked in a thread; fails with the log when the time is over."""
+        """Poll a blocking condition in a thread; fail with the log on timeout or process exit."""
         deadline = time.monotonic() + WAIT_S
         while not await asyncio.to_thread(condition):
             assert time.monotonic() < deadline, f"{self.name} {what()}\n{log_tail(self.log)}"
@@ -138,7 +138,7 @@ class Pod:
 
 @asynccontextmanager
 async def pods(folder: Path, *names: str) -> AsyncIterator[list[Pod]]:
-    """Pods that are not started yet; killed at the end."""
+    """Yield pods that are not started yet, and kill them afterwards."""
     with claimed_base_port() as base_port:
         ports = count(base_port)
         made = [Pod(folder, name, ports) for name in names]
@@ -152,13 +152,13 @@ async def pods(folder: Path, *names: str) -> AsyncIterator[list[Pod]]:
                 pod.kill()
 
 
-def join_flags(everybody: Sequence[Pod]) -> tuple[str, str]:
-    """The same list for all, with names of pods that do not exist."""
-    return "--join", ",".join([*(pod.dns_name for pod in everybody), *NAMES_NOBODY_HAS])
+def join_flags(all_pods: Sequence[Pod]) -> tuple[str, str]:
+    """Return the --join flag for all pods, including a name that does not resolve."""
+    return "--join", ",".join([*(pod.dns_name for pod in all_pods), *UNRESOLVABLE_NAMES])
 
 
 async def bootstrap(pod: Pod, cluster_id: str = "uid", *, lease_ttl_ms: int = 0) -> None:
-    """Tell it to found the cluster, as the operator does."""
+    """Ask the pod to bootstrap the cluster, as the operator does."""
     await pod.wait_state("waiting", "joining")
     request = admin_pb2.BootstrapRequest(
         cluster_id=cluster_id, partitions=PARTITIONS, lease_ttl_ms=lease_ttl_ms
@@ -166,17 +166,17 @@ async def bootstrap(pod: Pod, cluster_id: str = "uid", *, lease_ttl_ms: int = 0)
     await asyncio.to_thread(pod.call, "Bootstrap", request)
 
 
-async def running_pods(everybody: Sequence[Pod], *flags: str, lease_ttl_ms: int = 0) -> None:
-    """Start all, found the cluster at the first, wait until all are ready."""
-    for pod in everybody:
-        pod.start(*join_flags(everybody), "--cluster-id", "uid", *flags)
-    await bootstrap(everybody[0], lease_ttl_ms=lease_ttl_ms)
-    for pod in everybody:
+async def running_pods(all_pods: Sequence[Pod], *flags: str, lease_ttl_ms: int = 0) -> None:
+    """Start all pods, bootstrap the first, and wait until all are ready."""
+    for pod in all_pods:
+        pod.start(*join_flags(all_pods), "--cluster-id", "uid", *flags)
+    await bootstrap(all_pods[0], lease_ttl_ms=lease_ttl_ms)
+    for pod in all_pods:
         await pod.wait_state("ready")
 
 
 async def wait_voters(asked: Pod, count: int) -> None:
-    """The leader promotes members one by one after they joined."""
+    """Wait for `count` voters; the leader promotes new members one at a time."""
 
     def enough() -> bool:
         return sum(each.role == "voter" for each in asked.members().values()) >= count

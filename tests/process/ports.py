@@ -1,4 +1,4 @@
-"""Ports for processes that must find their own again when they are started anew."""
+"""Reserve ports for processes that must keep them across restarts."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from contextlib import ExitStack, contextmanager
 from typing import Final
 
 HOST: Final = "127.0.0.1"
-# Below the ports that the kernel gives to whoever dials, who would take those of a process that
-# is down just now.
+# Below the kernel's ephemeral range, so that no outgoing connection takes the port of a process
+# that is down.
 BASE_PORTS: Final = range(10_000, 30_000, 500)
 
 
 @contextmanager
 def claimed_base_port() -> Iterator[int]:
-    """Where a block of ports begins; until it is given back no test beside this one has the same.
+    """Reserve a block of ports against concurrent tests, and yield its first port.
 
-    Its last port, which no process uses, is listened on as a sign.
+    The reservation is a listener on the block's last port, which no process uses.
     """
     for base in random.sample(BASE_PORTS, len(BASE_PORTS)):
         with ExitStack() as stack:
             try:
-                # The sign first: a look at a block of another test would take its port away.
+                # Reserve first: probing the base port of another test's block could steal it.
                 stack.enter_context(socket.create_server((HOST, base + BASE_PORTS.step - 1)))
                 socket.create_server((HOST, base)).close()
             except OSError:

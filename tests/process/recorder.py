@@ -1,8 +1,8 @@
 """Notes of a test worker: which message was inside the handler, when, and under which epoch.
 
-Every note is one unbuffered line in a file of its own process, written before the handler goes
-on: kill -9 loses none. What a killed process had begun has an entry without an exit. The clock is
-that of leases (CLOCK_BOOTTIME where there is one), so notes of different processes compare.
+Each note is one unbuffered line in a per-process file, written before the handler continues, so
+kill -9 loses none. An execution in a killed process has an entry but no exit. Notes use the lease
+clock (CLOCK_BOOTTIME if available), so those of different processes are comparable.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from pathlib import Path
 SUFFIX = ".notes"
 _ENTER = "enter"
 _EXIT = "exit"
-# Not taken from `parti`: applications run this with the SDK of any release.
+# Not imported from `parti`: this module also runs under the SDK of every release.
 _LEASE_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
 def boottime_ns() -> int:
-    """The clock of leases."""
+    """Return the time on the lease clock."""
     return time.clock_gettime_ns(_LEASE_CLOCK)
 
 
@@ -43,7 +43,7 @@ class Execution:
 
 
 class Recorder:
-    """The notes of this process."""
+    """Writes the notes of this process."""
 
     def __init__(self, folder: Path, member: str) -> None:
         path = folder / f"{member}-{os.getpid()}{SUFFIX}"
@@ -66,7 +66,7 @@ class Recorder:
 
 
 def read_executions(folder: Path) -> list[Execution]:
-    """The notes of all workers."""
+    """Return the executions recorded by all workers."""
     found: list[Execution] = []
     for path in sorted(folder.glob(f"*{SUFFIX}")):
         found += _executions_of(path)
@@ -78,7 +78,7 @@ def _executions_of(path: Path) -> Iterator[Execution]:
     ended: dict[str, int] = {}
     for line in path.read_text(encoding="ascii").splitlines(keepends=True):
         if not line.endswith("\n"):
-            continue  # cut short by kill -9: the handler did not go on after it
+            continue  # truncated by kill -9, so the handler did not continue
         kind, number, at_ns, *rest = line.split()
         if kind == _ENTER:
             begun[number] = [at_ns, *rest]

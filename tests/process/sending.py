@@ -1,7 +1,7 @@
-"""Steady load as a process of its own, so that it can have the SDK of another release.
+"""Steady load from a separate process, so that it can use the SDK of another release.
 
-`python -m tests.process.sending FILE MESSAGES_PER_S NAME=ADDRESS...` says `ready` when all clients
-are connected, sends until its input ends and then writes what became of each message to FILE.
+`python -m tests.process.sending FILE MESSAGES_PER_S NAME=ADDRESS...` prints `ready` once all
+clients are connected, sends until its stdin closes, and then writes all outcomes to FILE.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ END_S = 60.0
 async def load_from(
     programs: Programs, addresses: Mapping[str, str], folder: Path, *, per_s: float = 300.0
 ) -> AsyncIterator[list[Sent]]:
-    """Send while the block runs; the list is filled at its end."""
+    """Send load while the block runs. The yielded list is filled with the outcomes on exit."""
     file, sent = folder / "sent.json", list[Sent]()
     places = (f"{name}={address}" for name, address in addresses.items())
     command = programs.with_sdk("tests.process.sending", str(file), str(per_s), *places)
@@ -52,7 +52,7 @@ async def load_from(
 
 
 async def send(per_s: float, places: Sequence[str]) -> list[Sent]:
-    """Send until the input ends."""
+    """Send until stdin closes, and return the outcomes."""
     async with AsyncExitStack() as stack:
         senders = []
         for place in places:

@@ -1,7 +1,8 @@
-"""A sequence for each key, senders that repeat what is unknown, and the fenced database.
+"""Numbered messages per key, senders that retry unknown outcomes, and a fenced database.
 
-The database knows no sequences: it stores whatever passes the fence. Workers recognize a repetition
-by what they have loaded in `on_assigned`. So a write of a former owner shows as a second effect.
+The database does not check the numbers: it stores whatever passes the fence. Workers detect
+duplicates from the state loaded in `on_assigned`, so a write by a former owner shows up as a
+duplicate effect.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import parti
 from tests.process.harness import eventually
 
 KEYS = 48
-IN_FLIGHT = 3  # of each key
+IN_FLIGHT = 3  # per key
 PAUSE_S = 0.25
 END_S = 90.0
 
@@ -33,7 +34,7 @@ class Accounts:
     def __init__(self) -> None:
         self.acknowledged = {f"account-{number}": 0 for number in range(KEYS)}
         self.counts = Counter[str]()
-        self._holders: dict[str, str] = {}  # who has loaded each key last
+        self._holders: dict[str, str] = {}  # the member that last loaded each key
         self._enough = False
         self._database = sqlite3.connect(":memory:", isolation_level=None)
         self._database.executescript(_TABLES)
@@ -42,7 +43,7 @@ class Accounts:
         self._database.close()
 
     async def answer(self, member: str, verb: str, *values: Any) -> object:
-        """To a worker's "write", or to its "take_over" of a partition and its ancestors."""
+        """Handle a worker's "write", or its "take_over" of a partition and its ancestors."""
         if verb == "write":
             stored = self._database.execute(_WRITE, values).rowcount
             self.counts["effects" if stored else "fenced"] += 1
@@ -58,7 +59,7 @@ class Accounts:
 
     @contextlib.asynccontextmanager
     async def sending(self, addresses: Sequence[str]) -> AsyncIterator[None]:
-        """Fails at its end unless each key has every effect once and in order."""
+        """Send while the block runs, then assert that each key has every effect once, in order."""
         async with contextlib.AsyncExitStack() as stack:
             clients = [
                 await stack.enter_async_context(parti.Client(one, retry=False)) for one in addresses

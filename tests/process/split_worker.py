@@ -1,9 +1,9 @@
 """An application that follows splits: `python -m tests.process.split_worker NOTES_FOLDER PORT`.
 
-It notes each message under the partition that its key has in the end, so that the usual judge
-checks owners, epochs and order across splits. Numbered messages go to the fenced database at PORT.
-While the folder has a file such as `revoked-MEMBER`, that step waits, and says so with a file such
-as `revoked-MEMBER.reached`.
+It records each message under the final partition of its key, so that the usual checker covers
+owners, epochs and order across splits. Numbered messages go to the fenced database at PORT. While
+the folder has a file such as `revoked-MEMBER`, that step blocks and creates a file such as
+`revoked-MEMBER.reached`.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Application:
         self._times = os.open(folder / "times", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
         self._lineages: dict[int, parti.Lineage] = {}
         self._database = Line()
-        self._numbers: dict[int, dict[str, int]] = {}  # the last of each key, by partition
+        self._numbers: dict[int, dict[str, int]] = {}  # last number of each key, by partition
 
     async def run(self, port: int) -> None:
         await self._database.open(port)
@@ -64,7 +64,7 @@ class Application:
             return
         if number > numbers[key] + 1:
             raise LookupError("an earlier message is missing")
-        # Like a statement that is on its way, it arrives even if the handler is cancelled.
+        # Like a statement already in transit, the write arrives even if the handler is cancelled.
         if not await asyncio.shield(self._write(key, number, message.partition, message.epoch)):
             raise PermissionError("fenced")
         numbers[key] = number
@@ -74,7 +74,7 @@ class Application:
         return await self._database.call("write", *values)
 
     async def _step(self, step: str, partition: int, epoch: int, count: int) -> None:
-        """Both ends of a pause are noted under the partition and epoch that ended."""
+        """Log a step's time, keyed by the partition and epoch that ended, then wait at its gate."""
         os.write(self._times, f"{step} {partition} {epoch} {count} {boottime_ns()}\n".encode())
         await self._pass(step)
 

@@ -1,8 +1,8 @@
-"""Real clusters go from 16 to 64 to 256 partitions under load: `python -m tests.process.splitting`.
+"""Split real clusters from 16 to 64 to 256 partitions: `python -m tests.process.splitting`.
 
-Each split is stopped at one step: while a parent still writes, while it is revoked, or while its
-children start. There an owner or an origin meets a fault. A run without faults compares the pauses
-with those of moves, and one without splits compares the unknown outcomes.
+Each split runs under load and is held at one step: while a parent still writes, while it is
+revoked, or while its children start. A fault then hits an owner or an origin. A run without faults
+compares the pauses with those of moves, and one without splits compares the unknown outcomes.
 """
 
 # ruff: noqa: T201 - a program that prints
@@ -26,10 +26,10 @@ from tests.process.split_accounts import Accounts
 from tests.process.split_worker import COUNTS
 from tests.released.programs import TODAY
 
-ORIGIN, OWNER, THIRD = "m2", "m1", "m3"  # m1 founds the cluster, and leads it at first
+ORIGIN, OWNER, THIRD = "m2", "m1", "m3"  # m1 bootstraps the cluster and is its first leader
 STEPS = ("writing", "revoked", "assigned")
 SHORT_FREEZE_S = 0.3
-LONG_LEASE_MS = 20_000  # that a busy machine does not let lapse
+LONG_LEASE_MS = 20_000  # long enough not to expire on a busy machine
 SHORT_LEASE_MS = 3_000
 TITLES = (
     "| Fault | Step | Acknowledged | Refused | Unknown: owner | origin "
@@ -62,7 +62,7 @@ async def cli(harness: Harness, member: str, *words: str) -> subprocess.Complete
 
 @asynccontextmanager
 async def loaded(folder: Path, lease_ms: int, per_s: float) -> AsyncIterator[SplitHarness]:
-    """Every member starts with `--partitions 16`, also after the splits."""
+    """Start a cluster under load. Members keep the flag `--partitions 16` after the splits."""
     flags = ["--level-after-ms=0", f"--lease-ttl-ms={lease_ms}", f"--partitions={COUNTS[0]}"]
     flags += [f"--worker-silence-ms={LONG_LEASE_MS}"]
 
@@ -92,7 +92,7 @@ async def loaded(folder: Path, lease_ms: int, per_s: float) -> AsyncIterator[Spl
 
 
 async def short_freeze(harness: Harness, victim: str, gate: Path) -> None:
-    """The split goes on at the others meanwhile."""
+    """Freeze the victim briefly, while the split continues on the other members."""
     harness.pause(victim)
     await asyncio.to_thread(gate.unlink)
     await asyncio.sleep(SHORT_FREEZE_S)
@@ -100,7 +100,7 @@ async def short_freeze(harness: Harness, victim: str, gate: Path) -> None:
 
 
 async def loss(harness: SplitHarness, victim: str, gate: Path) -> None:
-    """The owner is killed, the origin frozen, until others have their partitions."""
+    """Kill the owner, or freeze the origin, until other members own its partitions."""
     member_id = (await harness.status(victim)).member_id
 
     async def replaced() -> bool:
@@ -128,7 +128,7 @@ async def split_until(harness: Harness, count: int, step: str, gate: Path) -> No
 
 
 async def with_faults(folder: Path, fault: Fault, step: str, per_s: float) -> SplitHarness:
-    """Without a step there is no split."""
+    """Run two splits with `fault` injected at `step`; an empty step injects it without splits."""
     async with loaded(folder, SHORT_LEASE_MS if fault is loss else LONG_LEASE_MS, per_s) as harness:
         for count, victim in zip(COUNTS[1:], (OWNER, ORIGIN), strict=True):
             (gate := harness.notes / f"{step}-{victim}").touch()
@@ -142,7 +142,7 @@ async def with_faults(folder: Path, fault: Fault, step: str, per_s: float) -> Sp
 
 
 def pauses_ms(notes: Path) -> dict[str, list[float]]:
-    """From on_revoked to the last on_assigned that follows from it, by what happened."""
+    """Return the times from on_revoked to the last resulting on_assigned, by move or split."""
     seen: dict[str, dict[tuple[str, str], tuple[str, int]]] = {step: {} for step in STEPS}
     for line in (notes / "times").read_text().splitlines():
         step, partition, epoch, count, at_ns = line.split()
@@ -169,7 +169,7 @@ async def calm(folder: Path, per_s: float) -> SplitHarness:
 
 
 def row(title: str, harness: SplitHarness) -> str:
-    """The judge raises if a key had two owners, or a message came twice or out of order."""
+    """Check the history, which raises on a violation, and format the run as a table row."""
     outcomes, counts = harness.judge().outcomes, harness.accounts.counts
     assert outcomes[Outcome.UNKNOWN] == sum(harness.unknown.values()), "unknown without a fault"
     figures = (

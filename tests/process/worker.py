@@ -1,4 +1,4 @@
-"""The application of the process tests: notes every message and does what it says.
+"""The application of the process tests: records each message and obeys its payload.
 
 `python -m tests.process.worker NOTES_FOLDER [CREDITS PARTITION_CREDITS]`, beside a sidecar.
 A payload is `ID ORDER [NUMBER]`:
@@ -6,12 +6,12 @@ A payload is `ID ORDER [NUMBER]`:
     echo      answer at once with the payload
     sleep MS  answer later
     hang      never answer, until cancelled
-    crash     end the process, as a bug in C code would
+    crash     exit the process, as a bug in C code would
     block MS  block the whole process
-    keep      answer at once, but never let go of this partition (on_revoked does not return)
+    keep      answer at once, but never release this partition (on_revoked does not return)
     ask P     ask partition P, whose handler asks this one, and wait for both
 
-As long as there is a file `MEMBER.cannot-load` in the folder, on_assigned raises what it says.
+While the folder has a file `MEMBER.cannot-load`, on_assigned raises an OSError with its text.
 """
 
 from __future__ import annotations
@@ -25,15 +25,15 @@ from pathlib import Path
 import parti
 from tests.process.recorder import Recorder
 
-NESTED = "nested"  # the name of what a handler sends
+NESTED = "nested"  # the id of a message that a handler sends
 
 
 class Application:
-    """The handler with what it remembers."""
+    """The handlers and their state."""
 
-    def __init__(self, recorder: Recorder, trouble: Path) -> None:
+    def __init__(self, recorder: Recorder, failure_file: Path) -> None:
         self._recorder = recorder
-        self._trouble = trouble
+        self._failure_file = failure_file
         self._kept: set[int] = set()
 
     async def handle(self, message: parti.Message) -> bytes:
@@ -45,8 +45,8 @@ class Application:
         return message.payload
 
     async def on_assigned(self, _partition: int, _epoch: int) -> None:
-        if self._trouble.exists():
-            raise OSError(self._trouble.read_text())
+        if self._failure_file.exists():
+            raise OSError(self._failure_file.read_text())
 
     async def on_revoked(self, partition: int, _epoch: int) -> None:
         if partition in self._kept:
@@ -69,11 +69,11 @@ class Application:
 
 
 def main() -> None:
-    """Serve until asked to stop, or let go."""
+    """Serve until a signal arrives or the sidecar detaches this worker."""
     folder, *limits = sys.argv[1:]
     member = os.environ["PARTI_MEMBER"]
-    trouble = Path(folder) / f"{member}.cannot-load"
-    application = Application(Recorder(Path(folder), member), trouble)
+    failure_file = Path(folder) / f"{member}.cannot-load"
+    application = Application(Recorder(Path(folder), member), failure_file)
     credits_, partition_credits = map(int, limits) if limits else (1_024, 256)
     parti.Worker(
         application.handle,

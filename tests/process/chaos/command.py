@@ -21,7 +21,7 @@ RESULTS = Path("chaos-results")
 
 
 def main() -> None:
-    """Run, or add up reports of earlier runs; exit code 1 if anything must not be."""
+    """Run a chaos test, or merge earlier reports; exit with 1 if there are violations."""
     options = _parser().parse_args()
     if options.verbose:
         logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
@@ -62,7 +62,7 @@ def _parser() -> argparse.ArgumentParser:
         help=f"where to write it as JSON; default: below {RESULTS}, but not for --add",
     )
     parser.add_argument("--folder", type=Path, metavar="DIR", help="keep logs and notes here")
-    parser.add_argument("--verbose", action="store_true", help="tell every trouble")
+    parser.add_argument("--verbose", action="store_true", help="log every injected fault")
     parser.add_argument(
         "--rolling", action="store_true", help="instead: a rolling restart under load"
     )
@@ -70,16 +70,19 @@ def _parser() -> argparse.ArgumentParser:
         "--exactly-once",
         type=int,
         metavar="N",
-        help="instead: so many writes to the store whose answers are lost",
+        help="instead: N store writes whose replies are lost",
     )
     parser.add_argument(
-        "--add", type=Path, nargs="+", metavar="FILE", help="run nothing: add reports up"
+        "--add", type=Path, nargs="+", metavar="FILE", help="merge these reports instead of running"
     )
     return parser
 
 
 def _report_path(options: argparse.Namespace) -> Path | None:
-    """Every run leaves a report; a sum only if asked: beside its parts it would be added again."""
+    """Return where to write the report, or None.
+
+    A merged report is written only on request: next to its parts it would be merged again.
+    """
     if options.report or options.add:
         path: Path | None = options.report
         return path

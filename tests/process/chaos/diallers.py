@@ -1,8 +1,8 @@
-"""Who is at the other end of a connection on this machine: asked from the kernel (Linux).
+"""Find the local process at the other end of a TCP connection (Linux only).
 
-The network has to know which member dials, and neither gRPC nor a frame says it before bytes flow.
-The kernel finds the inode of a connection by its two addresses (`sock_diag`, one hash lookup, while
-its text tables take a tenth of a second to write), and lists what each process has open.
+The test network must know which member connects before any bytes flow. `sock_diag` maps the two
+addresses to a socket inode with one hash lookup (reading /proc/net/tcp takes 0.1 s), and
+/proc/PID/fd shows which process has that inode open.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ _ALL_STATES: Final = 0xFFFFFFFF
 _NO_COOKIE: Final = 0xFFFFFFFF
 _HEADER: Final = struct.Struct("=IHHII")  # length, type, flags, sequence, port
 _QUESTION: Final = struct.Struct("=BBBxI")  # family, protocol, extensions, states
-_PORTS: Final = struct.Struct("!HH")  # of the socket that is asked for, and its peer's
+_PORTS: Final = struct.Struct("!HH")  # local port, remote port
 _SOCKET: Final = struct.Struct("=4s12x4s12xIII")  # both addresses, interface, cookie
-_ANSWER: Final = struct.Struct("=4x48x16xI")  # behind the header: the inode stands last
+_ANSWER: Final = struct.Struct("=4x48x16xI")  # follows the header; the inode is the last field
 
 Address = tuple[str, int]
 
 
 def dialler(peer: Address, own: Address, candidates: Iterable[int]) -> int | None:
-    """The process among `candidates` whose socket is bound to `peer` and connected to `own`."""
+    """Return the pid among `candidates` whose socket is bound to `peer` and connected to `own`."""
     inode = _inode(peer, own)
     if not inode:
         return None
@@ -40,7 +40,7 @@ def dialler(peer: Address, own: Address, candidates: Iterable[int]) -> int | Non
 
 
 def _inode(local: Address, remote: Address) -> int:
-    """The inode of the socket with these addresses; 0 if there is none any more."""
+    """Return the inode of the socket with these addresses, or 0 if it no longer exists."""
     asked = (
         _QUESTION.pack(socket.AF_INET, socket.IPPROTO_TCP, 0, _ALL_STATES)
         + _PORTS.pack(local[1], remote[1])
@@ -53,7 +53,7 @@ def _inode(local: Address, remote: Address) -> int:
         kernel.send(_HEADER.pack(length, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST, 0, 0) + asked)
         answer = kernel.recv(4096)
     _, kind, *_ = _HEADER.unpack_from(answer)
-    if kind != _SOCK_DIAG_BY_FAMILY:  # an error: it has gone
+    if kind != _SOCK_DIAG_BY_FAMILY:  # an error reply: the socket is closed
         return 0
     (inode,) = _ANSWER.unpack_from(answer, _HEADER.size)
     assert isinstance(inode, int)
@@ -66,6 +66,6 @@ def _has_open(pid: int, wanted: str) -> bool:
             with suppress(OSError):  # closed meanwhile
                 if str(link.readlink()) == wanted:
                     return True
-    except OSError:  # the process has ended
+    except OSError:  # the process has exited
         return False
     return False

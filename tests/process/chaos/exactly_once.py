@@ -1,12 +1,12 @@
-"""Writes to the store whose first answer is lost, every one of them: each counts once.
+"""Check that store writes are applied exactly once when every first reply is lost.
 
-In rounds. The way of answers is cut and every writer writes once. When the store's revision shows
-that all were applied, the connections are reset, in some rounds the leader is killed, and the cut
-is healed: the SDK sends all of them again. Then every answer must be that of the first time, and
-the revision must not have moved: a write that is applied twice takes a second one.
+In each round, the reply direction is cut and every writer writes once. When the store's revision
+shows that all writes were applied, the connections are reset, in some rounds the leader is killed,
+and the cut is healed, so the SDK resends them all. Every reply must then be the original one, and
+the revision must not have moved: a write applied twice would consume a second revision.
 
-Half of the writers count by compare-and-set from the revision they got last, so a wrong answer of
-one round also breaks the next one. Snapshots are forced often, with the sessions in them.
+Half of the writers use compare-and-set with their last revision, so a wrong reply also breaks the
+next round. Snapshots, which contain the sessions, are forced often.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tests.process.chaos.network import HOST, VIA, Network
 from tests.process.chaos.ways import Condition
 
 MEMBERS: Final = 3
-WRITERS_MAX: Final = 1_000  # of one client: a session takes no more unacknowledged writes
+WRITERS_MAX: Final = 1_000  # per client: a session's limit on unacknowledged writes
 ROUND_S_MAX: Final = 60.0
 TIMEOUT_S: Final = 120.0
 KILL_EVERY_ROUNDS: Final = 4
@@ -44,12 +44,12 @@ class Writer:
 
     kv: Kv
     key: str
-    counts: bool  # by compare-and-set
+    counts: bool  # use compare-and-set instead of put
     revision: int = 0
     written: int = 0
 
     async def write(self) -> None:
-        """Write the next number; fails if the answer is not that of a write that was applied."""
+        """Write the next number and assert that the reply reports an applied write."""
         value = str(self.written + 1)
         if self.counts:
             result = await self.kv.cas(self.key, value, expect=self.revision, timeout=TIMEOUT_S)
@@ -64,7 +64,7 @@ class Writer:
 
 @dataclass(slots=True)
 class Figures:
-    """What was done."""
+    """The counts of one run."""
 
     writes: int = 0
     rounds: int = 0
@@ -75,7 +75,7 @@ class Figures:
 
 @dataclass(slots=True)
 class Trial:
-    """A cluster, writers whose answers can be lost, and clients that see what is stored."""
+    """A cluster, writers whose replies can be lost, and direct clients that read the store."""
 
     harness: ChaosHarness
     network: Network
@@ -85,8 +85,9 @@ class Trial:
     _relayed: set[int] = field(default_factory=set)  # ports
 
     async def relay(self, member: str) -> None:
-        """Stand for the app API of a member that has just begun, and for its streams, whose port
-        is another one every time.
+        """Relay the app port and the stream port of a member that has just started.
+
+        The stream port changes at every start.
         """
         app = self.harness.cluster.addresses(member).app
         ports = {int(app.rpartition(":")[2]), await _stream_port(app)} - self._relayed
@@ -94,11 +95,11 @@ class Trial:
         await self.network.add(member, ports)
 
     async def begin(self) -> None:
-        """Every writer writes once undisturbed: the clients have their sessions after it."""
+        """Let every writer write once without faults, so that the clients open their sessions."""
         await asyncio.gather(*(writer.write() for writer in self.writers))
 
     async def round(self, *, kill: bool) -> None:
-        """Every writer writes once and loses its answer."""
+        """Let every writer write once, lose the replies, and check the retries."""
         expected = await self.revision() + len(self.writers)
         answers = [(member, _CLIENT) for member in self.watchers]
         self.network.change(answers, Condition(cut=True))
@@ -115,7 +116,7 @@ class Trial:
         self.figures.writes += len(self.writers)
 
     async def check(self) -> None:
-        """What is stored is what was answered."""
+        """Assert that the store holds each writer's last acknowledged value and revision."""
         kv = next(iter(self.watchers.values())).kv
         for writer in self.writers:
             entry = await kv.get(writer.key)
@@ -124,7 +125,7 @@ class Trial:
             assert found == (writer.written, writer.revision), f"{writer}: {entry}"
 
     async def revision(self) -> int:
-        """The store's, asked from a member that answers."""
+        """Return the store's revision, from the first member that answers."""
         asked = [client.kv.page(limit=1, timeout=TIMEOUT_S) for client in self.watchers.values()]
         tasks = [asyncio.ensure_future(each) for each in asked]
         done, late = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -183,7 +184,7 @@ async def _trial(folder: Path, writers: int) -> AsyncIterator[Trial]:
 
 
 async def exactly_once(folder: Path, writes: int) -> Figures:
-    """Make so many writes, or a few more."""
+    """Run rounds until at least `writes` writes are checked."""
     writers = min(WRITERS_MAX, max(1, writes // (MEMBERS * KILL_EVERY_ROUNDS)))
     async with _trial(folder, writers) as trial:
         begun = asyncio.get_running_loop().time()

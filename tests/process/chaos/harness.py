@@ -1,4 +1,4 @@
-"""A cluster of real processes whose network and disks can be troubled, with load on it."""
+"""A cluster of real processes with injectable network and disk faults."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MEMBERS_EVER_MAX: Final = 40  # ten ports each
 
 
 class ChaosHarness(Harness):
-    """`Harness` with a network in between and disks that can be slow."""
+    """A `Harness` whose members talk through a relay network and whose disks can be slowed."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
@@ -48,7 +48,7 @@ class ChaosHarness(Harness):
         await asyncio.to_thread(self.cluster.__enter__)
         self._stack.push_async_callback(self.network.close)
         self._stack.push_async_callback(asyncio.to_thread, self.cluster.close)
-        self._stack.callback(self.network.refuse)  # it asks the cluster who dials
+        self._stack.callback(self.network.refuse)  # first, because the network queries the cluster
         for number in range(1, MEMBERS_EVER_MAX + 1):
             peer = planned_addresses(base_port, number).peer
             port = int(peer.rpartition(":")[2])
@@ -63,14 +63,14 @@ class ChaosHarness(Harness):
         )
         await self.wait_spread(members, partitions)
 
-    # --- trouble ---
+    # --- faults ---
 
     def set_disk(self, member: str, delay_ms: int) -> None:
-        """Make each durable step of a member so much longer."""
+        """Delay each durable write of the member by `delay_ms`."""
         set_slow(self.cluster.files.data_directory(member), delay_ms)
 
     async def set_intent(self, member: str, intent: admin_pb2.Intent, asked: str) -> None:
-        """Cordon, drain or give back a member, as `parti` does."""
+        """Cordon, drain or uncordon `member` through the admin API of `asked`."""
         member_id = (await self.members(asked))[member].member_id
 
         def ask() -> None:
@@ -80,7 +80,7 @@ class ChaosHarness(Harness):
 
         await asyncio.to_thread(ask)
 
-    # --- looking ---
+    # --- queries ---
 
     @property
     def freezes(self) -> list[Freeze]:
@@ -91,7 +91,7 @@ class ChaosHarness(Harness):
         return self._ended_ns
 
     def ended_by_themselves(self) -> list[str]:
-        """Processes that should run and do not."""
+        """Return the names of the processes that should be running but are not."""
         ended = []
         for member in self.cluster.members():
             for part, process in ((Part.SIDECAR, member.sidecar), (Part.WORKER, member.worker)):
@@ -108,7 +108,7 @@ class ChaosHarness(Harness):
 async def chaos_cluster(
     folder: Path, members: int, partitions: int, arguments: Sequence[str] = ()
 ) -> AsyncIterator[ChaosHarness]:
-    """A harness for one run; on failure its logs are part of the error."""
+    """Start a cluster and yield its harness; on failure, attach the logs to the error."""
     harness = ChaosHarness(folder)
     try:
         await harness.open(members, arguments, partitions)

@@ -1,20 +1,20 @@
-"""Judges millions of messages, a window at a time: the rules of `tests.process.history`.
+"""Check millions of messages against the rules of `tests.process.history`, a window at a time.
 
-A window is what happened between two moments of rest: every message sent in it has an outcome. The
-notes of all workers are read at its end. What later windows need of earlier ones is kept small: a
-byte for each message, the last stays of each partition, the last number of each lane.
+A window lies between two quiet points, so every message sent in it has an outcome. The workers'
+notes are read at its end. Little is carried into later windows: a byte per message, the last
+handler calls of each partition, and the last number of each lane.
 
-- overlap: two stays in a partition at once.
-- regression: the epoch of a partition went back, or did not rise with a new worker process.
-- lost: acknowledged, but not executed under the epoch that the reply names.
+- overlap: two handler calls in one partition at the same time.
+- regression: a partition's epoch decreased, or did not increase with a new worker process.
+- lost: acknowledged, but not executed under the epoch in the reply.
 - lie: refused as not executed, but executed.
 - repeat: executed twice and not idempotent.
-- disorder: of one sender and one partition, a later message entered first. The sender must have
-  asked for it: the SDK's own retries change places.
+- disorder: a later message of one sender and partition entered first. This applies only to senders
+  without retries, because the SDK's retries reorder messages.
 
-A killed worker was inside until it was seen dead. A worker that was frozen inside a handler
-finishes late, and nobody can stop it from that: such *thawed* stays are counted, held to what their
-senders were told, and excused from the rest. That is what the epoch is for.
+A killed worker's call lasts until the worker was seen dead. A worker frozen inside a handler
+unavoidably finishes late; epochs exist to fence it. Such *thawed* calls are counted and checked
+against the reported outcomes, but are exempt from the other rules.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from typing import Final, NamedTuple
 from tests.process.chaos.notes import HandlerCall
 from tests.process.history import Freeze, Outcome
 
-FAULTS_TOLD_MAX: Final = 20
-STORY_STAYS: Final = 4
+DESCRIPTIONS_MAX: Final = 20
+RECENT_CALLS: Final = 4
 
 _REFUSED: Final = 1
 _IDEMPOTENT: Final = 2
@@ -40,7 +40,7 @@ _NUMBER_MASK: Final = (1 << _SENDER_SHIFT) - 1
 
 
 class Fault(StrEnum):
-    """What must never happen."""
+    """The kinds of violation."""
 
     OVERLAP = "overlap"
     REGRESSION = "epoch regression"
@@ -51,7 +51,7 @@ class Fault(StrEnum):
 
 
 class Sent(NamedTuple):
-    """One message, as its sender knows it."""
+    """A message and the outcome reported to its sender."""
 
     message: int
     outcome: Outcome
@@ -62,47 +62,47 @@ class Sent(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """Everything that happened between two moments of rest."""
+    """The handler calls and message outcomes between two quiet points."""
 
-    stays: Sequence[HandlerCall]  # in the order of entry
+    calls: Sequence[HandlerCall]  # in the order of entry
     sent: Sequence[Sent]
     now_ns: int
-    ended_ns: Mapping[str, int] = field(default_factory=dict)  # of killed workers
+    ended_ns: Mapping[str, int] = field(default_factory=dict)  # time of death of killed workers
     freezes: Sequence[Freeze] = ()
 
 
 @dataclass(slots=True)
 class Tally:
-    """What was found so far, and how much was looked at."""
+    """The violations found so far, and counts of what was checked."""
 
     faults: Counter[Fault] = field(default_factory=Counter)
-    told: list[str] = field(default_factory=list)  # the first faults, with what went before
+    told: list[str] = field(default_factory=list)  # descriptions of the first violations
     outcomes: Counter[Outcome] = field(default_factory=Counter)
     reasons: Counter[str] = field(default_factory=Counter)
-    stays: int = 0
+    calls: int = 0
     thawed: int = 0
     unknown_executed: int = 0
     epochs: int = 0
 
 
 def message_of(sender: int, number: int) -> int:
-    """The name of a message: unique in a run, rising with the number."""
+    """Return a message id that is unique in a run and increases with `number`."""
     return sender << _SENDER_SHIFT | number
 
 
 @dataclass(slots=True)
 class _Partition:
-    """What is remembered of a partition."""
+    """The state of a partition that is carried between windows."""
 
     epoch: int = 0
     worker: str = ""
     inside_until_ns: int = 0
     inside: HandlerCall | None = None
-    story: deque[HandlerCall] = field(default_factory=lambda: deque(maxlen=STORY_STAYS))
+    story: deque[HandlerCall] = field(default_factory=lambda: deque(maxlen=RECENT_CALLS))
 
 
 class Judge:
-    """Everything that is known of one run. `ordered` are the senders that asked for order."""
+    """The checker of one run. `ordered` holds the senders whose messages must stay in order."""
 
     def __init__(self) -> None:
         self.tally = Tally()
@@ -112,22 +112,22 @@ class Judge:
         self._lanes: dict[tuple[int, int], int] = {}
 
     def judge(self, window: Window) -> None:
-        """Look at one window."""
+        """Check one window and add the results to `tally`."""
         for sent in window.sent:
             self._note_outcome(sent)
         freezes: defaultdict[str, list[Freeze]] = defaultdict(list)
         for freeze in window.freezes:
             freezes[freeze.worker].append(freeze)
         epochs: defaultdict[int, list[int]] = defaultdict(list)
-        for stay in window.stays:
-            self._note_execution(stay)
-            epochs[stay.message].append(stay.epoch)
-            exit_ns = stay.exit_ns or window.ended_ns.get(stay.worker, window.now_ns)
-            if _is_inside(freezes[stay.worker], stay.enter_ns, exit_ns):
+        for call in window.calls:
+            self._note_execution(call)
+            epochs[call.message].append(call.epoch)
+            exit_ns = call.exit_ns or window.ended_ns.get(call.worker, window.now_ns)
+            if _is_inside(freezes[call.worker], call.enter_ns, exit_ns):
                 self.tally.thawed += 1
                 continue
-            self._check_owner(stay, exit_ns)
-            self._check_order(stay)
+            self._check_owner(call, exit_ns)
+            self._check_order(call)
         for sent in window.sent:
             self._check_answer(sent, epochs.get(sent.message, ()))
 
@@ -143,14 +143,14 @@ class Judge:
             if flags[number] & _EXECUTED:
                 self._fault(Fault.LIE, f"{_name(sent.message)}: {sent.reason}")
 
-    def _note_execution(self, stay: HandlerCall) -> None:
-        self.tally.stays += 1
-        flags, number = self._flags(stay.message)
+    def _note_execution(self, call: HandlerCall) -> None:
+        self.tally.calls += 1
+        flags, number = self._flags(call.message)
         known = flags[number]
         if known & _EXECUTED and not known & _IDEMPOTENT:
-            self._fault(Fault.REPEAT, _story([stay]))
+            self._fault(Fault.REPEAT, _describe([call]))
         if known & _REFUSED:
-            self._fault(Fault.LIE, _story([stay]))
+            self._fault(Fault.LIE, _describe([call]))
         flags[number] = known | _EXECUTED
 
     def _check_answer(self, sent: Sent, epochs: Sequence[int]) -> None:
@@ -160,29 +160,29 @@ class Judge:
         elif sent.outcome is Outcome.UNKNOWN and epochs:
             self.tally.unknown_executed += 1
 
-    def _check_owner(self, stay: HandlerCall, exit_ns: int) -> None:
-        known = self._partitions[stay.partition]
-        if known.inside is not None and stay.enter_ns < known.inside_until_ns:
-            late_ms = (known.inside_until_ns - stay.enter_ns) / 1e6
-            text = f"by {late_ms:.3f} ms: {_story([known.inside, *known.story, stay])}"
+    def _check_owner(self, call: HandlerCall, exit_ns: int) -> None:
+        known = self._partitions[call.partition]
+        if known.inside is not None and call.enter_ns < known.inside_until_ns:
+            late_ms = (known.inside_until_ns - call.enter_ns) / 1e6
+            text = f"by {late_ms:.3f} ms: {_describe([known.inside, *known.story, call])}"
             self._fault(Fault.OVERLAP, text)
-        renewed = stay.worker != known.worker
-        if stay.epoch < known.epoch or (renewed and stay.epoch == known.epoch):
-            self._fault(Fault.REGRESSION, _story([*known.story, stay]))
-        self.tally.epochs += stay.epoch != known.epoch
-        known.epoch, known.worker = stay.epoch, stay.worker
+        renewed = call.worker != known.worker
+        if call.epoch < known.epoch or (renewed and call.epoch == known.epoch):
+            self._fault(Fault.REGRESSION, _describe([*known.story, call]))
+        self.tally.epochs += call.epoch != known.epoch
+        known.epoch, known.worker = call.epoch, call.worker
         if exit_ns >= known.inside_until_ns:
-            known.inside_until_ns, known.inside = exit_ns, stay
-        known.story.append(stay)
+            known.inside_until_ns, known.inside = exit_ns, call
+        known.story.append(call)
 
-    def _check_order(self, stay: HandlerCall) -> None:
-        sender, number = stay.message >> _SENDER_SHIFT, stay.message & _NUMBER_MASK
+    def _check_order(self, call: HandlerCall) -> None:
+        sender, number = call.message >> _SENDER_SHIFT, call.message & _NUMBER_MASK
         if sender not in self.ordered:
             return
-        lane = (sender, stay.partition)
+        lane = (sender, call.partition)
         last = self._lanes.get(lane, -1)
         if last > number:
-            text = f"{_name(stay.message)} after {sender}:{last} in partition {stay.partition}"
+            text = f"{_name(call.message)} after {sender}:{last} in partition {call.partition}"
             self._fault(Fault.DISORDER, text)
         self._lanes[lane] = number
 
@@ -194,7 +194,7 @@ class Judge:
 
     def _fault(self, fault: Fault, text: str) -> None:
         self.tally.faults[fault] += 1
-        if len(self.tally.told) < FAULTS_TOLD_MAX:
+        if len(self.tally.told) < DESCRIPTIONS_MAX:
             self.tally.told.append(f"{fault}: {text}")
 
 
@@ -206,9 +206,9 @@ def _name(message: int) -> str:
     return f"{message >> _SENDER_SHIFT}:{message & _NUMBER_MASK}"
 
 
-def _story(stays: Iterable[HandlerCall]) -> str:
+def _describe(calls: Iterable[HandlerCall]) -> str:
     return "; ".join(
-        f"{_name(stay.message)} in partition {stay.partition} of {stay.worker} under epoch "
-        f"{stay.epoch} at {stay.enter_ns / 1e6:.3f}..{stay.exit_ns / 1e6:.3f}"
-        for stay in stays
+        f"{_name(call.message)} in partition {call.partition} of {call.worker} under epoch "
+        f"{call.epoch} at {call.enter_ns / 1e6:.3f}..{call.exit_ns / 1e6:.3f}"
+        for call in calls
     )

@@ -1,8 +1,8 @@
-"""Operations on the key-value store, by several processes on every sidecar, as a history to judge.
+"""Run concurrent key-value operations and record them for the linearizability checker.
 
-A process does one thing at a time. Values are unique, so a value stands for its revision: a
-compare-and-set by revision is one by value to the checker. Keys are given up after some operations,
-so that each history is short enough to be searched, however many outcomes are unknown.
+Each logical process runs one operation at a time. Values are unique, so a value identifies its
+revision, and the checker can treat a compare-and-set by revision as one by value. Keys are retired
+after some operations, so that each history stays searchable however many outcomes are unknown.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _ABSENT: Final = None
 
 @dataclass(frozen=True, slots=True)
 class Removed:
-    """A delete that answered that there was something."""
+    """A delete whose reply reported that the key existed."""
 
     @property
     def observes(self) -> bool:
@@ -50,7 +50,7 @@ class Removed:
 
 @dataclass(slots=True)
 class KvHistory:
-    """What all processes do and see; `name` makes the keys its own."""
+    """The shared history of all logical processes; `name` prefixes its keys."""
 
     name: str
     recorder: Recorder = field(default_factory=Recorder)
@@ -59,13 +59,13 @@ class KvHistory:
     _values: int = 0
 
     def key(self, chance: random.Random) -> str:
-        """One of the keys in use."""
+        """Pick one of the keys in use."""
         slot = chance.randrange(KEYS)
         self._uses[slot] += 1
         return f"{self.name}/{slot}/{self._uses[slot] // OPERATIONS_PER_KEY}"
 
     def value(self) -> bytes:
-        """A value that nobody else writes."""
+        """Return a new unique value."""
         self._values += 1
         return b"%d" % self._values
 
@@ -74,7 +74,7 @@ class KvHistory:
 
 
 class KvProcess:
-    """One process of the history."""
+    """A logical process that runs operations sequentially."""
 
     def __init__(self, name: str, client: parti.Client, history: KvHistory, seed: int) -> None:
         self._name = name
@@ -85,13 +85,13 @@ class KvProcess:
         self._seen: dict[str, tuple[bytes | None, int]] = {}  # value and revision
 
     async def run(self, pause_s: float, is_over: Callable[[], bool]) -> None:
-        """Do one thing after the other, with pauses of so much on average."""
+        """Run random operations until `is_over()`, with pauses of `pause_s` on average."""
         while not is_over():
             await self.act()
             await asyncio.sleep(pause_s * 2 * self._chance.random())
 
     async def act(self) -> None:
-        """Do one thing."""
+        """Run one random operation and record its outcome."""
         key = self._history.key(self._chance)
         act = self._chance.choices((self._get, self._put, self._cas, self._delete), (8, 5, 6, 1))[0]
         try:

@@ -1,7 +1,7 @@
-"""Steady load through several clients on every sidecar; each message's outcome is kept.
+"""Send steady load through several clients per sidecar, and record each message's outcome.
 
-The load is open: messages come at their rate whatever became of the earlier ones, as from the
-outside harness. Only what a client may have in flight is bounded; what that holds back is counted.
+The load is open-loop: messages are sent at a fixed rate, regardless of earlier outcomes. Only the
+number in flight per client is bounded; messages that this holds back are counted.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from tests.process.chaos.notes import payload_of
 from tests.process.history import Outcome
 
 TICK_S: Final = 0.02
-CATCH_UP_S: Final = 0.2  # after a stall of this process no more than so much is made up for
+CATCH_UP_S: Final = 0.2  # the most time made up for after a stall of this process
 STALL_S: Final = 0.3
 IN_FLIGHT_MAX: Final = 4_096
 SETTLE_S: Final = 45.0
@@ -31,7 +31,7 @@ IDEMPOTENT_SHARE: Final = 0.3  # of the messages of a client that retries
 
 @dataclass(frozen=True, slots=True)
 class Demand:
-    """What the load asks for."""
+    """The rate, partition count and timeouts of the load."""
 
     per_s: float
     partitions: int
@@ -58,7 +58,7 @@ class MessageClient:
         await self._client.__aenter__()
 
     async def close(self) -> None:
-        """Every message has an outcome after it."""
+        """Wait for all outcomes, then close the client."""
         await self.settle()
         await self._client.close()
 
@@ -69,18 +69,18 @@ class MessageClient:
             assert not late, f"{self.in_flight} messages without an outcome"
 
     def burst(self, count: int, demand: Demand) -> None:
-        """Send so many messages at once."""
+        """Send `count` messages in the background, or as many as the in-flight limit allows."""
         room = min(count, IN_FLIGHT_MAX - self.in_flight)
         self.held_back += count - room
         if room > 0:
-            # Numbered now: bursts that are made first are sent first.
+            # Number them now: bursts are sent in the order in which they are created.
             messages = [self._message(demand) for _ in range(room)]
             task = asyncio.create_task(self._send(messages, self._number - room, demand))
             self._bursts.add(task)
             task.add_done_callback(self._sent)
 
     async def visit(self, demand: Demand) -> list[Sent]:
-        """Send one message to each partition and wait for what becomes of them."""
+        """Send one message to each partition and return the outcomes."""
         before = len(self.sent)
         messages = [self._message(demand, partition) for partition in range(demand.partitions)]
         await self._send(messages, self._number - len(messages), demand)
@@ -105,7 +105,7 @@ class MessageClient:
         if partition is None and chance.random() < BY_KEY_SHARE:
             key = f"user-{chance.randrange(KEYS)}"
             return parti.Outgoing(payload=payload, key=key, idempotent=idempotent)
-        if partition is None:  # one after the other: none waits for a message by chance
+        if partition is None:  # round robin, so that no partition is idle by chance
             partition = (self._first + number) % demand.partitions
         return parti.Outgoing(payload=payload, partition=partition, idempotent=idempotent)
 
@@ -124,11 +124,11 @@ def _sent(message: int, outcome: parti.Reply | parti.PartiError, *, idempotent: 
 
 
 class Load:
-    """All clients, and the clock that makes them send."""
+    """All clients, and the task that paces them."""
 
     def __init__(self, demand: Demand, seed: int) -> None:
         self.held_back = 0
-        self.stalls_ms = 0  # this process, and with it the network, stood still
+        self.stalls_ms = 0  # total time for which this process, and so the network, stalled
         self._demand = demand
         self._chance = random.Random(seed)
         self._clients: dict[str, list[MessageClient]] = {}
@@ -137,7 +137,7 @@ class Load:
         self._task: asyncio.Task[None] | None = None
 
     async def join(self, member: str, address: str, retries: Iterable[bool]) -> list[int]:
-        """Send through this member's sidecar, by one client for each way to treat refusals."""
+        """Add one client per value in `retries` on this member's sidecar; return their ids."""
         clients = []
         for retry in retries:
             seed = self._chance.getrandbits(32)
@@ -149,13 +149,13 @@ class Load:
         return [client.sender for client in clients]
 
     async def leave(self, member: str) -> None:
-        """Send nothing more through this member's sidecar, and wait for what was sent."""
+        """Stop sending through this member's sidecar and wait for the pending outcomes."""
         clients = self._clients.pop(member)
         self._left += clients
         await asyncio.gather(*(client.close() for client in clients))
 
     def has(self, member: str) -> bool:
-        """Whether it sends through this member's sidecar."""
+        """Return whether load is sent through this member's sidecar."""
         return member in self._clients
 
     def start(self) -> None:
@@ -179,7 +179,7 @@ class Load:
             await self.leave(member)
 
     def take_sent(self) -> list[Sent]:
-        """What got its outcome since the last call."""
+        """Return the messages that got their outcome since the last call."""
         taken: list[Sent] = []
         for client in [*self._left, *self._all()]:
             taken += client.sent
@@ -190,7 +190,7 @@ class Load:
         return taken
 
     async def visit_all(self, demand: Demand) -> None:
-        """Reach every partition through every client; fails if one is not reached."""
+        """Send to every partition through every client, and assert that all are acknowledged."""
         visits = (client.visit(demand) for client in self._all())
         for sent in await asyncio.gather(*visits):
             bad = [each for each in sent if each.outcome is not Outcome.ACKNOWLEDGED]
@@ -200,7 +200,7 @@ class Load:
         return [client for clients in self._clients.values() for client in clients]
 
     async def _run(self) -> None:
-        """The clients take turns: what one sends at once shares frames, and so costs less."""
+        """Send each tick's messages through one client, in rotation: a burst shares frames."""
         loop = asyncio.get_running_loop()
         last_s, due, turn = loop.time(), 0.0, 0
         while True:

@@ -1,11 +1,11 @@
-"""The network between the sidecars: every byte of their peer APIs and streams passes through here.
+"""A relay network that carries all peer API calls and streams between the sidecars.
 
-A member listens on loopback as ever but tells the others that it is reached at `VIA`, an address of
-the same machine, with the same ports; there this network listens and relays. Which member dials is
-asked from the kernel, so gRPC calls, streams and snapshots all are told apart by pairs of members.
+A member listens on 127.0.0.1 but advertises `VIA`, another loopback address, with the same ports.
+This network listens there and relays. It asks the kernel which member dialled, so that gRPC calls,
+streams and snapshots can all be attributed to a pair of members.
 
-A cut holds bytes instead of losing them, as TCP would send them again, and its kernel confirms what
-the network has not delivered: to the sidecars each cut is of the silent kind.
+A cut holds bytes instead of dropping them, as TCP would retransmit them. The relay's kernel still
+acknowledges them, so the sidecars see every cut as silence.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.process.chaos.ways import CLEAR, Condition, Way
 
 VIA = "127.0.1.1"
 HOST = "127.0.0.1"
-STRANGER = ""  # dials and is no member
+UNKNOWN_DIALLER = ""  # the name of a dialler that is not a member
 
 Pair = tuple[str, str]
 
@@ -37,10 +37,10 @@ class Network:
         self._opening: set[asyncio.Task[None]] = set()
         self._refuses = False
 
-    # --- who is reached through it ---
+    # --- listeners ---
 
     async def add(self, member: str, ports: Iterable[int]) -> None:
-        """Listen in the name of a member; at further ports if it is known already."""
+        """Listen on these ports for a member; repeated calls add ports."""
         loop = asyncio.get_running_loop()
         servers = self._servers.setdefault(member, [])
         for port in ports:
@@ -48,7 +48,7 @@ class Network:
             servers.append(server)
 
     def refuse(self) -> None:
-        """Break every connection, also those to come."""
+        """Reset all current and future connections."""
         self._refuses = True
         for task in self._opening:
             task.cancel()
@@ -56,7 +56,10 @@ class Network:
             relay.reset()
 
     async def close(self) -> None:
-        """End everything. Whoever dials has ended: asyncio forgets whom it accepts meanwhile."""
+        """Close all listeners and connections.
+
+        The diallers must have exited: asyncio leaks connections that it accepts while closing.
+        """
         self.refuse()
         for servers in self._servers.values():
             for server in servers:
@@ -64,19 +67,21 @@ class Network:
         if self._opening:
             await asyncio.wait(self._opening)
 
-    # --- trouble ---
+    # --- faults ---
 
     def way(self, source: str, target: str) -> Way:
-        """The network from one member to another."""
+        """Return the one-way link from one member to another."""
         return self._ways.setdefault((source, target), Way())
 
     def change(self, pairs: Iterable[Pair], condition: Condition) -> None:
-        """Treat what goes from the first to the second of each pair so."""
+        """Apply a condition to the link of each (source, target) pair."""
         for source, target in pairs:
             self.way(source, target).change(condition)
 
     def heal(self) -> None:
-        """Everything passes again; a connection that is broken for one side is broken for both."""
+        """Clear all conditions, and reset half-open connections so that both sides see the
+        break.
+        """
         for way in self._ways.values():
             way.change(CLEAR)
         for relay in list(self._relays):
@@ -84,13 +89,13 @@ class Network:
                 relay.reset()
 
     def between(self, one: str, other: str) -> list[Relay]:
-        """Connections between two members, whoever dialled."""
+        """Return the connections between two members, dialled in either direction."""
         return [relay for relay, pair in self._relays.items() if set(pair) == {one, other}]
 
-    # --- what arrives ---
+    # --- incoming connections ---
 
     def arrived(self, member: str, port: int, transport: asyncio.Transport) -> None:
-        """Somebody dialled a member: find out who, and go on when the way is passable."""
+        """Identify the dialler of an accepted connection, and relay it once its link is not cut."""
         if self._refuses:
             transport.abort()
             return
@@ -113,18 +118,18 @@ class Network:
             relay.reset()
 
     def _name_of(self, transport: asyncio.Transport) -> str:
-        """The member that dialled, or `STRANGER`, also for one that has gone already."""
+        """Return the member that dialled, or `UNKNOWN_DIALLER` if none is found."""
         peer, own = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
         processes = self._processes()
         pid = dialler(peer[:2], own[:2], processes)
-        return STRANGER if pid is None else processes[pid]
+        return UNKNOWN_DIALLER if pid is None else processes[pid]
 
     def _forget(self, relay: Relay) -> None:
         self._relays.pop(relay, None)
 
 
 class _Arrival(asyncio.Protocol):
-    """A connection that was accepted; the relay takes it over at once."""
+    """The protocol of a newly accepted connection, which hands it over to a relay."""
 
     def __init__(self, network: Network, member: str, port: int) -> None:
         self._network = network
@@ -132,5 +137,5 @@ class _Arrival(asyncio.Protocol):
         self._port = port
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        stream = cast("asyncio.Transport", transport)  # uvloop's is none by name
+        stream = cast("asyncio.Transport", transport)  # uvloop's is not a subclass
         self._network.arrived(self._member, self._port, stream)

@@ -1,9 +1,9 @@
 """Compact notes of a worker: 32 bytes when a message enters the handler, 32 when it leaves.
 
-Like `tests.process.recorder`, of which these are the short form for millions of messages: a note is
-written before the handler goes on, unbuffered, so kill -9 loses none; the clock is that of leases,
-the same for all processes of the machine. A file belongs to one process and is only appended to, so
-a reader goes on where it stopped.
+This is the binary form of `tests.process.recorder`, for millions of messages. Notes are written
+unbuffered before the handler continues, so kill -9 loses none. They use the lease clock, which all
+processes of the machine share. Each file belongs to one process and is append-only, so a reader can
+resume where it stopped.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from tests.process.recorder import boottime_ns
 SUFFIX: Final = ".stays"
 _ENTER: Final = 1
 _EXIT: Final = 2
-_NOTE: Final = struct.Struct("<BxHIQQQ")  # kind, partition, stay, epoch, message, time
+_NOTE: Final = struct.Struct("<BxHIQQQ")  # kind, partition, call, epoch, message, time
 _PAYLOAD: Final = struct.Struct("<QI")
 
 
 class HandlerCall(NamedTuple):
-    """One message inside a handler; `exit_ns` is 0 while nothing is known of its end."""
+    """One call of a handler; `exit_ns` is 0 if no exit was recorded."""
 
     enter_ns: int
     partition: int
@@ -37,18 +37,18 @@ class HandlerCall(NamedTuple):
 
 
 def payload_of(message: int, sleep_ms: int) -> bytes:
-    """What a sender writes: its name for the message, and how long the handler shall take."""
+    """Encode a payload: the message id, and how long the handler should sleep."""
     return _PAYLOAD.pack(message, sleep_ms)
 
 
 def read_payload(payload: bytes) -> tuple[int, int]:
-    """The message and the milliseconds."""
+    """Decode a payload into (message id, sleep in ms)."""
     message, sleep_ms = _PAYLOAD.unpack(payload)
     return message, sleep_ms
 
 
 class NoteWriter:
-    """The notes of this process."""
+    """Writes the notes of this process."""
 
     def __init__(self, folder: Path, member: str) -> None:
         path = folder / f"{member}-{os.getpid()}{SUFFIX}"
@@ -78,22 +78,22 @@ class _File:
 
 
 class NoteReader:
-    """Reads what has been added to all notes of a folder."""
+    """Incrementally reads all note files of a folder."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._files: dict[Path, _File] = {}
 
     def read(self) -> list[HandlerCall]:
-        """Stays that have ended since the last call, or are still open, in the order of entry.
+        """Return the handler calls recorded since the last read, ordered by entry time.
 
-        A stay that is given as open is not given again.
+        A call that is still open is returned with `exit_ns` 0, and is not returned again.
         """
-        stays: list[HandlerCall] = []
+        calls: list[HandlerCall] = []
         for path in sorted(self._folder.glob(f"*{SUFFIX}")):
-            stays += self._read_file(path)
-        stays.sort()
-        return stays
+            calls += self._read_file(path)
+        calls.sort()
+        return calls
 
     def _read_file(self, path: Path) -> Iterator[HandlerCall]:
         known = self._files.setdefault(path, _File(0, {}))

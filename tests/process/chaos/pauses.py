@@ -8,16 +8,16 @@ from typing import Final
 
 from tests.process.chaos.notes import HandlerCall
 
-# A pause counts from here on: without trouble a partition waits that long between messages.
+# The first bound is the shortest pause that counts: shorter gaps also occur without faults.
 BOUNDS_MS: Final = (200, 500, 1_000, 2_000, 3_000, 5_000, 10_000, 20_000, 60_000)
 
 
 def pauses_ms(
-    stays: Iterable[HandlerCall], partitions: int, begun_ns: int, ended_ns: int
+    calls: Iterable[HandlerCall], partitions: int, begun_ns: int, ended_ns: int
 ) -> list[tuple[int, float]]:
-    """Each time that a partition was not entered for `BOUNDS_MS[0]`: the partition, how long.
+    """Return (partition, duration) for each gap of at least `BOUNDS_MS[0]` between handler calls.
 
-    Demand is steady between the two moments; what was entered before or after does not count.
+    Load is steady from `begun_ns` to `ended_ns`; calls outside that span are ignored.
     """
     last = [begun_ns] * partitions
     found: list[tuple[int, float]] = []
@@ -28,24 +28,24 @@ def pauses_ms(
             found.append((partition, pause_ms))
         last[partition] = at_ns
 
-    for stay in stays:
-        if begun_ns <= stay.enter_ns <= ended_ns:
-            note(stay.partition, stay.enter_ns)
+    for call in calls:
+        if begun_ns <= call.enter_ns <= ended_ns:
+            note(call.partition, call.enter_ns)
     for partition in range(partitions):
         note(partition, ended_ns)
     return found
 
 
 def histogram(found: Iterable[float]) -> Counter[int]:
-    """How many pauses lie between each bound and the next; the key is the lower bound."""
+    """Count the pauses in each bucket, keyed by the bucket's lower bound."""
     counted: Counter[int] = Counter()
     for pause_ms in found:
         counted[max(bound for bound in BOUNDS_MS if bound <= pause_ms)] += 1
     return counted
 
 
-def told(counted: Counter[int]) -> list[str]:
-    """The histogram as lines of text."""
+def histogram_lines(counted: Counter[int]) -> list[str]:
+    """Format a histogram as lines of text."""
     return [
         f"{_span(bound, BOUNDS_MS):>16}  {counted[bound]}" for bound in BOUNDS_MS if counted[bound]
     ]

@@ -1,9 +1,9 @@
-"""What will be done to the cluster, and when: from a seed, before anything runs.
+"""Generate the sequence of faults from a seed.
 
-Three lanes go on beside one another, so that a process dies behind a cut with a slow disk at the
-leader; within a lane one trouble follows the other. A lane deals its kinds from a shuffled deck, so
-each kind comes before any comes again. Members are numbers here: the run takes them modulo those
-that are there when the time has come. The seed repeats the plan, not what processes make of it.
+Three lanes run concurrently, so that a process can die behind a cut while the leader's disk is
+slow. Within a lane, faults are sequential and drawn from a shuffled deck, so every kind occurs
+before any repeats. Members are random numbers here, which the run takes modulo the current member
+count. The seed reproduces the plan, not the behaviour of the processes.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Final
 
 
 class Kind(StrEnum):
-    """Everything that can be done."""
+    """The kinds of injected fault."""
 
     KILL_SIDECAR = "kill sidecar"
     KILL_WORKER = "kill worker"
@@ -35,8 +35,8 @@ class Kind(StrEnum):
     CUT_PAIR = "cut a pair"
     CUT_OFF = "cut off a member"
     CUT_OFF_LEADER = "cut off the leader"
-    DEAF = "member hears nobody"
-    MUTE = "nobody hears the member"
+    DEAF = "cut incoming"
+    MUTE = "cut outgoing"
     DELAY = "delay"
     THROTTLE = "throttle"
     RESET = "reset"
@@ -46,7 +46,7 @@ class Kind(StrEnum):
 
 
 class Lane(StrEnum):
-    """What goes on side by side."""
+    """A sequence of faults that runs concurrently with the other lanes."""
 
     PROCESSES = "processes"
     NETWORK = "network"
@@ -54,15 +54,15 @@ class Lane(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Trouble:
-    """One thing that is done; `rest_ms` later the next one of its lane begins."""
+class Injection:
+    """One fault to inject: it lasts `for_ms`, after a pause of `rest_ms`."""
 
     kind: Kind
     for_ms: int
     rest_ms: int
     victim: int
     other: int  # the second member, where there are two
-    strength: int  # ms or bytes per second, by the kind
+    strength: int  # ms or bytes per second, depending on the kind
 
 
 LANES: Final[dict[Lane, tuple[Kind, ...]]] = {
@@ -113,14 +113,14 @@ _STRENGTHS: Final[dict[Kind, tuple[int, int]]] = {
 }
 
 
-def troubles(lane: Lane, seed: int) -> Iterator[Trouble]:
-    """Everything that befalls a lane, without end."""
+def injections(lane: Lane, seed: int) -> Iterator[Injection]:
+    """Yield the endless sequence of faults of a lane."""
     chance = random.Random(f"{lane} {seed}")
     while True:
         deck = list(LANES[lane])
         chance.shuffle(deck)
         for kind in deck:
-            yield Trouble(
+            yield Injection(
                 kind,
                 for_ms=_duration_ms(lane, kind)(chance),
                 rest_ms=chance.randint(*_REST_MS[lane]),

@@ -1,4 +1,4 @@
-"""One connection that goes through the network: two sockets and a pipe each way."""
+"""One relayed connection: two sockets, and a pipe for each direction."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _RESET_ON_CLOSE = struct.pack("ii", 1, 0)  # SO_LINGER: on, no time
 
 
 class Relay:
-    """Carries one connection of a dialler to a port of a listener until both sides are gone."""
+    """Relays one connection from a dialler to a listener until both sides are closed."""
 
     def __init__(self, there: Way, back: Way, on_gone: Callable[[Relay], None]) -> None:
         self._there = Pipe(there, self._far_leaves)
@@ -24,18 +24,18 @@ class Relay:
         self.far = End(self._back, self._there, self._check_gone)  # the listener's
 
     def half_open(self) -> None:
-        """The listener finds it broken; the dialler hears nothing and writes into the void."""
+        """Reset the listener's side, and silently discard what the dialler writes."""
         self._stop_pipes()
         self.near.deaf = True
         self.far.break_off()
 
     @property
     def is_half_open(self) -> bool:
-        """Whether the dialler does not know yet that it is broken."""
+        """Whether the connection is broken without the dialler having noticed."""
         return self.near.deaf
 
     def reset(self) -> None:
-        """Both sides find it broken."""
+        """Reset both sides."""
         self._stop_pipes()
         self.near.break_off()
         self.far.break_off()
@@ -45,7 +45,7 @@ class Relay:
             pipe.close()
 
     def _far_leaves(self) -> None:
-        """The dialler has gone, and the news has come through."""
+        """Close the listener's side, once the dialler's close has passed through the pipe."""
         self.far.leave()
 
     def _near_leaves(self) -> None:
@@ -58,21 +58,22 @@ class Relay:
 
 
 class End(asyncio.Protocol):
-    """One of the two sockets. It is gone when it is closed, or will never be connected."""
+    """One of a relay's two sockets. `gone` means closed, or never going to be connected."""
 
     def __init__(self, out: Pipe, into: Pipe, on_gone: Callable[[], None]) -> None:
         self.deaf = False
         self.gone = False
-        self._out = out  # takes what this socket receives
+        self._out = out  # carries what this socket receives
         self._into = into  # writes to this socket
         self._on_gone = on_gone
         self._transport: asyncio.Transport | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = stream = cast("asyncio.Transport", transport)  # uvloop's is none by name
+        # uvloop's is not a subclass
+        self._transport = stream = cast("asyncio.Transport", transport)
         connection = transport.get_extra_info("socket")
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if self.gone:  # given up while it was being dialled
+        if self.gone:  # aborted while it was being dialled
             self.break_off()
             return
         self._out.reads_from(stream)
@@ -85,7 +86,7 @@ class End(asyncio.Protocol):
     def eof_received(self) -> bool:
         if not self.deaf:
             self._out.received(END)
-        return not self.deaf  # the other direction goes on
+        return not self.deaf  # keep the other direction open
 
     def pause_writing(self) -> None:
         self._into.sink_full(full=True)
@@ -100,12 +101,12 @@ class End(asyncio.Protocol):
         self._on_gone()
 
     def leave(self) -> None:
-        """Close after what was written."""
+        """Close the socket after flushing its buffer."""
         if self._transport is not None:
             self._transport.close()
 
     def break_off(self) -> None:
-        """Close so that the peer finds the connection reset, whatever was written."""
+        """Close the socket with a TCP reset, discarding its buffer."""
         if self._transport is None:
             self.gone = True
             self._on_gone()

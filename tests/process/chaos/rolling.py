@@ -17,11 +17,11 @@ TIMEOUT_S = 30.0
 
 
 async def rolling_restart(folder: Path, members: int, *, per_s: float, seed: int) -> Report:
-    """Restart one member after the other, each as soon as the last one serves again."""
+    """Restart the members one at a time under load, and return the checked report."""
     async with chaos_cluster(folder, members, PARTITIONS) as harness:
         load = Load(Demand(per_s, PARTITIONS, timeouts_s=(TIMEOUT_S,)), seed)
         for member in harness.cluster.running():
-            # As applications do: what certainly did not run is sent again within its timeout.
+            # Like applications, retry messages that certainly did not run, within their timeout.
             await load.join(member, harness.cluster.addresses(member).app, retries=(True,))
         load.start()
         begun_ns = boottime_ns()
@@ -37,9 +37,9 @@ async def rolling_restart(folder: Path, members: int, *, per_s: float, seed: int
 
 
 def _judged(harness: ChaosHarness, load: Load, begun_ns: int, ended_ns: int) -> Report:
-    stays, judge = harness.reader.read(), Judge()
-    judge.judge(Window(stays, load.take_sent(), boottime_ns()))
+    calls, judge = harness.reader.read(), Judge()
+    judge.judge(Window(calls, load.take_sent(), boottime_ns()))
     report = Report(seconds=(ended_ns - begun_ns) / 1e9)
     report.add_tally(judge.tally)
-    report.add_pauses(pauses_ms(stays, PARTITIONS, begun_ns, ended_ns))
+    report.add_pauses(pauses_ms(calls, PARTITIONS, begun_ns, ended_ns))
     return report

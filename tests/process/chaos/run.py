@@ -1,7 +1,8 @@
-"""One run: episodes of trouble under load, each healed, quiet at its end, and judged.
+"""One chaos run: episodes of faults under load, each of which is healed and then checked.
 
-An episode ends with everything undone. Then, within a bounded time, every partition must be served
-through every sidecar, no process may have ended by itself, and every message has its outcome.
+After an episode's faults are undone, and within a bounded time, every partition must be served
+through every sidecar, no process may have exited unexpectedly, and every message must have an
+outcome.
 """
 
 from __future__ import annotations
@@ -27,8 +28,8 @@ from tests.process.chaos.report import Report
 from tests.process.recorder import boottime_ns
 
 KV_PROCESSES: Final = 4  # on each member
-KV_PAUSES: Final = 60.0  # of each such process, in messages that all clients send meanwhile
-KV_STATES_MAX: Final = 200_000  # configurations that are looked at for one key
+KV_PAUSES: Final = 60.0  # mean pause of such a process, measured in messages sent by all clients
+KV_STATES_MAX: Final = 200_000  # the checker's search limit per key
 SERVED_S_MAX: Final = 60.0
 CLIENTS: Final = (False, True)  # on each member: one that keeps order, one that retries
 
@@ -37,7 +38,7 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What is run."""
+    """The parameters of a run."""
 
     seed: int
     seconds: float
@@ -59,7 +60,7 @@ class Run:
         self._nemesis = Nemesis(harness, self._load, self._joined)
 
     async def run(self) -> Report:
-        """Everything; the report is whole also if there are faults."""
+        """Run all episodes and return the report; violations are reported, not raised."""
         for member in self._harness.cluster.running():
             await self._joined(member)
         count = max(1, round(self._settings.seconds / self._settings.episode_s))
@@ -85,18 +86,18 @@ class Run:
         async with asyncio.TaskGroup() as group:
             stopping = asyncio.Event()
             group.create_task(self._use_store(history, seed, stopping))
-            await self._nemesis.rage(seed, seconds)
+            await self._nemesis.inject_for(seed, seconds)
             stopping.set()
         ended_ns = boottime_ns()
         self._report.seconds += (ended_ns - begun_ns) / 1e9
         await self._load.stop()
         await self._expect_served()
-        self._look(begun_ns, ended_ns)
+        self._judge_messages(begun_ns, ended_ns)
         await self._judge_history(history)
         log.info("episode %d is over: %s", number, self._judge.tally.outcomes)
 
     async def _use_store(self, history: KvHistory, seed: int, stopping: asyncio.Event) -> None:
-        """Several processes on each member that is there now."""
+        """Run key-value operations through every running member until `stopping` is set."""
         async with asyncio.TaskGroup() as group:
             for at, member in enumerate(self._harness.cluster.running()):
                 group.create_task(self._use_store_at(member, history, seed + at, stopping))
@@ -116,22 +117,22 @@ class Run:
                 )
 
     async def _expect_served(self) -> None:
-        """Every partition answers through every sidecar."""
+        """Assert that all processes run and that every partition answers through every sidecar."""
         ended = self._harness.ended_by_themselves()
-        assert not ended, f"ended by themselves: {', '.join(ended)}"
+        assert not ended, f"exited unexpectedly: {', '.join(ended)}"
         begun = time.monotonic()
         demand = Demand(0, self._settings.partitions, timeouts_s=(SERVED_S_MAX,))
         await self._load.visit_all(demand)
         self._report.recovery_ms.append(round((time.monotonic() - begun) * 1000))
 
-    def _look(self, begun_ns: int, ended_ns: int) -> None:
-        stays = self._harness.reader.read()
+    def _judge_messages(self, begun_ns: int, ended_ns: int) -> None:
+        calls = self._harness.reader.read()
         sent = self._load.take_sent()
         window = Window(
-            stays, sent, boottime_ns(), self._harness.ended_ns, tuple(self._harness.freezes)
+            calls, sent, boottime_ns(), self._harness.ended_ns, tuple(self._harness.freezes)
         )
         self._judge.judge(window)
-        self._report.add_pauses(pauses_ms(stays, self._settings.partitions, begun_ns, ended_ns))
+        self._report.add_pauses(pauses_ms(calls, self._settings.partitions, begun_ns, ended_ns))
 
     async def _judge_history(self, history: KvHistory) -> None:
         verdicts, stories = await asyncio.to_thread(judge_keys, history.history())
@@ -141,7 +142,7 @@ class Run:
 
 
 def judge_keys(history: History) -> tuple[Counter[str], list[str]]:
-    """The verdict on each key, and why on those that are not linearizable."""
+    """Return the counts of verdicts, and an explanation for each key that is not linearizable."""
     verdicts: Counter[str] = Counter()
     stories = []
     for operations in history.by_key().values():

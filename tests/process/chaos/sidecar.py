@@ -1,9 +1,9 @@
-"""`parti-sidecar` with two changes: its peers reach it through the network, its disk can be slow.
+"""`parti-sidecar`, wired to the relay network and to a disk that can be slowed.
 
     python -m tests.process.chaos.sidecar FLAGS OF PARTI-SIDECAR
 
-The sidecar itself is the product's, unchanged: it is given flags that a product's user could give
-(where it is reached, where its streams are dialled), and a storage behind the storage protocol.
+The sidecar's code is unchanged. It only gets ordinary flags (its advertised and stream addresses)
+and a wrapper around its storage.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ STREAM_PORT_OFFSET = 4  # from the peer port; the local cluster uses three in be
 
 
 def flags_through_network(flags: list[str]) -> list[str]:
-    """The same flags for a sidecar that is reached, and reaches others, through the network."""
+    """Return the flags, changed so that all peer traffic goes through the relay network."""
     through = list(flags)
     peer_port = int(flags[flags.index("--peer-address") + 1].rpartition(":")[2])
     through += ["--advertise-address", f"{VIA}:{peer_port}"]
@@ -38,13 +38,13 @@ _open_storage = open_data_dir.open_storage
 def open_slow_storage(
     config: SidecarConfig, force_new_quorum: str = ""
 ) -> tuple[Storage, StoredState]:
-    """As the product opens it."""
+    """Open the sidecar's real storage and wrap it in `SlowStorage`."""
     storage, stored = _open_storage(config, force_new_quorum)
     return SlowStorage(storage, config.data_dir.parent / SWITCH), stored
 
 
 def main() -> None:
-    """Run it."""
+    """Run the sidecar with the changed flags and storage."""
     sys.argv[1:] = flags_through_network(sys.argv[1:])
     open_data_dir.open_storage = open_slow_storage
     product.main()

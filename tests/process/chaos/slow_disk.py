@@ -1,4 +1,4 @@
-"""A disk that takes longer for each durable step, as long as a file beside the data says so."""
+"""A storage wrapper that delays each write while a control file exists."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ SWITCH = "slow-disk-ms"  # in the folder that holds the data directory
 
 
 class SlowStorage:
-    """Any storage; `switch` holds how long a step takes in addition, or is not there."""
+    """Wraps a storage and delays each write by the milliseconds in the file `switch`, if any."""
 
     def __init__(self, storage: Storage, switch: Path) -> None:
         self._storage = storage
@@ -43,7 +43,7 @@ class SlowStorage:
 
 
 def set_slow(data_directory: Path, delay_ms: int) -> None:
-    """Make the disk of a running sidecar so slow; 0: as fast as it is."""
+    """Delay each write of a running sidecar by `delay_ms`; 0 removes the delay."""
     switch = data_directory.parent / SWITCH
     if delay_ms:
         temporary = switch.with_suffix(".new")

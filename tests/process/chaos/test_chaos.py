@@ -1,4 +1,4 @@
-"""Two minutes of real processes under real faults; the whole of it is `python -m tests.chaos`."""
+"""A two-minute chaos run; `python -m tests.chaos` runs longer ones."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.process.history import Outcome
 pytestmark = [
     pytest.mark.process,
     pytest.mark.timeout(400),
-    pytest.mark.skipif(not SUPPORTED, reason="the network asks Linux who dials"),
+    pytest.mark.skipif(not SUPPORTED, reason="the relay network needs Linux's sock_diag"),
 ]
 
 SEED = int(os.environ.get("PARTI_CHAOS_SEED", "1"))

@@ -1,4 +1,4 @@
-"""What `python -m tests.chaos` leaves behind."""
+"""The report files that `python -m tests.chaos` writes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_every_run_leaves_its_report(
     assert capsys.readouterr().out.endswith(f"written to {path}\n")
 
 
-def test_a_sum_is_written_only_where_it_was_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_merged_report_is_written_only_on_request(monkeypatch: pytest.MonkeyPatch) -> None:
     run(monkeypatch, "--report", "runs/one.json")
     run(monkeypatch, "--add", "runs/one.json", "runs/one.json")
     assert not command.RESULTS.exists()

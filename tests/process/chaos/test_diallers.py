@@ -1,4 +1,4 @@
-"""The kernel tells who dialled."""
+"""Finding the process that dialled a connection."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ import pytest
 
 from tests.process.chaos.diallers import SUPPORTED, dialler
 
-pytestmark = pytest.mark.skipif(not SUPPORTED, reason="asks Linux")
+pytestmark = pytest.mark.skipif(not SUPPORTED, reason="needs Linux's sock_diag")
 
-NOBODY = 1 << 30
+UNUSED_PID = 1 << 30
 
 
 @pytest.mark.parametrize(("family", "host"), [("v4", "127.0.0.1"), ("v6", "::ffff:127.0.0.1")])
@@ -24,6 +24,6 @@ def test_the_dialler_is_found_by_the_addresses(family: str, host: str) -> None:
         near.connect((host, server.getsockname()[1]))
         far, peer = server.accept()
         with far:
-            assert dialler(peer, far.getsockname(), [NOBODY, os.getpid()]) == os.getpid()
-            assert dialler(peer, far.getsockname(), [NOBODY]) is None
+            assert dialler(peer, far.getsockname(), [UNUSED_PID, os.getpid()]) == os.getpid()
+            assert dialler(peer, far.getsockname(), [UNUSED_PID]) is None
             assert dialler((peer[0], 1), far.getsockname(), [os.getpid()]) is None

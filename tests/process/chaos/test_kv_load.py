@@ -1,4 +1,4 @@
-"""Histories of the store: a good store passes, one that is not linearizable does not."""
+"""Key-value histories: a correct store passes the checker, and a broken one fails."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ACTS = 300
 
 
 class Store:
-    """The store in memory. `stale`: reads see what was there before the last write."""
+    """An in-memory store. With `stale`, reads return the value before the last write."""
 
     def __init__(self, *, stale: bool = False, refuse: bool = False, lose: bool = False) -> None:
         self.entries: dict[str, Entry] = {}
@@ -96,7 +96,7 @@ async def test_stale_reads_are_found() -> None:
     assert "not-linearizable" in found
 
 
-async def test_a_refusal_that_was_a_lie_is_found() -> None:
+async def test_a_refused_write_that_was_applied_is_found() -> None:
     class Liar(Store):
         async def put(self, key: str, value: bytes, *, timeout: float) -> int:  # noqa: ASYNC109
             revision = await super().put(key, value, timeout=timeout)

@@ -1,4 +1,4 @@
-"""Which ways a trouble of the network touches, and how."""
+"""The links that each network fault affects, and the conditions that it sets."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.process.chaos.harness import ChaosHarness
 from tests.process.chaos.load import Load
 from tests.process.chaos.nemesis import CUT, Nemesis, condition_of
 from tests.process.chaos.network import Pair
-from tests.process.chaos.plan import Kind, Trouble
+from tests.process.chaos.plan import Injection, Kind
 from tests.process.chaos.ways import Condition
 
 MEMBERS = ("a", "b", "c")
@@ -38,17 +38,17 @@ class Harness:
         return "a"
 
 
-async def nobody(member: str) -> None:
+async def unexpected_join(member: str) -> None:
     raise AssertionError(member)
 
 
-def trouble(kind: Kind, strength: int = 0) -> Trouble:
-    return Trouble(kind, for_ms=1, rest_ms=1, victim=1, other=1, strength=strength)
+def injection(kind: Kind, strength: int = 0) -> Injection:
+    return Injection(kind, for_ms=1, rest_ms=1, victim=1, other=1, strength=strength)
 
 
 def pairs(kind: Kind) -> set[Pair]:
-    nemesis = Nemesis(cast("ChaosHarness", Harness()), cast("Load", None), nobody)
-    return set(nemesis.pairs(trouble(kind)))
+    nemesis = Nemesis(cast("ChaosHarness", Harness()), cast("Load", None), unexpected_join)
+    return set(nemesis.pairs(injection(kind)))
 
 
 @pytest.mark.parametrize(
@@ -63,20 +63,20 @@ def pairs(kind: Kind) -> set[Pair]:
         (Kind.DELAY, {(x, y) for x in MEMBERS for y in MEMBERS if x != y}),
     ],
 )
-def test_ways(kind: Kind, touched: set[Pair]) -> None:
+def test_a_network_fault_affects_the_expected_links(kind: Kind, touched: set[Pair]) -> None:
     assert pairs(kind) == touched
 
 
-def test_conditions() -> None:
-    assert condition_of(trouble(Kind.DELAY, 40)) == Condition(delay_ms=40)
-    assert condition_of(trouble(Kind.THROTTLE, 9_000)) == Condition(bytes_per_s=9_000)
-    assert condition_of(trouble(Kind.DEAF)) == CUT
+def test_a_network_fault_sets_the_expected_condition() -> None:
+    assert condition_of(injection(Kind.DELAY, 40)) == Condition(delay_ms=40)
+    assert condition_of(injection(Kind.THROTTLE, 9_000)) == Condition(bytes_per_s=9_000)
+    assert condition_of(injection(Kind.DEAF)) == CUT
 
 
-async def test_nothing_is_done_any_more_once_it_is_over(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_fault_is_injected_after_the_run_is_over(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        nemesis_module, "troubles", lambda _lane, _seed: iter([trouble(Kind.RESET)])
+        nemesis_module, "injections", lambda _lane, _seed: iter([injection(Kind.RESET)])
     )
-    nemesis = Nemesis(cast("ChaosHarness", Harness()), cast("Load", None), nobody)
-    await nemesis.rage(1, LATE_S / 2)  # ends while a member is asked who leads
+    nemesis = Nemesis(cast("ChaosHarness", Harness()), cast("Load", None), unexpected_join)
+    await nemesis.inject_for(1, LATE_S / 2)  # ends during the leader lookup
     assert not nemesis.done

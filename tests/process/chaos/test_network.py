@@ -1,4 +1,4 @@
-"""What the network does to the bytes of real connections."""
+"""How the relay network treats the bytes of real connections."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.process.chaos.diallers import SUPPORTED
 from tests.process.chaos.network import HOST, VIA, Network
 from tests.process.chaos.ways import CLEAR, Condition
 
-pytestmark = pytest.mark.skipif(not SUPPORTED, reason="asks Linux who dials")
+pytestmark = pytest.mark.skipif(not SUPPORTED, reason="needs Linux's sock_diag")
 
 WAIT_S = 5.0
 A_MOMENT_S = 0.1
@@ -72,7 +72,7 @@ async def wait(reading: Coroutine[None, None, bytes]) -> bytes:
     return await asyncio.wait_for(reading, WAIT_S)
 
 
-async def hears_nothing(reader: asyncio.StreamReader) -> None:
+async def receives_nothing(reader: asyncio.StreamReader) -> None:
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(reader.read(1), A_MOMENT_S)
 
@@ -119,7 +119,7 @@ async def test_a_cut_holds_bytes_of_one_way_until_it_is_healed() -> None:
         connection.near_out.write(b"held")
         connection.far_out.write(b"free")
         assert await wait(connection.near_in.readexactly(4)) == b"free"
-        await hears_nothing(connection.far_in)
+        await receives_nothing(connection.far_in)
         two.network.heal()
         assert await wait(connection.far_in.readexactly(4)) == b"held"
 
@@ -129,12 +129,12 @@ async def test_the_end_of_a_connection_waits_behind_a_cut() -> None:
         connection = await two.dial()
         two.network.change([("a", "b")], CUT)
         connection.near_out.close()
-        await hears_nothing(connection.far_in)
+        await receives_nothing(connection.far_in)
         two.network.heal()
         assert await wait(connection.far_in.read()) == b""
 
 
-async def test_nobody_is_dialled_through_a_cut() -> None:
+async def test_no_connection_is_established_through_a_cut() -> None:
     async with peers() as two:
         two.network.change([("a", "b")], CUT)
         dialling = asyncio.create_task(two.dial())
@@ -145,7 +145,7 @@ async def test_nobody_is_dialled_through_a_cut() -> None:
         await connection.passes()
 
 
-async def test_a_slow_way_takes_its_time_and_keeps_the_order() -> None:
+async def test_a_slow_link_delays_bytes_and_keeps_their_order() -> None:
     async with peers() as two:
         connection = await two.dial()
         loop = asyncio.get_running_loop()
@@ -165,7 +165,7 @@ async def test_a_slow_way_takes_its_time_and_keeps_the_order() -> None:
         await connection.passes()
 
 
-async def test_what_is_held_is_bounded() -> None:
+async def test_the_bytes_held_behind_a_cut_are_bounded() -> None:
     async with peers() as two:
         connection = await two.dial()
         two.network.change([("a", "b")], CUT)
@@ -197,7 +197,7 @@ async def test_half_open_means_that_one_side_does_not_know() -> None:
         with pytest.raises(ConnectionResetError):
             await wait(connection.far_in.read())
         connection.near_out.write(b"into the void")
-        await hears_nothing(connection.near_in)
+        await receives_nothing(connection.near_in)
         whole = await two.dial()
         two.network.heal()
         with pytest.raises(ConnectionResetError):
@@ -220,16 +220,16 @@ async def test_a_member_that_does_not_listen_is_a_broken_connection() -> None:
     await network.close()
 
 
-@pytest.mark.parametrize("turns", range(6))
-async def test_who_is_let_in_while_the_network_ends_is_refused(turns: int) -> None:
+@pytest.mark.parametrize("iterations", range(6))
+async def test_a_connection_accepted_during_shutdown_is_reset(iterations: int) -> None:
     network = Network(lambda: {os.getpid(): "a"})
-    network.change([("a", "b")], CUT)  # who is not refused waits
+    network.change([("a", "b")], CUT)  # a connection that is not reset would hang
     with socket.create_server((HOST, 0)) as listening:
         port = listening.getsockname()[1]
     await network.add("b", [port])
     with socket.create_connection((VIA, port)) as dialler:
         dialler.setblocking(False)
-        for _ in range(turns):  # accepting takes the loop some of them
+        for _ in range(iterations):  # accepting takes a few loop iterations
             await asyncio.sleep(0)
         network.refuse()
         with suppress(ConnectionResetError):

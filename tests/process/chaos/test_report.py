@@ -1,10 +1,10 @@
-"""Reports add up and survive being written."""
+"""Reports can be merged and stored as JSON."""
 
 from __future__ import annotations
 
 from collections import Counter
 
-from tests.process.chaos.judge import FAULTS_TOLD_MAX, Fault
+from tests.process.chaos.judge import DESCRIPTIONS_MAX, Fault
 from tests.process.chaos.report import NOT_LINEARIZABLE, Report
 
 
@@ -30,12 +30,12 @@ def test_two_runs_make_one_report() -> None:
     assert (both.seeds, both.operations, both.seconds) == ([1, 2], 20, 20)
     assert both.pauses == Counter({"200": 6})
     assert both.recovery_ms == [50, 50]
-    assert len(both.told) == FAULTS_TOLD_MAX
+    assert len(both.told) == DESCRIPTIONS_MAX
     assert "20 operations checked in 20 s, seeds 1, 2" in str(both)
     assert "unavailable by partition: 7.00 to 9.00 %" in str(both)
 
 
-def test_json_gives_the_same_back() -> None:
+def test_a_report_survives_a_json_round_trip() -> None:
     assert Report.from_json(made(3).as_json()) == made(3)
 
 

@@ -1,4 +1,4 @@
-"""A disk is slow as long as it is told to be, and a sidecar's flags lead through the network."""
+"""The slow disk's control file, and the flags that route a sidecar through the relay network."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_a_step_takes_longer_while_the_switch_is_there(tmp_path: Path) -> None:
     storage.close()
 
 
-def test_flags_of_a_sidecar() -> None:
+def test_the_sidecar_flags_are_rewritten_for_the_relay_network() -> None:
     flags = ["--peer-address", "127.0.0.1:10011", "--join", "127.0.0.1:10001,127.0.0.1:10021"]
     assert flags_through_network(flags) == [
         *("--peer-address", "127.0.0.1:10011"),

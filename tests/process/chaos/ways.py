@@ -1,12 +1,11 @@
-"""One direction of one connection as a network treats it: held, late, slow, or lost silently.
+"""One direction of a relayed connection, which can be cut, delayed or throttled.
 
-A `Way` is the state of the network from one member to another; all connections between the two
-share it. A `Pipe` carries the bytes of one connection along a way: whatever comes in leaves in the
-same order, as soon as the way lets it. The end of a connection travels in the queue like its bytes,
-so a process that dies behind a cut looks alive until the cut is healed.
+A `Way` is the one-way link from one member to another, shared by all their connections. A `Pipe`
+carries the bytes of one connection along a link, in order, as soon as the link allows. The end of a
+connection is queued like its bytes, so a process that dies behind a cut looks alive until the cut
+is healed.
 
-What a pipe holds is bounded: above `HELD_BYTES_MAX` it reads no more, and the sender's kernel
-fills.
+Above `HELD_BYTES_MAX` a pipe stops reading, which pushes back on the sender.
 """
 
 from __future__ import annotations
@@ -19,16 +18,16 @@ from dataclasses import dataclass, field
 from typing import Final
 
 HELD_BYTES_MAX: Final = 256 << 10
-END: Final = b""  # in the queue: the sender writes nothing more
+END: Final = b""  # queued to mark the sender's EOF
 
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """What the network does with bytes that go one way."""
+    """The faults that currently apply to a link."""
 
     cut: bool = False
     delay_ms: int = 0
-    bytes_per_s: int = 0  # 0: as fast as it can
+    bytes_per_s: int = 0  # 0: unlimited
 
 
 CLEAR: Final = Condition()
@@ -36,14 +35,14 @@ CLEAR: Final = Condition()
 
 @dataclass(slots=True)
 class Way:
-    """The network from one member to another."""
+    """The one-way link from one member to another."""
 
     condition: Condition = CLEAR
     pipes: set[Pipe] = field(default_factory=set)
     waiting: set[asyncio.Future[None]] = field(default_factory=set)
 
     def change(self, condition: Condition) -> None:
-        """Treat everything so from here on, also what is held already."""
+        """Apply a new condition, also to the bytes that are already held."""
         self.condition = condition
         for pipe in list(self.pipes):
             pipe.pump()
@@ -72,7 +71,7 @@ class Pipe:
         self._sink: asyncio.Transport | None = None
         self._queue: deque[tuple[float, bytes]] = deque()
         self._held_bytes = 0
-        self._free_at_s = 0.0  # a slow way is busy until then
+        self._free_at_s = 0.0  # a throttled link is busy until then
         self._sink_full = self._source_paused = self._source_lost = self._closed = False
         self._timer: asyncio.TimerHandle | None = None
         way.pipes.add(self)
@@ -81,12 +80,12 @@ class Pipe:
         self._source = source
 
     def writes_to(self, sink: asyncio.Transport) -> None:
-        """Bytes can leave from here on."""
+        """Attach the sink and start delivering."""
         self._sink = sink
         self.pump()
 
     def received(self, data: bytes) -> None:
-        """The source has read something, or `END`."""
+        """Queue data from the source, or `END`."""
         self._queue.append((self._loop.time(), data))
         self._held_bytes += len(data)
         self.pump()
@@ -95,7 +94,7 @@ class Pipe:
             self._source.pause_reading()
 
     def source_lost(self) -> None:
-        """The source is gone; the sink learns it after everything that is still held."""
+        """Record that the source is closed; `on_lost` is called once the queue has drained."""
         self._source_lost = True
         self._source = None
         self.pump()
@@ -105,14 +104,14 @@ class Pipe:
         self.pump()
 
     def close(self) -> None:
-        """Carry nothing any more."""
+        """Stop delivering and discard the queue."""
         self._closed = True
         self._way.pipes.discard(self)
         self._queue.clear()
         self._disarm()
 
     def pump(self) -> None:
-        """Let out what may leave now, and look again when the next piece may."""
+        """Deliver all data that is due, and set a timer for the next chunk."""
         self._disarm()
         if self._closed:
             return
@@ -129,7 +128,7 @@ class Pipe:
             if condition.bytes_per_s:
                 self._free_at_s = self._loop.time() + len(data) / condition.bytes_per_s
             self._write(data)
-        self._read_on()
+        self._resume_reading()
         cut = self._way.condition.cut
         if self._source_lost and not self._queue and not cut:
             self._on_lost()
@@ -139,12 +138,12 @@ class Pipe:
         if self._sink.is_closing():
             return
         if data == END:
-            with suppress(OSError):  # broken by the peer, of which the loop will tell
+            with suppress(OSError):  # reset by the peer; the loop calls connection_lost
                 self._sink.write_eof()
         else:
             self._sink.write(data)
 
-    def _read_on(self) -> None:
+    def _resume_reading(self) -> None:
         if self._source_paused and self._held_bytes <= HELD_BYTES_MAX // 2:
             self._source_paused = False
             if self._source is not None and not self._source.is_closing():

@@ -1,6 +1,6 @@
-"""The application of the chaos runs: notes every message, takes as long as it says, answers.
+"""The worker of the chaos runs: it records each message, sleeps as requested and replies.
 
-`python -m tests.process.chaos.worker NOTES_FOLDER`, beside a sidecar.
+Run `python -m tests.process.chaos.worker NOTES_FOLDER` beside a sidecar.
 """
 
 from __future__ import annotations

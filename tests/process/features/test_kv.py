@@ -1,4 +1,4 @@
-"""The store on real processes: retried writes count once, whoever dies."""
+"""The store on real processes: retried writes are applied once, even if the leader dies."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from parti_cli.dev.cluster import DevCluster, Part
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
-# The large run that a release rests on: PARTI_KV_WRITES=100000.
+# Before a release, run it with PARTI_KV_WRITES=100000.
 WRITES = int(os.environ.get("PARTI_KV_WRITES", "3000"))
 WRITERS = 64
 WAIT_S = 60.0
 
 
 async def _leader_of_three_voters(cluster: DevCluster) -> str:
-    """Wait until a majority is left when one is killed."""
+    """Wait until all three members vote, so that one can be killed; return the leader's name."""
     deadline = time.monotonic() + WAIT_S
     while time.monotonic() < deadline:
         names = cluster.running()
@@ -44,7 +44,7 @@ async def test_every_write_counts_once_while_leaders_are_killed(tmp_path: Path) 
             async def write(writer: int) -> None:
                 nonlocal done
                 for number in range(WRITES // WRITERS):
-                    # Done twice, it would find its own key and say so.
+                    # If this were applied twice, the second attempt would find the key and fail.
                     result = await client.kv.cas(f"{writer}/{number}", "x", expect=0, timeout=60)
                     assert result.ok, f"{writer}/{number} was done before, at {result.revision}"
                     done += 1

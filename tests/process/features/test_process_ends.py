@@ -1,4 +1,4 @@
-"""How a sidecar of a running cluster ends: refused at its start, asked twice to leave."""
+"""How a sidecar exits: when it cannot start beside a running cluster, and on a second SIGTERM."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
 
 
 def refused(folder: Path, arguments: Sequence[str]) -> str:
-    """Start a sidecar that cannot; gives the one line it says."""
+    """Start a sidecar that must refuse to start, and return its error line."""
     log = folder / "refused.log"
     program = Program("parti_sidecar.main", list(arguments), import_path_environment())
     process = Fork(program, log)
@@ -40,14 +40,16 @@ def refused(folder: Path, arguments: Sequence[str]) -> str:
         exit_code = process.wait(30)
     finally:
         process.send_signal(signal.SIGKILL)  # if it was not refused
-    said = log.read_text()
-    assert exit_code == CANNOT_START, said
-    assert "Traceback" not in said, said
-    (line,) = (line for line in said.splitlines() if line.startswith("parti-sidecar: "))
+    output = log.read_text()
+    assert exit_code == CANNOT_START, output
+    assert "Traceback" not in output, output
+    (line,) = (line for line in output.splitlines() if line.startswith("parti-sidecar: "))
     return line
 
 
-def test_a_second_process_on_the_directory_of_a_member(cluster: DevCluster, tmp_path: Path) -> None:
+def test_a_second_process_on_the_directory_of_a_member_is_refused(
+    cluster: DevCluster, tmp_path: Path
+) -> None:
     data = cluster.files.data_directory("m1")
     sidecar = cluster.member("m1").sidecar
     assert sidecar is not None
@@ -57,7 +59,9 @@ def test_a_second_process_on_the_directory_of_a_member(cluster: DevCluster, tmp_
 
 
 @pytest.mark.parametrize("api", ["app", "peer", "admin", "http"])
-def test_a_port_of_a_member(cluster: DevCluster, tmp_path: Path, api: str) -> None:
+def test_a_port_in_use_by_a_member_is_refused(
+    cluster: DevCluster, tmp_path: Path, api: str
+) -> None:
     taken: str = getattr(cluster.addresses("m1"), api)
     line = refused(tmp_path, ["--data-dir", str(tmp_path / "m"), *FREE, f"--{api}-address", taken])
     assert f"{api}_address" in line
@@ -65,7 +69,7 @@ def test_a_port_of_a_member(cluster: DevCluster, tmp_path: Path, api: str) -> No
     assert cluster.status("m1").state == "ready"
 
 
-def test_joining_a_cluster_under_the_id_of_another(cluster: DevCluster, tmp_path: Path) -> None:
+def test_joining_with_the_wrong_cluster_id_is_refused(cluster: DevCluster, tmp_path: Path) -> None:
     peer = cluster.addresses("m1").peer
     arguments = ["--data-dir", str(tmp_path / "m"), *FREE, "--join", peer, "--cluster-id", "green"]
     line = refused(tmp_path, arguments)
@@ -74,7 +78,7 @@ def test_joining_a_cluster_under_the_id_of_another(cluster: DevCluster, tmp_path
 
 
 async def test_the_second_sigterm_does_not_wait(tmp_path: Path) -> None:
-    """The first drains, which a hanging handler keeps from ending; the second leaves at once."""
+    """The first starts a drain, which a hanging handler blocks; the second exits immediately."""
     async with running_cluster(tmp_path, 2) as harness:
         sender = await harness.sender("m1")
         stuck = (await harness.owned("m2", "m1"))[0]

@@ -1,4 +1,4 @@
-"""Certificates between real sidecars: on the way to them and back, renewed, and of another CA."""
+"""TLS between real sidecars: enabling, disabling, renewal and CA rotation."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ from tests.support.certificates import CLUSTER, authority, folder
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
 MEMBERS = ("m3", "m2", "m1")
-MESSAGES = 60  # of each sender in each step, at least
+MESSAGES = 60  # minimum per sender and step
 
 
-class Journey:
-    """One cluster on its way, and the longest wait of a message in each step."""
+class TlsRollout:
+    """Takes a cluster through TLS changes, and records when each step began."""
 
     def __init__(self, harness: Harness, place: Path) -> None:
         self._harness = harness
@@ -50,16 +50,16 @@ class Journey:
         await self._settled()
 
     async def change(self, step: str, write: Callable[[Path], object]) -> None:
-        """Give all members other files, and wait until they live by them."""
+        """Change the TLS files of all members, and wait until they use them."""
         self._begin(step)
         for name in MEMBERS:
             write(self._place / name)
         for name in MEMBERS:
-            await eventually(lambda name=name: self._lives_by_its_files(name), f"{step} at {name}")
+            await eventually(lambda name=name: self._uses_current_files(name), f"{step} at {name}")
         await self._settled()
 
     async def no_plain_streams(self) -> None:
-        """What the operator waits for before members take nothing but TLS."""
+        """Wait until no plaintext connection is left, as the operator does before `require`."""
 
         async def none() -> bool:
             tls = [(await self._harness.status(name)).tls for name in MEMBERS]
@@ -68,7 +68,7 @@ class Journey:
         await eventually(none, "no plain stream is left")
 
     def waits_ms(self, sent: list[Sent]) -> dict[str, float]:
-        """How long a message took at most, by the step in which it was sent."""
+        """Return the longest message latency for each step, by the step in which it was sent."""
         longest = dict.fromkeys((step for step, _ in self._begun), 0.0)
         for each in sent:
             steps = [step for step, begun_ns in self._begun if begun_ns <= each.begun_ns]
@@ -80,7 +80,7 @@ class Journey:
     def _begin(self, step: str) -> None:
         self._begun.append((step, boottime_ns()))
 
-    async def _lives_by_its_files(self, name: str) -> bool:
+    async def _uses_current_files(self, name: str) -> bool:
         tls, files = (await self._harness.status(name)).tls, self._place / name
         sums = (tls.certificate_sha256, tls.trusted_sha256)
         there = tuple(sha256((files / each).read_bytes()).hexdigest() for each in FILES)
@@ -99,7 +99,7 @@ def with_mode(mode: str) -> Callable[[Path], object]:
 
 
 @pytest.mark.external
-async def test_a_released_cluster_gets_certificates_and_gives_them_up_under_load(
+async def test_a_released_cluster_enables_and_disables_tls_under_load(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     first, second = authority("first"), authority("second")
@@ -111,67 +111,67 @@ async def test_a_released_cluster_gets_certificates_and_gives_them_up_under_load
     for name in MEMBERS:
         folder(tmp_path / name, first, mode="accept")
     async with running_cluster(tmp_path, 3, programs=released()) as harness:
-        journey = Journey(harness, tmp_path)
+        rollout = TlsRollout(harness, tmp_path)
         senders = await harness.senders_everywhere(retry=True)
         async with Load(senders):
-            await journey.roll("released -> accept", tls=True)
-            await journey.change("prefer", with_mode("prefer"))
-            await journey.no_plain_streams()
-            await journey.change("require", with_mode("require"))
-            await journey.change("new certificate", signed(first))
-            await journey.change("second CA trusted", signed(first, both))
-            await journey.change("its certificate", signed(second, both))
-            await journey.change("first CA removed", signed(second))
-            await journey.change("back to prefer", with_mode("prefer"))
-            await journey.change("back to accept", with_mode("accept"))
-            await journey.roll("accept -> plain", tls=False)
+            await rollout.roll("released -> accept", tls=True)
+            await rollout.change("prefer", with_mode("prefer"))
+            await rollout.no_plain_streams()
+            await rollout.change("require", with_mode("require"))
+            await rollout.change("new certificate", signed(first))
+            await rollout.change("second CA trusted", signed(first, both))
+            await rollout.change("its certificate", signed(second, both))
+            await rollout.change("first CA removed", signed(second))
+            await rollout.change("back to prefer", with_mode("prefer"))
+            await rollout.change("back to accept", with_mode("accept"))
+            await rollout.roll("accept -> plain", tls=False)
         verdict = harness.judge()
         assert set(verdict.outcomes) == {Outcome.ACKNOWLEDGED}, f"\n{verdict}"
         waits = "\n".join(
-            f"{ms:7.0f} ms {step}" for step, ms in journey.waits_ms(harness.sent).items()
+            f"{ms:7.0f} ms {step}" for step, ms in rollout.waits_ms(harness.sent).items()
         )
         with capsys.disabled():
             sys.stdout.write(f"\n{verdict}\nlongest wait of a message:\n{waits}\n")
 
 
-async def ready_with(everybody: Sequence[Pod], files: Path) -> None:
-    """A cluster whose members all have these files, as the pods of a PartiCluster do."""
-    for pod in everybody:
+async def ready_with(all_pods: Sequence[Pod], files: Path) -> None:
+    """Start a cluster whose members share these TLS files, as the pods of a PartiCluster do."""
+    for pod in all_pods:
         pod.shown = str(files)
-        pod.start(*join_flags(everybody), "--cluster-id", "uid", "--tls-dir", str(files))
-    await bootstrap(everybody[0])
-    for pod in everybody:
+        pod.start(*join_flags(all_pods), "--cluster-id", "uid", "--tls-dir", str(files))
+    await bootstrap(all_pods[0])
+    for pod in all_pods:
         await pod.wait_state("ready")
 
 
 async def test_a_founder_with_a_wrong_certificate_is_refused_beside_a_cluster(
     tmp_path: Path,
 ) -> None:
-    """Its handshake fails, which is no proof that nobody is there."""
-    async with pods(tmp_path, "pod-0", "pod-1") as everybody:
-        first, stranger = everybody
+    """Its handshake fails, which does not prove that no cluster exists."""
+    async with pods(tmp_path, "pod-0", "pod-1") as all_pods:
+        first, outsider = all_pods
         await ready_with([first], folder(tmp_path / "files", authority(), role=""))
-        stranger.shown = str(folder(tmp_path / "wrong", authority("other"), role=""))
-        stranger.start(*join_flags(everybody), "--cluster-id", "uid", "--tls-dir", stranger.shown)
+        outsider.shown = str(folder(tmp_path / "wrong", authority("other"), role=""))
+        outsider.start(*join_flags(all_pods), "--cluster-id", "uid", "--tls-dir", outsider.shown)
         with pytest.raises(CliError, match="accepts connections but no gRPC calls"):
-            await bootstrap(stranger)
+            await bootstrap(outsider)
         await eventually(lambda: "connection refused" in first.log.read_text(), "it is logged")
 
 
-async def test_a_cluster_that_was_off_while_its_certificate_ran_out_comes_back(
+async def test_a_cluster_whose_certificate_expired_while_it_was_off_recovers(
     tmp_path: Path,
 ) -> None:
-    """It waits for new files, which the operator brings; no person is needed."""
+    """It waits for new files, which the operator provides without the user's help."""
     ca = authority()
-    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as everybody:
-        await ready_with(everybody, files := folder(tmp_path / "files", ca, role=""))
-        await wait_voters(everybody[0], 3)
-        for pod in everybody:
+    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as all_pods:
+        await ready_with(all_pods, files := folder(tmp_path / "files", ca, role=""))
+        await wait_voters(all_pods[0], 3)
+        for pod in all_pods:
             pod.kill()
         folder(files, ca, role="", days=1, made_ago=timedelta(days=3))
-        for pod in everybody:
-            pod.start(*join_flags(everybody), "--cluster-id", "uid", "--tls-dir", str(files))
-        for pod in everybody:
+        for pod in all_pods:
+            pod.start(*join_flags(all_pods), "--cluster-id", "uid", "--tls-dir", str(files))
+        for pod in all_pods:
             await pod.wait(
                 lambda pod=pod: "has expired" in pod.log.read_text(),
                 lambda: "is silent",
@@ -179,18 +179,18 @@ async def test_a_cluster_that_was_off_while_its_certificate_ran_out_comes_back(
             assert pod.probe("/healthz") == (200, []), "restarting it would not help"
             assert pod.probe("/readyz")[0] == 503
         folder(files, ca, role="")
-        for pod in everybody:
+        for pod in all_pods:
             await pod.wait_state("ready")
 
 
-async def test_the_leaders_log_names_who_asked_another_member(tmp_path: Path) -> None:
+async def test_the_leaders_log_names_the_caller_of_a_forwarded_request(tmp_path: Path) -> None:
     ca = authority()
-    async with pods(tmp_path, "pod-0", "pod-1") as everybody:
-        await ready_with(everybody, folder(tmp_path / "files", ca, role=""))
-        persons = str(folder(tmp_path / "person", ca, role="admin"))
+    async with pods(tmp_path, "pod-0", "pod-1") as all_pods:
+        await ready_with(all_pods, folder(tmp_path / "files", ca, role=""))
+        admin_files = str(folder(tmp_path / "person", ca, role="admin"))
         request = admin_pb2.MoveRequest(partition=1)
-        for pod in everybody:
-            pod.shown = persons
+        for pod in all_pods:
+            pod.shown = admin_files
             await asyncio.to_thread(pod.call, "Move", request)
             with pytest.raises(
                 CliError, match=r"not allowed: parti:///admin is admin; Admin\.SetPolicy"
@@ -198,7 +198,7 @@ async def test_the_leaders_log_names_who_asked_another_member(tmp_path: Path) ->
                 await asyncio.to_thread(pod.call, "SetPolicy", admin_pb2.SetPolicyRequest())
         calls = [
             [line for line in pod.log.read_text().splitlines() if "rpc=Admin.Move" in line]
-            for pod in everybody
+            for pod in all_pods
         ]
         assert sorted(map(len, calls)) == [1, 2], "one line at each member that it comes through"
         assert all('caller="parti:///admin (admin)"' in line for lines in calls for line in lines)
@@ -207,18 +207,18 @@ async def test_the_leaders_log_names_who_asked_another_member(tmp_path: Path) ->
 @pytest.mark.usefixtures("connections_end")
 async def test_no_lease_is_lost_while_200_members_dial_at_once(tmp_path: Path) -> None:
     """Each has three connections, and their handshakes run on the loop that renews all leases."""
-    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as everybody:
-        await ready_with(everybody, files := folder(tmp_path / "files", authority(), role=""))
-        await wait_voters(everybody[0], 3)
-        for pod in everybody:
+    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as all_pods:
+        await ready_with(all_pods, files := folder(tmp_path / "files", authority(), role=""))
+        await wait_voters(all_pods[0], 3)
+        for pod in all_pods:
             await pod.wait(lambda pod=pod: pod.status().session > 0, lambda: "has no session")
-        sessions = [pod.status().session for pod in everybody]
+        sessions = [pod.status().session for pod in all_pods]
         context = load_credentials(files).client
-        host, _, port = everybody[0].peer.rpartition(":")
+        host, _, port = all_pods[0].peer.rpartition(":")
 
         async def dial() -> None:
             while True:
-                with suppress(ConnectionError):  # whoever waited too long is sent away
+                with suppress(ConnectionError):  # a connection that waits too long is dropped
                     _, writer = await asyncio.open_connection(
                         host, int(port), ssl=context, server_hostname=CLUSTER
                     )
@@ -226,6 +226,6 @@ async def test_no_lease_is_lost_while_200_members_dial_at_once(tmp_path: Path) -
 
         async with asyncio.timeout(90):
             await asyncio.gather(*(dial() for _ in range(200 * 3)))
-        after = [pod.status() for pod in everybody]
+        after = [pod.status() for pod in all_pods]
         assert [status.session for status in after] == sessions
         assert all(status.lease_remaining_ms > 0 for status in after)

@@ -16,20 +16,20 @@ PARTITIONS = 6
 PATIENT = "timeout_ms=60000"
 
 
-class Told(NamedTuple):
+class Response(NamedTuple):
     status: int
     headers: http.client.HTTPMessage
     text: str
 
 
-def ask(address: str, target: str, body: str | None = None) -> Told:
+def ask(address: str, target: str, body: str | None = None) -> Response:
     with closing(http.client.HTTPConnection(address, timeout=90)) as connection:
         connection.request("GET" if body is None else "POST", target, body)
         answer = connection.getresponse()
-        return Told(answer.status, answer.headers, answer.read().decode())
+        return Response(answer.status, answer.headers, answer.read().decode())
 
 
-async def send(harness: Harness, member: str, query: str, body: str = "") -> Told:
+async def send(harness: Harness, member: str, query: str, body: str = "") -> Response:
     address = harness.cluster.addresses(member).http
     return await asyncio.to_thread(ask, address, f"/v1/send?{query}&{PATIENT}", body)
 
@@ -38,7 +38,10 @@ async def send(harness: Harness, member: str, query: str, body: str = "") -> Tol
 async def serving(
     folder: Path, members: int, server: Sequence[object], *arguments: str, lease_ms: int = 20_000
 ) -> AsyncIterator[Harness]:
-    """The lease is long, so that no epoch ends because the machine is busy."""
+    """Start a cluster with HTTP workers and yield its harness.
+
+    The lease is long, so that a busy machine does not end an epoch.
+    """
     harness = Harness(folder)
     with claimed_base_port() as base_port, harness.cluster as cluster:
         try:

@@ -24,11 +24,11 @@ from tests.programs import program
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
-IN_FLIGHT = 8  # of each partition: their order is up to parti, not to the sender
+IN_FLIGHT = 8  # per partition, so that parti and not the sender keeps the order
 
 
 class Traffic:
-    """Numbered messages to all partitions. None is sent again."""
+    """Sends numbered messages to all partitions, without retries."""
 
     def __init__(self, address: str) -> None:
         self.address = address
@@ -44,15 +44,15 @@ class Traffic:
             first = len(self.answers) // PARTITIONS
             sent = [(p, n) for n in range(first, first + IN_FLIGHT) for p in range(PARTITIONS)]
             body = "\n".join(json.dumps({"partition": p, "data": n}) for p, n in sent)
-            told = await asyncio.to_thread(ask, self.address, f"/v1/send-many?{PATIENT}", body)
-            self.answers.update(zip(sent, map(json.loads, told.text.splitlines()), strict=True))
+            response = await asyncio.to_thread(ask, self.address, f"/v1/send-many?{PATIENT}", body)
+            self.answers.update(zip(sent, map(json.loads, response.text.splitlines()), strict=True))
 
     async def flows(self) -> None:
         enough = len(self.answers) + 2 * PARTITIONS * IN_FLIGHT
         await eventually(lambda: len(self.answers) >= enough, "messages are answered", 90)
 
     def check(self, ledger: Path) -> None:
-        """Nothing ran twice, out of order or beside another; all that was acknowledged ran."""
+        """Assert that no message ran twice, out of order or concurrently, and none was lost."""
         last: dict[int, tuple[int, int]] = defaultdict(lambda: (0, -1))
         ended = set()
         for what, *numbers in map(str.split, ledger.read_text().splitlines()):
@@ -64,11 +64,11 @@ class Traffic:
             else:
                 assert last[partition] == (epoch, number)
                 ended.add((partition, number))
-        assert {sent for sent, told in self.answers.items() if "data" in told} <= ended
+        assert {sent for sent, response in self.answers.items() if "data" in response} <= ended
 
 
 async def replace_pod(harness: Harness, name: str) -> None:
-    """As the kubelet does: both hooks at once, and SIGTERM for the server after its own."""
+    """Restart a member as the kubelet does: both preStop hooks at once, then SIGTERM."""
     member = harness.cluster.member(name)
 
     def sidecar_hook() -> None:
@@ -124,8 +124,8 @@ async def test_a_server_killed_in_a_request_and_back_in_time_keeps_its_partition
         hanging = asyncio.create_task(send(harness, "m1", query, "hang"))
         await eventually(lambda: "hang" in ledger.read_text(), "it has begun")
         await harness.kill("m2", part=Part.WORKER)
-        told = (await hanging).headers
-        assert (told["Parti-Reason"], told["Parti-Executed"]) == ("WORKER_LOST", "unknown")
+        response = (await hanging).headers
+        assert (response["Parti-Reason"], response["Parti-Executed"]) == ("WORKER_LOST", "unknown")
         await eventually(lambda: "worker left" in harness.logs(), "the sidecar notices")
         waiting = asyncio.create_task(send(harness, "m1", query))
         await asyncio.to_thread(harness.cluster.reload_workers, ["m2"])
@@ -165,7 +165,7 @@ async def test_probes_are_answered_while_512_messages_wait(tmp_path: Path) -> No
                 answered.register(caller, select.POLLIN)
                 caller.sendall(head.encode())
                 answers.append(stack.enter_context(caller.makefile("rb")))
-            await eventually(all_wait, "the sidecar has taken all messages")
+            await eventually(all_wait, "the sidecar has accepted all messages")
             for probe in ("/healthz", "/readyz"):
                 assert ask(address, probe).status == 200
             assert not answered.poll(0), "the probes waited for no message"
@@ -180,6 +180,6 @@ async def test_the_sdk_sends_to_a_server_but_cannot_replace_it(tmp_path: Path) -
             assert (await client.send(key="a", payload=b"")).payload == b"visit 1 of a"
         harness.second_worker("m1")
         try:
-            await eventually(lambda: "(worker_url)" in harness.logs(), "the second one is told why")
+            await eventually(lambda: "(worker_url)" in harness.logs(), "the second worker logs why")
         finally:
             await harness.close()

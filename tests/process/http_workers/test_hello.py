@@ -38,15 +38,15 @@ def command(language: str, folder: Path) -> list[object]:
 
 
 @pytest.mark.parametrize("language", SOURCES)
-async def test_hello(language: str, tmp_path: Path) -> None:
+async def test_the_hello_example_counts_visits(language: str, tmp_path: Path) -> None:
     assert len((EXAMPLES / language / SOURCES[language]).read_text().splitlines()) < 20
     async with serving(tmp_path, 1, command(language, tmp_path)) as harness:
         sent = [("alice", ""), ("j%C3%BC", "x" * 50_000), ("alice", "hi")]
-        told = [(await send(harness, "m1", f"key={key}", body)).text for key, body in sent]
-        assert told == ["visit 1 of alice", "visit 1 of j%C3%BC", "visit 2 of alice"]
+        replies = [(await send(harness, "m1", f"key={key}", body)).text for key, body in sent]
+        assert replies == ["visit 1 of alice", "visit 1 of j%C3%BC", "visit 2 of alice"]
 
 
-def test_the_page_shows_what_happens(tmp_path: Path) -> None:
+def test_the_session_in_the_docs_gives_the_documented_output(tmp_path: Path) -> None:
     page = (ROOT / "docs/http.md").read_text()
     assert (EXAMPLES / "go/main.go").read_text() in page
     program("curl")
@@ -62,6 +62,6 @@ def test_the_page_shows_what_happens(tmp_path: Path) -> None:
         "no_proxy": "127.0.0.1",
     }
     with DevCluster(tmp_path):
-        said = subprocess.check_output(["bash", "-ec", script], env=environment, text=True)
-    for (typed, _, shown), output in zip(steps, said.split("\0")[:-1], strict=True):
+        printed = subprocess.check_output(["bash", "-ec", script], env=environment, text=True)
+    for (typed, _, shown), output in zip(steps, printed.split("\0")[:-1], strict=True):
         assert shown.strip() in ("...", output.strip()), typed

@@ -1,4 +1,4 @@
-"""What the tests of wrong input share: a small cluster, and how to see that it goes on serving."""
+"""Shared by the tests of invalid input: a small cluster, and a check that it still serves."""
 
 from __future__ import annotations
 
@@ -15,22 +15,22 @@ from tests.parti_sidecar.api_clients import Client
 from tests.process.harness import Harness
 
 PARTITIONS = 16
-STRANGER = 0xBAD  # a member nobody knows
+UNKNOWN_ID = 0xBAD  # the id of an unknown member
 GARBAGE = b"\xff\xfe\xfd no message of any protocol \x00\x01"
 TWICE = b"x:1 echo"
 
 WRONG_PEERS = [
-    ({"cluster_id": "somebody-elses"}, Reason.WRONG_CLUSTER),
+    ({"cluster_id": "other-cluster"}, Reason.WRONG_CLUSTER),
     ({"cluster_id": ""}, Reason.WRONG_CLUSTER),
     ({"protocol_version": 0}, Reason.PROTOCOL_VERSION),
     ({"protocol_version": 2}, Reason.PROTOCOL_VERSION),
-    ({"to_member": STRANGER}, Reason.UNKNOWN_MEMBER),
+    ({"to_member": UNKNOWN_ID}, Reason.UNKNOWN_MEMBER),
 ]
 
 
 @contextmanager
 def serving_cluster(folder: Path) -> Iterator[DevCluster]:
-    """Two members that own everything."""
+    """Start a cluster of two members and wait until all partitions are owned."""
     harness = Harness(folder)
     with harness.cluster as running:
         running.up(2, partitions=PARTITIONS, worker=harness.worker_command)
@@ -39,7 +39,7 @@ def serving_cluster(folder: Path) -> Iterator[DevCluster]:
 
 
 async def serves(client: Client) -> None:
-    """All partitions answer, whoever owns them."""
+    """Assert that every partition answers."""
     for partition in range(PARTITIONS):
         request = app_pb2.SendRequest(partition=partition, payload=b"good:1 echo")
         reply = await client.open("Router.Send", request)
@@ -55,7 +55,7 @@ async def handshake(cluster: DevCluster, **changes: Any) -> peer_pb2.Handshake:
     good: dict[str, Any] = {
         "protocol_version": 1,
         "cluster_id": status.cluster_id,
-        "from_member": STRANGER,
+        "from_member": UNKNOWN_ID,
         "to_member": status.member_id,
     }
     return peer_pb2.Handshake(**{**good, **changes})

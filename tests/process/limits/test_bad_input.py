@@ -1,4 +1,4 @@
-"""Every API refuses what is wrong with an error of its own, and goes on serving."""
+"""Every API refuses invalid input with a specific error, and keeps serving."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from tests.parti_sidecar.api_clients import Client, ends_with
 from tests.process.limits.bad_input import (
     GARBAGE,
     PARTITIONS,
-    STRANGER,
     TWICE,
+    UNKNOWN_ID,
     WRONG_PEERS,
     handshake,
     refused,
@@ -122,7 +122,7 @@ async def test_malformed_frames_end_their_stream(app: Client, frame: app_pb2.Sen
 
 
 async def test_bad_items_are_refused_one_by_one(app: Client) -> None:
-    """What is wrong with one message of a frame does not harm its neighbours."""
+    """An invalid message does not affect the other messages of its frame."""
     call = app.open("Router.SendStream")
     await call.read()
     by_key = 0xFFFFFFFF
@@ -187,7 +187,7 @@ async def test_bad_hellos(app: Client, hello: app_pb2.Hello, reason: Reason) -> 
     refused(await ends_with(call), reason)
 
 
-async def test_a_worker_must_say_hello_first(app: Client) -> None:
+async def test_a_worker_must_send_hello_first(app: Client) -> None:
     call = app.open("Worker.Attach")
     await call.write(app_pb2.WorkerFrame(closing=True))
     refused(await ends_with(call), Reason.MALFORMED_FRAME)
@@ -215,7 +215,7 @@ async def test_a_malformed_frame_ends_the_worker_not_the_sidecar(
         worker = cluster.member("m2").worker
         assert worker is not None
         assert await asyncio.to_thread(wait_ended, worker, 20.0)
-        await asyncio.to_thread(cluster.start_ended)  # the one that was replaced
+        await asyncio.to_thread(cluster.start_ended)  # restart the replaced worker
         await serves(app)
 
 
@@ -255,7 +255,7 @@ async def test_no_handshake_in_calls(peer: Client) -> None:
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"cluster_id": "somebody-elses"}, Reason.WRONG_CLUSTER),
+        ({"cluster_id": "other-cluster"}, Reason.WRONG_CLUSTER),
         ({"protocol_version": 0}, Reason.PROTOCOL_VERSION),
         ({"protocol_version": 2}, Reason.PROTOCOL_VERSION),
         ({"member_id": 0}, Reason.INVALID_ARGUMENT),
@@ -273,8 +273,8 @@ async def test_wrong_joins(
 ) -> None:
     good: dict[str, Any] = {
         "protocol_version": 1,
-        "member_id": STRANGER,
-        "name": "stranger",
+        "member_id": UNKNOWN_ID,
+        "name": "unknown",
         "address": "127.0.0.1:1",
     }
     before = await members_of(cluster)
@@ -293,11 +293,15 @@ async def members_of(cluster: DevCluster) -> list[int]:
 # --- Admin ------------------------------------------------------------------------------------
 
 BAD_ADMIN = [
-    ("SetIntent", admin_pb2.SetIntentRequest(member_id=STRANGER), Reason.UNKNOWN_MEMBER),
+    ("SetIntent", admin_pb2.SetIntentRequest(member_id=UNKNOWN_ID), Reason.UNKNOWN_MEMBER),
     ("SetIntent", admin_pb2.SetIntentRequest(), Reason.UNKNOWN_MEMBER),
     ("Move", admin_pb2.MoveRequest(partition=PARTITIONS), Reason.BAD_PARTITION),
-    ("Move", admin_pb2.MoveRequest(to_member=STRANGER), Reason.UNKNOWN_MEMBER),
-    ("TransferLeader", admin_pb2.TransferLeaderRequest(to_member=STRANGER), Reason.UNKNOWN_MEMBER),
+    ("Move", admin_pb2.MoveRequest(to_member=UNKNOWN_ID), Reason.UNKNOWN_MEMBER),
+    (
+        "TransferLeader",
+        admin_pb2.TransferLeaderRequest(to_member=UNKNOWN_ID),
+        Reason.UNKNOWN_MEMBER,
+    ),
     ("SetPolicy", admin_pb2.SetPolicyRequest(), Reason.INVALID_ARGUMENT),
     ("Ping", admin_pb2.PingRequest(partition=PARTITIONS), Reason.BAD_PARTITION),
     (
@@ -336,7 +340,7 @@ async def test_an_unknown_intent_changes_nothing(cluster: DevCluster, admin: Cli
     refused(await admin.fails("Admin.SetIntent", request), Reason.INVALID_ARGUMENT)
 
 
-# --- bytes that are no messages ---------------------------------------------------------------
+# --- undecodable bytes ---
 
 METHODS = [
     ("app", "parti.v1.Router/Send"),
@@ -377,7 +381,7 @@ async def test_garbage_on_the_wire(cluster: DevCluster, app: Client, api: str) -
     addresses = cluster.addresses("m1")
     host, _, port = getattr(addresses, api).rpartition(":")
 
-    def shout() -> None:
+    def send_garbage() -> None:
         with socket.create_connection((host, int(port)), 5) as connection:
             connection.settimeout(5)
             with contextlib.suppress(OSError):  # it may hang up in the middle
@@ -386,7 +390,7 @@ async def test_garbage_on_the_wire(cluster: DevCluster, app: Client, api: str) -
                 while connection.recv(65_536):
                     pass
 
-    await asyncio.to_thread(shout)
+    await asyncio.to_thread(send_garbage)
 
     def probe() -> int:
         with urllib.request.urlopen(f"http://{addresses.http}/readyz", timeout=5) as answer:
@@ -396,8 +400,8 @@ async def test_garbage_on_the_wire(cluster: DevCluster, app: Client, api: str) -
     assert await asyncio.to_thread(probe) == 200
 
 
-def test_nothing_of_this_was_a_bug(cluster: DevCluster) -> None:
-    """Runs last: the sidecars log what they did not expect."""
+def test_no_invalid_input_logged_a_traceback(cluster: DevCluster) -> None:
+    """This runs last: the sidecars log unexpected exceptions."""
     for name in ("m1", "m2"):
         log = Path(cluster.files.log(name, "sidecar")).read_text(encoding="utf-8")
         assert "Traceback" not in log, log

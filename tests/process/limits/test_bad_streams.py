@@ -1,4 +1,4 @@
-"""Wrong bytes on the streams between members end their stream, with an error of their own."""
+"""Invalid bytes on a stream between members close that stream with a specific error."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
 
 
 async def stream_address(cluster: DevCluster) -> str:
-    """Where the streams of the first member are dialled."""
+    """Return the stream address of the first member."""
     async with Client(cluster.addresses("m1").peer) as peer:
         request = peer_pb2.StreamPortRequest(handshake=await handshake(cluster))
         reply = await peer.open("Peer.StreamPort", request)
@@ -45,7 +45,7 @@ async def stream_address(cluster: DevCluster) -> str:
 
 @pytest.fixture
 async def stream(cluster: DevCluster) -> AsyncIterator[RawStream]:
-    """A connection that has said nothing yet; after it another one works, and everything serves."""
+    """A fresh connection. Afterwards, check that new streams work and all partitions are served."""
     address = await stream_address(cluster)
     async with RawStream(address) as made:
         yield made
@@ -97,7 +97,7 @@ BAD_BEGINNINGS = {
 @pytest.mark.parametrize(
     ("beginning", "reason"), BAD_BEGINNINGS.values(), ids=BAD_BEGINNINGS.keys()
 )
-async def test_bad_beginnings_of_streams(
+async def test_invalid_first_frames_are_refused(
     stream: RawStream, beginning: bytes, reason: Reason
 ) -> None:
     await stream.send(beginning)
@@ -109,8 +109,8 @@ async def test_a_stream_of_an_unknown_kind(cluster: DevCluster, stream: RawStrea
     refused(await stream.ends_with(), Reason.MALFORMED_FRAME)
 
 
-async def test_a_silent_stream(stream: RawStream) -> None:
-    """It has five seconds to say who it is."""
+async def test_a_silent_stream_is_closed(stream: RawStream) -> None:
+    """A dialler has five seconds to send its hello."""
     refused(await stream.ends_with(limit_s=10), Reason.MALFORMED_FRAME)
 
 
@@ -175,8 +175,8 @@ async def test_a_forward_to_a_partition_that_no_split_could_make(
     refused(failure_from(error.detail), Reason.BAD_PARTITION)
 
 
-def test_nothing_of_this_was_a_bug(cluster: DevCluster) -> None:
-    """Runs last: the sidecars log what they did not expect."""
+def test_no_invalid_input_logged_a_traceback(cluster: DevCluster) -> None:
+    """This runs last: the sidecars log unexpected exceptions."""
     for name in ("m1", "m2"):
         log = Path(cluster.files.log(name, "sidecar")).read_text(encoding="utf-8")
         assert "Traceback" not in log, log

@@ -27,7 +27,7 @@ ROUTER: Any = app_pb2_grpc.RouterStub
 
 @pytest.fixture
 def running(tmp_path: Path) -> Iterator[Sidecar]:
-    # The log has a limit of its own, which is kept out of the sum.
+    # Keep the log small: it has its own limit, which is not measured here.
     small = ("--snapshot-every-bytes", "8388608", "--parked-age-ms-max", "2500")
     with sidecar(tmp_path / "m", "--bootstrap", *small) as started:
         started.until(lambda: started.get("/readyz")[0] == 200)
@@ -42,7 +42,7 @@ async def prompt(running: Sidecar) -> AsyncIterator[grpc.aio.Channel]:
 
 @pytest.fixture
 async def late(running: Sidecar) -> AsyncIterator[grpc.aio.Channel]:
-    """A connection of its own, which does not read ahead."""
+    """A separate channel that does not read ahead."""
     options = [("grpc.http2.bdp_probe", 0)]
     async with grpc.aio.insecure_channel(running.addresses()["app"], options) as channel:
         yield channel
@@ -71,7 +71,7 @@ async def test_a_burst_of_large_messages_fits(running: Sidecar, prompt: grpc.aio
         ("WatchLock", kv_pb2.KvWatchLockRequest(name=b"lock")),
     ],
 )
-async def test_unread_replies_fit_and_starve_nobody(
+async def test_unread_replies_fit_and_do_not_starve_other_clients(
     running: Sidecar, prompt: grpc.aio.Channel, late: grpc.aio.Channel, method: str, asked: Any
 ) -> None:
     kv = KV(prompt)
@@ -97,7 +97,7 @@ async def test_unread_replies_fit_and_starve_nobody(
         call.cancel()
 
 
-async def test_watches_that_take_turns_lose_no_change(late: grpc.aio.Channel) -> None:
+async def test_throttled_watches_lose_no_change(late: grpc.aio.Channel) -> None:
     kv = KV(late)
     written = [(await kv.Put(PUT, timeout=TIMEOUT_S)).revision for _ in range(5)]
 

@@ -1,4 +1,4 @@
-"""Clients that read their answers late: what waits for them is bounded, and nobody else waits."""
+"""Clients that read their replies late: buffering is bounded, and other clients are not delayed."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def answer(message: parti.Message) -> bytes:
 
 
 def peak_bytes(running: Sidecar) -> int:
-    """The most memory that the process ever had."""
+    """Return the peak resident memory of the process."""
     status = Path(f"/proc/{running.process.pid}/status").read_text()
     line = next(line for line in status.splitlines() if line.startswith("VmHWM"))
     return int(line.split()[1]) << 10
@@ -39,7 +39,7 @@ def peak_bytes(running: Sidecar) -> int:
 
 @contextmanager
 def members(folder: Path, count: int) -> Iterator[list[Sidecar]]:
-    """A cluster of so many."""
+    """Start a cluster of `count` members and wait until they are ready."""
     with ExitStack() as running:
         found = [running.enter_context(sidecar(folder / "m0", "--bootstrap", "--partitions", "4"))]
         for number in range(1, count):
@@ -52,7 +52,7 @@ def members(folder: Path, count: int) -> Iterator[list[Sidecar]]:
 
 @asynccontextmanager
 async def serving(sent_to: str, served_by: str) -> AsyncIterator[parti.Client]:
-    """A worker, and a client that was answered by every partition."""
+    """Run a worker, and yield a client that has received a reply from every partition."""
     worker = parti.Worker(answer, address=served_by)
     running = asyncio.create_task(worker.run())
     try:
@@ -66,7 +66,7 @@ async def serving(sent_to: str, served_by: str) -> AsyncIterator[parti.Client]:
 
 
 async def read_all(call: Any) -> dict[int, app_pb2.ResultFrame]:
-    """Give the frame of each answer."""
+    """Read all replies and return the frame of each, by message id."""
     found: dict[int, app_pb2.ResultFrame] = {}
     async with asyncio.timeout(TIMEOUT_MS / 1000):
         while len(found) < MESSAGES:

@@ -1,4 +1,4 @@
-"""Full waiting rooms and expired deadlines: refused in time, with the right `executed`."""
+"""Full queues and expired deadlines: messages are refused in time, with the right `executed`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ pytestmark = [
 PARKED_MAX = 8
 CREDITS, PARTITION_CREDITS = 4, 2
 IN_FLIGHT_MAX = 4_096  # of one client stream, at the sidecar
-WINDOW = 256  # of them on their way to one partition, the others are parked
+WINDOW = 256  # in flight to one partition; the others are parked
 SHORT_S = 0.4
 
 
@@ -37,7 +37,7 @@ def outcomes(sent: Sequence[Sent]) -> set[tuple[Outcome, str]]:
     return {(each.outcome, each.reason) for each in sent}
 
 
-async def test_a_full_parking_refuses_at_once_and_loses_nothing(tmp_path: Path) -> None:
+async def test_a_full_parking_queue_refuses_immediately_and_loses_nothing(tmp_path: Path) -> None:
     arguments = ("--parked-messages-per-partition", str(PARKED_MAX), "--worker-grace-ms", "30000")
     async with running_cluster(tmp_path, 2, arguments=arguments) as harness:
         sender = await harness.sender("m1")
@@ -49,12 +49,13 @@ async def test_a_full_parking_refuses_at_once_and_loses_nothing(tmp_path: Path) 
         await wait_parked(harness, "m1", PARKED_MAX)
         more = {asyncio.create_task(sender.send(partition=shut)) for _ in range(20)}
         refused, waiting = await asyncio.wait(more, timeout=1.0)
-        # One parked message at a time is out to probe the owner: another may have its place.
+        # One parked message at a time is sent to probe the owner, which frees one slot.
         assert len(waiting) <= 1
         parked += waiting
         assert outcomes([each.result() for each in refused]) == {(Outcome.REFUSED, "PARKING_FULL")}
         assert await harness.metric("m1", "parti_limits_hit_total") >= len(refused)
-        parked.append(asyncio.create_task(sender.send(partition=other)))  # another one has room
+        # another partition has room
+        parked.append(asyncio.create_task(sender.send(partition=other)))
         await asyncio.to_thread(harness.cluster.start_ended)
         assert outcomes(await asyncio.gather(*parked)) == {(Outcome.ACKNOWLEDGED, "OK")}
         harness.judge()
@@ -71,7 +72,7 @@ async def test_a_deadline_passes_while_parked(tmp_path: Path) -> None:
                 *(sender.send(partition=shut, timeout_s=SHORT_S) for _ in range(5))
             )
             assert {each.reason for each in waited} == {"DEADLINE_EXCEEDED"}
-            # One at a time is sent to the owner to probe it; its time may pass on the way.
+            # One at a time is sent to probe the owner; its deadline may expire in transit.
             assert sum(each.outcome is Outcome.REFUSED for each in waited) >= len(waited) - 1
         assert harness.executions_count() == 0
         assert (await harness.status("m1")).parked_messages == 0
@@ -81,7 +82,7 @@ async def test_a_deadline_passes_while_parked(tmp_path: Path) -> None:
 
 
 async def test_a_deadline_passes_at_the_gate_and_in_the_worker(tmp_path: Path) -> None:
-    """The worker takes 2 messages of a partition: one runs, one waits in it, the rest outside."""
+    """The worker has 2 credits per partition: one message runs, one is queued, the rest wait."""
     limits = (CREDITS, PARTITION_CREDITS)
     async with running_cluster(tmp_path, 2, worker_limits=limits) as harness:
         near, far = await harness.sender("m2"), await harness.sender("m1")
@@ -97,8 +98,8 @@ async def test_a_deadline_passes_at_the_gate_and_in_the_worker(tmp_path: Path) -
         from_afar = [
             asyncio.create_task(far.send(partition=slow, timeout_s=SHORT_S)) for _ in range(5)
         ]
-        # Given to the worker: the sidecar cannot know. At the gate: certainly not executed, and
-        # whoever asked from afar may hear that in time or not.
+        # The outcome of a message given to the worker is unknown. A message at the gate was
+        # certainly not executed, but a remote origin may not learn that before its deadline.
         assert outcomes([await ran_out]) == {(Outcome.UNKNOWN, "DEADLINE_EXCEEDED")}
         assert outcomes(await asyncio.gather(*at_gate)) == {(Outcome.REFUSED, "DEADLINE_EXCEEDED")}
         assert outcomes(await asyncio.gather(*from_afar)) <= {
@@ -112,7 +113,7 @@ async def test_a_deadline_passes_at_the_gate_and_in_the_worker(tmp_path: Path) -
 
 
 async def test_a_deadline_passes_in_the_client(tmp_path: Path) -> None:
-    """All places of the stream are taken by messages to one partition that hangs."""
+    """Messages to one hanging partition fill the stream's whole window."""
     async with running_cluster(tmp_path, 1) as harness:
         sender = await harness.sender("m1")
         filling = [

@@ -1,4 +1,4 @@
-"""A sidecar that may open few files, and applications that keep their clients open."""
+"""A sidecar with a low open-file limit, and applications that keep their clients open."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ WRITES = 80  # more than two snapshots
 
 @contextmanager
 def limited(data_dir: Path, soft: int, hard: int, *flags: str) -> Iterator[Sidecar]:
-    """A sidecar that was started where so many files may be open."""
+    """Start a sidecar with these soft and hard limits on open files."""
     prepare = (
         "import os, resource, sys;"
         f"resource.setrlimit(resource.RLIMIT_NOFILE, ({soft}, {hard}));"
@@ -45,7 +45,7 @@ async def write(client: parti.Client) -> None:
             await client.kv.put("key", str(number))
 
 
-async def test_idle_clients_do_not_take_the_files_of_the_disk(tmp_path: Path) -> None:
+async def test_idle_clients_do_not_use_up_the_descriptors_for_storage(tmp_path: Path) -> None:
     """Shells, systemd and container hosts set a soft limit that some hundred clients use up."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     with limited(tmp_path / "m", 90, hard) as running:
@@ -61,10 +61,10 @@ async def test_idle_clients_do_not_take_the_files_of_the_disk(tmp_path: Path) ->
                 assert running.process.poll() is None, running.log
 
 
-async def test_clients_beyond_the_limit_are_told_why_and_counted(
+async def test_clients_beyond_the_limit_are_refused_with_a_reason_and_counted(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The hard limit is low, too: fewer clients are taken, and the disk has its files."""
+    """With a low hard limit, fewer clients are accepted so that storage keeps its descriptors."""
     with limited(tmp_path / "m", 300, 300) as running:
         address = running.addresses()["app"]
         assert "raise the hard limit" in running.log
@@ -74,7 +74,7 @@ async def test_clients_beyond_the_limit_are_told_why_and_counted(
             for _ in range(70):
                 await clients.enter_async_context(parti.Client(address))
             async with asyncio.timeout(30):
-                while "streams is reached" not in caplog.text:  # noqa: ASYNC110 - a log tells nobody
+                while "streams is reached" not in caplog.text:  # noqa: ASYNC110
                     await asyncio.sleep(0.05)
             late = await clients.enter_async_context(parti.Client(address))
             with pytest.raises(parti.PartiError):
@@ -93,9 +93,11 @@ async def test_silent_connections_at_a_tls_port_leave_room_for_disk_and_members(
         addresses = running.addresses()
         async with parti.Client(addresses["app"]) as writer:
             await write(writer)
-            door = split_address(addresses["peer"])
+            tls_address = split_address(addresses["peer"])
             for _ in range(300):
-                idle.enter_context(await asyncio.to_thread(socket.create_connection, door, 30))
+                idle.enter_context(
+                    await asyncio.to_thread(socket.create_connection, tls_address, 30)
+                )
             await write(writer)
         async with open_channel(addresses["peer"], Purpose.CALLS, load_credentials(files)) as peer:
             ask = admin_pb2_grpc.AdminStub(peer).GetStatus

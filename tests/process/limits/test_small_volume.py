@@ -37,7 +37,7 @@ pytestmark = [
 
 
 class Volume:
-    """A file system that only a process of its own sees; others enter by that process."""
+    """A tmpfs in the mount namespace of a holder process, which other processes enter."""
 
     def __init__(self, folder: Path, size_mib: int) -> None:
         mount = f"mount -t tmpfs -o size={size_mib}m none {folder} && echo there && exec sleep 1000"
@@ -93,7 +93,7 @@ async def test_a_full_store_and_its_changes_fit_on_the_smallest_volume(volume: V
         assert running.process.poll() is None, running.log
 
 
-async def test_a_disk_that_runs_full_ends_the_member_with_all_it_acknowledged(
+async def test_a_full_disk_stops_the_member_and_keeps_acknowledged_writes(
     volume: Volume,
 ) -> None:
     ballast = volume.seen_from_here / "ballast"

@@ -1,4 +1,4 @@
-"""Machines made from one image, and disks that were copied: one id, two processes."""
+"""Cloned machines and copied disks: two processes with one member id."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ def log_of(pod: Pod) -> str:
 async def test_machines_from_an_image_in_which_a_sidecar_had_run_become_two_members(
     tmp_path: Path,
 ) -> None:
-    async with pods(tmp_path, "pod-0", "image", "pod-1", "pod-2") as everybody:
-        first, image, *clones = everybody
+    async with pods(tmp_path, "pod-0", "image", "pod-1", "pod-2") as all_pods:
+        first, image, *clones = all_pods
         await running_pods([first])
         image.start()
         in_image = await image.wait_state("waiting")
@@ -36,8 +36,8 @@ async def test_machines_from_an_image_in_which_a_sidecar_had_run_become_two_memb
 
 
 async def test_a_copy_of_a_member_is_refused_and_takes_nothing_from_it(tmp_path: Path) -> None:
-    async with pods(tmp_path, "pod-0", "pod-1", "pod-2", "copy") as everybody:
-        *members, copy = everybody
+    async with pods(tmp_path, "pod-0", "pod-1", "pod-2", "copy") as all_pods:
+        *members, copy = all_pods
         original = members[2]
         await running_pods(members)
         original.kill()
@@ -49,11 +49,11 @@ async def test_a_copy_of_a_member_is_refused_and_takes_nothing_from_it(tmp_path:
         opened = log_of(original).count("session opened")
         copy.start(*flags)
         refused = "its disk or machine was copied"
-        await copy.wait(lambda: refused in log_of(copy), lambda: "does not say why it is refused")
+        await copy.wait(lambda: refused in log_of(copy), lambda: "does not log why it is refused")
         address = f"address={copy.peer}"
-        told = [line for pod in members for line in log_of(pod).splitlines() if address in line]
-        assert any("a second process has the identity of a member" in line for line in told)
-        await asyncio.sleep(5)  # what must not happen announces nothing
+        logged = [line for pod in members for line in log_of(pod).splitlines() if address in line]
+        assert any("a second process has the identity of a member" in line for line in logged)
+        await asyncio.sleep(5)  # there is no event for something that must not happen
         assert original.probe("/readyz") == (200, [])
         assert copy.probe("/readyz")[0] == 503
         assert log_of(original).count("session opened") == opened, "it lost its session"
@@ -62,17 +62,17 @@ async def test_a_copy_of_a_member_is_refused_and_takes_nothing_from_it(tmp_path:
 
 
 async def found_alone(pod: Pod) -> None:
-    """Leave a disk whose member is the only voter of its own cluster."""
+    """Bootstrap a one-member cluster on the pod's disk, then kill the pod."""
     pod.start("--bootstrap")
     await pod.wait_state("ready")
     pod.kill()
 
 
 @pytest.mark.parametrize("copy_is_first", [False, True])
-async def test_a_copy_of_the_only_voter_ends_when_it_finds_the_original(
+async def test_a_copy_of_the_only_voter_exits_when_it_finds_the_original(
     tmp_path: Path, *, copy_is_first: bool
 ) -> None:
-    """It needs nobody's vote, so no refusal of others would stop it."""
+    """It needs no other vote, so being refused by other members would not stop it."""
     async with pods(tmp_path, "original", "copy") as (original, copy):
         await found_alone(original)
         shutil.copytree(original.data, copy.data)
@@ -90,7 +90,7 @@ async def test_a_copy_of_the_only_voter_ends_when_it_finds_the_original(
         await original.wait_probe("/readyz")
 
 
-async def test_the_only_voter_says_that_join_names_another_cluster(tmp_path: Path) -> None:
+async def test_the_only_voter_warns_that_join_names_another_cluster(tmp_path: Path) -> None:
     async with pods(tmp_path, "pod-0", "image") as (first, image):
         await found_alone(image)
         await running_pods([first])

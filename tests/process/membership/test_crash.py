@@ -1,6 +1,6 @@
-"""Everything unplanned: kill -9 of owner, leader and all; frozen processes; a lost disk.
+"""Unplanned failures: kill -9 of an owner, the leader or all; frozen processes; a lost disk.
 
-What must never happen is the same throughout (`history`); each test adds what must happen.
+Every test checks the safety rules of `history`, and adds its own expectations.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from tests.process.recorder import boottime_ns, read_executions
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 LOST_REASONS = {"CONNECTION_LOST", "OWNER_LOST", "WORKER_LOST"}
-SERVED_AGAIN_S_MAX = 8.0  # 2.04 s of lease and an election are the least; the machine is shared
+SERVED_AGAIN_S_MAX = 8.0  # at least 2.04 s of lease plus an election, on a shared machine
 
 
 async def wait_for_voters(harness: Harness, asked: str, count: int) -> None:
-    """The leader promotes members one by one after they joined."""
+    """Wait for `count` voters; the leader promotes new members one at a time."""
     deadline = time.monotonic() + WAIT_S
     while True:
         members = await harness.members(asked)
@@ -36,7 +36,7 @@ async def wait_for_voters(harness: Harness, asked: str, count: int) -> None:
 
 
 async def wait_owner_of_nothing(harness: Harness, member_id: int, asked: str) -> None:
-    """The table takes everything away from somebody who is gone."""
+    """Wait until the member owns no partition in the table of `asked`."""
     deadline = time.monotonic() + WAIT_S
     while any(each.owner == member_id for each in await harness.table(asked)):
         assert time.monotonic() < deadline, f"{member_id:x} still owns partitions"
@@ -44,7 +44,7 @@ async def wait_owner_of_nothing(harness: Harness, member_id: int, asked: str) ->
 
 
 async def send_to_all(harness: Harness, member: str) -> None:
-    """Every partition answers through this member."""
+    """Assert that every partition answers through this member."""
     sender = await harness.sender(member)
     sent = await asyncio.gather(
         *(sender.send(partition=number, timeout_s=20) for number in range(PARTITIONS))
@@ -97,7 +97,8 @@ async def test_a_frozen_owner_refuses_when_it_wakes(tmp_path: Path) -> None:
             late = await waiting
         await send_to_all(harness, victim)
         harness.judge()
-        # Its own clients are served or, if gRPC gave the silent connection up, told the truth.
+        # Its own clients are served, or get an unknown outcome if gRPC closed the silent
+        # connection.
         assert {each.outcome for each in late} <= {Outcome.ACKNOWLEDGED, Outcome.UNKNOWN}, late
         after = [e for e in read_executions(harness.notes) if e.enter_ns > woken_ns]
         stale = [e for e in after if e.member == victim and e.epoch <= epochs[e.partition]]
@@ -129,13 +130,13 @@ async def test_a_frozen_pod_finishes_late_under_its_old_epoch(tmp_path: Path) ->
         assert len(verdict.thawed) >= len(slow)
         newest = {each.partition: each.epoch for each in await harness.table(witness)}
         assert all(each.epoch < newest[each.partition] for each in verdict.thawed)
-        # Who sent through the frozen sidecar hears the old epoch or nothing certain; `judge` has
-        # compared the epoch. Who sent through another one was told when the session ended.
+        # A sender on the frozen sidecar gets the old epoch, which `judge` has checked, or an
+        # unknown outcome. A sender on another sidecar is notified when the session ends.
         assert from_inside.outcome in {Outcome.ACKNOWLEDGED, Outcome.UNKNOWN}
         assert (from_outside.outcome, from_outside.reason) == (Outcome.UNKNOWN, "OWNER_LOST")
 
 
-async def test_all_killed_and_started_again(tmp_path: Path) -> None:
+async def test_the_cluster_recovers_after_all_members_are_killed(tmp_path: Path) -> None:
     async with running_cluster(tmp_path, 3) as harness:
         await wait_for_voters(harness, "m1", 3)
         senders = await harness.senders_everywhere()

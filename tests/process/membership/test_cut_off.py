@@ -1,4 +1,4 @@
-"""A member that hears nothing from the others: Strict refuses, Available goes on for a while."""
+"""A member cut off from the others: strict mode refuses, available mode serves for a while."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ SLACK_S = 0.7  # the machine is shared with other tests
 
 @dataclass(frozen=True, slots=True)
 class Cut:
-    """What a cut-off member did with messages for its own partitions."""
+    """How long a cut-off member served, and then refused, messages for its own partitions."""
 
     served_until_s: float  # since the others were frozen
     refused_until_s: float
 
 
 async def cut_off(harness: Harness, sender: Sender, own: Sequence[int], give_up_s: float) -> Cut:
-    """Freeze the others; send one message after the other until refused for a second.
+    """Freeze the other members and send messages until they have been refused for a second.
 
-    On a shared machine one may still be under way when its deadline comes: it tells nothing.
+    On a busy machine a message may be in transit when its deadline expires; it is ignored.
     """
     for name in harness.cluster.running()[1:]:
         harness.pause(name)
@@ -48,7 +48,7 @@ async def cut_off(harness: Harness, sender: Sender, own: Sequence[int], give_up_
             served_s = at_s
         else:
             assert sent.reason == "DEADLINE_EXCEEDED"
-            if sent.outcome is Outcome.REFUSED:  # else the deadline met it under way
+            if sent.outcome is Outcome.REFUSED:  # otherwise it expired in transit
                 refused_s = at_s
         await asyncio.sleep(0.01)
     for name in harness.cluster.running()[1:]:
@@ -65,7 +65,7 @@ async def test_strict_refuses_when_the_lease_is_over(tmp_path: Path) -> None:
         await serves_again(harness)
 
 
-async def test_available_goes_on_for_its_time_and_counts_it(tmp_path: Path) -> None:
+async def test_available_keeps_serving_for_its_time_and_counts_it(tmp_path: Path) -> None:
     available = ("--mode", "available", "--available-for-ms", str(int(AVAILABLE_FOR_S * 1000)))
     async with running_cluster(tmp_path, 3, arguments=available) as harness:
         sender = await harness.sender("m1")

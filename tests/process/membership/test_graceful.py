@@ -1,4 +1,4 @@
-"""Everything planned: steady load, growth, shrinking, rolling restarts. Nothing may fail."""
+"""Planned changes under load: growth, shrinking and rolling restarts. No message may fail."""
 
 from __future__ import annotations
 
@@ -56,7 +56,8 @@ async def test_members_stop_gracefully_under_load(tmp_path: Path) -> None:
     async with running_cluster(tmp_path, 4) as harness:
         senders = await harness.senders_everywhere()
         async with Load(senders) as load:
-            for name, sender in (("m4", senders[3]), ("m1", senders[0])):  # m1 began: it leads
+            # m1 bootstrapped, so it leads
+            for name, sender in (("m4", senders[3]), ("m1", senders[0])):
                 await settled(sender, 20)
                 load.leave(sender)
                 await asyncio.to_thread(harness.cluster.stop_gracefully, name)
@@ -89,7 +90,7 @@ async def test_a_member_is_removed_under_load(tmp_path: Path) -> None:
 
 
 async def test_a_member_prepares_to_stop_under_load(tmp_path: Path) -> None:
-    """As the preStop hook of a container asks for: the application beside it goes on sending."""
+    """This is the preStop hook's call; the member's application keeps sending."""
     async with running_cluster(tmp_path, 3) as harness:
         await wait_voters(harness, "m1", 3)
         leader = await harness.leader("m1")

@@ -1,4 +1,4 @@
-"""A quorum that is lost for good: one survivor goes on, old members stay outside, new ones join."""
+"""A permanently lost quorum: one survivor continues, old members are refused, new ones join."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ async def lose_quorum(survivor: Pod, *lost: Pod) -> None:
     await survivor.wait(leaderless, lambda: "still sees a leader")
 
 
-async def test_a_survivor_goes_on_when_it_is_told_to(tmp_path: Path) -> None:
-    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as everybody:
-        first, second, third = everybody
-        flags = (*join_flags(everybody), "--cluster-id", "uid")
-        await running_pods(everybody)
+async def test_a_survivor_continues_after_force_new_quorum(tmp_path: Path) -> None:
+    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as all_pods:
+        first, second, third = all_pods
+        flags = (*join_flags(all_pods), "--cluster-id", "uid")
+        await running_pods(all_pods)
         await wait_voters(first, 3)
         with pytest.raises(CliError, match="has a leader: its quorum is not lost"):
             await asyncio.to_thread(demand, first)
@@ -56,7 +56,7 @@ async def test_a_survivor_goes_on_when_it_is_told_to(tmp_path: Path) -> None:
         assert status.leader == status.member_id
         await first.wait(lambda: set(first.members()) == {"pod-0"}, lambda: "knows the old members")
 
-        # One old member comes back with its disk: it has no majority and finds none here.
+        # An old member returns with its disk: it has no majority, and the survivor refuses it.
         second.start(*flags)
         refused = re.compile(r"incarnation 1 of uid, not 0")
         await second.wait(
@@ -67,7 +67,7 @@ async def test_a_survivor_goes_on_when_it_is_told_to(tmp_path: Path) -> None:
         assert (old.leader, old.incarnation, old.lease_remaining_ms) == (0, 0, 0)
         assert second.probe("/readyz")[0] == 503
 
-        # With an empty disk it is welcome, and so is the third.
+        # With empty disks, both old members can join again.
         for pod in (second, third):
             pod.kill()
             pod.data.rename(tmp_path / f"lost-{pod.name}")
@@ -76,11 +76,11 @@ async def test_a_survivor_goes_on_when_it_is_told_to(tmp_path: Path) -> None:
         await wait_voters(first, 3)
 
 
-async def test_a_survivor_is_chosen_at_its_start(tmp_path: Path) -> None:
-    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as everybody:
-        first, second, third = everybody
-        flags = (*join_flags(everybody), "--cluster-id", "uid")
-        await running_pods(everybody)
+async def test_a_new_quorum_can_be_forced_by_a_startup_flag(tmp_path: Path) -> None:
+    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as all_pods:
+        first, second, third = all_pods
+        flags = (*join_flags(all_pods), "--cluster-id", "uid")
+        await running_pods(all_pods)
         await wait_voters(first, 3)
         await lose_quorum(second, first, third)
         # A second process on the disk of a running one.
@@ -90,7 +90,7 @@ async def test_a_survivor_is_chosen_at_its_start(tmp_path: Path) -> None:
             (first, "other", "a member of uid, not of other"),
             (Pod(tmp_path, "blank", first.ports), "uid", "holds no cluster state"),
         ):
-            pod.start(*join_flags(everybody), "--force-new-quorum", cluster_id)
+            pod.start(*join_flags(all_pods), "--force-new-quorum", cluster_id)
             assert await pod.ended() == CANNOT_START
             assert why in pod.log.read_text()
         second.kill()

@@ -1,4 +1,4 @@
-"""A removed member whose process is started again: it waits, or begins anew, and never returns."""
+"""A removed member that is restarted either waits, or joins under a new id."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ QUIET_S = 2.0
 
 
 async def remove(asked: Pod, name: str) -> int:
-    """Ask for the removal and wait until the cluster has forgotten the member; gives its id."""
+    """Remove the named member, wait until it is gone, and return its id."""
     member_id = (await asyncio.to_thread(asked.members))[name].member_id
     request = admin_pb2.SetIntentRequest(member_id=member_id, intent=admin_pb2.INTENT_REMOVE)
     await asyncio.to_thread(asked.call, "SetIntent", request)
@@ -33,13 +33,13 @@ def processor_s(pod: Pod) -> float:
 
 
 async def test_a_removed_member_waits_quietly_when_it_is_started_again(tmp_path: Path) -> None:
-    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as everybody:
-        first, _, last = everybody
-        await running_pods(everybody)
+    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as all_pods:
+        first, _, last = all_pods
+        await running_pods(all_pods)
         member_id = await remove(first, "pod-2")
         assert await last.ended() == 0
         assert "this member was removed from its cluster" in last.log.read_text()
-        last.start(*join_flags(everybody), "--cluster-id", "uid")
+        last.start(*join_flags(all_pods), "--cluster-id", "uid")
         status = await last.wait_state("removed")
         assert (status.cluster_id, status.member_id) == ("uid", member_id)
         code, (reason,) = last.probe("/readyz")
@@ -48,9 +48,9 @@ async def test_a_removed_member_waits_quietly_when_it_is_started_again(tmp_path:
         assert last.probe("/healthz")[0] == last.probe("/startupz")[0] == 200
         leader = first.status()
         assert leader is not None
-        said, used_s = last.log.read_text(), processor_s(last)
-        await asyncio.sleep(QUIET_S)  # what must not happen announces nothing
-        assert last.log.read_text() == said
+        output, used_s = last.log.read_text(), processor_s(last)
+        await asyncio.sleep(QUIET_S)  # there is no event for something that must not happen
+        assert last.log.read_text() == output
         assert processor_s(last) - used_s < QUIET_S / 10
         assert set(first.members()) == {"pod-0", "pod-1"}
         later = first.status()
@@ -61,12 +61,12 @@ async def test_a_removed_member_waits_quietly_when_it_is_started_again(tmp_path:
 
 
 async def test_a_member_that_was_removed_while_it_was_down_finds_out(tmp_path: Path) -> None:
-    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as everybody:
-        first, _, last = everybody
-        await running_pods(everybody)
+    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as all_pods:
+        first, _, last = all_pods
+        await running_pods(all_pods)
         last.kill()
         await remove(first, "pod-2")
-        flags = (*join_flags(everybody), "--cluster-id", "uid")
+        flags = (*join_flags(all_pods), "--cluster-id", "uid")
         last.start(*flags)
         assert await last.ended() == 0
         last.start(*flags)
@@ -74,13 +74,13 @@ async def test_a_member_that_was_removed_while_it_was_down_finds_out(tmp_path: P
         assert set(first.members()) == {"pod-0", "pod-1"}
 
 
-async def test_a_removed_member_may_begin_anew(tmp_path: Path) -> None:
-    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as everybody:
-        first, _, last = everybody
-        await running_pods(everybody, "--rejoin-after-removal")
+async def test_a_removed_member_may_rejoin_under_a_new_id(tmp_path: Path) -> None:
+    async with pods(tmp_path, "pod-0", "pod-1", "pod-2") as all_pods:
+        first, _, last = all_pods
+        await running_pods(all_pods, "--rejoin-after-removal")
         old_id = await remove(first, "pod-2")
         assert await last.ended() == 0
-        last.start(*join_flags(everybody), "--cluster-id", "uid", "--rejoin-after-removal")
+        last.start(*join_flags(all_pods), "--cluster-id", "uid", "--rejoin-after-removal")
         status = await last.wait_state("ready")
         assert status.member_id != old_id
         deadline = time.monotonic() + 10

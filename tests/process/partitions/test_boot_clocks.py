@@ -25,7 +25,7 @@ def need_time_namespaces() -> None:
 
 
 @pytest.mark.parametrize("ahead_s", [100_000, -60])
-async def test_messages_run_whatever_the_boot_clock_of_the_application_says(
+async def test_messages_run_although_the_application_has_another_boot_clock(
     tmp_path: Path, ahead_s: int
 ) -> None:
     need_time_namespaces()

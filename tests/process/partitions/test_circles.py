@@ -1,4 +1,4 @@
-"""Handlers of several members that wait for each other in a circle."""
+"""Handlers on several members that wait for each other in a cycle."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 @pytest.mark.parametrize(
     "released_sidecars", [False, pytest.param(True, marks=pytest.mark.external)]
 )
-async def test_a_circle_of_members_fails_at_once(
+async def test_a_call_cycle_across_members_fails_immediately(
     tmp_path: Path, *, released_sidecars: bool
 ) -> None:
-    """Sidecars of version 0.1 carry the chain and do not look at it: the SDK does."""
+    """Sidecars of 0.1 only forward the call chain; the SDK detects the cycle."""
     programs = released() if released_sidecars else TODAY
     async with running_cluster(tmp_path, 2, programs=programs) as harness:
         here, there = await harness.owned("m1", "m1"), await harness.owned("m2", "m1")

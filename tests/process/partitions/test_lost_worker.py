@@ -1,4 +1,4 @@
-"""What people see of a member whose worker has died, while its partitions wait for the next."""
+"""What the CLI and the live page show for a member whose worker died, during the grace period."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.process.splitting import cli
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
-# Neither the end of the grace nor a busy machine shall be why somebody is not ready.
+# Long timeouts, so that neither the grace period nor a busy machine makes a member unready.
 PATIENT = ("--worker-grace-ms=3600000", "--lease-ttl-ms=10000")
 
 
@@ -27,7 +27,7 @@ async def shown(harness: Harness, asked: str, command: str) -> Any:
 
 
 async def with_worker(harness: Harness) -> set[str]:
-    """By the figures that the live page is made of."""
+    """Return the members that have a worker according to GetTraffic, the live page's source."""
 
     def ask() -> set[str]:
         with harness.cluster.admin("m1") as admin:

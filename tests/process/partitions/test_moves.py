@@ -41,7 +41,7 @@ async def test_two_thousand_moves(tmp_path: Path, capsys: pytest.CaptureFixture[
         verdict = harness.judge()
         assert set(verdict.outcomes) == {Outcome.ACKNOWLEDGED}, f"\n{verdict}"
         assert moved >= MOVES_MIN
-        assert verdict.changes_of_epoch >= MOVES_MIN // 2  # each seen by a message, not all are
+        assert verdict.changes_of_epoch >= MOVES_MIN // 2  # not every epoch sees a message
         pauses = spread(pauses_ms(read_executions(harness.notes)))
         with capsys.disabled():
             sys.stdout.write(
@@ -64,7 +64,7 @@ async def allow_many_moves(harness: Harness) -> None:
 
 
 async def move_about(harness: Harness) -> int:
-    """Pin every partition to another member, round after round; counts real moves."""
+    """Repeatedly pin every partition to another member; return the number of moves."""
     chance = random.Random(3)
     owners = [each.member_id for each in await harness.member_list("m1")]
     moved = 0
@@ -107,7 +107,7 @@ async def table_of(admin: AdminStub) -> list[app_pb2.PartitionState]:
 
 
 def pauses_ms(executions: Sequence[Execution]) -> list[float]:
-    """Between the last exit under an epoch and the first entry under the next."""
+    """Return the gaps between the last exit under an epoch and the first entry under the next."""
     found: list[float] = []
     for number in range(PARTITIONS):
         mine = sorted(
@@ -133,19 +133,19 @@ def spread(values: Sequence[float]) -> str:
     return f"{shown} of {len(ordered)}"
 
 
-async def test_without_rebalancing_the_plan_says_that_moves_wait(tmp_path: Path) -> None:
+async def test_without_rebalancing_the_plan_lists_waiting_moves(tmp_path: Path) -> None:
     async with running_cluster(tmp_path, 1) as harness:
         address = harness.cluster.addresses("m1").admin
         off = [*TODAY.cli, "policy", "set", "rebalance=false", "--addr", address]
         await asyncio.to_thread(subprocess.run, off, check=True, timeout=60)
         added = await harness.add(TODAY)
         async with grpc.aio.insecure_channel(address) as channel:
-            said = ""
+            output = ""
             deadline = time.monotonic() + WAIT_S
-            while "would be better elsewhere" not in said:  # once the new worker has attached
-                assert time.monotonic() < deadline, said
+            while "would be better elsewhere" not in output:  # once the new worker has attached
+                assert time.monotonic() < deadline, output
                 await asyncio.sleep(POLL_S)
                 plan = await AdminStub(channel).Plan(admin_pb2.PlanRequest(), timeout=WAIT_S)
-                said = plan.explanation
+                output = plan.explanation
         assert not plan.moves
         assert {plan.member_names[move.to_member] for move in plan.waiting} == {added}

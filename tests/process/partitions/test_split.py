@@ -48,8 +48,8 @@ async def test_released_workers_stop_a_split_until_it_is_forced(tmp_path: Path) 
         assert "whole factor" in await refusal(harness, "100")
         assert "parti level raise" in await refusal(harness, "128")
         assert not (await cli(harness, "m1", "level", "raise")).returncode
-        told = await refusal(harness, "128", "--yes")
-        assert all(f"worker of {name} does not follow splits" in told for name in ("m1", "m2"))
+        error = await refusal(harness, "128", "--yes")
+        assert all(f"worker of {name} does not follow splits" in error for name in ("m1", "m2"))
         assert "--yes" in await refusal(harness, "128", "--force")
         assert (
             "possible" in (await cli(harness, "m2", "split", "128", "--force", "--dry-run")).stdout

@@ -1,6 +1,4 @@
-"""An application that cannot load its partitions beside one member: others serve them, and it is
-said who could not and why.
-"""
+"""An application that cannot load its partitions: they move away, and the reason is reported."""
 
 from __future__ import annotations
 
@@ -16,7 +14,7 @@ from tests.process.history import Outcome
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
-TROUBLE = "OSError: the volume of m2 is not mounted"
+FAILURE = "OSError: the volume of m2 is not mounted"
 
 
 async def explanation(harness: Harness, partition: int) -> str:
@@ -46,9 +44,9 @@ async def test_partitions_leave_a_member_whose_application_cannot_load_them(
         sent = await asyncio.gather(*(sender.send(partition=number) for number in theirs))
         assert {each.outcome for each in sent} == {Outcome.ACKNOWLEDGED}
         text = await explanation(harness, theirs[0])
-        assert f"The application of m2 could not take it: {TROUBLE}." in text
-        told = (await harness.members("m1"))["m2"]
-        assert (told.not_taken, told.trouble) == (len(theirs), TROUBLE)
+        assert f"The application of m2 could not take it: {FAILURE}." in text
+        member = (await harness.members("m1"))["m2"]
+        assert (member.not_taken, member.trouble) == (len(theirs), FAILURE)
 
         (harness.notes / "m2.cannot-load").unlink()
         await harness.kill("m2", part=Part.WORKER)

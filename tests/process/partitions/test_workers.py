@@ -1,4 +1,4 @@
-"""Workers that crash, hang, freeze, never let go, come twice, or are not there at all."""
+"""Workers that crash, hang, freeze, never release a partition, are duplicated, or are absent."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ HANDOVER_MS = 1_000
 async def begun(
     harness: Harness, sender: Sender, partition: int, order: str, timeout_s: float
 ) -> asyncio.Task[Sent]:
-    """Send an order and wait until it is inside the handler."""
+    """Send a message and wait until it is inside the handler; return the sending task."""
     number = len(sender.sent) + 1
     task = asyncio.create_task(sender.send(partition=partition, order=order, timeout_s=timeout_s))
     name = f"{sender.name}:{number}"
@@ -78,7 +78,9 @@ async def test_a_worker_back_within_the_grace_gets_its_partitions_under_new_epoc
 
 
 @pytest.mark.parametrize("order", ["hang", "keep"])
-async def test_a_worker_that_does_not_let_go_is_cut_off(tmp_path: Path, order: str) -> None:
+async def test_a_worker_that_does_not_release_a_partition_is_cut_off(
+    tmp_path: Path, order: str
+) -> None:
     arguments = ("--handover-ms", str(HANDOVER_MS))
     async with running_cluster(tmp_path, 2, arguments=arguments) as harness:
         sender = await harness.sender("m1")
@@ -127,7 +129,7 @@ async def test_a_second_worker_replaces_the_first(tmp_path: Path) -> None:
         async with Load(senders):
             await settled(senders[0], 20)
             second = harness.second_worker("m2")
-            await eventually(lambda: not is_running(first), "the first worker ends")
+            await eventually(lambda: not is_running(first), "the first worker exits")
             assert (await slow).reason == "WORKER_LOST"
             await settled(senders[1], 100)
         assert is_running(second)
@@ -170,7 +172,7 @@ async def test_a_router_only_member_sends_and_owns_nothing(tmp_path: Path) -> No
         name = await asyncio.to_thread(harness.cluster.add, sidecar_arguments=("--role", "router"))
         refused = harness.cluster.member(name).worker
         assert refused is not None
-        await eventually(lambda: not is_running(refused), "its worker is refused and ends")
+        await eventually(lambda: not is_running(refused), "its worker is refused and exits")
         log = harness.cluster.files.log(name, "worker").read_text(encoding="utf-8")
         assert "this sidecar only routes" in log
         sender = await harness.sender(name)

@@ -1,4 +1,4 @@
-"""`make bench` runs: each load is driven, and every figure of the table is one."""
+"""`make bench` runs every load and produces valid figures."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ pytestmark = pytest.mark.process
 
 
 def run(command: list[str]) -> str:
-    """What it prints. Interrupted, it ends its processes, as for a person at a terminal."""
+    """Run a command and return its stdout. On timeout, send SIGINT so that it cleans up."""
     pipe = subprocess.PIPE
     with subprocess.Popen(command, cwd=ROOT, stdout=pipe, stderr=pipe, text=True) as process:
         try:
-            printed, said = process.communicate(timeout=DEADLINE_S)
+            printed, errors = process.communicate(timeout=DEADLINE_S)
         except subprocess.TimeoutExpired:
             process.send_signal(signal.SIGINT)
             process.communicate(timeout=END_S)
             raise
-    assert process.returncode == 0, said
+    assert process.returncode == 0, errors
     return printed
 
 

@@ -1,4 +1,4 @@
-"""Forked programs: who asked is told who it is and how it ended; each has its own surroundings."""
+"""Forked programs: each caller gets the right pid and exit code, each fork its own environment."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ END_S = 20.0
 WHO = "import os; print(os.getpid(), os.getsid(0), os.environ['NUMBER'])"
 
 
-def test_each_of_many_is_known_by_who_asked_for_it(tmp_path: Path) -> None:
+def test_concurrent_callers_each_get_their_own_process(tmp_path: Path) -> None:
     def ask(number: int) -> None:
         log = tmp_path / f"{number}.log"
         variable = ["/usr/bin/env", f"NUMBER={number}"]
@@ -55,15 +55,15 @@ def timed(statement: str, log: Path) -> Fork:
         ("import signal; signal.raise_signal(signal.SIGTERM)", -signal.SIGTERM),
     ],
 )
-def test_its_exit_code_is_known_to_all_who_wait(tmp_path: Path, statement: str, code: int) -> None:
+def test_all_waiters_get_the_exit_code(tmp_path: Path, statement: str, code: int) -> None:
     fork = timed(statement, tmp_path / "log")
     with ThreadPoolExecutor(4) as threads:
         assert set(threads.map(fork.wait, [END_S] * 4)) == {code}
     assert fork.poll() == code
-    fork.send_signal(signal.SIGKILL)  # nobody is hit
+    fork.send_signal(signal.SIGKILL)  # has no effect after the exit
 
 
-def test_waiting_for_one_that_runs_ends(tmp_path: Path) -> None:
+def test_waiting_for_a_running_process_times_out(tmp_path: Path) -> None:
     fork = timed("import time; time.sleep(60)", tmp_path / "log")
     assert fork.poll() is None
     with pytest.raises(subprocess.TimeoutExpired):

@@ -1,4 +1,4 @@
-"""The judge judges: good histories pass, and each kind of bad one is named."""
+"""The history checker accepts correct histories and names each kind of violation."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_other_partitions_may_overlap() -> None:
     assert verdict([A1, ran("x:1", "m2-8", 2, 15, 25, partition=2)]).faults == []
 
 
-def test_a_killed_worker_was_inside_until_it_was_seen_dead() -> None:
+def test_an_execution_in_a_killed_worker_lasts_until_its_death() -> None:
     begun, after = ran("x:1", "m1-7", 1, 10, None), ran("x:2", "m2-8", 2, 50, 60)
     assert judge([begun, after], [], now_ns=NOW_NS, ended_ns={"m1-7": 45}).faults == []
     assert judge([begun, after], [], now_ns=NOW_NS, ended_ns={"m1-7": 55}).faults != []
@@ -83,14 +83,16 @@ def test_what_a_frozen_worker_finishes_late_is_listed_not_hidden() -> None:
 
 
 @pytest.mark.parametrize("freeze", [Freeze("m3-9", 20, 70), Freeze("m1-7", 85, 90)])
-def test_only_a_freeze_of_its_own_while_inside_excuses(freeze: Freeze) -> None:
+def test_only_a_freeze_of_its_worker_during_the_execution_excuses_an_overlap(
+    freeze: Freeze,
+) -> None:
     frozen, later = ran("x:1", "m1-7", 1, 10, 80), ran("x:2", "m2-8", 2, 50, 60)
     found = judge([frozen, later], [], now_ns=NOW_NS, freezes=[freeze])
     assert found.faults
     assert found.thawed == []
 
 
-def test_an_epoch_told_wrongly_is_found_also_of_a_frozen_worker() -> None:
+def test_a_wrongly_reported_epoch_is_found_even_for_a_frozen_worker() -> None:
     frozen = ran("c:1", "m1-7", 1, 10, 80)
     found = judge([frozen], [sent("c:1", epoch=2)], now_ns=NOW_NS, freezes=[Freeze("m1-7", 20, 70)])
     assert "acknowledged under epoch 2, executed under [1]" in found.faults[0]
@@ -105,7 +107,7 @@ def test_an_epoch_told_wrongly_is_found_also_of_a_frozen_worker() -> None:
     ],
     ids=["lost", "wrong epoch", "refused and run"],
 )
-def test_lies_to_the_sender(message: Sent, words: str) -> None:
+def test_a_wrong_outcome_is_a_fault(message: Sent, words: str) -> None:
     (fault,) = verdict(GOOD, [message]).faults
     assert words in fault
 

@@ -1,4 +1,4 @@
-"""What tests beside one another share: the ports of one machine."""
+"""Port reservations between concurrent tests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.process import ports
 
 def test_no_two_runs_get_the_same_ports(monkeypatch: pytest.MonkeyPatch) -> None:
     with ports.claimed_base_port() as mine:
-        places = range(mine + 100, mine + 300, 100)  # nobody else's while the block is held
+        places = range(mine + 100, mine + 300, 100)  # free while the outer block is reserved
         monkeypatch.setattr(ports, "BASE_PORTS", places)
         with ports.claimed_base_port() as one, ports.claimed_base_port() as other:
             assert {one, other} == set(places)

@@ -24,7 +24,7 @@ old_sidecars_or_new = pytest.mark.parametrize(
 
 
 def sides(sidecars: str) -> tuple[Programs, Programs]:
-    """Who runs as sidecars, and whose SDK, CLI and operator use them."""
+    """Return the version of the sidecars and the version of the SDK, CLI and operator."""
     way, _, version = sidecars.rpartition(" ")
     old = released(RELEASES[version])
     return (old, TODAY) if way == "of" else (TODAY, old)
@@ -37,7 +37,7 @@ async def test_sidecars_serve_users_of_another_version(tmp_path: Path, sidecars:
         places = harness.cluster.addresses("m1")
         assert (await harness.status("m1")).version == server.version
         command = users.with_sdk("tests.released.using", places.app, places.admin)
-        await asyncio.to_thread(said, command, import_path_environment())
+        await asyncio.to_thread(output_of, command, import_path_environment())
 
 
 @old_sidecars_or_new
@@ -53,7 +53,7 @@ async def test_a_member_joins_a_cluster_of_another_version(tmp_path: Path, sidec
         assert (await harness.status(name)).version == joiner.version
         await harness.wait_spread(2)
         async with parti.Client(harness.cluster.addresses(name).app) as client:
-            assert len((await client.kv.page("k", stale=True)).items) == 40  # its own
+            assert len((await client.kv.page("k", stale=True)).items) == 40  # its own copy
         senders = await harness.senders_everywhere()
         async with Load(senders):
             await asyncio.gather(*(settled(sender, 50) for sender in senders))
@@ -63,17 +63,17 @@ async def test_a_member_joins_a_cluster_of_another_version(tmp_path: Path, sidec
 @old_sidecars_or_new
 def test_sidecars_read_the_settings_of_another_operator(tmp_path: Path, sidecars: str) -> None:
     reader, operator = sides(sidecars)
-    clusters = json.loads(said(operator.with_sdk("tests.released.using"), {}))
+    clusters = json.loads(output_of(operator.with_sdk("tests.released.using"), {}))
     assert len(clusters) == 3
     for text, variables in clusters:
         file = tmp_path / "sidecar.yaml"
         file.write_text(text)
         environment = import_path_environment() | variables | {"PARTI_CONFIG": str(file)}
-        assert "cluster_id:" in said([*reader.sidecar, "--print-config"], environment)
+        assert "cluster_id:" in output_of([*reader.sidecar, "--print-config"], environment)
 
 
-def said(command: list[str], environment: dict[str, str]) -> str:
-    """The output of a program that ends well."""
+def output_of(command: list[str], environment: dict[str, str]) -> str:
+    """Run a command, assert that it succeeds, and return its stdout."""
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout

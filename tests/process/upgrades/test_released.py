@@ -1,6 +1,4 @@
-"""Sidecars of a release beside today's: a cluster rolls forth and back, its level rises, and no
-message fails.
-"""
+"""A released cluster rolls forward and back, and raises its level, without a failed message."""
 
 from __future__ import annotations
 
@@ -23,10 +21,10 @@ MEMBERS = ("m3", "m2", "m1")
 
 
 @pytest.mark.parametrize(("version", "level"), [("0.1.0", 1), ("0.2.0", 2)])
-async def test_a_released_cluster_rolls_forth_and_back_and_forth(
+async def test_a_released_cluster_rolls_forward_back_and_forward(
     version: str, level: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Its applications and their SDK stay those of the release."""
+    """The applications keep the SDK of the release."""
     old = released(RELEASES[version])
     async with running_cluster(tmp_path, 3, programs=old, sdk=old) as harness:
         addresses = {name: harness.cluster.addresses(name).app for name in MEMBERS}
@@ -59,7 +57,7 @@ async def raise_level(harness: Harness, level: int) -> None:
 
 
 async def roll(harness: Harness, programs: Programs) -> None:
-    """Restart all members, one after the other, as other programs."""
+    """Restart all members, one at a time, with the sidecar of `programs`."""
     for name in MEMBERS:
         await harness.restart(name, programs)
         await harness.wait_settled()

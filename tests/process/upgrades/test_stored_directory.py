@@ -1,4 +1,4 @@
-"""Today's sidecar goes on where a released one was killed."""
+"""The current sidecar resumes from the data directory of a killed released one."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def test_a_stored_directory_opens_whole(archive: Path, tmp_path: Path) -> 
         assert after[fact] == before[fact]
     assert epochs(now["partitions"]) == epochs(
         then["partitions"]
-    )  # nobody serves: none was granted
+    )  # there is no worker, so no epoch was granted
 
 
 async def test_items_and_feed_positions_of_0_2_are_kept(tmp_path: Path) -> None:
@@ -57,7 +57,7 @@ def items(listed: str) -> list[tuple[object, ...]]:
     return [(row["name"], row["weight"], row["data"], row["partition"]) for row in rows]
 
 
-def epochs(said: str) -> dict[int, int]:
-    """Of each partition."""
-    table: dict[str, Any] = json.loads(said)
+def epochs(output: str) -> dict[int, int]:
+    """Return the epoch of each partition in the JSON output of `parti partitions`."""
+    table: dict[str, Any] = json.loads(output)
     return {each["partition"]: each["epoch"] for each in table["partitions"]}

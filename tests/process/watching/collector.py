@@ -22,7 +22,7 @@ class Collector:
     output: Path
 
     def trace(self, trace_id: str) -> list[dict[str, Any]]:
-        """Its spans so far; their attributes and those of their resource are keys as well."""
+        """Return the trace's spans so far, with span and resource attributes merged in as keys."""
         *whole_lines, _ = self.output.read_text().split("\n")
         return [
             span | _attributes(span) | _attributes(batch["resource"])
@@ -47,7 +47,7 @@ def running_collector(folder: Path) -> Iterator[Collector]:
             try:
                 deadline = time.monotonic() + WAIT_S
                 while not output.stat().st_size:
-                    assert process.poll() is None, "the collector has ended"
+                    assert process.poll() is None, "the collector has exited"
                     assert time.monotonic() < deadline, "the collector does not listen"
                     time.sleep(POLL_S)
                 yield Collector(address, output)

@@ -1,4 +1,4 @@
-"""The measurement of what tracing costs runs, at a small size."""
+"""A small run of the benchmark of tracing overhead."""
 
 from __future__ import annotations
 

@@ -85,7 +85,7 @@ def member(page: Page, name: str) -> Locator:
 
 
 async def choose(element: Locator) -> None:
-    """By keyboard: a row that appears between the two halves of a click would make it miss."""
+    """Activate an element by keyboard: a row that appears in mid-click would make a click miss."""
     await expect(element).to_be_enabled()
     await element.press("Enter")
 
@@ -152,7 +152,7 @@ async def start_top(cluster: DevCluster, *arguments: str) -> asyncio.subprocess.
 
 
 async def top(cluster: DevCluster, expected: str, *arguments: str) -> str:
-    """On a busy machine a member may miss a round, so it is asked until it shows this."""
+    """Run `parti top` until its output matches; on a busy machine a member may miss a round."""
     for _ in range(10):
         process = await start_top(cluster, *arguments)
         text = (await process.communicate())[0].decode()
@@ -187,7 +187,7 @@ async def silence_is_shown(page: Page, cluster: DevCluster) -> None:
     await top(cluster, r"\nm3( +-){6}\n")
 
 
-async def test_the_page_on_a_desk_and_on_a_phone(
+async def test_the_page_works_on_a_desktop_and_on_a_phone(
     browser: Browser, cluster: DevCluster, tmp_path: Path
 ) -> None:
     pictures = Path(os.environ.get("PARTI_SCREENSHOTS", tmp_path))

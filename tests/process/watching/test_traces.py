@@ -1,4 +1,4 @@
-"""One message over two members, by every way in and out, as a real collector gets it.
+"""Traces of a message across two members, for each entry API, as a real collector receives them.
 
 With `-s` the traces are printed.
 """
@@ -38,7 +38,7 @@ STAGES = [("parti.send", "m1"), ("parti.receive", "m2"), ("parti.deliver", "m2")
 
 @asynccontextmanager
 async def traced(folder: Path, *of_owner: str) -> AsyncIterator[tuple[DevCluster, Collector]]:
-    """Two members; only the second gets an application. No lease ends on a busy machine."""
+    """Start a collector and two members with long leases; only m2 will get an application."""
     with running_collector(folder) as collector, DevCluster(folder / "cluster") as cluster:
         arguments = ["--tracing-endpoint", collector.address, "--lease-ttl-ms", "10000"]
         await asyncio.to_thread(cluster.up, 1, partitions=1, sidecar_arguments=arguments)
@@ -47,7 +47,7 @@ async def traced(folder: Path, *of_owner: str) -> AsyncIterator[tuple[DevCluster
 
 
 async def chain(collector: Collector, trace_id: str, last: str) -> list[dict[str, Any]]:
-    """The spans above a handler, found by their parents; there must be one of each stage."""
+    """Wait for the span `last` and its ancestors, check that they match STAGES, and return them."""
 
     def found() -> list[dict[str, Any]]:
         by_id, spans, at = {each["spanId"]: each for each in collector.trace(trace_id)}, [], last
@@ -68,12 +68,12 @@ def length_ms(span: dict[str, Any]) -> float:
 def show(spans: list[dict[str, Any]]) -> None:
     sys.stdout.write(f"\ntrace {spans[0]['traceId']}\n")
     for span in spans:
-        said = " ".join(f"{name}={span[name]}" for name in span if "." in name)
+        attributes = " ".join(f"{name}={span[name]}" for name in span if "." in name)
         ids = f"{span['parentSpanId']} > {span['spanId']}"
-        sys.stdout.write(f"{ids} {span['name']:13} {length_ms(span):6.2f} ms  {said}\n")
+        sys.stdout.write(f"{ids} {span['name']:13} {length_ms(span):6.2f} ms  {attributes}\n")
 
 
-async def test_the_example_of_the_page_makes_one_trace(
+async def test_the_documented_example_produces_one_trace(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     provider, own = TracerProvider(shutdown_on_exit=False), InMemorySpanExporter()
@@ -113,10 +113,10 @@ async def by_grpc_metadata(at: Addresses, headers: dict[str, str]) -> None:
 
 
 async def by_grpc_stream(at: Addresses, headers: dict[str, str]) -> None:
-    said = app_pb2.Headers(values=headers).SerializeToString()
+    encoded = app_pb2.Headers(values=headers).SerializeToString()
     async with open_channel(at.app, Purpose.CALLS) as channel:
         call = app_pb2_grpc.RouterStub(channel).SendStream(timeout=WAIT_S)
-        await call.write(app_pb2.SendFrame(id=[1], key=[b"a"], headers_at=[0], headers=[said]))
+        await call.write(app_pb2.SendFrame(id=[1], key=[b"a"], headers_at=[0], headers=[encoded]))
         while not (await call.read()).id:
             pass
         call.cancel()
@@ -133,7 +133,7 @@ async def by_http_batch(at: Addresses, headers: dict[str, str]) -> None:
     await by_http(at, headers, "send-many")
 
 
-async def test_every_way_in_reaches_an_http_application(tmp_path: Path) -> None:
+async def test_every_entry_api_propagates_the_trace_to_an_http_application(tmp_path: Path) -> None:
     seen: dict[str, tuple[str, str, str]] = {}
 
     async def handle(request: HttpRequest) -> HttpResponse:
