@@ -1,4 +1,4 @@
-"""A cluster to work with by hand, parti's images on it: `make kube-up`, `make kube-down`.
+"""A cluster with parti's images for manual work: `make kube-up`, `make kube-down`.
 
 It stays until `kube-down`; the tests use it when `PARTI_KUBECONFIG` names its kubeconfig.
 """
@@ -18,14 +18,14 @@ from tests.kube.testbed.testbed import Testbed
 @click.group()
 @click.pass_context
 def main(context: click.Context) -> None:
-    """A Kubernetes of three nodes on this machine, to work with by hand."""
+    """Run a three-node Kubernetes on this machine for manual work."""
     context.obj = Testbed(layout.cache_folder() / "cluster", kept=True)
 
 
 @main.command()
 @click.pass_obj
 def up(testbed: Testbed) -> None:
-    """Start it, with parti's images on every node."""
+    """Start the cluster, with parti's images on every node."""
     testbed.up()
     images = parti_images.build_and_load(testbed)
     click.echo(f"images: {images.sidecar} {images.operator} {images.demo}")
@@ -36,7 +36,7 @@ def up(testbed: Testbed) -> None:
 @main.command()
 @click.pass_obj
 def down(testbed: Testbed) -> None:
-    """Remove it."""
+    """Remove the cluster."""
     testbed.down()
 
 

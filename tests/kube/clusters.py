@@ -1,8 +1,8 @@
-"""The cluster that the tests in this folder run on: our testbed, or anybody's.
+"""Choose the cluster that the Kubernetes tests run on: a new testbed, or an existing cluster.
 
-`PARTI_KUBECONFIG` names a cluster that is there already. If it lies in the work folder of a
-testbed (as `make kube-up` leaves it), its nodes can be broken and images be loaded; of any other
-cluster `PARTI_KUBE_IMAGES` says which images to use.
+`PARTI_KUBECONFIG` names an existing cluster. If the file is in a testbed's work folder (as after
+`make kube-up`), tests can inject node faults and load images. For any other cluster,
+`PARTI_KUBE_IMAGES` names the images to use.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ NODES = 3
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """A cluster to test on; only of a testbed can nodes be broken."""
+    """A cluster to test on. Node faults are possible only if it is a testbed."""
 
     kubectl: Kubectl
     testbed: Testbed | None
@@ -44,20 +44,20 @@ class Cluster:
         return self.kubectl.kubeconfig
 
     def nodes(self) -> Testbed:
-        """The testbed below, to break nodes; the test is skipped where there is none."""
+        """Return the testbed, for node faults; skip the test if the cluster is not one."""
         if self.testbed is None:
             pytest.skip(f"nodes of the cluster that {GIVEN} names cannot be broken")
         return self.testbed
 
 
 def cannot(reason: str, environment: Mapping[str, str] = os.environ) -> NoReturn:
-    """Skip, with one line that says why; fail where the tests are required."""
+    """Skip the test with a reason, or fail it if `PARTI_KUBE_REQUIRED` is set."""
     optional.cannot(reason, demanded_by=REQUIRED, environment=environment)
 
 
 @contextmanager
 def cluster_for_tests(logs: Path) -> Iterator[Cluster]:
-    """The cluster that was given, or a testbed of our own; `logs` takes what it said."""
+    """Yield the given cluster, or a new testbed whose logs are saved to `logs` afterwards."""
     if given := os.environ.get(GIVEN):
         yield _given(Path(given).resolve())
         return
@@ -88,7 +88,7 @@ def _given(kubeconfig: Path) -> Cluster:
 
 
 def images_for(cluster: Cluster, environment: Mapping[str, str] = os.environ) -> Images:
-    """parti's images on the cluster: as given, or built from the Dockerfile and loaded."""
+    """Return the names of parti's images: as given, or built from the Dockerfile and loaded."""
     if given := environment.get(GIVEN_IMAGES, ""):
         return parti_images.parse(given)
     if cluster.testbed is None:

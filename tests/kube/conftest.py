@@ -1,8 +1,8 @@
 """Fixtures of the tests that need a real Kubernetes: `cluster`, `kubectl`, `namespace`, `images`.
 
-They run as an invocation of their own, `pytest -m kube`: they measure time, and there is one
-cluster. Beside them runs only what leaves them the processors (`tools/beside.py`). Where no cluster
-can be had they are skipped with one line that says why.
+They run in a separate invocation, `pytest -m kube`, because they measure time and share one
+cluster. Only low-priority work runs concurrently (`tools/beside.py`). If no cluster is available,
+they are skipped with a one-line reason.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from tests.kube.scratch import contents, scratch_namespace
 from tests.kube.testbed.kubectl import Kubectl
 
 TEST_SECONDS = 180.0
-# By what the tests need, and by what they leave behind:
+# Ordered by what the tests need and by what they leave behind:
 _ORDER = (
-    # no images: these are built meanwhile
+    # These need no images, which are built meanwhile.
     "test_crd.py",
     "test_operator_api.py",  # stops the apiserver at its end
     "test_operator_process.py",
-    # no operator: what is installed after it need not be put back
+    # These start without an operator, so no installation has to be restored after them.
     "test_upgrade.py",
     "test_manual.py",
     "test_graceful.py",
@@ -37,8 +37,9 @@ _ORDER = (
     "test_operator_away.py",
     "test_faults.py",  # a power cut at its end: the operator leads again half a minute later
     "test_outage.py",
-    # The loss of a node is told a minute late if the apiserver was away twice in the two minutes
-    # before, see docs/internals/testbed.md. A power cut is no such thing: all begin anew.
+    # Node loss is reported a minute late if the apiserver was down twice in the previous two
+    # minutes; see docs/internals/testbed.md. A power cut does not count, because all daemons
+    # restart.
     "test_testbed.py",
 )
 _HERE = Path(__file__).parent
@@ -62,7 +63,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _place(item: pytest.Item) -> int:
-    """A test's place among those of this folder; the ones of other folders come first."""
+    """Return a test's sort key; tests of other folders come first."""
     return _ORDER.index(item.path.name) if item.path.is_relative_to(_HERE) else -1
 
 
@@ -70,10 +71,10 @@ def _place(item: pytest.Item) -> int:
 def pytest_runtest_makereport(
     item: pytest.Item,
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Remember failures, for fixtures that show the cluster's state; say once what is missing."""
+    """Record failures for fixtures that dump the cluster's state, and merge identical skips."""
     report = yield
     if report.when == "setup" and report.skipped and isinstance(report.longrepr, tuple):
-        # Skips of one place and reason are shown as one line, whatever the number of tests.
+        # pytest prints skips with the same location and reason as one line.
         report.longrepr = (__file__, 1, report.longrepr[2])
     if report.failed:
         item.stash[_failed] = True
@@ -90,7 +91,7 @@ def cluster(
     logs = tmp_path_factory.mktemp("kube-logs")
     capture = request.config.pluginmanager.getplugin("capturemanager")
     opened = cluster_for_tests(logs)
-    # The first time takes minutes: let people see how far it is.
+    # The first start takes minutes, so show its progress.
     with capture.global_and_fixture_disabled():
         found = opened.__enter__()
     builder = ThreadPoolExecutor(1, "images")
@@ -114,7 +115,7 @@ def kubectl(cluster: Cluster) -> Kubectl:
 
 @pytest.fixture(scope="session")
 def images(cluster: Cluster, request: pytest.FixtureRequest) -> Images:
-    """parti's images, on every node; they are built since the cluster is there."""
+    """parti's images, on every node. Their build starts as soon as the cluster is up."""
     capture = request.config.pluginmanager.getplugin("capturemanager")
     with capture.global_and_fixture_disabled():
         return request.session.stash[_images].result()
@@ -122,7 +123,7 @@ def images(cluster: Cluster, request: pytest.FixtureRequest) -> Images:
 
 @pytest.fixture
 def namespace(kubectl: Kubectl, request: pytest.FixtureRequest) -> Iterator[Kubectl]:
-    """kubectl for a namespace of the test's own, which holds pods to the restricted profile."""
+    """kubectl for a new namespace that enforces the restricted Pod Security profile."""
     with scratch_namespace(kubectl) as scoped:
         yield scoped
         if request.node.stash.get(_failed, default=False):

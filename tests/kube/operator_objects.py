@@ -1,4 +1,4 @@
-"""What tests of the operator on a real API server share: objects, and a place without others."""
+"""Objects and setup shared by the tests of the operator against a real API server."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TEMPLATE = {"spec": {"containers": [{"name": "app", "image": "localhost/nothing:
 
 @contextmanager
 def crd_served(kubectl: Kubectl) -> Iterator[None]:
-    """The CRD; one that is there already stays."""
+    """Install the CRD for the block, unless it exists already."""
     was_there = _exists(kubectl, "crd", CRD)
     if not was_there:
         kubectl("apply", "--server-side", "--filename", str(ROOT / "manifests" / "crd.yaml"))
@@ -36,7 +36,7 @@ def crd_served(kubectl: Kubectl) -> Iterator[None]:
 
 @contextmanager
 def chart_operator_stopped(kubectl: Kubectl) -> Iterator[None]:
-    """An operator that the chart has installed stands still meanwhile."""
+    """Scale the chart's operator, if it is installed, to zero for the block."""
     chart = kubectl.within(CHART_NAMESPACE)
     if not _exists(chart, "deployment", "parti-operator"):
         yield
@@ -52,7 +52,7 @@ def chart_operator_stopped(kubectl: Kubectl) -> Iterator[None]:
 
 
 def config_map(namespace: Kubectl, **data: str) -> Object:
-    """A labelled ConfigMap, as a stand-in for any child."""
+    """Return a labelled ConfigMap, as a stand-in for any child object."""
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -66,7 +66,7 @@ def config_map(namespace: Kubectl, **data: str) -> Object:
 
 
 def particluster(namespace: Kubectl, **spec: Any) -> Object:
-    """A PartiCluster whose pods cannot run."""
+    """Return a PartiCluster whose pods cannot start."""
     return {
         "apiVersion": names.API_VERSION,
         "kind": names.KIND,

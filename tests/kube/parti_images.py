@@ -23,8 +23,8 @@ class Images:
     app_next: str  # the same under another name, for a change of image
 
 
-# What the Dockerfile calls the first ones, in the order of the fields above. They get the names
-# that the chart and the samples use, so that what the manual says works here as it stands.
+# The Dockerfile targets of the first three fields above. The images get the names that the chart
+# and the samples use, so that the manual's commands work here unchanged.
 _TARGETS = ("sidecar", "operator", "example")
 BUILT = Images(
     *(f"ghcr.io/parti-dev/parti-{target}:{VERSION}" for target in _TARGETS),
@@ -47,9 +47,9 @@ def build_and_load(testbed: Testbed) -> Images:
 
 
 def load_released(testbed: Testbed, source: Path) -> str:
-    """Build a released version's sidecar and operator from its files; gives the sidecar's name.
+    """Build and load a release's sidecar and operator images; return the sidecar's name.
 
-    They get the names that its chart uses.
+    They get the names that the release's chart uses.
     """
     version = released().version
     names = {target: f"ghcr.io/parti-dev/parti-{target}:{version}" for target in _TARGETS[:2]}
@@ -61,7 +61,7 @@ def load_released(testbed: Testbed, source: Path) -> str:
 
 
 def parse(text: str) -> Images:
-    """Names as people give them: `sidecar=NAME,operator=NAME,...`, a name for every field."""
+    """Parse `sidecar=NAME,operator=NAME,...`, which must name an image for every field."""
     found = dict(part.split("=", 1) for part in text.split(",") if "=" in part)
     try:
         return Images(**found)

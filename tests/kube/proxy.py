@@ -1,8 +1,7 @@
-"""Reading from the apiserver often and cheaply: one `kubectl proxy` for a whole session.
+"""Poll the apiserver cheaply, through one `kubectl proxy` per session.
 
-A call of kubectl costs a tenth of a second of processor time, which is too much for polling beside
-the load that is measured. The proxy works with whatever a kubeconfig asks for, on a socket that
-nobody else can reach.
+A kubectl call costs 0.1 s of CPU, too much for polling beside the measured load. The proxy supports
+every authentication method of a kubeconfig, and listens on a private Unix socket.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ Document = dict[str, Any]
 
 
 class _Connection(http.client.HTTPConnection):
-    """HTTP over a socket of the file system."""
+    """An HTTP connection over a Unix socket."""
 
     def __init__(self, path: Path) -> None:
         super().__init__("localhost", timeout=CALL_DEADLINE_S)
@@ -42,13 +41,13 @@ class _Connection(http.client.HTTPConnection):
 
 
 class Reader:
-    """Looks at objects; an apiserver that does not answer is a `TestbedError`."""
+    """Reads objects from the apiserver. Raises `TestbedError` if it does not answer."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     def find(self, path: str) -> Document | None:
-        """One object or list; None if it is not there."""
+        """Return the object or list at `path`, or None if it does not exist."""
         try:
             with contextlib.closing(_Connection(self._path)) as connection:
                 connection.request("GET", path)
@@ -64,14 +63,14 @@ class Reader:
         return document
 
     def get(self, path: str) -> Document:
-        """One object that has to be there."""
+        """Return the object at `path`, which must exist."""
         found = self.find(path)
         if found is None:
             raise TestbedError(f"there is no {path}")
         return found
 
     def items(self, path: str, selector: str = "") -> list[Document]:
-        """The objects of a list."""
+        """Return the items of the list at `path`."""
         query = f"?labelSelector={selector}" if selector else ""
         found: list[Document] = self.get(path + query)["items"]
         return found
@@ -79,7 +78,7 @@ class Reader:
 
 @contextmanager
 def reader(kubectl: Kubectl) -> Iterator[Reader]:
-    """A way to read for as long as the block lasts."""
+    """Run `kubectl proxy` for the block and yield a reader that uses it."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "api"
         command = kubectl.command("proxy", f"--unix-socket={path}")

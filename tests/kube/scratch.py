@@ -1,4 +1,4 @@
-"""Namespaces for tests, and what is in them when a test fails."""
+"""Scratch namespaces for tests, and a dump of their contents for failure reports."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _PODS_SHOWN = 12
 
 @contextmanager
 def scratch_namespace(kubectl: Kubectl) -> Iterator[Kubectl]:
-    """kubectl for a new namespace, which holds pods to the restricted profile."""
+    """Yield kubectl for a new namespace that enforces the restricted Pod Security profile."""
     name = f"parti-{secrets.token_hex(3)}"
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     metadata = {"name": name, "labels": labels}
@@ -27,7 +27,7 @@ def scratch_namespace(kubectl: Kubectl) -> Iterator[Kubectl]:
 
 
 def contents(kubectl: Kubectl) -> str:
-    """What there is in a namespace: objects, events, logs."""
+    """Return the objects, events and logs of a namespace as text."""
     objects = "statefulsets,deployments,pods,persistentvolumeclaims,poddisruptionbudgets"
     questions = [("get", objects, "-o", "wide"), ("get", "events", "--sort-by=.lastTimestamp")]
     with suppress(TestbedError):

@@ -1,7 +1,7 @@
-"""The CRD on a real API server: what it takes, what it refuses and with which words, what it tells.
+"""The CRD on a real API server: what it accepts and rejects, its messages, defaults and columns.
 
-A copy of the CRD under a group and a plural of its own is tried: a chart on the same cluster is not
-disturbed, and `kubectl get particlusters`, which knows groups from a cache, never means the copy.
+The tests use a copy of the CRD with its own group and plural. So a chart on the same cluster is not
+disturbed, and `kubectl get particlusters`, which caches groups, never resolves to the copy.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ ESTABLISHED_S = 30.0
 
 @pytest.fixture(scope="module", autouse=True)
 def crd_copy(kubectl: Kubectl) -> Iterator[None]:
-    """The CRD under another group; it goes with everything that was made of it."""
+    """Install the CRD under another group; deleting it deletes its resources too."""
     copy: dict[str, Any] = deepcopy(dict(crd.definition()))
     copy["metadata"] = {"name": RESOURCE}
     copy["spec"] |= {"group": GROUP, "names": NAMES}
@@ -48,7 +48,7 @@ def crd_copy(kubectl: Kubectl) -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def place(kubectl: Kubectl, crd_copy: None) -> Iterator[Kubectl]:
-    """One namespace for all tests here: most of them only ask."""
+    """One namespace for all tests here, most of which are dry runs."""
     with scratch_namespace(kubectl) as scoped:
         yield scoped
 
@@ -70,7 +70,7 @@ def _title(case: crd_cases.Creation | crd_cases.Update) -> str:
 
 
 @pytest.mark.parametrize("case", crd_cases.CREATIONS, ids=_title)
-def test_a_resource_is_taken_or_refused(place: Kubectl, case: crd_cases.Creation) -> None:
+def test_a_resource_is_accepted_or_refused(place: Kubectl, case: crd_cases.Creation) -> None:
     document = _document(case.changes, case.name)
     create = ("create", "--dry-run=server", "--validate=strict", "--filename=-")
     if case.refusal:
@@ -80,7 +80,7 @@ def test_a_resource_is_taken_or_refused(place: Kubectl, case: crd_cases.Creation
 
 
 @pytest.mark.parametrize("case", crd_cases.UPDATES, ids=_title)
-def test_a_change_is_taken_or_refused(place: Kubectl, case: crd_cases.Update) -> None:
+def test_a_change_is_accepted_or_refused(place: Kubectl, case: crd_cases.Update) -> None:
     name = case.title.replace(" ", "-")
     place("create", "--filename=-", given=_document(case.before, name))
     replace = ("replace", "--filename=-")
@@ -90,7 +90,7 @@ def test_a_change_is_taken_or_refused(place: Kubectl, case: crd_cases.Update) ->
         place(*replace, given=_document(case.changes, name))
 
 
-def test_defaults_are_filled_in_and_unknown_fields_are_told(place: Kubectl) -> None:
+def test_defaults_are_filled_in_and_unknown_fields_are_reported(place: Kubectl) -> None:
     place("create", "--filename=-", given=_document({}, "defaults"))
     spec = place.json(RESOURCE, "defaults")["spec"]
     assert (spec["replicas"], spec["partitions"], spec["voters"]) == (3, 64, 3)
@@ -109,7 +109,7 @@ def test_it_is_scaled_by_its_subresource_within_its_bounds(place: Kubectl) -> No
     assert "greater than or equal to 1" in refusal
 
 
-def test_a_split_can_be_taken_back_until_it_has_begun(place: Kubectl) -> None:
+def test_a_split_can_be_reverted_until_it_has_begun(place: Kubectl) -> None:
     place("create", "--filename=-", given=_document({"partitions": 256}, "split"))
     patch = ("patch", RESOURCE, "split", "--type=merge", "-p")
     place(*patch, '{"status": {"partitions": {"total": 64}}}', "--subresource=status")
@@ -148,12 +148,12 @@ def test_every_field_of_the_spec_is_explained(kubectl: Kubectl) -> None:
     spec = crd.schema()["properties"]["spec"]
     paths = [path for path, _ in crd.nodes(spec) if path and not path.endswith(("[]", ".*"))]
     assert {path.rpartition(".")[2] for path in paths} == names
-    said = kubectl("explain", f"{RESOURCE}.spec.timeouts.failure")
-    assert "replaces it by a new one" in said
+    output = kubectl("explain", f"{RESOURCE}.spec.timeouts.failure")
+    assert "replaces it by a new one" in output
 
 
 @pytest.mark.parametrize("path", SAMPLES, ids=lambda path: path.stem)
-def test_samples_are_taken(place: Kubectl, path: Path) -> None:
+def test_samples_are_accepted(place: Kubectl, path: Path) -> None:
     sample = yaml.safe_load(path.read_text(encoding="utf-8"))
     sample["apiVersion"] = f"{GROUP}/v1alpha1"
     create = ("create", "--dry-run=server", "--validate=strict", "--filename=-")

@@ -1,6 +1,6 @@
 """The operator's adapters on a real API server.
 
-What the in-memory API of the operator's tests claims is held against the real one here.
+These tests check that the in-memory API of the operator's tests behaves like the real one.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ READY_S = 30.0
 
 @pytest.fixture(scope="module", autouse=True)
 def alone(kubectl: Kubectl) -> Iterator[None]:
-    """The CRD, and no operator that would look after what is made here."""
+    """Install the CRD, and stop any operator that would reconcile the objects created here."""
     with crd_served(kubectl), chart_operator_stopped(kubectl):
         yield
 
@@ -58,10 +58,12 @@ async def _connected(cluster: Cluster) -> AsyncIterator[Kube]:
         await kube.close()
 
 
-# --- what the in-memory API claims
+# --- behaviour that the in-memory API imitates
 
 
-async def test_apply_makes_changes_and_takes_away(cluster: Cluster, namespace: Kubectl) -> None:
+async def test_apply_creates_changes_and_removes_fields(
+    cluster: Cluster, namespace: Kubectl
+) -> None:
     async with _connected(cluster) as kube:
         made = await kube.apply(config_map(namespace, a="1", b="2"), force=False)
         same = await kube.apply(config_map(namespace, a="1", b="2"))
@@ -140,7 +142,7 @@ async def test_deletes_spare_namesakes(cluster: Cluster, namespace: Kubectl) -> 
 async def test_the_status_is_written_only_for_what_was_read(
     cluster: Cluster, namespace: Kubectl
 ) -> None:
-    """What the CRD does not know is dropped: an operator may be newer than the CRD."""
+    """Fields unknown to the CRD are dropped, because an operator may be newer than the CRD."""
     namespace.apply(particluster(namespace))
     where = (PARTI_CLUSTER, namespace.namespace, "orders")
     async with _connected(cluster) as kube:
@@ -169,7 +171,8 @@ async def test_the_status_is_written_only_for_what_was_read(
 async def test_an_eviction_asks_the_budget(cluster: Cluster, namespace: Kubectl) -> None:
     cluster.nodes()  # the image of the pod is on a testbed's nodes only
     namespace.apply(_pod(namespace), _budget(namespace, 0))
-    for state in ("create", "condition=Ready"):  # nobody waits for the state of what is not there
+    # kubectl cannot wait for a condition of a missing pod
+    for state in ("create", "condition=Ready"):
         namespace("wait", f"--for={state}", "pod/orders-0", "--timeout=60s")
     async with _connected(cluster) as kube:
         where = (POD, namespace.namespace, "orders-0")
@@ -189,7 +192,7 @@ async def test_an_eviction_asks_the_budget(cluster: Cluster, namespace: Kubectl)
 
 
 async def _budget_allows(kube: Kube, namespace: Kubectl, pods: int) -> None:
-    """Until the controller has counted; before, every eviction is refused."""
+    """Wait until the controller has computed the budget; until then, every eviction is refused."""
     async with asyncio.timeout(READY_S):
         while True:
             budget = await kube.get(DISRUPTION_BUDGET, namespace.namespace, "orders")
@@ -212,7 +215,7 @@ def _budget(namespace: Kubectl, pods: int) -> Object:
 
 
 def _pod(namespace: Kubectl) -> Object:
-    """A pod that a controller could have made: without one, a budget cannot count it."""
+    """Return a one-pod StatefulSet: a budget cannot count a pod without a controller."""
     labels = {names.CLUSTER_LABEL: "orders"}
     security = {
         "allowPrivilegeEscalation": False,
@@ -285,7 +288,7 @@ async def _until(condition: Callable[[], bool], within_s: float) -> None:
 
 
 class _Watching:
-    """Watches of Services and ConfigMaps in one namespace, and what they told."""
+    """Watches of Services and ConfigMaps in one namespace, with the events that they delivered."""
 
     def __init__(self, cluster: Cluster, namespace: Kubectl) -> None:
         self.key = ClusterKey(namespace.namespace, "orders")
@@ -318,16 +321,16 @@ async def _watching(
         yield found
     finally:
         await found.watches.stop()
-        await _until(lambda: _sockets() <= before, 5)  # TLS says good-bye after the close
+        await _until(lambda: _sockets() <= before, 5)  # TLS shutdown finishes after the close
 
 
 def _sockets() -> int:
-    """What the running loop listens to."""
+    """Return the number of file descriptors that the running loop watches."""
     selector: Any = vars(asyncio.get_running_loop())["_selector"]
     return len(selector.get_map())
 
 
-async def test_watches_tell_of_labelled_objects(
+async def test_watches_report_labelled_objects(
     cluster: Cluster, namespace: Kubectl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     namespace.apply(config_map(namespace, a="before"))
@@ -350,7 +353,7 @@ async def test_watches_tell_of_labelled_objects(
 async def test_watches_outlive_the_api_server(
     cluster: Cluster, namespace: Kubectl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What vanished meanwhile is told by no watch: that is what comparisons are for."""
+    """A watch misses deletions during the outage; the periodic resync finds them."""
     testbed = cluster.nodes()
     namespace.apply(
         config_map(namespace, a="1"), {**config_map(namespace), "metadata": _d(namespace)}
@@ -383,7 +386,7 @@ def _d(namespace: Kubectl) -> Object:
 async def test_a_watch_that_ended_is_noticed(
     cluster: Cluster, namespace: Kubectl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """By the name that kopf gives to its task, which a newer kopf may change."""
+    """Detection relies on the name of kopf's task, which a newer kopf may change."""
     async with _watching(cluster, namespace, monkeypatch) as seen:
         [task] = [
             each

@@ -1,7 +1,6 @@
-"""The operator's process on a real API server, from its start to its end.
+"""The operator's process against a real API server, from startup to exit.
 
-The pods of the clusters made here never run: their image does not exist, and nothing here needs
-them.
+The pods of these clusters never run: their image does not exist, and the tests do not need them.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ def alone(kubectl: Kubectl) -> Iterator[None]:
 
 @contextmanager
 def _operator(cluster: Cluster, namespace: Kubectl, *flags: str, **environ: str) -> Iterator[Fork]:
-    """A process of the operator that looks after this namespace only."""
+    """Run an operator process that manages only this namespace."""
     where = namespace.namespace
     arguments = ["--namespaces", where, "--namespace", where, "--http-address", "127.0.0.1:0"]
     environment = {**os.environ, "KUBECONFIG": str(cluster.kubeconfig), **environ}
@@ -75,7 +74,7 @@ ALL_CHILDREN = {
 }
 
 
-def test_children_are_made_and_repaired(cluster: Cluster, namespace: Kubectl) -> None:
+def test_children_are_created_and_repaired(cluster: Cluster, namespace: Kubectl) -> None:
     with _operator(cluster, namespace):
         namespace.apply(particluster(namespace))
         wait_for(lambda: _children(namespace) == ALL_CHILDREN, READY_S, "the children")
@@ -110,7 +109,7 @@ EDITS = {
 }
 
 
-def test_what_others_add_is_taken_away_but_for_the_mark_of_a_restart(
+def test_foreign_edits_are_reverted_except_the_restart_annotation(
     cluster: Cluster, namespace: Kubectl
 ) -> None:
     with _operator(cluster, namespace):
@@ -130,10 +129,10 @@ def test_what_others_add_is_taken_away_but_for_the_mark_of_a_restart(
         wait_for(is_repaired, REPAIR_S, "what was added")
 
 
-def test_who_takes_everything_over_without_a_change_is_repaired_once(
+def test_a_takeover_of_all_fields_without_a_change_is_repaired_once(
     cluster: Cluster, namespace: Kubectl
 ) -> None:
-    """As a restored backup does: it owns the defaults too, which come back when they are taken."""
+    """A restored backup does this. It also owns the defaulted fields, which return when removed."""
     with _operator(cluster, namespace):
         namespace.apply(particluster(namespace))
         wait_for(lambda: _children(namespace) == ALL_CHILDREN, READY_S, "the children")
@@ -160,7 +159,7 @@ def _managers(namespace: Kubectl) -> set[str]:
 
 
 def test_an_idle_cluster_is_not_written(cluster: Cluster, namespace: Kubectl) -> None:
-    """What the API server makes of our objects is not taken for an edit of somebody else."""
+    """The API server's defaulting of our objects is not mistaken for a foreign edit."""
     with _operator(cluster, namespace):
         namespace.apply(particluster(namespace))
         wait_for(lambda: _children(namespace) == ALL_CHILDREN, READY_S, "the children")
@@ -171,14 +170,14 @@ def test_an_idle_cluster_is_not_written(cluster: Cluster, namespace: Kubectl) ->
 
 
 def _versions(namespace: Kubectl) -> dict[str, str]:
-    """Of what nobody but the operator writes once it is made."""
+    """Return the versions of the objects that only the operator writes."""
     found = namespace.items("services,configmaps", f"--selector={names.CLUSTER_LABEL}=orders")
     return {each["metadata"]["name"]: each["metadata"]["resourceVersion"] for each in found} | {
         "generation": str(namespace.json("statefulset", "orders")["metadata"]["generation"])
     }
 
 
-def test_a_template_that_is_not_valid_is_told_in_the_api_servers_words(
+def test_an_invalid_template_is_reported_with_the_api_servers_message(
     cluster: Cluster, namespace: Kubectl
 ) -> None:
     mounts = [{"name": "nowhere", "mountPath": "/data"}]
@@ -194,7 +193,7 @@ def test_a_template_that_is_not_valid_is_told_in_the_api_servers_words(
         assert "nowhere" in message
 
 
-def test_an_object_of_somebody_else_is_left_alone(cluster: Cluster, namespace: Kubectl) -> None:
+def test_a_foreign_object_is_left_alone(cluster: Cluster, namespace: Kubectl) -> None:
     foreign = config_map(namespace, mine="yes")
     foreign["metadata"] |= {"name": "orders-sidecar", "labels": {}}
     namespace.apply(foreign)
@@ -208,13 +207,13 @@ def test_an_object_of_somebody_else_is_left_alone(cluster: Cluster, namespace: K
 
 
 def _degraded(namespace: Kubectl) -> dict[str, Any]:
-    """The condition, once there is one."""
+    """Return the Degraded condition, or {} if there is none yet."""
     status = namespace.json(names.PLURAL, "orders").get("status") or {}
     found = [row for row in status.get("conditions", ()) if row["type"] == "Degraded"]
     return found[0] if found else {}
 
 
-def test_it_leaves_as_asked_and_the_next_one_follows_at_once(
+def test_a_signalled_operator_releases_its_lease_to_the_next_one(
     cluster: Cluster, namespace: Kubectl
 ) -> None:
     with _operator(cluster, namespace, "--pod-name", "first") as first:
@@ -222,17 +221,17 @@ def test_it_leaves_as_asked_and_the_next_one_follows_at_once(
         with _operator(cluster, namespace, "--pod-name", "second") as second:
             first.send_signal(signal.SIGTERM)
             assert first.wait(ENDED_S) == 0
-            assert not _holder(namespace).startswith("first"), "nobody waits for its lease to end"
+            assert not _holder(namespace).startswith("first"), "it releases its lease"
             wait_for(lambda: _holder(namespace).startswith("second"), READY_S, "the second one")
             second.send_signal(signal.SIGINT)
             assert second.wait(ENDED_S) == 0
     assert _holder(namespace) == ""
 
 
-def test_a_holder_whose_lease_is_taken_ends(cluster: Cluster, namespace: Kubectl) -> None:
+def test_a_holder_whose_lease_is_taken_exits(cluster: Cluster, namespace: Kubectl) -> None:
     with _operator(cluster, namespace) as process:
         wait_for(lambda: _holder(namespace) != "", READY_S, "a leader")
-        patch = '{"spec":{"holderIdentity":"somebody"}}'
+        patch = '{"spec":{"holderIdentity":"another"}}'
         namespace("patch", "lease", "parti-operator", "--type=merge", "--patch", patch)
         assert process.wait(ENDED_S) == 1
 
@@ -245,7 +244,7 @@ def _holder(namespace: Kubectl) -> str:
     return str(lease["spec"].get("holderIdentity") or "")
 
 
-def test_a_failpoint_ends_the_process_and_the_next_one_goes_on(
+def test_a_failpoint_exits_the_process_and_the_next_one_continues(
     cluster: Cluster, namespace: Kubectl
 ) -> None:
     namespace.apply(particluster(namespace))
@@ -253,6 +252,6 @@ def test_a_failpoint_ends_the_process_and_the_next_one_goes_on(
     with _operator(cluster, namespace, **failpoint) as process:
         assert process.wait(60) == 86
     assert len(_children(namespace)) == 2
-    namespace("delete", "lease", "parti-operator")  # so that nobody waits for it to run out
+    namespace("delete", "lease", "parti-operator")  # avoids waiting for the lease to expire
     with _operator(cluster, namespace):
         wait_for(lambda: _children(namespace) == ALL_CHILDREN, READY_S, "the children")

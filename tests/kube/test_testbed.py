@@ -1,4 +1,4 @@
-"""The testbed does what the other tests here rely on: it is a real Kubernetes, and it breaks."""
+"""The testbed is a real Kubernetes, and its faults work as the other tests assume."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ READY_S = 60.0
 MEMBERS = {"member-0", "member-1", "member-2"}
 _FETCH = "import sys, urllib.request as u; print(u.urlopen(sys.argv[1], timeout=5).read().decode())"
 
-# Another test run, at the moment its machine is up; it is then killed.
+# Another test run, which is killed as soon as its machine is up.
 _DYING_RUN = """
 import sys, time
 from pathlib import Path
@@ -72,8 +72,8 @@ def wait_ready(members: Kubectl) -> None:
 
 
 def fetch(members: Kubectl, pod: str, url: str) -> Document:
-    said = members.exec(pod, "python", "-c", _FETCH, url, container="app")
-    answer: Document = json.loads(said)
+    output = members.exec(pod, "python", "-c", _FETCH, url, container="app")
+    answer: Document = json.loads(output)
     return answer
 
 
@@ -88,8 +88,8 @@ def test_a_member_runs_on_each_node_and_starts_after_its_sidecar(members: Kubect
     pods = members.items("pods", "--selector=app=member")
     assert len({pod["spec"]["nodeName"] for pod in pods}) == NODES
     assert {pod["metadata"]["name"] for pod in pods} == MEMBERS
-    said = [members("logs", pod["metadata"]["name"], "--container=app") for pod in pods]
-    assert said == ["app starts after its sidecar was ready\n"] * NODES
+    output = [members("logs", pod["metadata"]["name"], "--container=app") for pod in pods]
+    assert output == ["app starts after its sidecar was ready\n"] * NODES
 
 
 def test_members_reach_each_other_by_name_across_nodes(members: Kubectl) -> None:
@@ -126,8 +126,8 @@ def test_pods_beyond_the_restricted_profile_are_refused(members: Kubectl) -> Non
         "metadata": {"name": "rooted"},
         "spec": {"containers": [{"name": "app", "image": IMAGE}]},
     }
-    said = members.refused("apply", "--filename=-", given=json.dumps(pod))
-    assert 'violates PodSecurity "restricted' in said
+    output = members.refused("apply", "--filename=-", given=json.dumps(pod))
+    assert 'violates PodSecurity "restricted' in output
 
 
 def test_the_budget_refuses_a_second_eviction_and_a_claim_outlives_its_pod(
@@ -143,13 +143,13 @@ def test_the_budget_refuses_a_second_eviction_and_a_claim_outlives_its_pod(
 
     before = fetch(members, "member-1", "http://127.0.0.1:8080/")["starts"]
     members(*evict("member-1"), given=eviction("member-1"))
-    said = members.refused(*evict("member-2"), given=eviction("member-2"))
-    assert "disruption budget" in said
+    output = members.refused(*evict("member-2"), given=eviction("member-2"))
+    assert "disruption budget" in output
     wait_ready(members)
     assert fetch(members, "member-1", "http://127.0.0.1:8080/")["starts"] == before + 1
 
 
-def test_a_daemon_that_ends_is_started_again(testbed: Testbed) -> None:
+def test_a_daemon_that_exits_is_restarted(testbed: Testbed) -> None:
     def starts() -> int:
         state = testbed.status()
         assert state is not None
@@ -215,8 +215,8 @@ def test_a_killed_a_frozen_and_a_cut_node_are_lost_and_come_back(
 
 def hardware_addresses(testbed: Testbed) -> list[str]:
     plugs = [("hub", "nodes"), *((f"node{number}", "eth0") for number in (1, 2, 3))]
-    said = [testbed.exec(on, "ip", "-br", "link", "show", "dev", plug) for on, plug in plugs]
-    return [line.split()[2] for line in said]
+    output = [testbed.exec(on, "ip", "-br", "link", "show", "dev", plug) for on, plug in plugs]
+    return [line.split()[2] for line in output]
 
 
 def test_a_power_cut_loses_nothing_stored(members: Kubectl, testbed: Testbed) -> None:
@@ -234,16 +234,16 @@ def test_a_power_cut_loses_nothing_stored(members: Kubectl, testbed: Testbed) ->
     wait_ready(members)
 
 
-# The last one: whoever finds no apiserver asks ever more seldom, and the outages of two minutes add
-# up. Another one before it, and the loss of a node would be told a minute late.
-def test_pods_go_on_while_the_apiserver_is_down(members: Kubectl, testbed: Testbed) -> None:
+# This test must come last. Clients back off while the apiserver is down, and outages within two
+# minutes add up, so a second outage would delay the report of a node loss by a minute.
+def test_pods_keep_running_while_the_apiserver_is_down(members: Kubectl, testbed: Testbed) -> None:
     url = f"http://{members.json('pod', 'member-0')['status']['podIP']}:8080/"
     testbed.stop_apiserver()
     try:
         with pytest.raises(TestbedError):
             members("get", "pods", "--request-timeout=2s")
-        said = testbed.exec("node2", "python3", "-c", _FETCH, url)
+        output = testbed.exec("node2", "python3", "-c", _FETCH, url)
     finally:
         testbed.start_apiserver()
-    assert json.loads(said)["name"] == "member-0"
+    assert json.loads(output)["name"] == "member-0"
     assert len(members.items("pods")) == NODES

@@ -1,10 +1,10 @@
-"""Hands out what the folder of notes has gained: only pods can read it.
+"""Print what was appended to the notes folder, which only pods can read.
 
-`python -m tests.kube.app.gains FOLDER`, on standard input a JSON object: how many bytes of each
-file the asker has. The answer on standard output is a JSON object of what comes after them, packed
-by `pack`. Beats are overwritten in place, so they always come whole.
+`python -m tests.kube.app.gains FOLDER` reads from stdin a JSON object with the number of bytes that
+the caller has of each file. It prints the remaining bytes, encoded by `pack`. Heartbeat files are
+overwritten in place, so they are always sent whole.
 
-It runs often beside the load that is measured, and so imports nothing of parti.
+It runs often beside the measured load, so it imports nothing from parti.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ BEAT_SUFFIX = ".beat"
 
 
 def gains(folder: Path, known: Mapping[str, int]) -> dict[str, bytes]:
-    """What is new, by file; files that are new and empty are there, too."""
+    """Return the new bytes of each file, including new files that are empty."""
     found: dict[str, bytes] = {}
     for path in folder.iterdir():
         beat = path.suffix == BEAT_SUFFIX
@@ -33,13 +33,13 @@ def gains(folder: Path, known: Mapping[str, int]) -> dict[str, bytes]:
 
 
 def pack(found: Mapping[str, bytes]) -> str:
-    """As one line of text."""
+    """Encode files as one line of compressed text."""
     text = json.dumps({name: content.decode("latin-1") for name, content in found.items()})
     return base64.b64encode(zlib.compress(text.encode(), level=1)).decode()
 
 
 def unpack(line: str) -> dict[str, bytes]:
-    """What was packed."""
+    """Decode the output of `pack`."""
     found: dict[str, str] = json.loads(zlib.decompress(base64.b64decode(line)))
     return {name: content.encode("latin-1") for name, content in found.items()}
 

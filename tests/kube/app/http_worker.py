@@ -1,6 +1,6 @@
-"""The worker container as a plain HTTP server, which exits at SIGTERM without a word.
+"""The worker container as a plain HTTP server that exits immediately on SIGTERM.
 
-`python -m tests.kube.app.http_worker FOLDER`. It takes the same notes as `worker`.
+Run `python -m tests.kube.app.http_worker FOLDER`. It writes the same notes as `worker`.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from pathlib import Path
 
 from tests.process.recorder import Recorder, boottime_ns
 
-WORK_S = 0.1  # so that an exit at the wrong moment meets requests
+WORK_S = 0.1  # long enough for a premature exit to interrupt requests
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Notes a message."""
+    """Records each message."""
 
     protocol_version = "HTTP/1.1"
     recorder: Recorder
@@ -33,7 +33,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class Server(ThreadingHTTPServer):
-    """With room for all connections of the sidecar."""
+    """A server whose backlog fits all connections of the sidecar."""
 
     request_queue_size = 128
 

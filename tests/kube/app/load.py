@@ -1,7 +1,7 @@
-"""The load container: sends steadily through the sidecar of its pod and notes every outcome.
+"""The load container: it sends steadily through its pod's sidecar and records every outcome.
 
-`python -m tests.kube.app.load FOLDER PER_S PARTITIONS`. The folder outlives the pod. The load ends
-with the pod: then what is in flight is settled or given up, and the file NAME.done says so.
+Run `python -m tests.kube.app.load FOLDER PER_S PARTITIONS`. The folder outlives the pod. When the
+pod terminates, messages in flight are settled or given up, and the file NAME.done is created.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ from tests.process.recorder import boottime_ns
 
 SENT_SUFFIX = ".sent"
 DONE_SUFFIX = ".done"
-LOOK_S = 0.05
-# Longer than a hand-over takes. Where the whole cluster ends nobody answers any more, and the pod
-# would stay for the 30 s that a message has.
+WRITE_EVERY_S = 0.05
+# Longer than a handover. When the whole cluster is deleted there are no more replies, and the pod
+# would otherwise wait out the 30 s message timeout.
 GIVE_UP_S = 8.0
 _ENCODE = msgspec.json.Encoder().encode
 _DECODE = msgspec.json.Decoder(Sent).decode
 
 
 def read_sent(path: Path) -> Iterator[Sent]:
-    """What a load container noted. The last line of a killed one may be cut short."""
+    """Yield the outcomes in a load container's file, skipping a truncated last line."""
     for line in path.read_bytes().splitlines(keepends=True):
         if line.endswith(b"\n"):
             yield _DECODE(line)
@@ -46,7 +46,7 @@ class Notes:
         self._written = 0
 
     def write(self) -> None:
-        """Write what is new."""
+        """Append the outcomes that are not written yet."""
         for each in self._sender.sent[self._written :]:
             self._file.write(_ENCODE(each) + b"\n")
             self._written += 1
@@ -66,7 +66,7 @@ async def run(folder: Path, name: str, per_s: float, partitions: int) -> None:
             async with Load([sender], per_s=per_s, partitions=every, give_up_s=GIVE_UP_S):
                 while not ended.is_set():
                     notes.write()
-                    await asyncio.sleep(LOOK_S)
+                    await asyncio.sleep(WRITE_EVERY_S)
             notes.write()
     (folder / f"{name}{DONE_SUFFIX}").touch()
 

@@ -1,7 +1,7 @@
-"""The worker container: notes every message in a shared folder, and that it is alive.
+"""The worker container: it records every message, and a heartbeat, in a shared folder.
 
-`python -m tests.kube.app.worker FOLDER`, beside a sidecar. The folder outlives the pod. A process
-that was killed leaves executions without an exit; it was inside them at least until its last beat.
+Run `python -m tests.kube.app.worker FOLDER` beside a sidecar. The folder outlives the pod. A killed
+process leaves executions without an exit; they lasted at least until its last heartbeat.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ BEAT_S = 0.02
 
 
 def beat(path: Path) -> None:
-    """Write for ever when this process was last alive, in a file of eight bytes."""
+    """Keep overwriting the file with the current time, as eight bytes."""
     file = os.open(path, os.O_WRONLY | os.O_CREAT)
     while True:
         os.pwrite(file, boottime_ns().to_bytes(8, "big"), 0)
@@ -29,7 +29,7 @@ def beat(path: Path) -> None:
 
 
 def read_beats(folder: Path) -> dict[str, int]:
-    """When each worker was last seen alive."""
+    """Return the last heartbeat of each worker."""
     return {
         path.name.removesuffix(BEAT_SUFFIX): int.from_bytes(path.read_bytes(), "big")
         for path in folder.glob(f"*{BEAT_SUFFIX}")
@@ -37,7 +37,7 @@ def read_beats(folder: Path) -> dict[str, int]:
 
 
 def main() -> None:
-    """Serve until asked to stop. Every start has a name of its own: pods keep theirs."""
+    """Serve until a signal arrives. Each start has a unique name, because pod names are reused."""
     folder = Path(sys.argv[1])
     folder.mkdir(parents=True, exist_ok=True)
     member = f"{os.environ['PARTI_POD_NAME']}.{boottime_ns()}"

@@ -1,4 +1,4 @@
-"""Fixtures of the scenarios: one operator for all, one PartiCluster under load for each file."""
+"""Fixtures of the scenarios: one shared operator, and one PartiCluster under load per file."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _table = pytest.StashKey[Table]()
 
 @pytest.fixture(scope="session")
 def table(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Table:
-    """The rows of the session."""
+    """The result table of the session."""
     return request.config.stash.setdefault(_table, Table(tmp_path_factory.mktemp("scenarios")))
 
 
@@ -36,7 +36,7 @@ def pytest_terminal_summary(
 
 @pytest.fixture(scope="session")
 def api(cluster: Cluster) -> Iterator[Reader]:
-    """Reads of the apiserver."""
+    """A reader of the apiserver."""
     with reader(cluster.kubectl) as found:
         yield found
 
@@ -63,7 +63,7 @@ def world(
     installation: Installation,
     table: Table,
 ) -> Iterator[World]:
-    """A PartiCluster of this file's own; its first test applies it."""
+    """The harness of this file's PartiCluster, which the file's first test applies."""
     failed = request.session.testsfailed
     with scratch_namespace(cluster.kubectl) as kubectl:
         found = World(cluster, kubectl, api, images, table, tmp_path_factory.mktemp("notes"))

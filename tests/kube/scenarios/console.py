@@ -1,7 +1,7 @@
-"""What a page tells readers to paste, and what it says that they will see.
+"""Extract the commands of a manual page and compare their output with the documented one.
 
-A page's `console` blocks are taken as they stand: a line that begins with "$ " is a command, what
-follows is what it prints. Of a command without anything below it nothing is promised but success.
+In a `console` block, a line that begins with "$ " is a command, and the following lines are its
+expected output. A command without such lines only has to succeed.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-ANYTHING = "..."  # a line that stands for all that is printed from there on
+ANYTHING = "..."  # this line matches all remaining output
 _BLOCK = re.compile(r"^```console\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 _VARIES = (
     (re.compile(r"\b\d+m?\d*s\b"), "<age>"),
@@ -21,14 +21,14 @@ _VARIES = (
 
 @dataclass(frozen=True, slots=True)
 class Pasted:
-    """A command of a page, and the lines that it shall print."""
+    """A documented command and its expected output lines."""
 
     command: str
     promised: tuple[str, ...]
 
 
 def section(page: str, title: str) -> str:
-    """What stands below a heading of the second level, up to the next one."""
+    """Return the text of the second-level section with this title."""
     found = re.search(rf"^## {re.escape(title)}$(.*?)(?=^## |\Z)", page, re.MULTILINE | re.DOTALL)
     if found is None:
         raise ValueError(f"the page has no section {title!r}")
@@ -36,7 +36,7 @@ def section(page: str, title: str) -> str:
 
 
 def commands(text: str) -> Iterator[Pasted]:
-    """The commands of all console blocks, in their order."""
+    """Yield the commands of all console blocks, in order."""
     for block in _BLOCK.findall(text):
         for part in block.removeprefix("$ ").split("\n$ "):
             command, *promised = part.rstrip("\n").split("\n")
@@ -44,15 +44,18 @@ def commands(text: str) -> Iterator[Pasted]:
 
 
 def difference(pasted: Pasted, printed: str) -> str:
-    """What is not as promised; empty if all is. Ages, epochs and widths of columns vary."""
+    """Describe how the output differs from the documented one; return "" if it matches.
+
+    Ages, epochs and column widths are ignored.
+    """
     if not pasted.promised:
         return ""
-    said = [_constant(line) for line in printed.rstrip("\n").split("\n")]
+    output = [_constant(line) for line in printed.rstrip("\n").split("\n")]
     promised = [_constant(line) for line in pasted.promised]
     if ANYTHING in promised:
         promised = promised[: promised.index(ANYTHING)]
-        said = said[: len(promised)]
-    if said == promised:
+        output = output[: len(promised)]
+    if output == promised:
         return ""
     shown = "\n".join(pasted.promised)
     return f"`{pasted.command}` shall print\n{shown}\nand prints\n{printed}"

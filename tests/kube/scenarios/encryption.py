@@ -1,4 +1,4 @@
-"""How far a PartiCluster is encrypted, and the fault that each step has to survive."""
+"""Read a PartiCluster's encryption state, and kill the operator during a TLS change."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ STEPS_DEADLINE_S = 600.0
 
 
 def encrypted(world: World) -> tuple[str, str]:
-    """The condition."""
+    """Return the status and reason of the Encrypted condition."""
     rows = {row["type"]: row for row in world.status().get("conditions", ())}
     return rows["Encrypted"]["status"], rows["Encrypted"]["reason"]
 
 
 def mode(world: World) -> str:
-    """What members are told."""
+    """Return the TLS mode in the members' ConfigMap, or "" if there is none."""
     found = world.child("api/v1", "configmaps", f"{NAME}-tls-mode")
     return "" if found is None else str(found["data"]["mode"])
 
 
 def kill_operator(world: World, installation: Installation) -> None:
-    """The one that leads; another follows."""
+    """Kill the leading operator and wait until another takes over."""
     holder = installation.holder()
     world.kill_container(installation.pod(installation.leader()), "operator")
-    world.wait("another one to lead", lambda: installation.holder() not in {"", holder})
+    world.wait("another operator to lead", lambda: installation.holder() not in {"", holder})

@@ -1,4 +1,4 @@
-"""The operator, installed once per session as the chart has it: with its rights and no others."""
+"""The operator, installed once per session from the chart, with only the chart's permissions."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ Document = dict[str, Any]
 
 
 class Installation:
-    """The release of the chart on a cluster."""
+    """The chart's installation on a cluster."""
 
     def __init__(self, kubectl: Kubectl, api: Reader, images: Images) -> None:
         self.kubectl = kubectl.within(NAMESPACE)
@@ -34,7 +34,7 @@ class Installation:
         self._documents = rendered(images, {"watch": {"all": True}, "injection": {"enabled": True}})
 
     def install(self) -> None:
-        """Apply everything and wait until it is there; a release that is there begins anew."""
+        """Apply all objects and wait for the operator; an existing Deployment is replaced."""
         self.kubectl("delete", "deployment", "parti-operator", "--ignore-not-found")
         crds = [one for one in self._documents if one["kind"] == "CustomResourceDefinition"]
         self.kubectl.apply(_namespace(), *crds)
@@ -43,38 +43,38 @@ class Installation:
         self.wait_ready()
 
     def is_there(self) -> bool:
-        """Whether the cluster has an operator already."""
+        """Return whether the cluster already has an operator."""
         return self._api.find(_DEPLOYMENT) is not None
 
     def uninstall(self) -> None:
-        """Remove all of it, every PartiCluster included."""
+        """Remove all objects of the chart, including every PartiCluster."""
         for one in reversed(self._documents):
             kind, name = one["kind"], one["metadata"]["name"]
             self.kubectl("delete", kind, name, "--ignore-not-found")
         self.kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found")
 
-    # --- looking
+    # --- queries
 
     def pods(self) -> list[Document]:
-        """The operator's pods, those that are ending left out."""
+        """Return the operator's pods, except terminating ones."""
         found = self._api.items(_PODS, _SELECTOR)
         return [pod for pod in found if "deletionTimestamp" not in pod["metadata"]]
 
     def pod(self, name: str) -> Document:
-        """One of its pods."""
+        """Return one of the operator's pods."""
         return self._api.get(f"{_PODS}/{name}")
 
     def holder(self) -> str:
-        """The process that holds the lease, by its pod and its own number; empty for nobody."""
+        """Return the lease's holder identity (pod name and process suffix), or "" if it is free."""
         lease = self._api.find(_LEASE)
         return str((lease or {}).get("spec", {}).get("holderIdentity") or "")
 
     def leader(self) -> str:
-        """The pod that holds the lease."""
+        """Return the name of the pod that holds the lease."""
         return self.holder().rpartition("_")[0]
 
     def wait_ready(self) -> None:
-        """Until all replicas are ready and one of them leads."""
+        """Wait until all replicas are ready and one of them leads."""
 
         def ready() -> bool:
             pods = self.pods()
@@ -85,7 +85,7 @@ class Installation:
         wait_for(ready, READY_DEADLINE_S, "the operator", seen=self.said)
 
     def said(self) -> str:
-        """The state of its pods and the ends of their logs."""
+        """Return the pod list and the last log lines, for a failure report."""
         logs = self.kubectl("logs", f"--selector={_SELECTOR}", "--prefix", "--tail=40")
         return self.kubectl("get", "pods", "-o", "wide") + logs
 
@@ -95,9 +95,10 @@ class Installation:
 
 @contextmanager
 def installed(cluster: Cluster, api: Reader, images: Images) -> Iterator[Installation]:
-    """The operator for as long as the block lasts.
+    """Install the operator for the block.
 
-    It stays where it was before, and on a testbed: that goes as a whole, or is for hand work.
+    It stays afterwards if one was installed before, and on a testbed, which is either removed whole
+    or kept for manual work.
     """
     installation = Installation(cluster.kubectl, api, images)
     stays = installation.is_there() or cluster.testbed is not None
@@ -110,7 +111,7 @@ def installed(cluster: Cluster, api: Reader, images: Images) -> Iterator[Install
 
 
 def rendered(images: Images, values: Document, **release: str) -> list[Document]:
-    """What the chart makes of these values, with the images of this tree."""
+    """Render the chart with these values and this tree's images, without hooks."""
     own = {"image": _image(images.operator), "sidecarImage": _image(images.sidecar)}
     return [one for one in objects({**own, **values}, **release) if not is_hook(one)]
 

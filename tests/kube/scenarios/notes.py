@@ -1,7 +1,7 @@
-"""What workers and senders noted, copied from the cluster piece by piece, and judged.
+"""Copy the notes of workers and senders from the cluster incrementally, and check them.
 
-The copy only grows. A verdict is on everything since the cluster began, so that epochs are followed
-through all scenarios; what a row of the table tells is cut out by the moments of sending.
+The copy only grows. Each check covers everything since the cluster started, so epochs are followed
+across scenarios. A table row covers the messages sent during its scenario.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.process.history import Freeze, Outcome, Sent, Verdict, judge
 from tests.process.recorder import SUFFIX as EXECUTIONS_SUFFIX
 from tests.process.recorder import boottime_ns, read_executions
 
-_DOUBLE = "partition "  # how the judge begins a fault of two owners
+_DOUBLE = "partition "  # the prefix of a violation that means two owners
 
 
 @dataclass(slots=True)
@@ -32,16 +32,16 @@ class Part:
     failed: Counter[str]
     pause_ms: int  # the longest time from sending to acknowledgement
     executions: int
-    faults: list[str] = field(default_factory=list)  # not seen before
+    faults: list[str] = field(default_factory=list)  # violations that are new in this scenario
 
     @property
     def doubles(self) -> int:
-        """Faults that mean two owners of a partition."""
+        """The number of violations that mean two owners of a partition."""
         return sum(fault.startswith(_DOUBLE) for fault in self.faults)
 
 
 class Notes:
-    """The copy, in a folder of this machine."""
+    """The local copy of the notes."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir(parents=True, exist_ok=True)
@@ -52,7 +52,7 @@ class Notes:
     # --- copying
 
     def fetch(self, kubectl: Kubectl, pod: str) -> None:
-        """Copy what is new, through the load container of a pod that runs."""
+        """Copy the new bytes through the load container of a running pod."""
         known = {path.name: path.stat().st_size for path in self.folder.iterdir()}
         command = ("python", "-m", "tests.kube.app.gains", FOLDER)
         where = ("exec", "--stdin", pod, f"--container={LOAD}", "--")
@@ -61,29 +61,29 @@ class Notes:
             with path.open("wb" if path.suffix == BEAT_SUFFIX else "ab") as file:
                 file.write(new)
 
-    # --- who noted
+    # --- senders and workers
 
     def sender(self, pod: str) -> str:
-        """The load of a pod's newest container; empty if there was none."""
+        """Return the name of the pod's newest sender, or "" if it has none."""
         return _newest(self._named(SENT_SUFFIX), pod)
 
     def worker(self, pod: str) -> str:
-        """The worker of a pod's newest container."""
+        """Return the name of the pod's newest worker."""
         return _newest(self._named(EXECUTIONS_SUFFIX), pod)
 
     def ended_at_once(self, running: Iterable[str]) -> set[str]:
-        """Senders that ended without settling what they had sent."""
+        """Return the senders that exited without settling their messages."""
         return self._named(SENT_SUFFIX) - self._named(DONE_SUFFIX) - set(running)
 
     def is_served(self, sender: str, since_ns: int) -> bool:
-        """Whether a message that a sender sent since then was acknowledged."""
+        """Return whether a message that the sender sent after `since_ns` was acknowledged."""
         return any(
             each.begun_ns > since_ns and each.outcome is Outcome.ACKNOWLEDGED
             for each in self._sent(sender)
         )
 
     def is_settled(self, sender: str, until_ns: int) -> bool:
-        """Whether every message that a sender sent until then has its outcome noted."""
+        """Return whether every message that the sender sent until `until_ns` has an outcome."""
         if (self.folder / f"{sender}{DONE_SUFFIX}").exists():
             return True
         noted = sorted((each.number, each.begun_ns) for each in self._sent(sender))
@@ -97,10 +97,10 @@ class Notes:
     def _named(self, suffix: str) -> set[str]:
         return {path.name.removesuffix(suffix) for path in self.folder.glob(f"*{suffix}")}
 
-    # --- judging
+    # --- checking
 
     def part(self, begun_ns: int, ended_ns: int) -> Part:
-        """Judge everything, and tell what became of the messages of a time."""
+        """Check the whole history, and summarize the messages sent in the given period."""
         senders = sorted(self._named(SENT_SUFFIX))
         sent = [each for sender in senders for each in self._sent(sender)]
         executions = read_executions(self.folder)
@@ -136,7 +136,9 @@ def _took_ms(sent: Sent) -> int:
 
 
 def _newest(names: Iterable[str], pod: str) -> str:
-    """Names begin with the pod's and the moment of the container's start."""
+    """Return the pod's newest name. Names start with the pod name and the container's start
+    time.
+    """
     of_pod = [name for name in names if name.rpartition(".")[0] == pod]
     return max(of_pod, key=_started_ns, default="")
 

@@ -7,8 +7,8 @@ from typing import Any
 
 NAME = "orders"
 PARTITIONS = 64
-PER_S = 20  # messages from every pod
-COOLDOWN = "2s"  # not 10 s: where pods come one by one, balance would wait for it each time
+PER_S = 20  # messages a second from each pod
+COOLDOWN = "2s"  # the default 10 s would delay balancing after each new pod
 FOLDER = "/notes"
 WORKER, LOAD, SIDECAR = "worker", "load", "parti-sidecar"
 _CLAIM = "notes"
@@ -17,7 +17,7 @@ Document = dict[str, Any]
 
 
 def notes_claim() -> Document:
-    """The folder that all pods write into: its class must do for pods of several nodes."""
+    """Return the claim of the notes folder, which pods on several nodes must be able to mount."""
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
@@ -30,7 +30,7 @@ def notes_claim() -> Document:
 
 
 def parti_cluster(image: str, spec: Mapping[str, Any]) -> Document:
-    """The PartiCluster, its pods of an image of our application; `spec` adds to its spec."""
+    """Return a PartiCluster that runs our application from `image`, with `spec` merged in."""
     load = ["tests.kube.app.load", FOLDER, str(PER_S), str(PARTITIONS)]
     pod = {
         "containers": [

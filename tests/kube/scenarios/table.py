@@ -21,7 +21,7 @@ _HEADINGS = (
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One scenario: how long until all was well again, and what became of the messages."""
+    """The result of a scenario: its time to recovery and the outcomes of its messages."""
 
     scenario: str
     seconds: float
@@ -40,13 +40,13 @@ class Table:
         self.path = folder / FILE
 
     def add(self, row: Row) -> None:
-        """One more; the file is whole after each."""
+        """Append a row and rewrite the JSON file."""
         self.rows.append(row)
         self.path.write_text(json.dumps([asdict(each) for each in self.rows], indent=1) + "\n")
 
 
 def as_text(rows: Sequence[Row]) -> str:
-    """A table in Markdown."""
+    """Format the rows as a Markdown table."""
     cells = [_HEADINGS, tuple("---" for _ in _HEADINGS), *(_cells(row) for row in rows)]
     return "\n".join(f"| {' | '.join(row)} |" for row in cells)
 

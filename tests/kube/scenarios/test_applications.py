@@ -23,7 +23,7 @@ def template(image: str) -> Document:
 
 
 def sending_pod(image: str, cluster: str) -> Document:
-    """The load alone, with nothing of parti but the annotation."""
+    """Return a pod template with only the load container and the send-to annotation."""
     pod = template(image)["spec"]
     del pod["containers"][0]
     pod["securityContext"] = {
@@ -70,7 +70,7 @@ def test_an_http_server_serves_with_its_items_and_its_own_port(world: World) -> 
     assert (port["port"], "nodePort" in port) == (80, True)
 
 
-def test_a_pod_that_names_no_cluster_is_refused_in_words(world: World) -> None:
+def test_a_pod_that_names_an_unknown_cluster_is_refused_with_the_reason(world: World) -> None:
     pod = {"apiVersion": "v1", "kind": "Pod", **sending_pod(world.images.app, "odrers")}
     pod["metadata"]["name"] = "misspelt"
     refusal = world.kubectl.refused("create", "--filename=-", given=json.dumps(pod))
@@ -119,12 +119,12 @@ def test_a_server_that_exits_at_sigterm_fails_no_message(world: World) -> None:
     assert {pod["spec"]["containers"][0]["image"] for pod in world.pods()} == {
         world.images.app_next
     }
-    # In a roll the operator drains first. Here only the hook keeps the server alive.
+    # In a rollout the operator drains first. Here only the preStop hook keeps the server alive.
     with world.scenario("delete the pod of an HTTP server", graceful=True):
         before = world.uid(f"{NAME}-1")
         world.kubectl("delete", "pod", f"{NAME}-1", "--wait=false")
         world.wait_replaced(f"{NAME}-1", before)
 
 
-def test_the_sender_that_ended_is_no_member_any_more(world: World) -> None:
+def test_a_terminated_sender_is_removed_from_the_cluster(world: World) -> None:
     world.wait("its removal", lambda: len(senders(world)) == 1, 90.0)

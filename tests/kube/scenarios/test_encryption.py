@@ -1,7 +1,7 @@
-"""A PartiCluster without a word about it has encrypted members that know every caller.
+"""By default, a PartiCluster's members encrypt their traffic and authenticate every caller.
 
-One cluster under load all the time: what strangers and people reach of it, and another CA. The way
-from a released cluster to TLS and back is in `test_upgrade.py`.
+One cluster stays under load while the tests check what unauthenticated clients and users can reach,
+and rotate the CA. `test_upgrade.py` enables and disables TLS on a released cluster.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ from tests.kube.testbed import programs
 CA = "parti-operator-ca"
 COMMAND_DEADLINE_S = 90.0
 
-# Says which ports of a pod give an answer to who has no certificate, with TLS and without.
-STRANGER = """
+# Prints which ports of a pod answer a client without a certificate, with and without TLS.
+PROBE_PORTS = """
 import socket, ssl, sys
 hello = b"PRI * HTTP/2.0\\r\\n\\r\\nSM\\r\\n\\r\\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
 context = ssl.create_default_context()
@@ -58,7 +58,7 @@ for port in map(int, sys.argv[2:]):
             answer = b""
         print(port, way, "answers" if answer else "is silent")
 """
-# Says what an HTTP port answers to another pod, which claims to be of the same machine.
+# Prints the HTTP statuses that another pod gets when it claims to be on localhost.
 SCAN = """
 import http.client, ssl, sys
 scheme, address = sys.argv[1].split("://")
@@ -86,16 +86,16 @@ def _applied(world: World) -> None:
 
 
 @pytest.mark.timeout(300)
-def test_members_are_encrypted_and_strangers_get_no_answer(world: World) -> None:
+def test_members_are_encrypted_and_unauthenticated_clients_get_no_answer(world: World) -> None:
     world.wait_whole()
     world.wait("encryption", lambda: encrypted(world) == ("True", "Encrypted"))
     assert mode(world) == "require"
     address = world.pod(f"{NAME}-1")["status"]["podIP"]
     ports = ("5100", "5101", "5102", "5104")
-    ask = ("python", "-c", STRANGER, address, *ports)
-    said = world.kubectl.exec(f"{NAME}-0", *ask, container=WORKER, deadline_s=90)
+    ask = ("python", "-c", PROBE_PORTS, address, *ports)
+    output = world.kubectl.exec(f"{NAME}-0", *ask, container=WORKER, deadline_s=90)
     expected = [f"{port} {way} is silent" for port in ports for way in ("plain", "tls")]
-    assert said.splitlines() == expected
+    assert output.splitlines() == expected
     answered = scan(world, f"http://{address}:5103", *OPEN, *CLOSED)
     assert answered == dict.fromkeys(OPEN, "200") | dict.fromkeys(CLOSED, "403")
     fetch = f"import urllib.request as u; print(u.urlopen('http://{address}:5103/metrics').read())"
@@ -117,13 +117,13 @@ def test_the_operator_answers_probes_metrics_and_reviews_only(
 
 
 def scan(world: World, url: str, *calls: str) -> dict[str, str]:
-    """The status of each call, made from a container without a certificate."""
-    said = world.kubectl.exec(f"{NAME}-0", "python", "-c", SCAN, url, *calls, container=WORKER)
-    return dict(zip(calls, said.split(), strict=True))
+    """Return the HTTP status of each call, made from a container without a certificate."""
+    output = world.kubectl.exec(f"{NAME}-0", "python", "-c", SCAN, url, *calls, container=WORKER)
+    return dict(zip(calls, output.split(), strict=True))
 
 
 @pytest.mark.timeout(300)
-def test_people_come_in_by_their_rights_in_kubernetes(world: World, tmp_path: Path) -> None:
+def test_users_get_access_by_their_kubernetes_permissions(world: World, tmp_path: Path) -> None:
     kubectl = world.kubectl
     forward = {"apiGroups": [""], "resources": ["pods/portforward"], "verbs": ["create"]}
     secret = {"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"]}
@@ -167,7 +167,7 @@ def test_people_come_in_by_their_rights_in_kubernetes(world: World, tmp_path: Pa
 def _parti(
     world: World, kubeconfig: Path, token: str, command: tuple[str, ...]
 ) -> subprocess.CompletedProcess[str]:
-    """`kubectl parti` as somebody with this token."""
+    """Run `kubectl parti` as the user with this token."""
     config = yaml.safe_load(world.kubectl.kubeconfig.read_text(encoding="utf-8"))
     config["users"] = [{"name": each["name"], "user": {"token": token}} for each in config["users"]]
     kubeconfig.write_text(json.dumps(config), encoding="utf-8")
@@ -188,7 +188,7 @@ def _parti(
 
 
 def file_of(world: World, name: str) -> bytes:
-    """One of the members' Secret."""
+    """Return a file from the members' Secret."""
     data = world.child("api/v1", "secrets", f"{NAME}-tls")
     assert data is not None
     return base64.b64decode(data["data"][name])
@@ -196,10 +196,10 @@ def file_of(world: World, name: str) -> bytes:
 
 @pytest.mark.slow_on_kube
 @pytest.mark.timeout(900)
-def test_a_renewal_that_a_dead_operator_missed_by_a_day_is_made_up(
+def test_a_renewal_missed_while_the_operator_was_down_is_caught_up(
     world: World, installation: Installation
 ) -> None:
-    """Nodes share this machine's clock, so the certificate is made older instead."""
+    """The nodes share this machine's clock, so the certificate is backdated instead."""
     world.wait_whole()
     processes = world.processes()
     with world.scenario("no operator, renewal a day overdue, then made up", graceful=True):
@@ -216,7 +216,7 @@ def test_a_renewal_that_a_dead_operator_missed_by_a_day_is_made_up(
 
 
 def age_certificate(world: World, installation: Installation, days: int) -> bytes:
-    """Give the members the certificate that they would have got so many days ago."""
+    """Replace the members' certificate with one issued `days` ago, and return it."""
     data = json.loads(installation.kubectl("get", "secret", CA, "--output=json"))["data"]
     ca = KeyPair(base64.b64decode(data["tls.crt"]), base64.b64decode(data["tls.key"]))
     host = names.peers_host(NAME, world.kubectl.namespace)
@@ -228,7 +228,10 @@ def age_certificate(world: World, installation: Installation, days: int) -> byte
 
 
 def ask_for_another_ca(world: World, installation: Installation) -> None:
-    """An operator that begins to lead looks at once, else it would within ten minutes."""
+    """Request a CA rotation and wait until both CAs are trusted.
+
+    The operator is killed because a new leader checks at once, instead of within ten minutes.
+    """
     installation.kubectl("annotate", "secret", CA, f"{names.RENEW_CA_ANNOTATION}=true")
     kill_operator(world, installation)
     world.wait("both to be trusted", lambda: len(authorities_of(file_of(world, "ca.crt"))) == 2)
@@ -244,7 +247,7 @@ def wait_one_ca(world: World) -> None:
 
 @pytest.mark.slow_on_kube
 @pytest.mark.timeout(900)
-def test_another_ca_comes_with_no_pod_replaced(world: World, installation: Installation) -> None:
+def test_a_ca_rotation_replaces_no_pod(world: World, installation: Installation) -> None:
     first, processes = file_of(world, "ca.crt"), world.processes()
     with world.scenario("another CA, the leading operator killed in each step", graceful=True):
         ask_for_another_ca(world, installation)
@@ -262,11 +265,11 @@ def test_another_ca_comes_with_no_pod_replaced(world: World, installation: Insta
 
 @pytest.mark.slow_on_kube
 @pytest.mark.timeout(900)
-def test_another_ca_waits_for_a_node_that_is_cut_off(
+def test_a_ca_rotation_waits_for_a_node_that_is_cut_off(
     world: World, installation: Installation
 ) -> None:
-    """Messages on their way to that node may fail, as whenever a cable is cut."""
-    installation.install()  # containers that were killed often start again late
+    """Messages in transit to that node may fail, as in any network cut."""
+    installation.install()  # often-killed containers restart with a long backoff
     first = file_of(world, "ca.crt")
     with_members = {pod["spec"]["nodeName"] for pod in world.pods()}
     with_operators = {pod["spec"]["nodeName"] for pod in installation.pods()}
@@ -286,7 +289,7 @@ def test_another_ca_waits_for_a_node_that_is_cut_off(
 
 
 def have_read(world: World, file: str, *, but: str = "") -> bool:
-    """Whether the members, `but` those on one node, have read this file of their Secret."""
+    """Return whether all members, except those on node `but`, have loaded this Secret file."""
     digest = sha256(file_of(world, file)).hexdigest()
     pods = [pod["metadata"]["name"] for pod in world.pods() if pod["spec"]["nodeName"] != but]
     ask = ("parti", "stats", "--output=json")

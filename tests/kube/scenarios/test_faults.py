@@ -1,4 +1,4 @@
-"""What breaks on its own. Requests may fail, and say so honestly; no partition has two owners."""
+"""Unplanned failures. Requests may fail with a truthful outcome; no partition has two owners."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from tests.kube.scenarios.objects import NAME, SIDECAR, WORKER
 from tests.kube.scenarios.world import World
 from tests.kube.testbed.layout import REPOSITORY
 
-# A client of the Service as the manual advises it: a short connect timeout, and another attempt.
-# It goes on until the Service has sent it to the dead pod three times.
+# A client of the Service that follows the manual: a short connect timeout, then a retry. It runs
+# until the Service has sent it to the dead pod three times.
 CLIENT = """
 import http.client, sys
 said = []
@@ -38,7 +38,7 @@ def _applied(world: World) -> None:
 
 @pytest.fixture(autouse=True)
 def _whole(world: World, _applied: None) -> None:
-    """Whatever the test before has left behind."""
+    """Wait until the cluster has recovered from the previous test."""
     world.wait_whole()
 
 
@@ -51,7 +51,7 @@ def test_a_killed_container_comes_back(world: World, container: str) -> None:
         world.wait("its restart", lambda: world.restarts(f"{NAME}-1", container) > restarts)
 
 
-def test_the_successor_of_a_pod_deleted_by_force_waits_for_its_end(world: World) -> None:
+def test_the_successor_of_a_force_deleted_pod_waits_for_its_exit(world: World) -> None:
     name = f"{NAME}-2"
     with world.scenario("delete a pod by force", graceful=False):
         before = world.uid(name)
@@ -66,7 +66,7 @@ def advised_connect_timeout_s() -> str:
     return advice[1]
 
 
-def test_a_node_without_power_is_left_and_comes_back(world: World) -> None:
+def test_partitions_leave_a_node_without_power_and_it_rejoins(world: World) -> None:
     node = world.cluster.nodes().node(world.node_of(world.leader()))
     other = next(pod for pod in world.pods() if pod["spec"]["nodeName"] != node.name)
     service = world.child("api/v1", "services", NAME)["spec"]["clusterIP"]
@@ -74,9 +74,9 @@ def test_a_node_without_power_is_left_and_comes_back(world: World) -> None:
     with world.scenario("power off of the leader's node", graceful=False):
         node.kill()
         try:
-            said = world.kubectl.exec(other["metadata"]["name"], *ask, container=WORKER)
-            assert set(said.split()) == {"200", "retry"}, "it meets the dead pod, and none fails"
-            assert said.split()[-1] == "200"
+            output = world.kubectl.exec(other["metadata"]["name"], *ask, container=WORKER)
+            assert set(output.split()) == {"200", "retry"}, "it meets the dead pod, and none fails"
+            assert output.split()[-1] == "200"
             world.wait_owned_without(node.name)
         finally:
             node.start()
@@ -106,5 +106,5 @@ def test_everything_comes_back_after_a_power_cut(world: World) -> None:
     with world.scenario("power cut of the whole cluster", graceful=False):
         testbed.power_cut()
         testbed.up()
-        # The API server knows of the time before until the kubelets report.
-        world.wait("all containers anew", lambda: not before & world.processes())
+        # The API server shows the old state until the kubelets report.
+        world.wait("all containers to restart", lambda: not before & world.processes())

@@ -1,4 +1,4 @@
-"""What people do to a cluster that is well: no request may fail, no partition have two owners."""
+"""Planned operations on a healthy cluster: no request may fail, no partition has two owners."""
 
 from __future__ import annotations
 

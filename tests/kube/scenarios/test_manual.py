@@ -27,15 +27,15 @@ _READABLE = ("charts", "manifests")
 
 @pytest.fixture
 def bare(cluster: Cluster, api: Reader, images: Images) -> Iterator[Kubectl]:
-    """The cluster without parti; the operator that was there before comes back."""
-    cluster.nodes()  # nobody's own cluster is emptied
+    """The cluster without parti; a previously installed operator is restored afterwards."""
+    cluster.nodes()  # skips unless on a testbed: never empty a user's cluster
     operator = Installation(cluster.kubectl, api, images)
     kubectl = cluster.kubectl.within("default")
     was_there = operator.is_there()
     operator.uninstall()
     yield kubectl
     kubectl("delete", "particluster", "--all")
-    kubectl("delete", "pvc", "--all", "--wait=false")  # they go with the last of their pods
+    kubectl("delete", "pvc", "--all", "--wait=false")  # each is deleted with its last pod
     operator.uninstall()
     if was_there:
         operator.install()
@@ -43,7 +43,7 @@ def bare(cluster: Cluster, api: Reader, images: Images) -> Iterator[Kubectl]:
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """Where a reader stands: a checkout, as far as the commands need one."""
+    """The reader's working directory, with the parts of a checkout that the commands need."""
     for name in _READABLE:
         (tmp_path / name).symlink_to(layout.REPOSITORY / name)
     return tmp_path
@@ -58,7 +58,7 @@ def test_every_command_works_as_written_and_prints_what_the_page_says(
     assert any(one.command.startswith("helm install") for one in pasted)
     for one in pasted:
         assert not difference(one, paste(one, bare, folder))
-        if "--for=condition=Ready" in one.command:  # a reader types slower than partitions move
+        if "--for=condition=Ready" in one.command:  # partitions settle while a reader types
             wait_for(lambda: is_at_rest(bare), COMMAND_DEADLINE_S, "the partitions to rest")
 
 
@@ -74,7 +74,7 @@ def is_at_rest(kubectl: Kubectl) -> bool:
 
 
 def paste(pasted: Pasted, kubectl: Kubectl, folder: Path) -> str:
-    """Run a command as a shell does; gives what it printed. It has to succeed."""
+    """Run a command in a shell, assert that it succeeds, and return its output."""
     paths = (Path(sys.executable).parent, programs.programs_folder(), os.environ["PATH"])
     environment = {
         **os.environ,

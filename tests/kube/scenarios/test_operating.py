@@ -1,4 +1,4 @@
-"""What people do besides: pause, run into a quota, install a second operator."""
+"""Pausing a cluster, running into a quota, and installing a second operator."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ def patch(world: World, **spec: Any) -> None:
     world.kubectl("patch", "particluster", NAME, "--type=merge", f"--patch={text}")
 
 
-def said(world: World, kind: str) -> tuple[str, str, str]:
-    """Status, reason and message of a condition."""
+def condition_of(world: World, kind: str) -> tuple[str, str, str]:
+    """Return the status, reason and message of a condition."""
     [row] = [each for each in world.status()["conditions"] if each["type"] == kind]
     return row["status"], row["reason"], row["message"]
 
 
-def test_a_pause_in_the_middle_of_a_roll_leaves_everybody_serving(world: World) -> None:
+def test_a_pause_in_the_middle_of_a_roll_leaves_all_members_serving(world: World) -> None:
     with world.scenario("pause in the middle of a roll", graceful=True):
         world.apply(image=world.images.app_next)
         world.wait("a drain", lambda: world.status().get("intents"))
@@ -45,7 +45,9 @@ def test_a_pause_in_the_middle_of_a_roll_leaves_everybody_serving(world: World) 
 
         world.wait("the pause", lambda: world.status().get("phase") == "Paused")
         world.wait("every member to own partitions", all_serve)
-        world.wait("the reason", lambda: "have an older revision" in said(world, "Paused")[2])
+        world.wait(
+            "the reason", lambda: "have an older revision" in condition_of(world, "Paused")[2]
+        )
         world.wait("the end of the drain", lambda: "intents" not in world.status())
         patch(world, paused=False)
 
@@ -55,19 +57,21 @@ def test_a_quota_that_refuses_a_pod_is_in_the_condition(world: World) -> None:
     quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": QUOTA}}
     with world.scenario("scale up against a quota", graceful=True):
         world.kubectl.apply({**quota, "spec": {"hard": hard}})
-        counted = "--for=jsonpath={.status.used.pods}"  # before, the quota is not enforced
+        counted = "--for=jsonpath={.status.used.pods}"  # the quota is not enforced before this
         world.kubectl("wait", f"resourcequota/{QUOTA}", counted)
         world.scale(4)
-        world.wait("the refusal", lambda: said(world, "Degraded")[1] == "FailedCreate")
-        assert "exceeded quota" in said(world, "Degraded")[2]
-        assert said(world, "Ready")[0] == "True"
+        world.wait("the refusal", lambda: condition_of(world, "Degraded")[1] == "FailedCreate")
+        assert "exceeded quota" in condition_of(world, "Degraded")[2]
+        assert condition_of(world, "Ready")[0] == "True"
         world.kubectl("delete", "resourcequota", QUOTA)
 
 
 def test_the_admin_of_a_namespace_installs_an_operator_which_leaves_the_cluster_to_the_first(
     world: World,
 ) -> None:
-    """With the rights of such an admin and no others; the CRD and its roles are there."""
+    """The installation uses only a namespace admin's rights; the CRD and its roles already
+    exist.
+    """
     namespace = world.kubectl.namespace
     account = f"{namespace}:team"
     world.kubectl("create", "serviceaccount", "team")
@@ -87,11 +91,11 @@ def test_the_admin_of_a_namespace_installs_an_operator_which_leaves_the_cluster_
     world.kubectl("apply", admin, "--filename=-", given=listing)
     try:
         world.wait(
-            "the second operator to say so",
+            "the second operator to report the conflict",
             lambda: "AnotherOperator" in world.kubectl("get", "events"),
             deadline_s=90,
         )
-        time.sleep(STILL_S)  # in which two that fight write the StatefulSet a dozen times
+        time.sleep(STILL_S)  # two competing operators would write the StatefulSet a dozen times
         assert generation() == before
         assert world.status()["operator"] == "parti-system/parti-operator"
         second = "--selector=app.kubernetes.io/instance=team"

@@ -1,4 +1,4 @@
-"""The operator or the cluster's objects suffer, and the messages do not notice."""
+"""Messages are unaffected when the operator dies or the cluster's objects are damaged."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ PLACES = {
     "poddisruptionbudget": ("apis/policy/v1", "poddisruptionbudgets"),
     "configmap": ("api/v1", "configmaps"),
 }
-# The children, and what somebody does to them.
+# The child objects, each with a harmful edit.
 CHILDREN: dict[str, Any] = {
     f"statefulset/{NAME}": {"spec": {"template": {"spec": {"terminationGracePeriodSeconds": 1}}}},
-    f"service/{NAME}": {"spec": {"selector": {"app": "somebody-elses"}}},
+    f"service/{NAME}": {"spec": {"selector": {"app": "other"}}},
     f"service/{NAME}-peers": {"spec": {"publishNotReadyAddresses": False}},
     f"poddisruptionbudget/{NAME}": {"spec": {"maxUnavailable": 3}},
     f"configmap/{NAME}-sidecar": {"data": {"sidecar.yaml": "drain_ms: 1"}},
@@ -37,11 +37,11 @@ def _applied(world: World) -> None:
 
 @pytest.fixture(autouse=True)
 def _whole(world: World, _applied: None) -> None:
-    """Whatever the test before has left behind."""
+    """Wait until the cluster has recovered from the previous test."""
     world.wait_whole()
 
 
-def test_another_goes_on_when_the_leading_operator_dies_in_a_scale_down(
+def test_another_operator_continues_a_scale_down_when_the_leader_dies(
     world: World, installation: Installation
 ) -> None:
     world.scale(4)
@@ -51,12 +51,14 @@ def test_another_goes_on_when_the_leading_operator_dies_in_a_scale_down(
         world.scale(3)
         world.wait("the scale-down", lambda: world.status().get("scaling"))
         world.kill_container(installation.pod(leader), _OPERATOR)
-        # The standby, or what the kubelet starts in the pod of the killed one: who comes first.
+        # Either the standby or the restarted container may win.
         world.wait("another one to lead", lambda: installation.holder() not in {"", holder})
     installation.wait_ready()
 
 
-def test_a_roll_goes_on_after_all_operators_died(world: World, installation: Installation) -> None:
+def test_a_roll_continues_after_all_operators_died(
+    world: World, installation: Installation
+) -> None:
     with world.scenario("change of image, both operators killed meanwhile", graceful=True):
         world.apply(image=world.images.app_next)
         world.wait("the roll", lambda: world.status().get("roll"))
@@ -77,7 +79,8 @@ def test_children_that_are_deleted_come_back_at_once(world: World) -> None:
     names = [name for name in CHILDREN if not name.startswith("statefulset")]
     with world.scenario("children deleted", graceful=True):
         world.kubectl("delete", *names, "--wait=false")
-        # kubectl 1.34 watches by name: if the operator is faster, it waits for the successor's end.
+        # kubectl 1.34 watches by name: if the operator is faster, it would wait for the replacement
+        # to be deleted.
         world.kubectl("delete", "statefulset", NAME, "--cascade=orphan", "--wait=false")
         world.wait("the children to go", lambda: not uids() & before)
         world.wait("all children again", lambda: len(uids()) == len(CHILDREN), REPAIRED_S)
@@ -96,13 +99,13 @@ def test_children_that_are_edited_are_repaired_at_once(world: World) -> None:
 
 
 def children(world: World) -> list[dict[str, Any]]:
-    """Those that are there."""
+    """Return the child objects that exist."""
     names = (name.split("/") for name in CHILDREN)
     found = (world.child(*PLACES[kind], name) for kind, name in names)
     return [child for child in found if child is not None]
 
 
-def test_a_cluster_that_is_made_anew_goes_on_with_its_disks(world: World) -> None:
+def test_a_recreated_cluster_resumes_from_its_disks(world: World) -> None:
     before = world.status()["clusterID"]
     with world.scenario("PartiCluster deleted and made again", graceful=False):
         world.kubectl("delete", "particluster", NAME)

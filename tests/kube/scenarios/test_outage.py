@@ -1,7 +1,7 @@
-"""The apiserver is away, and the messages do not notice.
+"""Messages are unaffected while the apiserver is down.
 
-A file of its own, as `make kube` leaves it out: watches and proxies of the nodes are silent for a
-minute after it.
+This is a separate file because `make kube` omits it: the nodes' watches and proxies stall for a
+minute afterwards.
 """
 
 from __future__ import annotations

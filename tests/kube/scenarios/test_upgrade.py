@@ -1,6 +1,6 @@
-"""From the released chart to today's and back, under load: one cluster names its image, one not.
+"""Upgrade from the released chart and roll back, under load, as in docs/upgrades.md.
 
-The page for people is docs/upgrades.md.
+One cluster pins its sidecar image, and one does not.
 """
 
 from __future__ import annotations
@@ -64,8 +64,8 @@ def fleet(
     table: Table,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[Fleet]:
-    """The released operator with both clusters at rest; whatever was installed before is gone."""
-    testbed = cluster.nodes()  # nobody's own cluster is emptied
+    """The released operator with both clusters settled; any previous installation is removed."""
+    testbed = cluster.nodes()  # skips unless on a testbed: never empty a user's cluster
     operator = Installation(cluster.kubectl, api, images)
     was_there = operator.is_there()
     operator.uninstall()
@@ -95,7 +95,7 @@ def fleet(
 
 
 def images_of(world: World) -> set[str]:
-    """Of the sidecars."""
+    """Return the sidecar images of the cluster's pods."""
     specs = (pod["spec"]["initContainers"] for pod in world.pods())
     return {each["image"] for spec in specs for each in spec if each["name"] == SIDECAR}
 
@@ -105,7 +105,7 @@ def uids(world: World) -> set[str]:
 
 
 def bring_to(fleet: Fleet, sidecar: str) -> None:
-    """The release with this sidecar, whichever tests have run before."""
+    """Upgrade or roll back until the unpinned cluster runs this sidecar image."""
     if images_of(fleet.free) == {sidecar}:
         return
     if sidecar == fleet.former:
@@ -116,7 +116,9 @@ def bring_to(fleet: Fleet, sidecar: str) -> None:
     fleet.free.wait_whole()
 
 
-def test_an_upgrade_rolls_who_names_no_image_and_nobody_else(fleet: Fleet, images: Images) -> None:
+def test_an_upgrade_rolls_only_clusters_without_a_pinned_image(
+    fleet: Fleet, images: Images
+) -> None:
     bring_to(fleet, fleet.former)
     before = uids(fleet.pinned)
     with (
@@ -129,17 +131,18 @@ def test_an_upgrade_rolls_who_names_no_image_and_nobody_else(fleet: Fleet, image
         )
     assert uids(fleet.pinned) == before
     fleet.free.wait(
-        "the end of the turn", lambda: condition(fleet.free.resource(), "UpToDate") == "True"
+        "the end of the rollout", lambda: condition(fleet.free.resource(), "UpToDate") == "True"
     )
 
 
 def test_a_sidecar_that_restarts_at_any_moment_of_a_roll_reads_its_own_settings(
     fleet: Fleet, images: Images
 ) -> None:
-    """Once the new settings were read by all, and a majority could fail by them.
+    """Regression test: all restarting sidecars once read the new settings, risking a majority.
 
-    While a pod is replaced and another one's sidecar restarts, two of three are away and nobody
-    leads: messages may fail then, but none may meet two owners, and all come back.
+    While one pod is replaced and another's sidecar restarts, two of three members are down and
+    there is no leader. Messages may fail then, but none may reach two owners, and all members must
+    recover.
     """
     bring_to(fleet, images.sidecar)
     world = fleet.pinned
@@ -204,7 +207,7 @@ def test_no_message_fails_in_an_upgrade_with_a_sidecar_restarted_at_each_step(
 
 
 def roll_with_restarts(world: World, is_rolled: Callable[[], bool]) -> None:
-    """Wait for a roll; at each new step of it, the sidecar of another pod restarts."""
+    """Wait for a rollout, restarting another pod's sidecar at each new step."""
     steps = set[tuple[str, str]]()
 
     def is_over() -> bool:
@@ -222,7 +225,7 @@ def roll_with_restarts(world: World, is_rolled: Callable[[], bool]) -> None:
 
 
 def restart_a_sidecar(world: World, pods: list[Document]) -> None:
-    """One that was restarted least: the kubelet makes a container wait from its second time on."""
+    """Restart the least-restarted sidecar: the kubelet backs off from the second restart on."""
     pod = min(pods, key=lambda each: each["status"]["initContainerStatuses"][0]["restartCount"])
     world.kill_container(pod, SIDECAR, "SIGTERM")
     ended = pod["status"]["initContainerStatuses"][0]["containerID"]

@@ -1,7 +1,7 @@
-"""One PartiCluster under load: what is done to it, what is seen of it, and the judgement.
+"""The harness of the scenarios: one PartiCluster under load, with actions, queries and checks.
 
-A scenario is a block: what is done inside is timed until the cluster is whole again, and every
-message that was sent meanwhile is judged. The load never stops between scenarios.
+A scenario is a `with` block. It is timed until the cluster is healthy again, and every message sent
+meanwhile is checked. The load keeps running between scenarios.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from tests.process.history import Freeze
 from tests.process.recorder import boottime_ns
 
 WHOLE_DEADLINE_S = 120.0
-SETTLED_DEADLINE_S = 45.0  # a message has 30 s
+SETTLED_DEADLINE_S = 45.0  # the message timeout is 30 s
 POLL_S = 0.2
 COPY_EVERY_S = 0.5
 PODS_SELECTOR = f"parti.dev/cluster={NAME}"
@@ -55,23 +55,23 @@ class World:
         self._table = table
         self._ended_at_once: set[str] = set()
 
-    # --- doing
+    # --- actions
 
     def apply(self, image: str = "", **spec: Any) -> None:
-        """Apply the PartiCluster, with this added to its spec, beside the folder of notes."""
+        """Apply the notes claim and the PartiCluster, with `spec` merged into its spec."""
         cluster = parti_cluster(image or self.images.app, spec)
         self.kubectl.apply(notes_claim(), cluster)
 
     def scale(self, replicas: int) -> None:
-        """As people do it: through the scale subresource."""
+        """Scale the cluster through the scale subresource."""
         self.kubectl("scale", f"particluster/{NAME}", f"--replicas={replicas}")
 
     def evict(self, pod: str) -> None:
-        """As node drains do it: refused while the budget is used up."""
+        """Evict a pod as a node drain does; fails while the disruption budget is used up."""
         self.kubectl(*self._eviction(pod), given=_eviction(pod))
 
     def eviction_refused(self, pod: str) -> str:
-        """Why a pod may not be evicted now."""
+        """Attempt an eviction that must be refused, and return the error."""
         return self.kubectl.refused(*self._eviction(pod), given=_eviction(pod))
 
     def _eviction(self, pod: str) -> tuple[str, ...]:
@@ -79,14 +79,14 @@ class World:
         return ("create", "--raw", path, "--filename=-")
 
     def kill_container(self, pod: Document, container: str, signal: str = "SIGKILL") -> None:
-        """A signal to the first process of a container, from outside, as its node would."""
+        """Send a signal to a container's first process, from its node."""
         ident = _container(pod, container)["containerID"].rpartition("//")[2]
         kill = ("ctr", "-n", "k8s.io", "tasks", "kill", "--signal", signal, ident)
         self.cluster.nodes().exec(pod["spec"]["nodeName"], *kill)
 
     @contextmanager
     def frozen(self, node: Node) -> Iterator[None]:
-        """A node stands still for the block, and its workers with it."""
+        """Freeze a node for the block, and record the freeze of its workers."""
         self._copy()
         workers = [
             self.notes.worker(pod) for pod in self._running() if self.node_of(pod) == node.name
@@ -99,51 +99,51 @@ class World:
             node.thaw()
         self.notes.freezes += [Freeze(worker, since_ns, boottime_ns()) for worker in workers]
 
-    # --- seeing
+    # --- queries
 
     def resource(self) -> Document:
-        """The PartiCluster."""
+        """Return the PartiCluster."""
         return self._api.get(self._path("apis/parti.dev/v1alpha1", "particlusters", NAME))
 
     def status(self) -> Document:
-        """Its status."""
+        """Return the PartiCluster's status."""
         found: Document = self.resource().get("status", {})
         return found
 
     def child(self, api: str, plural: str, name: str) -> Document | None:
-        """An object of the namespace."""
+        """Return an object of the namespace, or None."""
         return self._api.find(self._path(api, plural, name))
 
     def pods(self) -> list[Document]:
-        """Its pods, by name."""
+        """Return the cluster's pods, sorted by name."""
         path = f"/api/v1/namespaces/{self.kubectl.namespace}/pods"
         found = self._api.items(path, PODS_SELECTOR)
         return sorted(found, key=lambda pod: str(pod["metadata"]["name"]))
 
     def senders(self) -> list[Document]:
-        """Pods of others that were given a sidecar to send with."""
+        """Return the pods of other workloads that have an injected sender sidecar."""
         path = f"/api/v1/namespaces/{self.kubectl.namespace}/pods"
         return self._api.items(path, f"parti.dev/sender-of={NAME}")
 
     def pod(self, name: str) -> Document:
-        """One pod."""
+        """Return the named pod."""
         return self._api.get(self._path("api/v1", "pods", name))
 
     def uid(self, pod: str) -> str:
-        """Tells a pod from its successor of the same name."""
+        """Return the pod's UID, which distinguishes it from a successor of the same name."""
         return str(self.pod(pod)["metadata"]["uid"])
 
     def claims(self) -> list[str]:
-        """The names of its claims."""
+        """Return the names of the namespace's volume claims."""
         path = f"/api/v1/namespaces/{self.kubectl.namespace}/persistentvolumeclaims"
         return [str(claim["metadata"]["name"]) for claim in self._api.items(path)]
 
     def restarts(self, pod: str, container: str) -> int:
-        """How often a container was started again."""
+        """Return a container's restart count."""
         return int(_container(self.pod(pod), container)["restartCount"])
 
     def processes(self) -> set[str]:
-        """The ids of all containers that run: none is given twice."""
+        """Return the ids of all containers; a restarted container gets a new id."""
         return {
             str(container.get("containerID", ""))
             for pod in self.pods()
@@ -151,17 +151,17 @@ class World:
         }
 
     def node_of(self, pod: str) -> str:
-        """Where a pod runs."""
+        """Return the name of the pod's node."""
         return str(self.pod(pod)["spec"]["nodeName"])
 
     def owners(self, pod: str) -> set[str]:
-        """The members that own partitions, by a pod's table; empty names if some are free."""
+        """Return the owner names in a pod's partition table; "" stands for free partitions."""
         command = ("parti", "partitions", "--output=json")
         said = json.loads(self.kubectl.exec(pod, *command, container=SIDECAR))
         return {str(row["owner_name"] or "") for row in said["partitions"]}
 
     def leader(self) -> str:
-        """The pod of the leader."""
+        """Return the name of the leader's pod."""
         return str(self.status().get("leader", ""))
 
     def _path(self, api: str, plural: str, name: str) -> str:
@@ -170,15 +170,15 @@ class World:
     # --- waiting
 
     def wait_whole(self, deadline_s: float = WHOLE_DEADLINE_S) -> None:
-        """Until all that the spec asks for is there and nothing moves."""
+        """Wait until the cluster matches its spec and no partition is moving."""
         wait_for(lambda: not self._lacks(), deadline_s, "the cluster to be whole", seen=self.said)
 
     def wait(self, what: str, condition: Callable[[], Any], deadline_s: float = 60.0) -> None:
-        """Until a condition holds."""
+        """Wait until a condition holds; on timeout, fail with the cluster's state."""
         wait_for(condition, deadline_s, what, poll_s=POLL_S, seen=self.said)
 
     def wait_replaced(self, pod: str, before: str) -> None:
-        """Until a pod has a successor of its name."""
+        """Wait until the pod exists with a UID other than `before`."""
         path = self._path("api/v1", "pods", pod)
 
         def replaced() -> bool:
@@ -188,13 +188,13 @@ class World:
         self.wait(f"a successor of {pod}", replaced)
 
     def wait_owned_without(self, node: str) -> None:
-        """Until members on other nodes own all partitions."""
+        """Wait until members on other nodes own all partitions."""
         others = {pod for pod in self._running() if self.node_of(pod) != node}
         asked = min(others)
         self.wait(f"others than {node} to own all", lambda: self.owners(asked) <= others)
 
     def _lacks(self) -> str:
-        """What is missing, in a word; empty if the cluster is whole."""
+        """Return the first unmet requirement, or "" if the cluster is healthy."""
         try:
             resource, pods = self.resource(), self.pods()
         except TestbedError as error:
@@ -202,7 +202,7 @@ class World:
         return lacks(resource, pods)
 
     def said(self) -> str:
-        """What one sees of it now."""
+        """Return the cluster's status, conditions and pods, for a failure report."""
         try:
             resource = self.resource()
             shown = {key: resource.get("status", {}).get(key) for key in _SHOWN}
@@ -215,13 +215,13 @@ class World:
         except TestbedError as error:
             return str(error)
 
-    # --- judging
+    # --- checking
 
     @contextmanager
     def scenario(self, title: str, *, graceful: bool) -> Iterator[None]:
-        """A block that leaves the cluster whole; then its messages are judged.
+        """Run the block, wait until the cluster is healthy, and check the messages sent meanwhile.
 
-        No message may have two owners, and where it is graceful none may fail.
+        No partition may have two owners. If `graceful`, no message may fail either.
         """
         begun_ns, begun_s = boottime_ns(), time.monotonic()
         yield
@@ -248,7 +248,7 @@ class World:
             assert not unsettled, f"ended before all they had sent was settled: {unsettled}"
 
     def _wait_served(self) -> None:
-        """Until every load has sent from now on with success: a status may be of the past."""
+        """Wait until every sender has a new acknowledged message, since the status may be stale."""
         since_ns = boottime_ns()
 
         def unserved() -> list[str]:
@@ -272,7 +272,7 @@ class World:
         return self.notes.part(begun_ns, ended_ns)
 
     def _new_unsettled(self) -> set[str]:
-        """Senders of pods that are gone, whose last messages nobody knows the outcome of."""
+        """Return the senders that exited with unsettled messages since the last call."""
         ended = self.notes.ended_at_once(map(self.notes.sender, self._running()))
         new = ended - self._ended_at_once
         self._ended_at_once |= new
@@ -282,7 +282,7 @@ class World:
         return [str(pod["metadata"]["name"]) for pod in (*self.pods(), *self.senders())]
 
     def _copy(self) -> None:
-        """Through any pod: all see one folder, and a pod may be on a node that just came back."""
+        """Copy the notes through the first pod that works: a pod's node may just have restarted."""
         failure = TestbedError("there is no pod to read the notes through")
         for pod in self._running():
             try:
@@ -292,7 +292,7 @@ class World:
         raise failure
 
     def _copy_settled(self, until_ns: int) -> None:
-        """Copy until every load that runs has noted what became of all it sent until then."""
+        """Copy until every running sender has the outcome of all messages sent until `until_ns`."""
         pods = self._running()
 
         def unsettled() -> list[str]:
@@ -314,18 +314,18 @@ class World:
 
 
 def is_ending(pod: Document) -> bool:
-    """Whether somebody has deleted it."""
+    """Return whether the pod is terminating."""
     return "deletionTimestamp" in pod["metadata"]
 
 
 def _container(pod: Document, name: str) -> Document:
-    """The state of a container."""
+    """Return the status of the named container."""
     [found] = [each for each in _containers(pod) if each["name"] == name]
     return found
 
 
 def _containers(pod: Document) -> list[Document]:
-    """The states of its containers; the sidecar is an init container."""
+    """Return the statuses of all containers, including the sidecar, an init container."""
     status = pod["status"]
     return [*status.get("initContainerStatuses", []), *status.get("containerStatuses", [])]
 
@@ -339,7 +339,7 @@ _SHOWN = ("phase", "ready", "leader", "members", "partitions", "scaling", "roll"
 
 
 def lacks(resource: Mapping[str, Any], pods: list[Document]) -> str:
-    """What keeps a PartiCluster from being whole and at rest; empty if nothing does."""
+    """Return the first unmet requirement for a healthy, settled PartiCluster, or ""."""
     want, generation = resource["spec"]["replicas"], resource["metadata"]["generation"]
     status = resource.get("status", {})
     partitions = status.get("partitions", {})

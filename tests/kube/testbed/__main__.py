@@ -1,4 +1,4 @@
-"""The testbed by hand: `python -m tests.kube.testbed --help`."""
+"""The testbed's command line: `python -m tests.kube.testbed --help`."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ FAULTS = ("kill", "start", "freeze", "thaw", "cut", "heal")
 def main(context: click.Context, workdir: Path | None) -> None:
     """Run a real Kubernetes of several nodes on this machine, without Docker (as root).
 
-    Every node is a process tree in namespaces of its own, with containerd, kubelet and kube-proxy.
-    Nothing but one port of 127.0.0.1 leads in. `down` removes everything that `up` made.
+    Every node is a process tree in its own namespaces, with containerd, kubelet and kube-proxy. The
+    only way in is one port on 127.0.0.1. `down` removes everything that `up` created.
     """
     context.obj = Testbed(workdir or layout.cache_folder() / "cluster", kept=True)
 
@@ -46,7 +46,7 @@ def build() -> None:
 @click.option("--port", type=click.IntRange(1, 65535), default=None, help="[any free one]")
 @click.pass_obj
 def up(testbed: Testbed, nodes: int | None, port: int | None) -> None:
-    """Start the cluster, or what of it does not run (10 s once built)."""
+    """Start the cluster, or its stopped parts (10 s once built)."""
     testbed.up(nodes or 0, port or 0)
     click.echo(f"export KUBECONFIG={testbed.kubeconfig}")
     click.echo(f"export PATH={programs.programs_folder()}:$PATH")
@@ -75,7 +75,7 @@ def image(testbed: Testbed, path: Path, name: str, target: str) -> None:
 @main.command()
 @click.pass_obj
 def status(testbed: Testbed) -> None:
-    """Show what runs, and the memory it takes."""
+    """Show the running machines and their memory use."""
     state = testbed.status()
     if state is None:
         click.echo(f"no cluster in {testbed.workdir}")
@@ -96,7 +96,7 @@ def status(testbed: Testbed) -> None:
 @click.argument("fault", type=click.Choice(FAULTS))
 @click.pass_obj
 def node(testbed: Testbed, name: str, fault: str) -> None:
-    """Break or mend a node: power, processor, cable."""
+    """Inject or undo a node fault: power loss, freeze or network cut."""
     getattr(testbed.node(name), fault)()
 
 
@@ -125,19 +125,19 @@ def execute(testbed: Testbed, machine: str, command: tuple[str, ...]) -> None:
 @click.option("--keep", is_flag=True, help="Keep data and logs: `up` is then a power cut.")
 @click.pass_obj
 def down(testbed: Testbed, *, keep: bool) -> None:
-    """Stop the cluster and remove what it made."""
+    """Stop the cluster and remove its files."""
     testbed.down(keep=keep)
 
 
 def memory_mib(pids: set[int]) -> dict[str, int]:
-    """Memory by program, shared pages counted in parts."""
+    """Return the proportional set size of the processes in MiB, by program name."""
     total: dict[str, int] = {}
     for pid in pids:
         try:
             name = Path(f"/proc/{pid}/comm").read_text().strip()
             lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
         except OSError:
-            continue  # it has just ended
+            continue  # it has just exited
         pss = next((int(line.split()[1]) for line in lines if line.startswith("Pss:")), 0)
         total[name] = total.get(name, 0) + pss
     return {name: kib // 1024 for name, kib in sorted(total.items())}

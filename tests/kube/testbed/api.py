@@ -1,4 +1,4 @@
-"""Plain calls to the apiserver with the administrator's certificate, as little as needed here."""
+"""A minimal apiserver client that uses the administrator's certificate."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ STORAGE_SHARED, STORAGE_LOCAL = "standard", "node-local"
 
 
 class Api:
-    """The apiserver, on this side of a port of 127.0.0.1."""
+    """A client of the apiserver at a port of 127.0.0.1."""
 
     def __init__(self, certificates: Path, port: int) -> None:
         self._port = port
@@ -29,7 +29,7 @@ class Api:
         self._context.load_cert_chain(certificates / "admin.crt", certificates / "admin.key")
 
     def call(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
-        """One request; the status and the answer, decoded if it is an object."""
+        """Send a request; return the status and the body, parsed if it is a JSON object."""
         with self._connected() as connection:
             payload = None if body is None else json.dumps(body)
             connection.request(method, path, payload, {"Content-Type": "application/json"})
@@ -46,13 +46,13 @@ class Api:
         )
 
     def ready(self) -> bool:
-        """Whether it serves, all its parts included."""
+        """Return whether the apiserver's /readyz succeeds."""
         with contextlib.suppress(OSError, http.client.HTTPException):
             return self.call("GET", "/readyz")[0] == 200
         return False
 
     def items(self, path: str) -> list[dict[str, Any]]:
-        """The objects below a path."""
+        """Return the items of the list at `path`."""
         status, answer = self.call("GET", path)
         if status != 200:
             raise TestbedError(f"listing {path}: {answer}")
@@ -60,13 +60,13 @@ class Api:
         return found
 
     def create(self, path: str, body: dict[str, Any]) -> None:
-        """Make an object unless it is there."""
+        """Create an object unless it already exists."""
         status, answer = self.call("POST", path, body)
         if status not in _MADE and status != _EXISTS:
             raise TestbedError(f"making {body['kind']} {body['metadata']['name']}: {answer}")
 
     def node_ready(self, name: str) -> bool:
-        """Whether the control plane counts a node as ready."""
+        """Return whether the node's Ready condition is True."""
         with contextlib.suppress(OSError, http.client.HTTPException):
             status, answer = self.call("GET", f"/api/v1/nodes/{name}")
             return status == 200 and condition(answer, "Ready") == "True"
@@ -74,7 +74,7 @@ class Api:
 
 
 class PollingApi(Api):
-    """One connection for all calls, until one fails: a new one costs far more than a call."""
+    """A client that reuses one connection until it fails: connecting costs far more than a call."""
 
     def __init__(self, certificates: Path, port: int) -> None:
         super().__init__(certificates, port)
@@ -85,18 +85,18 @@ class PollingApi(Api):
         try:
             yield self._kept
         except BaseException:
-            self._kept.close()  # the next call connects anew
+            self._kept.close()  # the next call reconnects
             raise
 
 
 def condition(document: dict[str, Any], kind: str) -> str:
-    """The status of one condition of an object: True, False, Unknown, or nothing."""
+    """Return the status of an object's condition: "True", "False", "Unknown", or "" if absent."""
     conditions = document.get("status", {}).get("conditions") or []
     return next((str(c["status"]) for c in conditions if c["type"] == kind), "")
 
 
 def first_objects() -> list[tuple[str, dict[str, Any]]]:
-    """What a bare apiserver lacks: rights for DNS, and storage classes."""
+    """Return the objects that a new cluster needs: RBAC for DNS, and storage classes."""
     group = "rbac.authorization.k8s.io"
     verbs = ["list", "watch"]
     role = {
@@ -130,8 +130,10 @@ def first_objects() -> list[tuple[str, dict[str, Any]]]:
 
 
 def _storage_class(name: str, *, default: bool) -> dict[str, Any]:
-    """A volume that any node may mount exists before its pods: whoever waits for the first of
-    them is put on that one's node, as are all who share the volume.
+    """Return a storage class.
+
+    Shared volumes bind immediately. With WaitForFirstConsumer, all pods that share a volume would
+    be scheduled on the first pod's node.
     """
     note = {"storageclass.kubernetes.io/is-default-class": str(default).lower()}
     return {

@@ -1,8 +1,7 @@
-"""Images from a real Dockerfile, without a daemon, a registry or a container engine's service.
+"""Build images from a real Dockerfile, without a daemon or a registry.
 
-buildah has a store of its own in the cache folder, so the host's images stay untouched and layers
-are kept between runs. What a Dockerfile calls `python:3.11-slim` is made once with debootstrap:
-no registry is asked for it.
+buildah uses its own store in the cache folder, so the host's images stay untouched and layers are
+kept between runs. A stand-in for `python:3.11-slim` is created once with debootstrap.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ _CA_BUNDLE = "etc/ssl/certs/ca-certificates.crt"
 _BASE_NAME = re.compile(r"python:3\.11-slim(?:-bookworm)?")
 _FROM = re.compile(r"^FROM\s+(?:--\S+\s+)*(\S+)", re.IGNORECASE | re.MULTILINE)
 _STAGE = re.compile(r"^FROM\s+.*\s+AS\s+(\S+)\s*$", re.IGNORECASE | re.MULTILINE)
-# Made anew where apt or Python needs them; nothing in a running container does.
+# apt or Python recreates these when needed; a running container needs none of them.
 _EMPTIED = (
     "var/cache/apt",
     "var/cache/apt/archives/partial",
@@ -42,16 +41,16 @@ _EMPTIED = (
     "usr/share/locale",
     "usr/share/man",
 )
-# Named by what it is made of: another recipe makes another one.
+# The tag is a hash of the recipe, so a changed recipe builds a new image.
 _RECIPE = hashlib.sha256(repr((_SUITE, _PACKAGES, _EMPTIED)).encode()).hexdigest()
 BASE_IMAGE = f"localhost/{PREFIX}-python:3.11-{_RECIPE[:12]}"
 
 
 def bases(dockerfile: str) -> list[str]:
-    """What a Dockerfile builds on, its own stages and the empty image left out.
+    """Return the external base images of a Dockerfile.
 
-    Only images the stand-in can pass for are taken, and our own, which were built here before;
-    anything else would need a registry.
+    Raises TestbedError for any image other than the Python stand-in and those built here, because
+    it would need a registry.
     """
     arguments = dict(re.findall(r"^ARG\s+(\w+)=(\S+)", dockerfile, re.MULTILINE))
     named = [_filled(name, arguments) for name in _FROM.findall(dockerfile)]
@@ -90,7 +89,7 @@ def build(folder: Path, target: str, name: str, dockerfile: Path | None = None) 
         options = ["--pull-never", "--format", "docker", "--layers", "--network", "host"]
         options += ["--file", str(dockerfile), "--tag", name]
         options += ["--target", target] if target else []
-        if "ARG COMPILE" in dockerfile.read_text():  # it takes minutes, so tests have to ask
+        if "ARG COMPILE" in dockerfile.read_text():  # compiling takes minutes, so it is opt-in
             options += ["--build-arg", f"COMPILE={os.environ.get('PARTI_COMPILE') or 0}"]
         try:
             _buildah("build", *options, folder, deadline_s=BUILD_DEADLINE_S)
@@ -104,18 +103,18 @@ def tag(name: str, *more: str) -> None:
 
 
 def _prune() -> None:
-    """Forget the layers of old builds once there are many; the next build is then a cold one."""
+    """Remove the layers of old builds once there are many; the next build is then a cold one."""
     if len(_buildah("images", "--all", "--quiet").split()) > LAYERS_MAX:
         say("removing layers of old builds")
         _buildah("rmi", "--prune", deadline_s=BUILD_DEADLINE_S)
 
 
 def export(names: Sequence[str], folder: Path) -> Path:
-    """Put images into one docker archive; layers they share are in it once.
+    """Write the images to one docker archive, with shared layers stored once; return its path.
 
-    By way of plain folders, for `oci:` compresses layers whatever it is told, and every node would
-    have to undo it. An image that another one builds on is in that one but for its settings: no
-    layer of it is read twice.
+    Layers are exported through `dir:`, because `oci:` always compresses them and every node would
+    have to decompress. An image whose layers were all exported with another image contributes only
+    its config.
     """
     content = folder / "content"
     content.mkdir()
@@ -138,7 +137,7 @@ def export(names: Sequence[str], folder: Path) -> Path:
 
 
 def _tags_by_image(names: Sequence[str]) -> list[list[str]]:
-    """An image may have several names, and is in the archive once."""
+    """Group the names by image, so that an image with several names is archived once."""
     lines = _buildah("images", "--format", "{{.Name}}:{{.Tag}} {{.ID}}").splitlines()
     ids = dict(line.split() for line in lines)
     found: dict[str, list[str]] = {}
@@ -148,19 +147,19 @@ def _tags_by_image(names: Sequence[str]) -> list[list[str]]:
 
 
 def _most_layers_first(images: Sequence[list[str]]) -> list[tuple[list[str], str]]:
-    """Images, by their tags, with their settings as they were built."""
+    """Return (tags, config) for each image, those with the most layers first."""
     form = ["--type", "image", "--format", "{{.Config}}"]
     found = [(tags, _buildah("inspect", *form, tags[0]).removesuffix("\n")) for tags in images]
     return sorted(found, key=lambda image: len(_layers(image[1])), reverse=True)
 
 
 def _layers(config: str) -> list[str]:
-    """The names of an image's layers: what they are called uncompressed."""
+    """Return the digests of an image's uncompressed layers."""
     return [name.removeprefix("sha256:") for name in json.loads(config)["rootfs"]["diff_ids"]]
 
 
 def _ensure_base(names: Sequence[str]) -> None:
-    """Have the stand-in in the store, under the names a Dockerfile uses."""
+    """Build the stand-in base image if needed, and tag it with the names that a Dockerfile uses."""
     if not names:
         return
     if BASE_IMAGE not in _buildah("images", "--format", "{{.Name}}:{{.Tag}}").split():
@@ -185,7 +184,7 @@ def _make_base() -> None:
 
 
 def _fill_base(rootfs: Path) -> None:
-    """Debian's Python 3.11 laid out as the official python:3.11-slim image is.
+    """Install Debian's Python 3.11 with the layout of the official python:3.11-slim image.
 
     That image has Python below /usr/local and installs into its site-packages. A virtual
     environment *at* /usr/local gives the same paths.
@@ -196,14 +195,14 @@ def _fill_base(rootfs: Path) -> None:
     for part in _EMPTIED:
         shutil.rmtree(rootfs / part, ignore_errors=True)
         (rootfs / part).mkdir(parents=True)
-    # A RUN step meets the same certificates, and the same package index, as pip on the host.
+    # RUN steps use the same certificates and package index as pip on the host.
     bundle = os.environ.get("PIP_CERT", f"/{_CA_BUNDLE}")
     shutil.copyfile(bundle, rootfs / _CA_BUNDLE)
     (rootfs / "etc" / "pip.conf").write_text(pip_settings(os.environ))
 
 
 def pip_settings(environment: Mapping[str, str]) -> str:
-    """pip's settings inside the base image."""
+    """Return the pip.conf of the base image."""
     lines = ["[global]", f"cert = /{_CA_BUNDLE}"]
     if index := environment.get("PIP_INDEX_URL"):
         lines.append(f"index_url = {index}")
@@ -211,7 +210,7 @@ def pip_settings(environment: Mapping[str, str]) -> str:
 
 
 def _mirror() -> list[str]:
-    """The mirror that apt uses here, so that no host is named; else debootstrap's own."""
+    """Return the mirror that apt uses on this host, or [] for debootstrap's default."""
     if not shutil.which("apt-get"):
         return []
     form = ["--format", "$(CODENAME) $(REPO_URI)", "Created-By: Packages"]

@@ -31,7 +31,7 @@ _HUB_USERS = ("controller-manager", "scheduler", "coredns")
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """What a certificate says; with addresses it also serves."""
+    """The contents of a certificate. With addresses, it is also a server certificate."""
 
     file: str
     user: str
@@ -66,12 +66,12 @@ CONTROL_PLANE = (
 
 
 def node_certificate(node: Machine) -> Certificate:
-    """A kubelet's certificate, as client and as server."""
+    """Return a kubelet's client and server certificate."""
     return Certificate(node.name, f"system:node:{node.name}", "system:nodes", (node.name, node.ip))
 
 
 def authority_arguments(folder: Path, name: str) -> list[str]:
-    """The command that makes an authority."""
+    """Return the openssl command that creates a CA."""
     return [
         *("openssl", "req", "-x509", *_NEW_KEY),
         *("-subj", f"/CN={PREFIX}-{name}"),
@@ -81,7 +81,7 @@ def authority_arguments(folder: Path, name: str) -> list[str]:
 
 
 def certificate_arguments(folder: Path, certificate: Certificate) -> list[str]:
-    """The command that makes a key and its certificate."""
+    """Return the openssl command that creates a key and its certificate."""
     file, authority = certificate.file, certificate.authority
     usage = "extendedKeyUsage=clientAuth" + (",serverAuth" if certificate.addresses else "")
     arguments = [
@@ -108,7 +108,7 @@ def _alternative(address: str) -> str:
 
 
 def make_all(state: ClusterState) -> None:
-    """Make what is missing of a cluster's keys, certificates and kubeconfigs."""
+    """Create the cluster's missing keys and certificates, and write its kubeconfigs."""
     folder = state.folders.certificates
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     for name in (CA, FRONT_CA):
@@ -122,7 +122,7 @@ def make_all(state: ClusterState) -> None:
 
 
 def _make_token_keys(folder: Path) -> None:
-    """Service account tokens are signed with a bare key pair, not with a certificate."""
+    """Create the bare key pair that signs service account tokens."""
     private, public = folder / "sa.key", folder / "sa.pub"
     if not public.exists():
         kind = ["-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"]
@@ -150,7 +150,7 @@ def _kubeconfig_of(state: ClusterState, user: str, server: str) -> str:
 
 
 def kubeconfig(user: str, server: str, keys: Mapping[str, bytes]) -> str:
-    """JSON is YAML, and the keys inside make the file work wherever it is copied."""
+    """Return a kubeconfig as JSON, with the keys inline so that it works wherever it is copied."""
     inline = {name: base64.b64encode(content).decode() for name, content in keys.items()}
     cluster = {"server": server, "certificate-authority-data": inline["ca"]}
     credentials = {

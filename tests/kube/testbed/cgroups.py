@@ -1,8 +1,7 @@
-"""Control groups of machines, in the first version (a tree per controller) and the second (one).
+"""The machines' control groups, for cgroups v1 (a tree per controller) and v2 (one tree).
 
-`/<cluster>/<machine>/system` holds a machine's daemons, `/<cluster>/<machine>/kubepods` its pods,
-so one write freezes or counts a whole machine. First version: proven. Second version: the paths
-are there, no such host was at hand.
+`/<cluster>/<machine>/system` holds a machine's daemons and `/<cluster>/<machine>/kubepods` its
+pods, so one write freezes a whole machine. The v2 code has not been tested on a real host.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ REMOVE_DEADLINE_S = 10.0
 
 
 def hierarchies(mountinfo: str, *, unified: bool) -> list[Path]:
-    """The mounted trees: the only one of version 2, or one for each controller of version 1."""
+    """Return the mounted cgroup trees: one for v2, or one per controller for v1."""
     if unified:
         return [_ROOT]
     lines = [line.split(" - ") for line in mountinfo.splitlines()]
@@ -29,7 +28,7 @@ def hierarchies(mountinfo: str, *, unified: bool) -> list[Path]:
 
 
 def mounted() -> list[Path]:
-    """The trees of this host."""
+    """Return the cgroup trees of this host."""
     unified = (_ROOT / "cgroup.controllers").exists()
     roots = hierarchies(Path("/proc/self/mountinfo").read_text(), unified=unified)
     if not roots:
@@ -38,7 +37,7 @@ def mounted() -> list[Path]:
 
 
 def writable() -> bool:
-    """Whether groups can be made here; in many containers the trees are read-only."""
+    """Return whether cgroups can be created; in many containers the trees are read-only."""
     try:
         return all(os.access(root, os.W_OK) for root in mounted())
     except TestbedError:
@@ -46,7 +45,7 @@ def writable() -> bool:
 
 
 def make(group: str) -> None:
-    """Make a group everywhere: the kubelet refuses a root that one hierarchy lacks."""
+    """Create a group in every tree: the kubelet refuses a root that one hierarchy lacks."""
     for root in mounted():
         here = root
         for part in group.split("/"):
@@ -57,7 +56,7 @@ def make(group: str) -> None:
 
 
 def _fill_cpuset(parent: Path, group: Path) -> None:
-    """Take over the parent's processors: a new group has none and so takes no process."""
+    """Copy the parent's CPUs and memory nodes: a new cpuset has none and accepts no process."""
     for name in ("cpuset.cpus", "cpuset.mems"):
         if not (group / name).read_text().strip():
             (group / name).write_text((parent / name).read_text())
@@ -71,7 +70,7 @@ def join(group: str) -> None:
 
 
 def members(group: str) -> set[int]:
-    """The processes in a group and below it."""
+    """Return the pids in a group and its subgroups."""
     pids: set[int] = set()
     for root in mounted():
         for listing in (root / group).rglob("cgroup.procs"):
@@ -82,7 +81,7 @@ def members(group: str) -> set[int]:
 
 def remove(group: str) -> None:
     """Remove an empty group with all below it; the kernel may need a moment."""
-    # runc adds its groups to the second version's tree that hosts mount beside the first's.
+    # runc also adds its groups to the v2 tree that hosts mount beside the v1 trees.
     tops = [root / group for root in [*mounted(), _ROOT / "unified"]]
     end = time.monotonic() + REMOVE_DEADLINE_S
     while left := [top for top in tops if not _removed(top)]:
@@ -110,7 +109,7 @@ def freeze(group: str, *, frozen: bool) -> None:
 
 
 def is_frozen(group: str) -> bool:
-    """Whether every process of a group has stopped."""
+    """Return whether every process of a group is frozen."""
     first, second = _ROOT / "freezer" / group / "freezer.state", _ROOT / group / "cgroup.events"
     if first.exists():
         return first.read_text().strip() == "FROZEN"

@@ -1,4 +1,4 @@
-"""Running programs and waiting for conditions, each with a deadline and a telling error."""
+"""Run programs and wait for conditions, with deadlines and informative errors."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ TAIL_CHARACTERS = 2000
 
 
 class TestbedError(Exception):
-    """A failure the reader can act on; the message says how."""
+    """A testbed failure, with a message for the user."""
 
-    __test__: ClassVar[bool] = False  # the name makes pytest look
+    __test__: ClassVar[bool] = False  # the name would make pytest collect it
 
 
 def say(text: str) -> None:
-    """Tell a person how far we are."""
+    """Print a progress message to stderr."""
     sys.stderr.write(f"testbed: {text}\n")
     sys.stderr.flush()
 
 
 def tail(path: Path) -> str:
-    """The end of a log, for an error's message."""
+    """Return the end of a log, for an error message."""
     try:
         return path.read_text(errors="replace")[-TAIL_CHARACTERS:]
     except OSError as error:
@@ -45,13 +45,13 @@ def run(
     environment: Mapping[str, str] | None = None,
     folder: Path | None = None,
 ) -> str:
-    """Run a program to its end and return its output, or say what it said."""
+    """Run a program and return its stdout. Raises TestbedError with its output if it fails."""
     words = [str(argument) for argument in arguments]
     try:
         done = subprocess.run(
             words,
             capture_output=True,
-            # A program gets what it is given, or a file, or nothing; never our terminal.
+            # stdin is the given text, a file or /dev/null, but never our terminal.
             input=None if given is None else given.encode(),
             stdin=None if given is not None else stdin or subprocess.DEVNULL,
             timeout=deadline_s,
@@ -62,20 +62,20 @@ def run(
     except OSError as error:
         raise TestbedError(f"`{words[0]}` cannot be run: {error}") from None
     except subprocess.TimeoutExpired as error:
-        said = _end(error.stderr or error.stdout)
-        raise TestbedError(f"`{' '.join(words)}` took over {deadline_s:.0f} s:\n{said}") from None
+        output = _end(error.stderr or error.stdout)
+        raise TestbedError(f"`{' '.join(words)}` took over {deadline_s:.0f} s:\n{output}") from None
     if done.returncode:
-        said = _end(done.stderr or done.stdout)
-        raise TestbedError(f"`{' '.join(words)}` ended with {done.returncode}:\n{said}")
+        output = _end(done.stderr or done.stdout)
+        raise TestbedError(f"`{' '.join(words)}` ended with {done.returncode}:\n{output}")
     return done.stdout.decode(errors="replace")
 
 
-def _end(said: bytes | None) -> str:
-    return (said or b"").decode(errors="replace")[-TAIL_CHARACTERS:]
+def _end(output: bytes | None) -> str:
+    return (output or b"").decode(errors="replace")[-TAIL_CHARACTERS:]
 
 
 def succeeds(arguments: Sequence[str | Path]) -> bool:
-    """Whether a program ends well within the deadline."""
+    """Return whether a program exits with 0 within the deadline."""
     try:
         run(arguments)
     except TestbedError:
@@ -91,9 +91,9 @@ def wait_for(
     poll_s: float = POLL_S,
     seen: Callable[[], str] | None = None,
 ) -> Seen:
-    """Ask until the answer is true, and return it; the error names what never came.
+    """Poll `condition` until its result is truthy, and return that result.
 
-    `seen` tells what there was instead, for the error's message.
+    On timeout, raise an error that names `what` and includes the text from `seen`.
     """
     end = time.monotonic() + deadline_s
     while True:

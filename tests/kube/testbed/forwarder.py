@@ -1,7 +1,7 @@
-"""Carries connections from the host's 127.0.0.1 to the hub's apiserver.
+"""Forward connections from the host's 127.0.0.1 to the hub's apiserver.
 
-A socket belongs to the network namespace it was made in: the listener is made in the host's, then
-the process moves to the hub's and dials from there.
+A socket belongs to the network namespace in which it was created. The listener is created in the
+host's; the process then enters the hub's and dials from there.
 
     python -m tests.kube.testbed.forwarder PORT PID-OF-THE-HUB
 """
@@ -33,7 +33,7 @@ _children: dict[int, subprocess.Popen[bytes]] = {}
 
 
 def free_port() -> int:
-    """A port that nobody listens on."""
+    """Return a free TCP port."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return int(probe.getsockname()[1])
@@ -67,7 +67,7 @@ def start(state: ClusterState) -> None:
 
 
 def stop(state: ClusterState) -> None:
-    """End the cluster's forwarder, if it runs."""
+    """Kill the cluster's forwarder, if it runs."""
     name = state.forwarder
     if name is None:
         return
@@ -111,7 +111,7 @@ async def _serve(listener: socket.socket) -> None:
 
 
 def main(port: int, pid: int) -> None:
-    """Listen here, dial there."""
+    """Listen on the host's `port` and forward into the network namespace of `pid`."""
     listener = socket.create_server(("127.0.0.1", port), backlog=_BACKLOG)
     _enter_network(pid)
     asyncio.run(_serve(listener))

@@ -1,4 +1,4 @@
-"""What this host must have and be: root, namespaces, distribution packages, kernel settings."""
+"""The testbed's requirements of the host: root, namespaces, packages and kernel settings."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ LOCK_POLL_S = 5.0
 _LOCKED = re.compile(r"Could not get lock|Unable to (acquire|lock)")
 INOTIFY_INSTANCES = 1024
 _DEBIAN_KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
-# A machine has a /var and a /run of its own, so nothing it reads may lie there.
+# A machine mounts its own /var and /run, which hides the host's files there.
 _HIDDEN = (Path("/var"), Path("/run"))
 _NAMESPACES = ("--mount", "--net", "--pid", "--fork", "--uts", "--ipc")
-# What a machine does first, tried in namespaces that end with it.
+# A machine's first mounts, tried in throwaway namespaces.
 _PROBE = """
 mount -t tmpfs tmpfs /mnt
 mkdir /mnt/lower /mnt/upper /mnt/work /mnt/merged
@@ -46,7 +46,7 @@ TOUCHED_SETTINGS = (
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """A program or file, and the distribution's package that brings it."""
+    """A required program or file, and the distribution package that provides it."""
 
     what: str
     package: str
@@ -70,7 +70,7 @@ NEEDS = (
 
 
 def cni_folder() -> Path | None:
-    """Where the distribution keeps the programs that wire pods."""
+    """Return the folder of the CNI plugins, or None."""
     return next((folder for folder in CNI_FOLDERS if (folder / "ptp").exists()), None)
 
 
@@ -81,17 +81,17 @@ def _present(what: str) -> bool:
 
 
 def missing_packages(present: Callable[[str], bool] = _present) -> list[str]:
-    """The packages to install."""
+    """Return the required packages that are not installed."""
     return sorted({need.package for need in NEEDS if not present(need.what)})
 
 
 def hidden(paths: Iterable[Path]) -> list[Path]:
-    """Which of these paths a machine would not see."""
+    """Return the paths that a machine would not see."""
     return [path for path in paths if any(path.is_relative_to(top) for top in _HIDDEN)]
 
 
 def obstacle() -> str:
-    """Why no testbed can run here, in one line; nothing if one can."""
+    """Return the reason why no testbed can run on this host, or "" if one can."""
     if platform.system() != "Linux":
         return f"the testbed needs Linux, this is {platform.system()}"
     if os.geteuid():
@@ -110,7 +110,7 @@ def obstacle() -> str:
 
 
 def check(workdir: Path) -> None:
-    """Refuse a host or a work folder that cannot do."""
+    """Raise TestbedError if the host or the work folder is unsuitable."""
     if reason := obstacle():
         raise TestbedError(reason)
     if hidden([workdir]):
@@ -132,10 +132,10 @@ def install_packages() -> None:
 
 
 def apt_get(*arguments: str, wait_s: float = LOCK_DEADLINE_S, poll_s: float = LOCK_POLL_S) -> None:
-    """Run it, and wait while somebody else does: each machine upgrades itself at some moment."""
+    """Run apt-get, retrying while another process, such as an automatic upgrade, holds its lock."""
     quiet = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
     end = time.monotonic() + wait_s
-    told = False
+    announced = False
     while True:
         try:
             run(["apt-get", *arguments], environment=quiet, deadline_s=INSTALL_DEADLINE_S)
@@ -144,9 +144,9 @@ def apt_get(*arguments: str, wait_s: float = LOCK_DEADLINE_S, poll_s: float = LO
                 raise
         else:
             return
-        if not told:
+        if not announced:
             say(f"another program holds the lock of apt; waiting up to {wait_s / 60:.0f} min")
-        told = True
+        announced = True
         time.sleep(poll_s)
 
 
@@ -155,7 +155,9 @@ def _settings_note() -> Path:
 
 
 def prepare_settings() -> None:
-    """Note the host's kernel settings before a kubelet changes them, and raise one."""
+    """Save the host's kernel settings before a kubelet changes them, and raise the inotify
+    limit.
+    """
     note = _settings_note()
     if not note.exists():
         note.parent.mkdir(parents=True, exist_ok=True)
@@ -163,7 +165,7 @@ def prepare_settings() -> None:
         fresh = note.with_suffix(".new")
         fresh.write_text(json.dumps(found))
         fresh.replace(note)
-    # Each kubelet and containerd holds dozens; the usual 128 ends at the second node.
+    # Each kubelet and containerd uses dozens; the usual 128 runs out at the second node.
     limit = Path("/proc/sys", _INOTIFY)
     limit.write_text(str(max(INOTIFY_INSTANCES, int(limit.read_text()))))
 

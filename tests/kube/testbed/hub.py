@@ -18,8 +18,8 @@ from tests.kube.testbed.state import ClusterState
 
 APISERVER = "kube-apiserver"
 _ETCD = "http://127.0.0.1"
-# Not just an open port: before the built-in roles are written, the controller manager is refused
-# its first requests and ends.
+# An open port is not enough: until the built-in roles exist, the controller manager's first
+# requests are refused and it exits.
 _READY = f"https://127.0.0.1:{API_PORT}/readyz"
 
 # No forward plugin: names outside the cluster fail at once. ttl 1 and no cache: a test that
@@ -39,12 +39,12 @@ _COREFILE = """.:53 {{
 
 
 def corefile(settings: Path) -> str:
-    """CoreDNS' settings."""
+    """Return the configuration of CoreDNS."""
     return _COREFILE.format(hub=HUB_IP, domain=CLUSTER_DOMAIN, settings=settings)
 
 
 def etcd_arguments() -> list[str]:
-    """One member, on the hub's loopback."""
+    """Return the flags of a single etcd member on the hub's loopback."""
     return [
         "--name=hub",
         "--data-dir=/var/lib/etcd",
@@ -53,13 +53,13 @@ def etcd_arguments() -> list[str]:
         f"--listen-peer-urls={_ETCD}:2380",
         f"--initial-advertise-peer-urls={_ETCD}:2380",
         f"--initial-cluster=hub={_ETCD}:2380",
-        # The host's power is not what we cut, and slow disks stall etcd.
+        # The host itself never loses power in a test, and slow disks stall etcd.
         "--unsafe-no-fsync",
     ]
 
 
 def apiserver_arguments(pki: Path) -> list[str]:
-    """As in production where a test could notice; quick where waiting proves nothing."""
+    """Return the apiserver's flags: like production, except for shorter waits."""
     issuer = f"kubernetes.default.svc.{CLUSTER_DOMAIN}"
     return [
         f"--etcd-servers={_ETCD}:2379",
@@ -101,7 +101,7 @@ def apiserver_arguments(pki: Path) -> list[str]:
 
 
 def controller_manager_arguments(pki: Path, settings: Path) -> list[str]:
-    """A lost node is noticed after 12 s."""
+    """Return the controller manager's flags. A lost node is noticed after 12 s."""
     own = settings / "controller-manager.kubeconfig"
     return [
         f"--kubeconfig={own}",
@@ -123,7 +123,7 @@ def controller_manager_arguments(pki: Path, settings: Path) -> list[str]:
 
 
 def scheduler_arguments(settings: Path) -> list[str]:
-    """One instance, as above."""
+    """Return the scheduler's flags; there is one instance, so no election."""
     own = settings / "scheduler.kubeconfig"
     return [
         f"--kubeconfig={own}",
@@ -135,7 +135,7 @@ def scheduler_arguments(settings: Path) -> list[str]:
 
 
 def hub_daemons(state: ClusterState) -> list[DaemonSpec]:
-    """Write the hub's settings and name its daemons."""
+    """Write the hub's configuration files and return its daemons."""
     pki, settings, programs = state.folders.certificates, state.folders.settings, state.programs
     (settings / "Corefile").write_text(corefile(settings))
     controllers = controller_manager_arguments(pki, settings)

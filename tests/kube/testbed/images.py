@@ -23,7 +23,7 @@ _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 def pause_archive(programs: Path) -> Path:
-    """The image that holds a pod's namespaces, beside the program it is made of."""
+    """Return the archive of the pause image, creating it from the pause program if needed."""
     archive = programs / "pause.tar"
     if not archive.exists():
         layer = io.BytesIO()
@@ -37,7 +37,7 @@ def pause_archive(programs: Path) -> Path:
 
 
 def docker_archive(layers: Sequence[bytes], settings: Mapping[str, Any], name: str) -> bytes:
-    """An image made by hand, in the one form that ctr, buildah and podman all read."""
+    """Return a docker archive of these layers, the one format that ctr, buildah and podman read."""
     machine = platform.machine()
     if machine not in _ARCHITECTURES:
         raise TestbedError(f"images for {machine} are not known")
@@ -73,7 +73,7 @@ def import_archive(nodes: Sequence[Machine], archive: Path) -> None:
             CONTAINERD_DEADLINE_S,
             f"containerd of {node.name}",
         )
-        # Over stdin, as the archive may lie where the node has a /var of its own.
+        # Use stdin, because the archive may be under /var, which the node cannot see.
         command = inside(node, "ctr", "-n", "k8s.io", "images", "import", "-")
         with archive.open("rb") as data:
             run(command, stdin=data, deadline_s=IMPORT_DEADLINE_S)

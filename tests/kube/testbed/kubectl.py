@@ -1,4 +1,4 @@
-"""kubectl for tests: one cluster, one namespace, a deadline on every call, errors that tell."""
+"""A kubectl wrapper for tests: one cluster and namespace, deadlines, and informative errors."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ class Kubectl:
     namespace: str = ""
 
     def within(self, namespace: str) -> Kubectl:
-        """The same cluster, another namespace."""
+        """Return a wrapper for another namespace of the same cluster."""
         return replace(self, namespace=namespace)
 
     def command(self, *arguments: str) -> list[str]:
-        """The command line."""
+        """Return the full command line for these arguments."""
         where = ["--kubeconfig", str(self.kubeconfig)]
         where += ["--namespace", self.namespace] if self.namespace else []
         return [self.program, *where, *arguments]
@@ -45,24 +45,24 @@ class Kubectl:
         given: str | None = None,
         deadline_s: float = CALL_DEADLINE_S,
     ) -> str:
-        """Run it and return what it printed; a failure is an error with what it said."""
+        """Run kubectl and return its stdout. Raises TestbedError with its output if it fails."""
         return run(self.command(*arguments), given=given, deadline_s=deadline_s)
 
     def refused(self, *arguments: str, given: str | None = None) -> str:
-        """Run what has to fail, and return what was said."""
+        """Run a command that must fail, and return its error message."""
         try:
-            said = self(*arguments, given=given)
+            output = self(*arguments, given=given)
         except TestbedError as error:
             return str(error)
-        raise TestbedError(f"`kubectl {' '.join(arguments)}` was not refused:\n{said}")
+        raise TestbedError(f"`kubectl {' '.join(arguments)}` was not refused:\n{output}")
 
     def json(self, *arguments: str) -> dict[str, Any]:
-        """What `get` shows, as a document."""
+        """Run `kubectl get` and return the parsed JSON."""
         document: dict[str, Any] = json.loads(self("get", *arguments, "--output=json"))
         return document
 
     def items(self, *arguments: str) -> list[dict[str, Any]]:
-        """The objects that `get` lists."""
+        """Run `kubectl get` and return the listed objects."""
         found: list[dict[str, Any]] = self.json(*arguments)["items"]
         return found
 
@@ -80,7 +80,7 @@ class Kubectl:
 
     @contextmanager
     def port_forward(self, target: str, port: int) -> Iterator[int]:
-        """A port of 127.0.0.1 that leads to a pod's or Service's port."""
+        """Forward a pod's or Service's port for the block, and yield the local port."""
         command = self.command("port-forward", target, f":{port}")
         process = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
@@ -95,14 +95,14 @@ class Kubectl:
 def _forwarded_port(process: subprocess.Popen[bytes], command: Sequence[str]) -> int:
     assert process.stdout is not None
     end = time.monotonic() + FORWARD_DEADLINE_S
-    said = b""
+    output = b""
     while (left_s := end - time.monotonic()) > 0:
         if not select.select([process.stdout], [], [], left_s)[0]:
             break
         chunk = os.read(process.stdout.fileno(), 4096)
         if not chunk:
             break
-        said += chunk
-        if found := _LISTENS.search(said):
+        output += chunk
+        if found := _LISTENS.search(output):
             return int(found[1])
-    raise TestbedError(f"`{' '.join(command)}` does not listen:\n{said.decode()}")
+    raise TestbedError(f"`{' '.join(command)}` does not listen:\n{output.decode()}")

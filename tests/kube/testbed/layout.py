@@ -1,8 +1,8 @@
-"""Where everything of a testbed stands: versions, names, addresses, folders.
+"""The versions, names, addresses and folders of a testbed.
 
-The addresses exist only inside the namespaces of a cluster, so two clusters on one host may use
-the same ones. What is visible on the host carries `PREFIX`: cgroups, the folder of running
-clusters, names of images.
+The addresses exist only inside a cluster's namespaces, so two clusters on one host may use the same
+ones. Everything visible on the host carries `PREFIX`: cgroups, the folder of running clusters, and
+image names.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ PREFIX = "parti-kube"
 REPOSITORY = Path(__file__).resolve().parents[3]
 TOOLS = REPOSITORY / "tests" / "kube" / "tools"
 
-# Every cluster that runs on this host is noted here; a reboot empties it, as it ends them.
+# Every running cluster has a file here. A reboot stops the clusters and empties the folder.
 RUNNING = Path("/run") / PREFIX
 
 HUB = "hub"
@@ -40,39 +40,39 @@ PAUSE_IMAGE = f"localhost/{PREFIX}-pause:1"
 
 
 def node_ip(number: int) -> str:
-    """The address of a node; the hub is `HUB_IP`."""
+    """Return the address of a node; the hub's is `HUB_IP`."""
     return f"10.200.0.{10 + number}"
 
 
 def pod_network(number: int) -> str:
-    """The addresses of a node's pods."""
+    """Return the subnet of a node's pods."""
     return f"10.244.{number}.0/24"
 
 
 def cache_folder(environment: Mapping[str, str] = os.environ) -> Path:
-    """Where programs, the base image and image layers are kept between runs."""
+    """Return the folder that keeps programs, the base image and image layers between runs."""
     given = environment.get("XDG_CACHE_HOME")
     parent = Path(given) if given else Path("~/.cache").expanduser()
     return parent / "parti" / "kube"
 
 
 def runs_folder(memory: Path = Path("/dev/shm")) -> Path:
-    """Where the clusters of test runs stand: in memory, if a good part of it is free.
+    """Return the folder for the clusters of test runs: in memory if enough is free, else on disk.
 
-    Each node unpacks all images. To remove that from a disk took from 6 s to more than two minutes.
+    Each node unpacks all images, and deleting them from a disk can take over two minutes.
     """
     try:
         room = shutil.disk_usage(memory).free
-        # That file system looks empty even where programs have taken all memory.
-        said = Path("/proc/meminfo").read_text(encoding="ascii")
-        left = int(said.partition("MemAvailable:")[2].split()[0]) << 10
+        # A tmpfs reports free space even when programs have used up the memory.
+        output = Path("/proc/meminfo").read_text(encoding="ascii")
+        left = int(output.partition("MemAvailable:")[2].split()[0]) << 10
     except OSError:
         return cache_folder() / "runs"
     return memory / PREFIX if min(room, left) >= RUN_BYTES_FREE else cache_folder() / "runs"
 
 
 def new_run(name: str, runs: Path) -> Path:
-    """The work folder of a test run. Its volumes are on a disk, where a sync is one."""
+    """Return the work folder of a test run. Its volumes are always on disk, where fsync is real."""
     workdir, disk = runs / name, cache_folder() / "runs" / f"{name}-{VOLUMES}"
     if runs != disk.parent:
         for folder in (workdir, disk):
@@ -83,19 +83,19 @@ def new_run(name: str, runs: Path) -> Path:
 
 
 def identity(workdir: Path) -> str:
-    """Names a cluster's cgroups and its note among the running ones."""
+    """Return the cluster's id, which names its cgroups and its file in `RUNNING`."""
     return f"{PREFIX}-{hashlib.sha256(str(workdir).encode()).hexdigest()[:8]}"
 
 
 @dataclass(frozen=True, slots=True)
 class Folders:
-    """The places of one cluster below its work folder."""
+    """The paths of one cluster below its work folder."""
 
     workdir: Path
 
     @property
     def state(self) -> Path:
-        """What is known of the cluster's machines."""
+        """The state file."""
         return self.workdir / "cluster.json"
 
     @property
@@ -115,18 +115,18 @@ class Folders:
 
     @property
     def kubeconfig(self) -> Path:
-        """The administrator's way in, from the host."""
+        """The administrator's kubeconfig, for use on the host."""
         return self.workdir / "kubeconfig"
 
     @property
     def forwarder_log(self) -> Path:
-        """What the forwarder on the host said."""
+        """The log of the forwarder on the host."""
         return self.workdir / "forwarder.log"
 
     def machine(self, name: str) -> Path:
-        """Data and logs of one machine."""
+        """Return the folder with a machine's data and logs."""
         return self.workdir / "machines" / name
 
     def log(self, name: str, daemon: str = "init") -> Path:
-        """What a daemon of a machine said."""
+        """Return the log file of a machine's daemon."""
         return self.machine(name) / "log" / f"{daemon}.log"

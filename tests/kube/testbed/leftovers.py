@@ -1,7 +1,7 @@
-"""Taking clusters down, our own and those whose owner died without doing it.
+"""Take down clusters, including those whose owner died without cleaning up.
 
-Only what a cluster's note names is touched: processes by pid and start time, and cgroups that
-carry our prefix and the cluster's name.
+Only what a cluster's state file names is touched: processes by pid and start time, and cgroups with
+our prefix and the cluster's id.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ _FILES = ("kubeconfig", "forwarder.log", "cluster.json", "cluster.new")
 
 
 def is_leftover(state: ClusterState) -> bool:
-    """Whether a cluster belonged to somebody who is gone; one without an owner is kept."""
+    """Return whether the cluster's owner has died. A cluster without an owner is kept."""
     return state.owner is not None and not state.owner.alive
 
 
 def remove_leftovers() -> list[Path]:
-    """Take down the clusters of dead runs; gives their work folders."""
+    """Take down the clusters of dead runs and return their work folders."""
     removed = []
     with locked(layout.RUNNING / "leftovers.lock", machines.STOP_DEADLINE_S * 2):
         for note in sorted(layout.RUNNING.glob("*.json")):
@@ -43,7 +43,7 @@ def take_down(state: ClusterState, *, keep: bool = False) -> None:
     forwarder.stop(state)
     for machine in state.machines:
         if machine.init is None:
-            # Its starter died between making it and noting it.
+            # The owner died after starting the machine but before recording it.
             for pid in cgroups.members(state.group(machine)):
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
@@ -63,5 +63,5 @@ def _remove_data(workdir: Path) -> None:
         shutil.rmtree(workdir / part, ignore_errors=True)
     for part in _FILES:
         (workdir / part).unlink(missing_ok=True)
-    with suppress(OSError):  # somebody else's files are in it
+    with suppress(OSError):  # it holds other files
         workdir.rmdir()

@@ -1,8 +1,8 @@
-"""Machines: one process tree each, in network, mount, process, host name and IPC namespaces.
+"""Machines: process trees in their own network, mount, PID, UTS and IPC namespaces.
 
-This buys what running the daemons on the host does not: nothing can leave the host; stopping is
-exact, as killing process 1 makes the kernel end every process, mount, rule and link made inside;
-several real kubelets fit side by side, so the loss of a node can be tested.
+Compared with running the daemons on the host, no traffic can leave the host. Stopping is exact:
+killing process 1 makes the kernel remove every process, mount, rule and link inside. And several
+real kubelets can run side by side, so node loss can be tested.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ HOLD_DEADLINE_S = 20.0
 _FOLDERS = ("log", "held", "var/lib/cni", "var/lib/kubelet", "var/log", "var/tmp")
 _NAMESPACES = ("--mount", "--net", "--pid", "--fork", "--uts", "--ipc", "--mount-proc")
 
-# The programs that made the namespaces: children of this process must be waited for.
+# The `unshare` processes. They are children of this process and must be reaped.
 _launchers: dict[int, subprocess.Popen[bytes]] = {}
 
 
 @dataclass(frozen=True, slots=True)
 class DaemonSpec:
-    """What process 1 is told about one daemon."""
+    """A daemon for process 1 to run."""
 
     name: str
     arguments: Sequence[str]
@@ -42,7 +42,7 @@ class DaemonSpec:
 
 
 def launch(state: ClusterState, machine: Machine) -> None:
-    """Start a machine's process 1; it waits for its daemons to be named."""
+    """Start a machine's process 1, which then waits for `name_daemons`."""
     home = state.folders.machine(machine.name)
     for part in _FOLDERS:
         (home / part).mkdir(parents=True, exist_ok=True)
@@ -81,7 +81,7 @@ def _first_child(launcher: subprocess.Popen[bytes], log: Path) -> int:
 
 
 def name_daemons(state: ClusterState, machine: Machine, daemons: Sequence[DaemonSpec]) -> None:
-    """Tell process 1 what to run."""
+    """Write the list of daemons for process 1 to run."""
     path = state.folders.machine(machine.name) / pid1.SPEC
     fresh = path.with_suffix(".new")
     spec = [{"name": d.name, "arguments": list(d.arguments), "needs": d.needs} for d in daemons]
@@ -90,7 +90,7 @@ def name_daemons(state: ClusterState, machine: Machine, daemons: Sequence[Daemon
 
 
 def stop(state: ClusterState, machines: Sequence[Machine]) -> None:
-    """Cut the power of machines, all at once; the kernel ends whatever they ran."""
+    """Kill the machines all at once, like a power cut."""
     for machine in machines:
         if machine.alive:
             thaw(state, machine)  # a frozen process does not die
@@ -118,14 +118,14 @@ def _wait_stopped(state: ClusterState, machine: Machine) -> None:
 
 
 def freeze(state: ClusterState, machine: Machine) -> None:
-    """Stop everything of a machine where it stands: daemons, shims and containers."""
+    """Freeze all processes of a machine: daemons, shims and containers."""
     group = state.group(machine)
     cgroups.freeze(group, frozen=True)
     wait_for(lambda: cgroups.is_frozen(group), FREEZE_DEADLINE_S, f"{machine.name} to freeze")
 
 
 def thaw(state: ClusterState, machine: Machine) -> None:
-    """Let a frozen machine go on."""
+    """Resume a frozen machine."""
     cgroups.freeze(state.group(machine), frozen=False)
 
 
@@ -155,14 +155,14 @@ def _wait_running(state: ClusterState, machine: Machine, daemon: str, *, running
 
 
 def daemons(state: ClusterState, machine: Machine) -> dict[str, Any]:
-    """What process 1 says of its daemons: running or not, and how often started."""
+    """Return process 1's report of each daemon: whether it runs, and its number of starts."""
     path = state.folders.machine(machine.name) / pid1.REPORT
     found: dict[str, Any] = json.loads(path.read_text()) if path.exists() else {}
     return found
 
 
 def inside(machine: Machine, *arguments: str | Path) -> list[str]:
-    """A command line that runs in the machine's network and mounts."""
+    """Return a command line that runs in the machine's network and mount namespaces."""
     return ["nsenter", "-t", str(machine.pid), "-n", "-m", *map(str, arguments)]
 
 

@@ -1,4 +1,4 @@
-"""Wires between machines: a bridge in the hub, one cable to each node, static routes to pods."""
+"""The machines' network: a bridge in the hub, a veth pair per node, and static routes to pods."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ def _ip(machine: Machine, words: str) -> None:
 
 
 def _hardware_address(address: str) -> str:
-    """One that a machine keeps over its restarts, as a real one does.
+    """Return a MAC address derived from the IP address, so that it survives restarts.
 
-    A bridge without an address of its own takes the lowest of its ports: with every cable that
-    comes or goes it may change, and then the nodes send to the old one until ARP asks again, up to
-    a minute later.
+    A bridge without its own address uses the lowest of its ports, which may change whenever a link
+    comes or goes. The nodes would then send to the old address until ARP asks again, up to a minute
+    later.
     """
     return ":".join(["02", "00", *(f"{int(part):02x}" for part in address.split("."))])
 
 
 def wire_hub(hub: Machine) -> None:
-    """Make the hub's bridge."""
+    """Create the hub's bridge."""
     _ip(hub, "link set lo up")
     _ip(hub, f"link add {_BRIDGE} address {_hardware_address(layout.HUB_IP)} type bridge")
     _ip(hub, f"addr add {layout.HUB_IP}/24 dev {_BRIDGE}")
@@ -33,7 +33,7 @@ def wire_hub(hub: Machine) -> None:
 
 
 def wire_node(state: ClusterState, node: Machine) -> None:
-    """Lay a cable from the node's eth0 to the bridge, and routes to everybody's pods."""
+    """Connect the node's eth0 to the bridge, and add routes to all other nodes' pods."""
     hub = state.hub
     # A killed node's link lingers until the kernel has taken its namespace apart.
     succeeds(inside(hub, "ip", "link", "del", node.name))
@@ -55,5 +55,5 @@ def wire_node(state: ClusterState, node: Machine) -> None:
 
 
 def set_cable(state: ClusterState, node: Machine, *, connected: bool) -> None:
-    """Pull a node's cable, or put it back."""
+    """Set the node's link to the bridge up or down."""
     _ip(state.hub, f"link set {node.name} {'up' if connected else 'down'}")

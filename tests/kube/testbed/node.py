@@ -50,15 +50,15 @@ disabled_plugins = ["io.containerd.internal.v1.opt", "io.containerd.snapshotter.
 
 
 def containerd_config(cni: Path, conf: Path) -> str:
-    """containerd's settings."""
+    """Return the configuration of containerd."""
     return _CONTAINERD.format(socket=CONTAINERD_SOCKET, pause=PAUSE_IMAGE, cni=cni, conf=conf)
 
 
 def cni_config(node: Machine) -> dict[str, Any]:
-    """Use ptp rather than bridge: every packet between pods is routed.
+    """Return a node's CNI configuration, which uses ptp so that all pod traffic is routed.
 
-    On a bridge the answer of a pod to a neighbour that called it by a Service address returns
-    inside the bridge, past the address translation, unless br_netfilter is loaded and on.
+    On a bridge, a pod's reply to a neighbour that called it by a Service address would bypass the
+    address translation, unless br_netfilter is loaded and enabled.
     """
     ranges = [[{"subnet": pod_network(node.number)}]]
     ipam = {"type": "host-local", "ranges": ranges, "routes": [{"dst": "0.0.0.0/0"}]}
@@ -70,7 +70,7 @@ def cni_config(node: Machine) -> dict[str, Any]:
 
 
 def proxy_config(folders: Folders, node: Machine) -> dict[str, Any]:
-    """kube-proxy's settings."""
+    """Return the configuration of kube-proxy."""
     return {
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
         "kind": "KubeProxyConfiguration",
@@ -94,7 +94,7 @@ def proxy_config(folders: Folders, node: Machine) -> dict[str, Any]:
 
 
 def kubelet_config(state: ClusterState, node: Machine) -> dict[str, Any]:
-    """The kubelet's settings."""
+    """Return the configuration of the kubelet."""
     pki = state.folders.certificates
     return {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
@@ -113,7 +113,7 @@ def kubelet_config(state: ClusterState, node: Machine) -> dict[str, Any]:
         "cgroupDriver": "cgroupfs",
         # Keeps the pods of this node under one group, apart from other kubelets.
         "cgroupRoot": f"/{state.group(node)}",
-        # False is the default up to 1.34; stated because 1.35 turns it around.
+        # False is the default up to 1.34; stated because 1.35 changes it.
         "failCgroupV1": False,
         "failSwapOn": False,
         "clusterDNS": [HUB_IP],
@@ -133,9 +133,9 @@ def kubelet_config(state: ClusterState, node: Machine) -> dict[str, Any]:
 
 
 def _disk_limits() -> dict[str, Any]:
-    """All nodes share the host's disk.
+    """Return kubelet settings that ignore how full the host's shared disk is.
 
-    Its fill level must not evict pods, and an image once collected cannot be pulled again.
+    Its fill level must not evict pods, and a garbage-collected image cannot be pulled again.
     """
     disk = ("nodefs.available", "nodefs.inodesFree", "imagefs.available", "imagefs.inodesFree")
     return {
@@ -146,7 +146,7 @@ def _disk_limits() -> dict[str, Any]:
 
 
 def node_daemons(state: ClusterState, node: Machine) -> list[DaemonSpec]:
-    """Write a node's settings and name its daemons."""
+    """Write a node's configuration files and return its daemons."""
     containerd, plugins = shutil.which("containerd"), host.cni_folder()
     if containerd is None or plugins is None:
         raise TestbedError("containerd or the CNI plugins have gone; run `build` again")

@@ -1,8 +1,8 @@
-"""Process 1 of a machine: starts its daemons, restarts the dead, reaps orphans.
+"""Process 1 of a machine: it starts the daemons, restarts those that exit, and reaps orphans.
 
-It waits for `spec.json` in the machine's folder, a list of daemons. A daemon whose name lies in
-the folder `held` is killed and not started again until that file is gone; SIGUSR1 makes process 1
-look at once. After every change `daemons.json` says what runs.
+It waits for `spec.json`, a list of daemons, in the machine's folder. A daemon with a file in the
+folder `held` is killed and stays down until that file is removed; SIGUSR1 triggers an immediate
+check. `daemons.json` reports what runs.
 
     python -m tests.kube.testbed.pid1 MACHINE-FOLDER CGROUP
 """
@@ -28,15 +28,15 @@ SPEC = "spec.json"
 HELD = "held"
 REPORT = "daemons.json"
 RESTART_AFTER_S = 1.0
-_LOOK_EVERY_S = 5.0
-_LOOK_WHILE_WAITING_S = 0.1
+_POLL_EVERY_S = 5.0
+_POLL_WHILE_WAITING_S = 0.1
 _WAKING = (signal.SIGCHLD, signal.SIGUSR1)
 _BLOCKED = (*_WAKING, signal.SIGTERM)
 
 
 @dataclass(slots=True)
 class Daemon:
-    """One supervised program: started once `needs` (a socket's path or a URL) is there."""
+    """A supervised program. It starts once `needs`, a socket path or a URL, is available."""
 
     name: str
     arguments: list[str]
@@ -46,7 +46,7 @@ class Daemon:
     not_before_s: float = 0.0
 
     def ready_to_start(self) -> bool:
-        """Whether it has rested after its end and what it needs is there."""
+        """Return whether the restart delay has passed and `needs` is available."""
         if time.monotonic() < self.not_before_s:
             return False
         if self.needs.startswith("/"):
@@ -54,7 +54,7 @@ class Daemon:
         return not self.needs or _answers(self.needs)
 
     def start(self, home: Path) -> None:
-        """Start it, in a session of its own, with its own log."""
+        """Start the daemon in a new session, with its own log."""
         log = os.open(home / "log" / f"{self.name}.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
         self.pid = os.posix_spawn(
             self.arguments[0],
@@ -74,7 +74,7 @@ class Daemon:
         _note(f"started {self.name} as {self.pid}")
 
     def ended(self, status: int) -> None:
-        """It is gone; it may start again after a rest."""
+        """Record the daemon's exit and start the restart delay."""
         _note(f"{self.name} ended with status {status}")
         self.pid, self.not_before_s = 0, time.monotonic() + RESTART_AFTER_S
 
@@ -85,7 +85,9 @@ def _note(text: str) -> None:
 
 
 def _answers(url: str) -> bool:
-    """Whether a daemon of this machine says it is well; it is our own, so no certificate check."""
+    """Return whether the URL answers 200. It is our own daemon, so its certificate is not
+    checked.
+    """
     context = ssl._create_unverified_context() if url.startswith("https") else None
     try:
         with urllib.request.urlopen(url, timeout=2, context=context) as answer:
@@ -110,7 +112,7 @@ def _mount(home: Path) -> None:
 
 
 def _tend(daemons: list[Daemon], home: Path) -> bool:
-    """Start who may run and kill who may not; whether anybody waits to be started."""
+    """Kill held daemons and start the others; return whether any still waits to start."""
     waiting = False
     for daemon in daemons:
         held = (home / HELD / daemon.name).exists()
@@ -126,7 +128,7 @@ def _tend(daemons: list[Daemon], home: Path) -> bool:
 
 
 def _reap(daemons: list[Daemon]) -> None:
-    """Collect the dead: own daemons to restart, and containerd's orphaned shims."""
+    """Reap exited children: our daemons, and containerd's orphaned shims."""
     while True:
         try:
             pid, status = os.waitpid(-1, os.WNOHANG)
@@ -155,12 +157,12 @@ def supervise(home: Path, group: str) -> NoReturn:
     _mount(home)
     spec = home / SPEC
     while not spec.exists():
-        signal.sigtimedwait(_WAKING, _LOOK_WHILE_WAITING_S)
+        signal.sigtimedwait(_WAKING, _POLL_WHILE_WAITING_S)
     daemons = [Daemon(**fields) for fields in json.loads(spec.read_text())]
     while True:
         waiting = _tend(daemons, home)
         _report(daemons, home)
-        signal.sigtimedwait(_WAKING, _LOOK_WHILE_WAITING_S if waiting else _LOOK_EVERY_S)
+        signal.sigtimedwait(_WAKING, _POLL_WHILE_WAITING_S if waiting else _POLL_EVERY_S)
         _reap(daemons)
 
 

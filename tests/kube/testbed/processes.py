@@ -1,4 +1,4 @@
-"""Processes named for good: a pid alone may be reused, with its start time it may not."""
+"""Identify processes by pid and start time, because a pid alone may be reused."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-_STATE, _START = 0, 19  # fields of /proc/PID/stat behind the program's name
+_STATE, _START = 0, 19  # fields of /proc/PID/stat, counted after the program's name
 
 
 @dataclass(frozen=True, slots=True)
 class ProcessName:
-    """A process of this host: its pid, and when it was born, in ticks of which boot."""
+    """A process of this host: its pid, and its boot id and start time in `born`."""
 
     pid: int
     born: str
@@ -25,14 +25,14 @@ class ProcessName:
         return identify(self.pid) == self
 
     def send(self, number: signal.Signals) -> None:
-        """Signal it, and nobody else that has its pid by now."""
+        """Signal the process, unless it has exited and its pid may be reused."""
         if self.alive:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, number)
 
 
 def identify(pid: int) -> ProcessName | None:
-    """The name of a running process; None if there is none or only its remains."""
+    """Return the identity of a running process, or None if it is absent or a zombie."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
     except (FileNotFoundError, ProcessLookupError):
@@ -42,16 +42,16 @@ def identify(pid: int) -> ProcessName | None:
 
 
 def start_ticks(stat: str) -> str:
-    """The start time in a line of /proc/PID/stat; nothing for a zombie.
+    """Return the start time in a line of /proc/PID/stat, or "" for a zombie.
 
-    The program's name, in brackets, may itself hold brackets and spaces.
+    The program's name, in parentheses, may itself contain parentheses and spaces.
     """
     fields = stat.rpartition(")")[2].split()
     return "" if fields[_STATE] == "Z" else fields[_START]
 
 
 def own_name() -> ProcessName:
-    """This process."""
+    """Return the identity of this process."""
     name = identify(os.getpid())
     assert name is not None
     return name

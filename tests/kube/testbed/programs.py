@@ -1,7 +1,7 @@
 """The cluster's programs, built once from the Go modules below `tests/kube/tools`.
 
-They lie in the cache folder under a key of all that decides them, so a later build is free and
-a cache of that folder is all that a machine without Go needs.
+They are cached under a hash of all build inputs, so later builds are free, and a machine without Go
+only needs a copy of the cache folder.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ PROGRAMS = (
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One program: from which module and package, and how long it takes with an empty cache."""
+    """A program to build: its module and package, and its build time with an empty cache."""
 
     program: str
     module: str
@@ -64,10 +64,10 @@ STEPS = (
 
 
 def linker_flags(version: str) -> str:
-    """Without a stamped version the apiserver calls itself v0.0.0.
+    """Return the linker flags that stamp the version; without them the apiserver reports v0.0.0.
 
-    kubectl, client libraries and feature gates all read that number. -s -w drops the symbol
-    tables, a third of each file.
+    kubectl, client libraries and feature gates all read that number. -s -w drops the symbol tables,
+    a third of each file.
     """
     major, minor, _ = version.split(".")
     at = "k8s.io/component-base/version"
@@ -75,7 +75,7 @@ def linker_flags(version: str) -> str:
 
 
 def cache_key(sources: Iterable[tuple[str, bytes]], flags: str, machine: str) -> str:
-    """Changes when anything that decides the built programs changes."""
+    """Return a hash of all build inputs."""
     digest = hashlib.sha256(f"{flags}\0{machine}\0".encode())
     for name, content in sorted(sources):
         digest.update(f"{name}\0{len(content)}\0".encode())
@@ -84,7 +84,7 @@ def cache_key(sources: Iterable[tuple[str, bytes]], flags: str, machine: str) ->
 
 
 def programs_folder() -> Path:
-    """Where the programs of this checkout are or will be."""
+    """Return the cache folder for this checkout's programs, which may not be built yet."""
     sources = [
         (str(path.relative_to(layout.TOOLS)), path.read_bytes())
         for path in layout.TOOLS.rglob("*")
@@ -95,12 +95,12 @@ def programs_folder() -> Path:
 
 
 def are_built() -> bool:
-    """Whether nothing is left to build."""
+    """Return whether all programs are built."""
     return all((programs_folder() / name).is_file() for name in PROGRAMS)
 
 
 def build() -> Path:
-    """Build what is missing; returns the folder of the programs."""
+    """Build the missing programs and return their folder."""
     folder = programs_folder()
     if are_built():
         return folder
@@ -118,9 +118,9 @@ def build() -> Path:
 
 
 def superseded(folders: Iterable[Path], current: Path) -> list[Path]:
-    """The programs to forget: all but the current ones and the newest of the others.
+    """Return the cache folders to delete: all but the current one and the newest other one.
 
-    Two checkouts on one machine may differ in their modules.
+    One other is kept because two checkouts on a machine may have different modules.
     """
     others = [folder for folder in folders if folder != current]
     others.sort(key=lambda folder: folder.stat().st_mtime, reverse=True)

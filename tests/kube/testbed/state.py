@@ -1,7 +1,7 @@
-"""What is known of one cluster, kept on disk before each step that matters.
+"""The state of one cluster, saved to disk before each significant step.
 
-It is written twice: into the work folder, for the next `up` (which may come after a reboot), and
-into `layout.RUNNING`, where later runs find clusters whose owner died (module `leftovers`).
+It is written twice: to the work folder, for the next `up` (possibly after a reboot), and to
+`layout.RUNNING`, where later runs find clusters whose owner died (see `leftovers`).
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class Machine:
 
 @dataclass(slots=True)
 class ClusterState:
-    """One cluster. With an owner it is removed when the owner is gone, without it stays."""
+    """One cluster. It is removed after its owner has died; without an owner it stays."""
 
     workdir: Path
     port: int
@@ -66,7 +66,7 @@ class ClusterState:
 
     @property
     def ident(self) -> str:
-        """The name of its cgroup and of its note among the running ones."""
+        """The name of the cluster's cgroup and of its file in `layout.RUNNING`."""
         return layout.identity(self.workdir)
 
     @property
@@ -80,7 +80,7 @@ class ClusterState:
         return [machine for machine in self.machines if machine.name != HUB]
 
     def machine(self, name: str) -> Machine:
-        """The machine of this name."""
+        """Return the named machine."""
         for machine in self.machines:
             if machine.name == name:
                 return machine
@@ -88,16 +88,16 @@ class ClusterState:
         raise TestbedError(f"no machine {name!r}; there are {known}")
 
     def group(self, machine: Machine) -> str:
-        """The cgroup of all a machine runs."""
+        """Return the cgroup that holds all processes of a machine."""
         return f"{self.ident}/{machine.name}"
 
     @property
     def note(self) -> Path:
-        """Where later runs find it."""
+        """The cluster's file in `layout.RUNNING`."""
         return layout.RUNNING / f"{self.ident}.json"
 
     def save(self) -> None:
-        """Write it down in both places."""
+        """Write the state to both locations."""
         text = dump(self)
         for path in (self.folders.state, self.note):
             path.parent.mkdir(parents=True, exist_ok=True)
@@ -106,22 +106,22 @@ class ClusterState:
             fresh.replace(path)
 
     def must_live(self) -> None:
-        """End a wait early, with the reason, when a machine has ended."""
+        """Raise TestbedError with the machine's log if any machine has stopped."""
         for machine in self.machines:
             if not machine.alive:
-                said = self.folders.log(machine.name).read_text()[-2000:]
-                raise TestbedError(f"{machine.name} has ended:\n{said}")
+                output = self.folders.log(machine.name).read_text()[-2000:]
+                raise TestbedError(f"{machine.name} has ended:\n{output}")
 
 
 def dump(state: ClusterState) -> str:
-    """A state as text."""
+    """Serialize a state as JSON."""
     fields = asdict(state)
     del fields["folders"]
     return json.dumps(fields, indent=1, default=str)
 
 
 def load(text: str) -> ClusterState:
-    """A state from text."""
+    """Parse the output of `dump`."""
     fields: dict[str, Any] = json.loads(text)
     return ClusterState(
         workdir=Path(fields["workdir"]),
@@ -141,14 +141,14 @@ def _process(fields: dict[str, Any] | None) -> ProcessName | None:
 
 
 def read(workdir: Path) -> ClusterState | None:
-    """The cluster of a work folder, if there is one."""
+    """Return the state in a work folder, or None."""
     path = Folders(workdir).state
     return load(path.read_text()) if path.is_file() else None
 
 
 @contextlib.contextmanager
 def locked(path: Path, deadline_s: float = LOCK_DEADLINE_S) -> Iterator[None]:
-    """One at a time: who comes second waits, until the deadline."""
+    """Hold an exclusive file lock for the block, waiting up to `deadline_s` for it."""
     path.parent.mkdir(parents=True, exist_ok=True)
     end = time.monotonic() + deadline_s
     with path.open("w") as handle:

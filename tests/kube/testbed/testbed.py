@@ -1,7 +1,7 @@
-"""A real Kubernetes of several nodes on this machine, for tests and by hand.
+"""A real Kubernetes of several nodes on this machine, for tests and manual work.
 
-`Testbed` keeps nothing in memory: each step reads the state on disk under a lock, so that tests,
-commands and a second process may take turns on one cluster.
+`Testbed` keeps nothing in memory: each step reads the state from disk under a lock, so that several
+processes can manage one cluster.
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ NODE_DEADLINE_S = 90.0
 
 
 class Testbed:
-    """One cluster, named by its work folder.
+    """One cluster, identified by its work folder.
 
-    A cluster belongs to the process that brought it up, and is removed by the next `up` of
-    anybody when that process has died; a `kept` one stays until `down`.
+    A cluster belongs to the process that started it. Once that process has died, the next `up` of
+    any cluster removes it. A `kept` cluster stays until `down`.
     """
 
-    __test__: ClassVar[bool] = False  # the name makes pytest look
+    __test__: ClassVar[bool] = False  # the name would make pytest collect it
 
     def __init__(self, workdir: Path, *, kept: bool = False) -> None:
         self.workdir = workdir.resolve()
@@ -56,9 +56,10 @@ class Testbed:
     # --- the whole cluster ---
 
     def up(self, nodes: int = 0, port: int = 0) -> None:
-        """Start the cluster, or whatever of it does not run, and wait until it is ready.
+        """Start the cluster, or its stopped parts, and wait until it is ready.
 
-        `nodes` 0 means as many as it has, or three; `port` 0 any free one.
+        `nodes` 0 means the existing count, or three for a new cluster; `port` 0 means any free
+        port.
         """
         if not 0 <= nodes <= layout.NODES_MAX:
             raise TestbedError(f"a testbed has 1 to {layout.NODES_MAX} nodes")
@@ -78,19 +79,19 @@ class Testbed:
         say(f"{len(state.nodes)} nodes ready after {time.monotonic() - began:.1f} s")
 
     def down(self, *, keep: bool = False) -> None:
-        """Stop it; `keep` leaves data and logs for another `up`."""
+        """Stop the cluster; `keep` leaves data and logs for another `up`."""
         with self._alone():
             state = read(self.workdir)
             if state is not None:
                 leftovers.take_down(state, keep=keep)
 
     def power_cut(self) -> None:
-        """All machines lose power at once; `up` brings them back with what they had stored."""
+        """Kill all machines at once; `up` restarts them with their stored data."""
         with self._changing() as state:
             machines.stop(state, state.machines)
 
     def stop_apiserver(self) -> None:
-        """Kill the apiserver and keep it down; etcd and the controllers go on."""
+        """Kill the apiserver and keep it down; etcd and the controllers keep running."""
         with self._changing() as state:
             machines.hold(state, state.hub, hub.APISERVER)
 
@@ -101,10 +102,10 @@ class Testbed:
             _wait_api(state)
 
     def status(self) -> ClusterState | None:
-        """What is known of the cluster; None if there is none."""
+        """Return the cluster's state, or None if there is no cluster."""
         return read(self.workdir)
 
-    # --- parts of it ---
+    # --- access to its parts ---
 
     @property
     def kubeconfig(self) -> Path:
@@ -117,16 +118,16 @@ class Testbed:
         return Kubectl(str(programs.programs_folder() / "kubectl"), self.kubeconfig)
 
     def node(self, name: str) -> Node:
-        """One node, to break and to mend."""
+        """Return the named node, for injecting faults."""
         self._state().machine(name)
         return Node(self, name)
 
     def exec(self, machine: str, *command: str) -> str:
-        """Run a program inside a machine, where addresses of pods and Services lead somewhere."""
+        """Run a program inside a machine, where pod and Service addresses are reachable."""
         return run(self.exec_command(machine, *command))
 
     def exec_command(self, machine: str, *command: str) -> list[str]:
-        """The command line of `exec`."""
+        """Return the command line that `exec` runs."""
         return [*machines.inside(self._state().machine(machine), "-p"), *command]
 
     def build_image(self, folder: Path, target: str, name: str) -> None:
@@ -147,12 +148,12 @@ class Testbed:
         images.import_archive([node for node in state.nodes if node.alive], archive)
 
     def save_logs(self, folder: Path) -> None:
-        """Copy every daemon's log, for a look after the cluster is gone."""
+        """Copy every daemon's log to `folder`, for inspection after the cluster is gone."""
         for machine in self._state().machines:
             log = self._folders.log(machine.name).parent
             shutil.copytree(log, folder / machine.name, dirs_exist_ok=True)
 
-    # --- inside ---
+    # --- internals ---
 
     def _new_state(self, nodes: int, port: int) -> ClusterState:
         numbers = range(1, nodes + 1)
@@ -164,11 +165,11 @@ class Testbed:
         )
 
     def _start(self, state: ClusterState) -> None:
-        state.save()  # whatever happens from here on can be found and removed
+        state.save()  # first, so that everything started below can be cleaned up
         host.prepare_settings()
         certificates.make_all(state)
         if not state.hub.alive:
-            # Cables end in the hub's network: without it the nodes' are gone too.
+            # The nodes' links end in the hub's network namespace, so they are gone with it.
             forwarder.stop(state)
             machines.stop(state, state.machines)
             machines.launch(state, state.hub)
@@ -204,45 +205,45 @@ class Testbed:
 
 
 class Node:
-    """One node of a testbed: power, processor and cable."""
+    """One node of a testbed, with methods that inject and undo faults."""
 
     def __init__(self, testbed: Testbed, name: str) -> None:
         self._testbed = testbed
         self.name = name
 
     def kill(self) -> None:
-        """Cut its power: nothing of it runs any more, its disk stays."""
+        """Kill all processes of the node, like a power cut; its disk stays."""
         with self._changing() as (state, machine):
             machines.stop(state, [machine])
 
     def start(self) -> None:
-        """Power it on again."""
+        """Start the node again."""
         with self._changing() as (state, machine):
             if not machine.alive:
                 node.start_node(state, machine)
 
     def freeze(self) -> None:
-        """Stop its processor: daemons and containers stand still."""
+        """Freeze the node's daemons and containers."""
         with self._changing() as (state, machine):
             machines.freeze(state, machine)
 
     def thaw(self) -> None:
-        """Let it go on."""
+        """Resume the frozen node."""
         with self._changing() as (state, machine):
             machines.thaw(state, machine)
 
     def cut(self) -> None:
-        """Pull its cable: its pods reach each other and nobody else."""
+        """Disconnect the node: its pods can reach only each other."""
         with self._changing() as (state, machine):
             network.set_cable(state, machine, connected=False)
 
     def heal(self) -> None:
-        """Plug its cable in again."""
+        """Reconnect the node."""
         with self._changing() as (state, machine):
             network.set_cable(state, machine, connected=True)
 
     def ready(self) -> bool:
-        """Whether the control plane counts it as ready."""
+        """Return whether the node's Ready condition is True."""
         state = self._testbed._state()
         return Api(state.folders.certificates, state.port).node_ready(self.name)
 
@@ -259,7 +260,7 @@ def _wait_api(state: ClusterState) -> None:
         state.must_live()
         return api.ready()
 
-    wait_for(ready, API_DEADLINE_S, "the apiserver", seen=lambda: _said(state, state.hub))
+    wait_for(ready, API_DEADLINE_S, "the apiserver", seen=lambda: _log_tails(state, state.hub))
 
 
 def _wait_node(state: ClusterState, machine: Machine) -> None:
@@ -269,10 +270,10 @@ def _wait_node(state: ClusterState, machine: Machine) -> None:
         state.must_live()
         return api.node_ready(machine.name)
 
-    wait_for(ready, NODE_DEADLINE_S, machine.name, seen=lambda: _said(state, machine))
+    wait_for(ready, NODE_DEADLINE_S, machine.name, seen=lambda: _log_tails(state, machine))
 
 
-def _said(state: ClusterState, machine: Machine) -> str:
-    """The ends of a machine's logs."""
+def _log_tails(state: ClusterState, machine: Machine) -> str:
+    """Return the last part of each of a machine's logs."""
     logs = sorted(state.folders.log(machine.name).parent.glob("*.log"))
     return "\n".join(f"{log.name}: {log.read_text(errors='replace')[-600:]}" for log in logs)

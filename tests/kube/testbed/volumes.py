@@ -1,8 +1,9 @@
-"""Makes a folder for each claim, and removes it when it is released.
+"""A volume provisioner: it creates a folder for each claim, and deletes it on release.
 
-A `local` volume, because the kubelet applies fsGroup to it and not to hostPath. Class `standard`
-may be mounted on any node, like a network disk (every machine sees the host's files);
-`node-local` only where it was first used, so it is made when that is known.
+The volumes are `local`, because the kubelet applies fsGroup to those but not to hostPath. Class
+`standard` can be mounted on any node, like a network disk (every machine sees the host's files).
+Class `node-local` is tied to one node, so it is provisioned once the scheduler has chosen that
+node.
 
     python -m tests.kube.testbed.volumes WORK-FOLDER
 """
@@ -27,7 +28,7 @@ _MAKER = "pv.kubernetes.io/provisioned-by"
 
 
 def needs_volume(claim: dict[str, Any]) -> bool:
-    """Whether a claim is ours to serve, and can be: the place of a local one is known."""
+    """Return whether a claim is unbound, of our classes, and, if local, assigned to a node."""
     spec, notes = claim["spec"], claim["metadata"].get("annotations", {})
     kind = spec.get("storageClassName")
     ready = kind == STORAGE_SHARED or (kind == STORAGE_LOCAL and _NODE in notes)
@@ -35,7 +36,7 @@ def needs_volume(claim: dict[str, Any]) -> bool:
 
 
 def released(volume: dict[str, Any]) -> bool:
-    """Whether a volume is ours and its claim is gone."""
+    """Return whether a volume is ours, released, and to be deleted."""
     ours: bool = volume["metadata"].get("annotations", {}).get(_MAKER) == PREFIX
     phase = volume.get("status", {}).get("phase")
     policy = volume["spec"]["persistentVolumeReclaimPolicy"]
@@ -43,7 +44,7 @@ def released(volume: dict[str, Any]) -> bool:
 
 
 def volume_for(claim: dict[str, Any], folder: Path) -> dict[str, Any]:
-    """The volume that serves a claim."""
+    """Return the PersistentVolume for a claim."""
     meta, spec = claim["metadata"], claim["spec"]
     where = {"key": "kubernetes.io/os", "operator": "In", "values": ["linux"]}
     if spec["storageClassName"] == STORAGE_LOCAL:
@@ -72,7 +73,7 @@ def volume_for(claim: dict[str, Any], folder: Path) -> dict[str, Any]:
 
 
 def provision_once(api: Api, root: Path) -> None:
-    """Look at every claim and every volume once."""
+    """Create the volumes of new claims and delete the released ones."""
     for claim in filter(needs_volume, api.items(_CLAIMS)):
         folder = root / f"pvc-{claim['metadata']['uid']}"
         folder.mkdir(parents=True, exist_ok=True)
@@ -85,7 +86,7 @@ def provision_once(api: Api, root: Path) -> None:
 
 
 def main(workdir: Path) -> NoReturn:
-    """Serve claims until the machine ends; a failure is noted and tried again."""
+    """Provision volumes until the machine stops; log failures and retry."""
     folders = Folders(workdir)
     api = PollingApi(folders.certificates, API_PORT)
     while True:

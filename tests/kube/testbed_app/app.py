@@ -22,7 +22,7 @@ _BORN_S = time.monotonic()
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Answers every GET with what is known of this container."""
+    """Answers every GET with the host name and the number of starts."""
 
     def do_GET(self) -> None:
         port = self.connection.getsockname()[1]
@@ -37,11 +37,11 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress the access log."""
 
 
 def main(role: str) -> None:
-    """Serve until told to end."""
+    """Serve until SIGTERM."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     if role == "app":
         early = not SHARED.exists()
