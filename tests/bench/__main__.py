@@ -19,7 +19,7 @@ from tests.bench.report import Report, machine, say
 
 
 def parts(text: str) -> list[str]:
-    """What `--only` names."""
+    """Parse the value of `--only`."""
     named = text.split(",")
     if unknown := [part for part in named if part not in PARTS]:
         message = f"no part {', '.join(map(repr, unknown))}; there are {', '.join(PARTS)}"
@@ -34,7 +34,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", help="only show that everything runs")
     parser.add_argument("--alone", action="store_true", help="without etcd and hashicorp/raft")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=1.5, help="of each run")
+    parser.add_argument("--seconds", type=float, default=1.5, help="duration of each run")
     parser.add_argument("--out", type=Path, default=Path("bench-results"))
     arguments = parser.parse_args()
     if arguments.rounds < 1 or not arguments.seconds > 0:
@@ -43,13 +43,13 @@ def parse() -> argparse.Namespace:
 
 
 def measure(part: str, plan: Plan, report: Report) -> bool:
-    """Run one part; False if it failed, which must not cost the figures of the others."""
+    """Run one part and return whether it succeeded; a failure must not lose the other results."""
     say(f"measuring {part}")
     begun = time.monotonic()
     try:
         with unless_missing(report):
             PARTS[part](plan, report)
-    except Exception as error:  # noqa: BLE001 - it is shown, and the run ends as a failure
+    except Exception as error:  # noqa: BLE001 - printed, and the run fails at the end
         traceback.print_exc()
         report.left_out.append(f"the rest of {part}, which failed: {error!r}")
         return False

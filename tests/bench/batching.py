@@ -1,4 +1,4 @@
-"""What waiting for fuller frames gives a client in Go: `python -m tests.bench.batching`."""
+"""Measure the gain from batching frames in a Go client: `python -m tests.bench.batching`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.programs import program
 
 @contextmanager
 def echoing(folder: Path, members: int) -> Iterator[str]:
-    """Give the address of one member of a cluster whose workers echo."""
+    """Start a cluster with echo workers and yield the app address of one member."""
     with DevCluster(folder) as cluster:
         cluster.up(members, partitions=64, worker=[sys.executable, "-m", "tests.bench.echo_worker"])
         cluster.wait_settled()

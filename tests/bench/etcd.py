@@ -17,7 +17,7 @@ from tests.programs import program
 MEMBERS = 3
 START_S = 20.0
 RUN_S = 120.0
-TRIAL_CALLS = 500  # of fewer it says nothing
+TRIAL_CALLS = 500  # with fewer calls, etcd's benchmark prints no percentiles
 KEYS, KEY_BYTES, VALUE_BYTES = 10_000, 12, 64
 _FIGURES = {
     "per_second": re.compile(r"Requests/sec:\s*([\d.]+)"),
@@ -28,9 +28,9 @@ _FIGURES = {
 
 @contextmanager
 def etcd_cluster() -> Iterator[str]:
-    """Three durable members on loopback; gives their client addresses."""
+    """Start three durable etcd members on loopback and yield their client addresses."""
     for name in ("etcd", "etcd-benchmark"):
-        program(name)  # a build must not count against the time for the start
+        program(name)  # build first, so that it does not count against the startup timeout
     ports = free_ports(2 * MEMBERS)
     clients, peers = ports[:MEMBERS], ports[MEMBERS:]
     group = ",".join(f"m{n}=http://127.0.0.1:{port}" for n, port in enumerate(peers))
@@ -74,7 +74,7 @@ def _await_leader(endpoints: str) -> None:
 
 
 def measure(endpoints: str, kind: str, callers: int, seconds: float) -> Load:
-    """`put` or `get` by so many clients, each with its connection, for about so long."""
+    """Measure `put` or `get` with `callers` clients and connections, for about `seconds`."""
     few = max(TRIAL_CALLS, 20 * callers)
     trial = _run(endpoints, callers, kind, few)
     enough = int(trial.per_second * seconds)
@@ -100,13 +100,13 @@ def _run(endpoints: str, callers: int, kind: str, total: int) -> Load:
     text = output.stdout + output.stderr
     assert "Error distribution" not in text, f"calls to etcd failed: {text[-500:]}"
     found = {name: pattern.search(text) for name, pattern in _FIGURES.items()}
-    assert all(found.values()), f"etcd's benchmark said: {text[-500:]}"
+    assert all(found.values()), f"etcd's benchmark printed: {text[-500:]}"
     per_second, p50_s, p99_s = (float(match[1]) for match in found.values() if match)
     return Load(per_second, p50_s * 1000, p99_s * 1000)
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports that nobody listens at now."""
+    """Return `count` distinct ports that are currently free."""
     with ExitStack() as stack:
         sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
         for each in sockets:

@@ -1,7 +1,8 @@
-"""How fast three workers read a backlog, beside a plain client that fetches and acknowledges.
+"""Compare how fast three workers and a plain broker client read a backlog.
 
-As a program it is one of these workers: `python -m tests.bench.feed_rate FOLDER SOURCE_AS_JSON`.
-It reads nothing before there is a file `go`, and counts in a file that the measurer has mapped.
+Run as a program, this module is one of the workers: `python -m tests.bench.feed_rate FOLDER
+SOURCE_AS_JSON`. It starts reading once the file `go` exists, and counts records in a memory-mapped
+file.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ async def plain_kafka(address: str, name: str, _partitions: int) -> AsyncIterato
 
 
 async def plain_rate(stream: tuple[str, str, str, int], records: int) -> float:
-    """Without the time for connecting and the first fetch."""
+    """Return the plain client's records a second, excluding the connection and the first fetch."""
     read = {"nats": plain_nats, "redis": plain_redis, "kafka": plain_kafka}[stream[0]]
     async with contextlib.aclosing(read(*stream[1:])) as batches:
         timed = left = records - await anext(batches)
@@ -78,7 +79,7 @@ async def plain_rate(stream: tuple[str, str, str, int], records: int) -> float:
 async def measure(
     folder: Path, broker: Broker, partitions: int, records: int
 ) -> tuple[float, float]:
-    """Records a second of the workers and of the plain client."""
+    """Return the records a second of the workers and of the plain client."""
     stream = broker.kind, broker.address, await broker.stream(partitions), partitions
     async with source_of(*stream) as source:
         for first in range(0, records, BATCH):

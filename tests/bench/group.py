@@ -20,14 +20,14 @@ MEMBER = (sys.executable, "-m", "tests.bench.group_member")
 
 @contextmanager
 def durable_group(command: Sequence[str] = MEMBER) -> Iterator[Process]:
-    """Three member processes; gives the leader's."""
+    """Start three member processes and yield the leader's."""
     members: list[Process] = []
     with tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch:
         try:
             members = [_start(command, n, Path(scratch) / f"m{n}") for n in (1, 2, 3)]
             addresses = [_answer(member).strip() for member in members]
             for member in reversed(members):
-                _tell(member, " ".join(["start", *addresses]))
+                _send_line(member, " ".join(["start", *addresses]))
             assert _answer(members[0]).strip() == "leading"
             yield members[0]
         finally:
@@ -39,8 +39,8 @@ def durable_group(command: Sequence[str] = MEMBER) -> Iterator[Process]:
 
 
 def measure(leader: Process, writers: int, batch: int, seconds: float) -> Load:
-    """One closed-loop run."""
-    _tell(leader, f"run {writers} {batch} {seconds}")
+    """Run one closed-loop measurement in the leader's process."""
+    _send_line(leader, f"run {writers} {batch} {seconds}")
     return Load(**json.loads(_answer(leader)))
 
 
@@ -54,7 +54,7 @@ def _start(command: Sequence[str], number: int, data_dir: Path) -> Process:
     )
 
 
-def _tell(member: Process, line: str) -> None:
+def _send_line(member: Process, line: str) -> None:
     assert member.stdin is not None
     member.stdin.write(line + "\n")
     member.stdin.flush()
@@ -63,5 +63,5 @@ def _tell(member: Process, line: str) -> None:
 def _answer(member: Process) -> str:
     assert member.stdout is not None
     line = member.stdout.readline()
-    assert line, f"a member of the group ended with {member.wait(timeout=10)}"
+    assert line, f"a member of the group exited with {member.wait(timeout=10)}"
     return line

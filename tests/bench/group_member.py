@@ -1,8 +1,8 @@
-"""One process of the durable group that `group.py` measures: the real replica, engine, disk and
-peer links, with a state machine that only counts.
+"""One member of the durable Raft group that `group.py` measures.
 
-Standard input gives `start ADDRESS...` with the peers' addresses, then at the leader lines of
-`run WRITERS COMMANDS_PER_BATCH SECONDS`; each is answered with one JSON line.
+It has the real replica, engine, storage and peer links, and a state machine that only counts. It
+reads `start ADDRESS...` with the peers' addresses from stdin. The leader then reads lines of `run
+WRITERS COMMANDS_PER_BATCH SECONDS` and answers each with one JSON line.
 """
 
 from __future__ import annotations
@@ -72,8 +72,8 @@ class Counter:
         self.applied = int.from_bytes(data, "little")
 
 
-class ReplicaHeart:
-    """A replica as the engine drives it."""
+class ReplicaAdapter:
+    """Adapts a replica to the interface that the engine drives."""
 
     def __init__(self, replica: Replica) -> None:
         self.replica = replica
@@ -102,16 +102,16 @@ class ReplicaHeart:
 
 
 class GroupHost:
-    """The part of a host that frames between members need."""
+    """The subset of the sidecar's host interface that peer frames need."""
 
     def __init__(self, me: MemberId) -> None:
         self.me = me
         self.addresses: dict[MemberId, str] = {}
         self.engine: Engine | None = None
-        self.heart: ReplicaHeart | None = None
+        self.heart: ReplicaAdapter | None = None
         self.member = None
         self.router = None
-        self.credentials = None  # the group speaks in plain
+        self.credentials = None  # no TLS
         self.newest_level = 1
 
     def check_handshake(self, handshake: PeerHandshake) -> Failure | None:
@@ -160,7 +160,7 @@ def deliver(effects: Effects) -> None:
 
 
 def begin(host: GroupHost, data_dir: Path, address: str) -> Engine:
-    """A fresh disk, three voters, the real engine."""
+    """Create a new disk for a group of three voters, and start the engine on it."""
     storage = SqliteStorage(data_dir, host.me)
     storage.load()
     start = Snapshot(LogIndex(1), Term(1), ConfState(voters=MEMBERS), bytes(8))
@@ -173,7 +173,7 @@ def begin(host: GroupHost, data_dir: Path, address: str) -> Engine:
         RestoredState(state, start, start.index, start.term),
         random.Random(host.me).randint,
     )
-    host.heart = ReplicaHeart(replica)
+    host.heart = ReplicaAdapter(replica)
     router: Any = None  # frames only: nothing is forwarded in this group
     links = PeerLinks(host, router, LocalPeer(CLUSTER, host.me, address))  # type: ignore[arg-type]
     engine = Engine(
@@ -192,7 +192,7 @@ def begin(host: GroupHost, data_dir: Path, address: str) -> Engine:
 
 
 async def run(host: GroupHost, writers: int, batch: int, seconds: float) -> Load:
-    """Closed-loop writers in the leader's process; a batch is so many commands in one go."""
+    """Measure closed-loop writers at the leader, each proposing `batch` commands at once."""
     assert host.heart is not None
     assert host.engine is not None
     replica, engine = host.heart.replica, host.engine
@@ -221,7 +221,7 @@ async def run(host: GroupHost, writers: int, batch: int, seconds: float) -> Load
 
 
 async def serve(me: MemberId, data_dir: Path) -> None:
-    """Listen, wait for the peers' addresses, then do what standard input says."""
+    """Listen, print the address, and execute the commands from stdin."""
     host = GroupHost(me)
     meter = RpcMeter()
     server = make_server()

@@ -1,4 +1,4 @@
-"""(k) What a cluster costs its leader as members and partitions grow."""
+"""(k) The leader's cost as members and partitions grow."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ IDLE_MS = 2_000
 
 
 def measure(members: int, partitions: int) -> dict[str, float]:
-    """Workers start, but not at the leader; the last one joins; all idle; the last member dies.
+    """Measure startup, a join, idling and a failover in a simulated cluster of this size.
 
-    The garbage collector is off: here it would walk through all members' tables, not one.
+    The leader has no worker. The garbage collector is off, because here it would traverse the
+    tables of all members instead of one.
     """
     gc.disable()
     try:
@@ -48,7 +49,7 @@ def _life(cluster: Cluster, last: MemberId) -> dict[str, float]:
 
 
 def _attach_all_but(cluster: Cluster, last: MemberId) -> None:
-    """The leader hears of all workers at once; otherwise the first would get everything."""
+    """Attach all workers but the last at once; otherwise the first would get every partition."""
     members = [node.member for node in cluster.nodes.values()]
     cluster.wait(lambda: all(member.lease_remaining_ms(cluster.now_ms) for member in members))
     for number in range(2, last):
@@ -56,7 +57,9 @@ def _attach_all_but(cluster: Cluster, last: MemberId) -> None:
 
 
 def _phase(cluster: Cluster, over: Callable[[], bool]) -> tuple[float, float]:
-    """Virtual milliseconds until it is over, and processor seconds of the leader's longest turn."""
+    """Run until `over()`; return the virtual ms and the CPU seconds of the leader's longest
+    step.
+    """
     cluster.leader_steps_s.clear()
     return cluster.wait(over), max(cluster.leader_steps_s)
 
@@ -77,7 +80,7 @@ def _idle(cluster: Cluster) -> dict[str, float]:
 
 
 def _size_bytes(root: object) -> int:
-    """Of all that can be reached from it, code left out."""
+    """Return the size of all objects reachable from `root`, excluding code."""
     seen: set[int] = set()
     total, open_ = 0, [root]
     while open_:

@@ -1,7 +1,7 @@
 """Many real members in one process, in steps of one virtual millisecond.
 
-A frame and a write to the disk take one step. Workers start and release partitions at once. Nothing
-is checked or recorded on the way, so the processor time of a step is the product's own.
+A frame or a disk write takes one step. Workers start and release partitions immediately. Nothing is
+checked or recorded, so a step's CPU time is the product's alone.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _WORKER = WorkerId(1)
 
 @dataclass
 class Node:
-    """A member and what waits for its next step."""
+    """A member and the input that is pending for its next step."""
 
     member: Member
     frames: list[tuple[MemberId, PeerFrame]] = field(default_factory=list)
@@ -41,7 +41,7 @@ class Node:
 
 
 class Cluster:
-    """Member 1 leads. `leader_steps_s` and `sent_bytes` grow until somebody resets them."""
+    """A simulated cluster led by member 1. Callers reset `leader_steps_s` and `sent_bytes`."""
 
     def __init__(self, members: int, partitions: int) -> None:
         ids = [MemberId(number) for number in range(1, members + 1)]
@@ -57,7 +57,7 @@ class Cluster:
         node.due = True
 
     def spread_renewals(self) -> None:
-        """Real members do not renew at the same moment, so they rarely share a read round."""
+        """Stagger the lease renewals: real members rarely renew together and share a read round."""
         for node in self.nodes.values():
             node.member.session.leader_changed()  # it renews at once
             node.due = True
@@ -74,7 +74,7 @@ class Cluster:
                         self.nodes[to].frames.append((sender, frame))
 
     def wait(self, condition: Callable[[], bool]) -> int:
-        """Let time pass until it holds; gives the virtual milliseconds."""
+        """Advance time until the condition holds; return the virtual milliseconds that passed."""
         begun_ms = self.now_ms
         while not condition():
             assert self.now_ms - begun_ms < WAIT_MS_MAX, self.leader.coordinator.event_log()
@@ -82,7 +82,7 @@ class Cluster:
         return self.now_ms - begun_ms
 
     def _timed_step(self, node: Node) -> dict[MemberId, PeerFrame]:
-        ticks = (self.now_ms + 7 * node.member.me) % TICK_MS == 0  # each at its own moment
+        ticks = (self.now_ms + 7 * node.member.me) % TICK_MS == 0  # staggered per member
         if not (ticks or node.due or node.frames or node.jobs):
             return {}
         begun_s = time.thread_time()
@@ -100,7 +100,7 @@ class Cluster:
         if ticks:
             member.tick(now_ms)
         effects = member.turn(now_ms)
-        assert not effects.snapshots, "nobody lags here"
+        assert not effects.snapshots, "no member lags here"
         while (orders := member.router.take_worker(_WORKER, now_ms)) is not None:
             released = [(partition, epoch) for partition, epoch, _ in orders.revoke]
             answer = WorkerInput(started=orders.assign, released=released)
@@ -110,7 +110,7 @@ class Cluster:
 
 
 def new_member(me: MemberId, ids: list[MemberId], partitions: int) -> Member:
-    """A member of a cluster that all have just joined."""
+    """Return a member of a cluster that all members have just joined."""
     first, *others = (NewMember(each, f"m{each}", f"host-{each}") for each in ids)
     table = Table.initial("growth", partitions, Policy(voters_max=VOTERS), first, LEASE_MS)
     for new in others:

@@ -1,8 +1,8 @@
-"""The ways into a cluster, driven by one Go program: `python -m tests.bench.http_entry`.
+"""Compare the entry APIs with one Go load generator: `python -m tests.bench.http_entry`.
 
-Each cluster has two members. The sender's only routes, so every owner is on the other one. The ways
-take turns in each round and the median of the rounds is printed, so that a busy machine costs all
-of them alike.
+Each cluster has two members. The sender's member only routes, so every owner is on the other one.
+The APIs alternate within each round and the median of the rounds is printed, so that a busy machine
+affects all alike.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from tests.process.http_workers.servers import PATIENT, ask
 from tests.programs import program
 from tests.released.programs import TODAY, Programs, released
 
-_LONG_LEASE = ("--lease-ttl-ms", "10000")  # the load takes every processor
+_LONG_LEASE = ("--lease-ttl-ms", "10000")  # the load saturates every CPU
 ECHO = "plain Go gRPC echo, no parti"
 RELEASED = "unary Router.Send of 0.1, SDK worker"
 
@@ -57,7 +57,7 @@ def _echo(load: str) -> Iterator[str]:
 
 
 def measure(folder: Path, rounds: int, seconds: float) -> dict[tuple[str, int], float]:
-    """Messages a second, by way and number in flight. One failed message fails the run."""
+    """Return messages a second by API and number in flight. One failed message fails the run."""
     load, baseline = str(program("http-load")), released()
     with ExitStack() as stack:
         old = stack.enter_context(_cluster(folder / "old", baseline))
@@ -81,7 +81,7 @@ def measure(folder: Path, rounds: int, seconds: float) -> dict[tuple[str, int], 
 
 
 def two_packets_ms(folder: Path) -> float:
-    """The median time of a message to Java's server, whose body waits for the head's ACK."""
+    """Return the median latency to Java's server, which sends the body after the head's ACK."""
     server = ["java", "-cp", str(program("hello-java")), "Hello"]
     with DevCluster(folder / "java") as cluster:
         cluster.up(1, worker=server, http_path="/messages", sidecar_arguments=_LONG_LEASE)

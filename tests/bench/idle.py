@@ -21,11 +21,11 @@ _SETTLE_S = 5.0
 
 
 def placement_ms() -> dict[str, float]:
-    """Milliseconds to place everything anew, and after one member is lost or has joined."""
+    """Return the ms needed to place all partitions, and to rebalance after a loss and a join."""
     partitions = [PartitionId(p) for p in range(PARTITIONS)]
     members = {MemberId(m): 100 for m in range(1, MEMBERS + 1)}
-    nobody = [NO_MEMBER] * PARTITIONS
-    cold = Problem(partitions, nobody, nobody, members)
+    unowned = [NO_MEMBER] * PARTITIONS
+    cold = Problem(partitions, unowned, unowned, members)
     cold_ms, owners = _timed(cold)
     lost = {m: c for m, c in members.items() if m != 1}
     current = [owner if owner in lost else NO_MEMBER for owner in owners]
@@ -44,7 +44,9 @@ def _timed(problem: Problem) -> tuple[float, list[MemberId]]:
 def idle_memory_mb(
     partitions: int, *, tls: bool = False, command: Sequence[str] = SIDECAR_COMMAND
 ) -> tuple[float, float]:
-    """Resident memory of the leader of an idle cluster of three: before and after a scrape."""
+    """Return the resident MB of an idle three-member cluster's leader, before and after a
+    scrape.
+    """
     with (
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
         DevCluster(Path(scratch), sidecar_command=command) as cluster,

@@ -1,7 +1,8 @@
 """Named items on three real members: `python -m tests.bench.items [--many 100000]`.
 
-300 coroutines note signs of life while members drain, die and freeze, partitions split, and items
-are removed and added again. A sign is late if a successor of its coroutine gave one before it.
+300 coroutines record heartbeats ("signs of life") while members drain, die and freeze, partitions
+split, and items are removed and added again. A heartbeat is late if it follows one from its
+coroutine's successor.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ PARTITIONS = 32
 SPLIT_TO = 64
 BEATING = 300
 WAIT_S = 90.0
-FREEZES = (Part.SIDECAR, Part.ALL)  # each may catch one step between the check and its sign
+FREEZES = (Part.SIDECAR, Part.ALL)  # each may cause one late heartbeat
 
 
 class ItemsHarness(PatientHarness):
@@ -43,7 +44,7 @@ class ItemsHarness(PatientHarness):
 
 
 class Trial:
-    """The steps, as seen from m1, to which nothing happens."""
+    """The steps of the benchmark, observed through m1, which suffers no fault."""
 
     def __init__(self, harness: Harness, client: parti.Client) -> None:
         self.figures: dict[str, float] = {}
@@ -118,7 +119,9 @@ class Trial:
         await self._wait_running("idle", dict.fromkeys([*names, "declared"]))
 
     async def _wait_count(self, count: int) -> None:
-        """Asking for all names again and again would be most of the load."""
+        """Wait until `count` items run. Only counts are polled: fetching names would dominate the
+        load.
+        """
         asks = [
             parti.Outgoing("idle", partition=partition, headers={"count": ""}, idempotent=True)
             for partition in range(self._partitions)
@@ -162,7 +165,9 @@ class Trial:
         return _heaviest(zip(owners, self._weights.values(), strict=True), MEMBERS)
 
     async def _wait_running(self, set_name: str, wanted: dict[str, Any]) -> dict[str, Any]:
-        """Wait until exactly these run, with this data, each in the partition of its name."""
+        """Wait until exactly the wanted items run, with their data, each in its name's
+        partition.
+        """
         running: dict[str, Any] = {}
         asks = [
             parti.Outgoing(set_name, partition=partition, idempotent=True)
@@ -185,7 +190,7 @@ class Trial:
 
 
 def _weight(chance: random.Random) -> int:
-    """Most items are light, a few weigh a hundred times as much."""
+    """Draw a weight: most items are light, and a few weigh a hundred times as much."""
     return min(100, int(chance.paretovariate(0.8)))
 
 
@@ -201,7 +206,7 @@ async def _until(condition: Callable[[], Awaitable[bool]]) -> None:
 
 
 def judge(lines: Iterable[str]) -> dict[str, float]:
-    """Count signs of life, and the late ones."""
+    """Count all heartbeats and the late ones, and find the longest gap."""
     signs = sorted((int(at), name, (int(e), int(b))) for at, name, e, b in map(str.split, lines))
     newest: dict[str, tuple[int, int]] = {}
     last_ns: dict[str, int] = {}
@@ -219,7 +224,7 @@ def judge(lines: Iterable[str]) -> dict[str, float]:
 
 
 async def run(folder: Path, many: int) -> dict[str, float]:
-    """Go through all steps; raises if one of them does not end as it should."""
+    """Run all steps and return the figures; raises if a step fails."""
     harness = ItemsHarness(folder)
     try:
         await harness.open(MEMBERS, ["--level-after-ms", "0"], PARTITIONS)
@@ -239,7 +244,7 @@ async def run(folder: Path, many: int) -> dict[str, float]:
 
 
 def balance_of_many_sets() -> dict[str, float]:
-    """Placement alone: 200 sets of 300 items, 64 partitions, five members."""
+    """Measure only the placement's balance: 200 sets of 300 items, 64 partitions, five members."""
     chance = random.Random(1)
     partitions = list(map(PartitionId, range(64)))
     even = [MemberId(1 + partition % 5) for partition in partitions]

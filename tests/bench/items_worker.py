@@ -1,8 +1,8 @@
 """The application of `tests.bench.items`: `python -m tests.bench.items_worker NOTES_FOLDER`.
 
-Items of the set `beating` note signs of life, those of `idle` only wait. A message with the name of
-a set is answered with what runs in its partition: {name: [data, when it began]}; with the header
-`count`, with their number.
+Items of the set `beating` record heartbeats; those of `idle` only wait. A message with a set's name
+is answered with the items running in its partition, as {name: [data, start time]}, or with their
+number if it has the header `count`.
 """
 
 from __future__ import annotations
@@ -33,13 +33,13 @@ def _listed(set_name: bytes, item: parti.Item) -> Iterator[None]:
         del _running[set_name, item.partition][item.name]
 
 
-async def _tell(message: parti.Message) -> str:
+async def _list_running(message: parti.Message) -> str:
     running = _running[message.payload, message.partition]
     return json.dumps(len(running) if "count" in message.headers else running)
 
 
 def main() -> None:
-    worker = parti.Worker(_tell)
+    worker = parti.Worker(_list_running)
     signs = os.open(Path(sys.argv[1]) / "signs", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 
     @worker.each("idle")

@@ -36,7 +36,7 @@ class Addresses:
 
 @contextmanager
 def store_cluster() -> Iterator[Addresses]:
-    """Three sidecars without workers."""
+    """Start three sidecars without workers and yield their addresses."""
     with (
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
         DevCluster(Path(scratch)) as cluster,
@@ -59,7 +59,7 @@ async def get(client: parti.Client, key: bytes) -> object:
 
 
 async def measure(address: str, call: Call, callers: int, seconds: float) -> Load:
-    """Closed loops of one kind of call."""
+    """Measure `callers` closed loops of one kind of call."""
     latencies: list[float] = []
     draw = random.Random(callers).randrange
     async with parti.Client(address) as client:

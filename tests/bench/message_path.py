@@ -27,7 +27,7 @@ _WARM_UP = 200
 
 @contextmanager
 def one_worker_cluster(*, tls: bool = False) -> Iterator[str]:
-    """Three sidecars, a worker only at the second; gives the first one's app address."""
+    """Start three sidecars with a worker only at the second; yield the first one's app address."""
     with (
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
         DevCluster(Path(scratch)) as cluster,
@@ -44,7 +44,7 @@ def one_worker_cluster(*, tls: bool = False) -> Iterator[str]:
 
 
 async def through_sdk(address: str, in_flight: int, seconds: float) -> Load:
-    """Closed loops of `Client.send`."""
+    """Measure closed loops of `Client.send`."""
     latencies: list[float] = []
     async with parti.Client(address) as client:
         await client.ready(timeout=10)
@@ -67,7 +67,7 @@ async def through_sdk(address: str, in_flight: int, seconds: float) -> Load:
 
 
 async def through_unary(address: str, in_flight: int, seconds: float) -> Load:
-    """Closed loops of the unary `Send`, as any gRPC client would."""
+    """Measure closed loops of the unary gRPC `Send`."""
     latencies: list[float] = []
     async with grpc.aio.insecure_channel(address) as channel:
         router = app_pb2_grpc.RouterStub(channel)  # type: ignore[no-untyped-call]

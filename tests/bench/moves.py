@@ -1,9 +1,8 @@
-"""(e) How long a partition pauses: graceful moves, and after kill -9 of its owner.
+"""(e) How long a partition pauses in a graceful move, and after kill -9 of its owner.
 
-Every partition is sent to in a steady loop through a member that stays; the pause of a move is the
-longest time between two answers of the moved partition around it, less the ordinary time between
-answers. Where one partition moves, only that one is sent to closely: with all of them a slow
-machine has no processor time left, and what would be measured is how long processes wait for it.
+A loop sends to every partition through a surviving member. The pause is the longest gap between two
+replies of the moved partition, minus the loop's normal gap. When one partition moves, only that one
+is probed rapidly: probing all would saturate a slow machine and measure CPU contention instead.
 """
 
 from __future__ import annotations
@@ -26,13 +25,13 @@ from parti_proto import admin_pb2
 from tests.bench.stats import Pauses
 
 PARTITIONS = 96
-_STEADY_S = 0.004  # from an answer to the next message, of the partitions that are watched
-_ASIDE_S = 0.1  # of all others
+_STEADY_S = 0.004  # from a reply to the next message, for watched partitions
+_ASIDE_S = 0.1  # the same for all other partitions
 ECHO = [sys.executable, "-m", "tests.bench.echo_worker"]
 
 
 class Probe:
-    """Sends to every partition without end and remembers when answers came."""
+    """Keeps sending to every partition and records the times of the replies."""
 
     def __init__(self, client: parti.Client) -> None:
         self._client = client
@@ -62,14 +61,14 @@ class Probe:
             await asyncio.sleep(_STEADY_S if partition in self.watched else _ASIDE_S)
 
     def pause_ms(self, partition: int, since: float) -> float:
-        """The longest time without an answer after `since`, less the pace of the loop."""
+        """Return the longest gap between replies after `since`, minus the loop's own sleep."""
         times = [since, *(t for t in self.answers[partition] if t >= since)]
         longest = max((b - a for a, b in pairwise(times)), default=0.0)
         return max(0.0, longest - _STEADY_S) * 1000
 
 
 async def graceful_pauses(cluster: DevCluster, moves: int) -> Pauses:
-    """Move partitions one after the other by pinning them."""
+    """Move partitions one at a time by pinning them, and return the pauses."""
     names = [member.name for member in cluster.members()]
     ids = {name: cluster.status(name).member_id for name in names}
     pauses: list[float] = []
@@ -105,7 +104,7 @@ async def _until_owned(client: parti.Client, partition: int, owner: int) -> None
 
 
 async def _crash(cluster: DevCluster, victim: str, entry: str) -> tuple[list[float], int]:
-    """Kill a member's processes; gives the pause of each partition it owned, and failures."""
+    """Kill a member; return the pause of each partition that it owned, and the failure count."""
     victim_id = cluster.status(victim).member_id
     async with parti.Client(cluster.addresses(entry).app) as client:
         probe = Probe(client)
@@ -123,9 +122,8 @@ async def _crash(cluster: DevCluster, victim: str, entry: str) -> tuple[list[flo
 
 
 def crash_pauses(cluster: DevCluster, least: int, *, leader: bool) -> Pauses:
-    """Kill the leader, or a member that only owns partitions, and start it again.
-
-    Again and again, until at least so many partitions have paused.
+    """Repeatedly kill and restart the leader, or another owner, until `least` pauses are
+    measured.
     """
     pauses: list[float] = []
     failed = 0
@@ -147,7 +145,7 @@ def crash_pauses(cluster: DevCluster, least: int, *, leader: bool) -> Pauses:
 
 @contextmanager
 def moving_cluster() -> Iterator[DevCluster]:
-    """Three members with workers."""
+    """Start three members with echo workers."""
     with (
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
         DevCluster(Path(scratch)) as cluster,

@@ -20,7 +20,7 @@ RUN_S = 120.0
 
 @contextmanager
 def nats_clients() -> Iterator[dict[str, list[str]]]:
-    """A server on loopback and a responder of each kind; gives each kind's command."""
+    """Start a NATS server and a responder per client kind; yield each kind's command."""
     with ExitStack() as stack:
         scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="parti-bench-"))
         options = ["--addr=127.0.0.1", "--port=-1", f"--ports_file_dir={scratch}"]
@@ -31,14 +31,14 @@ def nats_clients() -> Iterator[dict[str, list[str]]]:
             "nats-py": [sys.executable, "-m", "tests.bench.nats_python", url],
         }
         for kind, command in commands.items():
-            responder = _start(stack, command)  # its own time limits end it if it cannot begin
+            responder = _start(stack, command)  # it exits on its own timeouts if it cannot start
             assert responder.stdout is not None
             assert responder.stdout.readline() == b"ready\n", f"no responder of {kind}"
         yield commands
 
 
 def measure(command: list[str], in_flight: int, seconds: float) -> Load:
-    """Closed loops on one connection, as parti's client has one."""
+    """Measure closed loops on a single connection, like parti's client."""
     printed = subprocess.check_output([*command, str(in_flight), str(seconds)], timeout=RUN_S)
     return Load(**json.loads(printed))
 

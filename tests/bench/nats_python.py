@@ -26,7 +26,7 @@ async def respond(client: Client) -> None:
         await client.publish(message.reply, message.data)
 
     await client.subscribe(SUBJECT, cb=echo)
-    await client.request(SUBJECT, PAYLOAD, TIMEOUT_S)  # the server knows the subscription
+    await client.request(SUBJECT, PAYLOAD, TIMEOUT_S)  # proves the subscription is active
     print("ready", flush=True)
     await asyncio.to_thread(sys.stdin.read)
 

@@ -1,4 +1,4 @@
-"""The parts of the bench. In each, parti and its peer run all the time and take turns."""
+"""The parts of the benchmark. In each, parti and its peer stay up and are measured alternately."""
 
 from __future__ import annotations
 
@@ -25,22 +25,22 @@ class Plan:
 
     rounds: int
     seconds: float
-    alone: bool  # without the peers that only the bench installs
+    alone: bool  # skip the peers that only the benchmark installs
     least_pauses: int = 50
     sizes: tuple[tuple[int, int], ...] = growth.SIZES
 
 
 @contextmanager
 def unless_missing(report: Report) -> Iterator[None]:
-    """Go on without what needs a program that this machine cannot have."""
+    """Skip the rest of the block, and note why, if a program that it needs is unavailable."""
     try:
         yield
-    except pytest.skip.Exception as missing:  # how `tests.programs` says it
+    except pytest.skip.Exception as missing:  # raised by `tests.programs`
         report.left_out.append(str(missing))
 
 
 def measure_path(plan: Plan, report: Report) -> None:
-    """(a), (b) and (c)."""
+    """(a), (b), (c): messages through the SDK and unary gRPC, compared with a plain gRPC echo."""
     with message_path.one_worker_cluster() as address, yardstick.echo_server() as echo:
         for count in IN_FLIGHT * plan.rounds:
             unit = uvloop.run(yardstick.measure(echo, count, plan.seconds))
@@ -54,7 +54,7 @@ def measure_path(plan: Plan, report: Report) -> None:
 
 
 def measure_group(plan: Plan, report: Report) -> None:
-    """(d)."""
+    """(d): the durable Raft log, compared with hashicorp/raft."""
     with ExitStack() as stack:
         peer = None
         if not plan.alone:
@@ -71,7 +71,7 @@ def measure_group(plan: Plan, report: Report) -> None:
 
 
 def measure_moves(plan: Plan, report: Report) -> None:
-    """(e)."""
+    """(e): the pauses of moves and crashes."""
     with moves.moving_cluster() as cluster:
         graceful = uvloop.run(moves.graceful_pauses(cluster, 2 * plan.least_pauses))
         report.figure("(e) pause of a graceful move", graceful)
@@ -81,7 +81,7 @@ def measure_moves(plan: Plan, report: Report) -> None:
 
 
 def measure_placement(plan: Plan, report: Report) -> None:
-    """(f)."""
+    """(f): the time to place a large cluster."""
     runs = [idle.placement_ms() for _ in range(max(3, plan.rounds))]
     for case in runs[0]:
         name = f"(f) placement of 10,000 over 100, {case}, ms"
@@ -89,7 +89,7 @@ def measure_placement(plan: Plan, report: Report) -> None:
 
 
 def measure_memory(_plan: Plan, report: Report) -> None:
-    """(g): one round, for memory does not depend on what else the machine does."""
+    """(g): idle memory. One round is enough, since it does not depend on the machine's load."""
     fresh, scraped = idle.idle_memory_mb(64)
     _, large = idle.idle_memory_mb(16_384)
     report.figure("(g) idle sidecar with 16,384 partitions, scraped, MB", Spread.of([large]))
@@ -102,7 +102,7 @@ def measure_memory(_plan: Plan, report: Report) -> None:
 
 
 def measure_kv(plan: Plan, report: Report) -> None:
-    """(h): etcd's clients ask its leader."""
+    """(h): the key-value store, compared with etcd, whose clients call its leader."""
     with ExitStack() as stack:
         peer = None
         if not plan.alone:
@@ -122,22 +122,22 @@ def measure_kv(plan: Plan, report: Report) -> None:
 
 
 def measure_tls(plan: Plan, report: Report) -> None:
-    """(i)."""
+    """(i): messages with and without TLS."""
     with (
         message_path.one_worker_cluster() as plain,
         message_path.one_worker_cluster(tls=True) as encrypted,
     ):
-        turns = [("plain", plain), ("TLS", encrypted)]
+        variants = [("plain", plain), ("TLS", encrypted)]
         for number, count in product(range(plan.rounds), IN_FLIGHT):
             loads = {}
-            for kind, address in turns if number % 2 else reversed(turns):
+            for kind, address in variants if number % 2 else reversed(variants):
                 load = uvloop.run(message_path.through_sdk(address, count, plan.seconds))
                 loads[kind] = report.load(f"(i) SDK A to B, {kind}, {count} in flight", load)
             report.compare("messages with TLS", count, loads["TLS"], "without TLS", loads["plain"])
 
 
 def measure_nats(plan: Plan, report: Report) -> None:
-    """(j)."""
+    """(j): messages, compared with NATS request and reply."""
     with nats_peer.nats_clients() as peers, message_path.one_worker_cluster() as address:
         for count in IN_FLIGHT * plan.rounds:
             ours = uvloop.run(message_path.through_sdk(address, count, plan.seconds))
@@ -149,12 +149,12 @@ def measure_nats(plan: Plan, report: Report) -> None:
 
 
 def measure_growth(plan: Plan, report: Report) -> None:
-    """(k): one round, for the simulation plays out the same each time."""
+    """(k): the leader's cost by cluster size. One round, since the simulation is deterministic."""
     for members, partitions in plan.sizes:
         report.growth.append(growth.measure(members, partitions))
 
 
-# What needs a quiet machine comes first.
+# The parts that need a quiet machine come first.
 PARTS: dict[str, Callable[[Plan, Report], None]] = {
     "nats": measure_nats,
     "tls": measure_tls,

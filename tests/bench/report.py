@@ -1,4 +1,4 @@
-"""What one run of the bench has measured: as JSON, and as the tables of docs/performance.md."""
+"""The results of a benchmark run, as JSON and as the tables of docs/performance.md."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from tests.compiled import MODULES, is_compiled
 
 
 def say(line: str) -> None:
-    """Progress, at once."""
+    """Print a progress line to stderr."""
     sys.stderr.write(line + "\n")
     sys.stderr.flush()
 
 
 def machine() -> dict[str, Any]:
-    """What the figures were taken on."""
+    """Describe the machine that runs the benchmark."""
     return {
         "python": platform.python_version(),
         "system": f"{platform.system()} {platform.release()} {platform.machine()}",
@@ -38,24 +38,26 @@ class Report:
     setting: dict[str, Any] = field(default_factory=dict)
     figures: dict[str, Spread | Pauses] = field(default_factory=dict)
     loads: dict[str, list[Load]] = field(default_factory=dict)
-    # By work and peer: parti's figure and the peer's, of each round.
+    # (work, peer): parti's figure and the peer's, for each round
     pairs: dict[tuple[str, str], list[tuple[float, float]]] = field(default_factory=dict)
     growth: list[dict[str, float]] = field(default_factory=list)
     left_out: list[str] = field(default_factory=list)
 
     def load(self, name: str, load: Load) -> Load:
-        """One run of a closed loop."""
+        """Record and return one run of a closed loop."""
         self.loads.setdefault(name, []).append(load)
         say(f"  {name}: {load.per_second:,.0f}/s p50 {load.p50_ms:.2f} p99 {load.p99_ms:.2f} ms")
         return load
 
     def figure(self, name: str, figure: Spread | Pauses) -> None:
-        """What is no closed loop."""
+        """Record a figure that is not from a closed loop."""
         self.figures[name] = figure
         say(f"  {name}: {figure}")
 
     def compare(self, work: str, in_flight: int, ours: Load, peer: str, theirs: Load) -> None:
-        """Two runs of one round: by latency for a lone call, otherwise by rate."""
+        """Record two runs of one round: their latency with one call in flight, otherwise their
+        rate.
+        """
         if in_flight == 1:
             unit, pair = "p50 in ms", (ours.p50_ms, theirs.p50_ms)
         else:
@@ -63,7 +65,7 @@ class Report:
         self.pairs.setdefault((f"{work}, {in_flight} in flight, {unit}", peer), []).append(pair)
 
     def as_dict(self) -> dict[str, Any]:
-        """Everything, for JSON."""
+        """Return all results, ready for JSON."""
         loads = {}
         for name, runs in self.loads.items():
             of = Loads.of(runs)
@@ -82,7 +84,7 @@ class Report:
         }
 
     def text(self) -> str:
-        """Medians (lowest..highest) of the rounds."""
+        """Format the results as tables of "median (lowest..highest)" over the rounds."""
         growth = [[_number(value) for value in row.values()] for row in self.growth]
         blocks = [
             self._loads(),
@@ -114,7 +116,7 @@ def _ratio(pairs: Sequence[tuple[float, float]]) -> Spread:
 
 
 def _number(value: float) -> str:
-    """Counts in full; measurements with three digits at most."""
+    """Format a count in full, and a measurement with at most three significant digits."""
     return f"{value:,}" if isinstance(value, int) else f"{float(f'{round(value, 2):.3g}'):,.9g}"
 
 

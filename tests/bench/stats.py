@@ -16,7 +16,7 @@ def quantile(ordered: Sequence[float], fraction: float) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """One closed-loop run: how many ended per second and how long one took."""
+    """One closed-loop run: its rate and latency quantiles."""
 
     per_second: float
     p50_ms: float
@@ -24,7 +24,7 @@ class Load:
 
     @classmethod
     def of(cls, seconds: float, latencies_s: list[float], per_item: int = 1) -> Load:
-        """From the latencies of all requests of a run of `seconds`."""
+        """Summarize the latencies of all requests of a run that took `seconds`."""
         ordered = sorted(latencies_s)
         return cls(
             len(ordered) * per_item / seconds,
@@ -35,7 +35,7 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Spread:
-    """Several runs of the same thing."""
+    """The median and extremes of a figure over several runs."""
 
     median: float
     low: float
@@ -66,7 +66,7 @@ class Pauses:
 
     @classmethod
     def of(cls, pauses_ms: Sequence[float], failed: int) -> Pauses:
-        """From the pause of each partition."""
+        """Summarize the pauses of all partitions."""
         ordered = sorted(pauses_ms)
         p50, p99 = quantile(ordered, 0.5), quantile(ordered, 0.99)
         return cls(len(ordered), p50, p99, quantile(ordered, 1.0), failed)

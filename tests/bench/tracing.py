@@ -1,7 +1,8 @@
-"""Processor time that tracing adds to a message: `python -m tests.bench.tracing`.
+"""Measure the CPU time that tracing adds to a message: `python -m tests.bench.tracing`.
 
-Two real members, with the owner on the other one, and a real collector. Sender and worker are this
-process, which has imported OpenTelemetry. The cases take turns; the figures are medians of rounds.
+It uses two real members, with the owner on the second, and a real collector. This process, which
+has imported OpenTelemetry, is the sender and the worker. The cases alternate; the figures are
+medians of rounds.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from tests.process.watching.collector import running_collector
 
 IN_FLIGHT = 64
 PAYLOAD = bytes(256)
-# Whether the sidecars make spans, and one of how many messages is sampled (0: no trace at all).
+# case: (whether sidecars export spans, N for sampling 1 in N messages or 0 for no trace)
 CASES = {
     "no trace": (False, 0),
     "`traceparent` on each message, no endpoint": (False, 100),
@@ -54,7 +55,7 @@ def context_of(number: int, one_of: int) -> context.Context:
 
 
 async def one_round(cluster: DevCluster, client: Client, messages: int, case: str) -> list[float]:
-    """Microseconds a message in both sidecars, and in sender and worker."""
+    """Return the CPU microseconds per message in both sidecars, and in sender and worker."""
     exports, one_of = CASES[case]
     contexts = iter([context_of(number, one_of) for number in range(messages)])
 
@@ -71,7 +72,7 @@ async def one_round(cluster: DevCluster, client: Client, messages: int, case: st
     sidecars_s, own_s = await summed(cluster, used), time.process_time()
     await asyncio.gather(*(send(f"key-{each}") for each in range(IN_FLIGHT)))
     own_s = time.process_time() - own_s
-    await asyncio.sleep(EVERY_S)  # the last export counts; asking whether it is done would, too
+    await asyncio.sleep(EVERY_S)  # include the last export; polling for it would add CPU time
     sidecars_s = await summed(cluster, used) - sidecars_s
     await eventually(all_exported, "the collector has all spans")
     return [sidecars_s / messages * 1e6, own_s / messages * 1e6]

@@ -41,7 +41,7 @@ async def _serve() -> None:
 
 @contextmanager
 def echo_server() -> Iterator[str]:
-    """A server process; gives its address and ends it afterwards."""
+    """Start the server process, yield its address, and stop it afterwards."""
     process = subprocess.Popen(
         [sys.executable, "-m", "tests.bench.yardstick", "serve"],
         stdin=subprocess.PIPE,
@@ -59,7 +59,7 @@ def echo_server() -> Iterator[str]:
 
 
 async def measure(address: str, callers: int, seconds: float) -> Load:
-    """Closed-loop callers on one channel."""
+    """Measure `callers` closed loops on one channel."""
     latencies: list[float] = []
     async with grpc.aio.insecure_channel(address) as channel:
         call = channel.unary_unary(METHOD)
