@@ -12,7 +12,7 @@ STAMP := $(VENV)/.installed
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs test test-all test-deps verify unit quick pure process external kube scenarios testbed kube-up kube-down mutants dependencies compiled test-compiled dist bench format proto clean
+.PHONY: help setup demo docs test test-all test-deps verify unit quick pure process external kube scenarios testbed kube-up kube-down mutants fuzz dependencies compiled test-compiled dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -85,7 +85,7 @@ SHARED := --dist worksteal
 
 # State machines with injected time: alone, as whole clusters, and with mutants.
 PURE := tests/parti_raft tests/parti_shard tests/parti_kv tests/parti_operator/plan tests/conformance \
-  tests/lincheck tests/parti_operator/test_loop.py tests/parti_operator/test_many_clusters.py tests/sim \
+  tests/parti_http2 tests/lincheck tests/parti_operator/test_loop.py tests/parti_operator/test_many_clusters.py tests/sim \
   tests/mutants
 # Selected by file, because pytest would otherwise import every test to read its markers.
 PROCESS = $(shell grep -rl --include='test_*.py' 'pytest\.mark\.process' tests | sort)
@@ -131,6 +131,11 @@ kube-down: ## Remove the cluster of kube-up
 
 mutants: test-deps ## Check that the tests detect every mutant
 	$(BIN)/python -m tests.mutants
+
+FUZZ_SECONDS ?= 120
+fuzz: $(STAMP) ## Fuzz the HTTP/2 parser for FUZZ_SECONDS; installs atheris into build/fuzz
+	$(UV) install --target build/fuzz/packages "atheris>=2.3"
+	PYTHONPATH=build/fuzz/packages $(BIN)/python -m tests.parti_http2.fuzz build/fuzz $(FUZZ_SECONDS)
 
 dependencies: $(STAMP) ## Try parti with the oldest and the newest packages that it allows
 	$(BIN)/python tools/dependency_range.py

@@ -1,0 +1,168 @@
+"""gRPC's length-prefixed messages, and the flow control that bounds their memory.
+
+A stream's window is opened only while its reader waits for a message, so a stream that is not read
+holds at most one initial window. A message that is larger than that window must first reserve its
+size in the connection's `ByteBudget`. The reservation ends when the message is complete, so it
+never depends on a handler, and waiting for it cannot deadlock.
+"""
+
+from __future__ import annotations
+
+import struct
+import zlib
+from typing import Final
+
+from parti_http2.connection import Connection
+from parti_http2.errors import StatusError
+from parti_http2.frames import INITIAL_WINDOW_BYTES
+from parti_http2.statuses import INTERNAL, RESOURCE_EXHAUSTED, UNIMPLEMENTED
+from parti_http2.stream import Stream
+
+PREFIX_BYTES: Final = 5
+
+_pack_prefix: Final = struct.Struct(">BI").pack
+_WINDOW_BITS: Final = {b"gzip": 16 + zlib.MAX_WBITS, b"deflate": zlib.MAX_WBITS}
+
+
+def prefixed(message: bytes) -> bytes:
+    """Return an uncompressed message as it is sent."""
+    return _pack_prefix(0, len(message)) + message
+
+
+class ByteBudget:
+    """Admits the large messages of one connection in order; one always fits."""
+
+    def __init__(self, connection: Connection) -> None:
+        self.reserved_bytes = 0
+        self._connection = connection
+        self._holders: dict[int, int] = {}  # sizes by stream id
+        self._waiting: dict[int, Inbox] = {}  # oldest first
+
+    def reserve(self, inbox: Inbox) -> bool:
+        """Return whether the inbox's message is admitted; if not, its window opens later."""
+        stream_id = inbox.stream.id
+        if stream_id in self._holders:
+            return True
+        if not self._waiting and self._fits(inbox):
+            self._hold(inbox)
+            return True
+        if stream_id not in self._waiting:
+            self._connection.count("arriving_bytes")
+            self._waiting[stream_id] = inbox
+        return False
+
+    def release(self, inbox: Inbox) -> None:
+        """End the inbox's reservation or its wait, and admit the messages that fit now."""
+        if not self._holders:
+            return
+        self._waiting.pop(inbox.stream.id, None)
+        self.reserved_bytes -= self._holders.pop(inbox.stream.id, 0)
+        while self._waiting:
+            first = next(iter(self._waiting.values()))
+            if not self._fits(first):
+                return
+            del self._waiting[first.stream.id]
+            self._hold(first)
+            first.open_window()
+
+    def _fits(self, inbox: Inbox) -> bool:
+        bytes_max = self._connection.limits.arriving_bytes_max
+        return not self._holders or self.reserved_bytes + inbox.next_size_bytes() <= bytes_max
+
+    def _hold(self, inbox: Inbox) -> None:
+        self._holders[inbox.stream.id] = inbox.next_size_bytes()
+        self.reserved_bytes += inbox.next_size_bytes()
+
+
+class Inbox:
+    """The received data of one stream. Call `close` when the stream is no longer read."""
+
+    def __init__(
+        self, connection: Connection, budget: ByteBudget, stream: Stream, encoding: bytes
+    ) -> None:
+        self.stream = stream
+        self.ended = False  # no more data will arrive
+        self._connection = connection
+        self._budget = budget
+        self._encoding = encoding
+        self._buffer = bytearray()
+
+    def feed(self, data: bytes, *, ended: bool) -> None:
+        """Append the data of a DataReceived event."""
+        self._buffer.extend(data)
+        self.ended = ended
+
+    def next_size_bytes(self) -> int:
+        """Return the announced size of the next message, or -1 if its prefix is incomplete."""
+        data = self._buffer
+        if len(data) < PREFIX_BYTES:
+            return -1
+        return data[1] << 24 | data[2] << 16 | data[3] << 8 | data[4]
+
+    def next_is_compressed(self) -> bool:
+        """Return whether the next message has begun to arrive and is compressed."""
+        return len(self._buffer) > 0 and self._buffer[0] != 0
+
+    def next_message(self, *, required: bool = False) -> bytes | None:
+        """Return the next message, or None and let more data arrive. Raises StatusError.
+
+        With `required`, the stream counts as stalled even before the message has begun.
+        """
+        size_bytes = self.next_size_bytes()
+        self._check_size(size_bytes)
+        end = PREFIX_BYTES + size_bytes
+        if size_bytes < 0 or len(self._buffer) < end:
+            self._await_more(size_bytes, required=required)
+            return None
+        flag, message = self._buffer[0], bytes(self._buffer[PREFIX_BYTES:end])
+        del self._buffer[:end]
+        self.stream.awaits_data = False
+        self._budget.release(self)
+        return self._decompressed(flag, message) if flag else message
+
+    def open_window(self) -> None:
+        """Let the rest of the next message arrive, and one initial window beyond it."""
+        missing_bytes = max(PREFIX_BYTES + self.next_size_bytes() - len(self._buffer), 0)
+        self.stream.awaits_data = len(self._buffer) > 0
+        if self.stream.receive_window < missing_bytes + INITIAL_WINDOW_BYTES // 2:
+            self._connection.grant(self.stream, missing_bytes + INITIAL_WINDOW_BYTES)
+
+    def close(self) -> None:
+        """Return the stream's reservation to the budget."""
+        self._budget.release(self)
+
+    def _await_more(self, size_bytes: int, *, required: bool) -> None:
+        if self.ended:
+            if self._buffer or required:
+                raise StatusError(INTERNAL, "the stream ended before its message was complete")
+        elif self.stream.closed:
+            return
+        elif size_bytes <= INITIAL_WINDOW_BYTES or self._budget.reserve(self):
+            self.open_window()
+            self.stream.awaits_data |= required
+        else:
+            self.stream.awaits_data = False
+
+    def _check_size(self, size_bytes: int) -> None:
+        bytes_max = self._connection.limits.message_bytes_max
+        if size_bytes > bytes_max:
+            self._connection.count("message_bytes")
+            text = f"received message larger than max ({size_bytes} vs. {bytes_max})"
+            raise StatusError(RESOURCE_EXHAUSTED, text)
+
+    def _decompressed(self, flag: int, data: bytes) -> bytes:
+        if flag != 1 or self._encoding in (b"", b"identity"):
+            raise StatusError(INTERNAL, f"compression flag {flag} does not match grpc-encoding")
+        window_bits = _WINDOW_BITS.get(self._encoding)
+        if window_bits is None:
+            text = f"grpc-encoding {self._encoding[:32]!r} is not supported; use gzip or deflate"
+            raise StatusError(UNIMPLEMENTED, text)
+        inflater = zlib.decompressobj(window_bits)
+        try:
+            message = inflater.decompress(data, self._connection.limits.message_bytes_max + 1)
+        except zlib.error as error:
+            raise StatusError(INTERNAL, f"a message cannot be decompressed: {error}") from error
+        self._check_size(len(message))
+        if not inflater.eof or inflater.unused_data:
+            raise StatusError(INTERNAL, "a compressed message is truncated or has trailing bytes")
+        return message

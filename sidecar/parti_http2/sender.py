@@ -1,0 +1,108 @@
+"""The sending half of a connection: it frames output and obeys the peer's flow control.
+
+Control frames and header blocks are framed at once. Data is framed only while the windows allow it
+and less than BATCH_BYTES wait to be written; the rest stays with its stream, where a reset can
+still discard it.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from parti_http2.frames import (
+    CONTINUATION,
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    HEAD_BYTES,
+    HEADERS,
+    INITIAL_WINDOW_BYTES,
+    PAYLOAD_BYTES_MAX,
+    frame_head,
+)
+from parti_http2.hpack import EMPTY_TABLE_UPDATE
+from parti_http2.stream import Stream
+
+BATCH_BYTES: Final = 256 << 10
+
+
+class Sender:
+    """The frames that wait to be written, and the streams that could send more."""
+
+    def __init__(self) -> None:
+        self.window = INITIAL_WINDOW_BYTES
+        self.size_bytes = 0
+        self.data_frames = 0  # sent so far
+        self._parts: list[bytes] = []
+        self._ready: dict[int, Stream] = {}  # with unsent data and an open window; oldest first
+        self._table_emptied = False
+
+    def frame(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
+        """Append one frame to the output."""
+        self._parts.append(frame_head(kind, flags, stream_id, len(payload)))
+        self._parts.append(payload)
+        self.size_bytes += HEAD_BYTES + len(payload)
+
+    def headers(self, stream_id: int, block: bytes, *, end: bool) -> None:
+        """Append a header block, with CONTINUATION frames if it needs them."""
+        if not self._table_emptied:
+            self._table_emptied = True
+            block = EMPTY_TABLE_UPDATE + block
+        kind, flags = HEADERS, END_STREAM if end else 0
+        while len(block) > PAYLOAD_BYTES_MAX:
+            self.frame(kind, flags, stream_id, block[:PAYLOAD_BYTES_MAX])
+            kind, flags, block = CONTINUATION, 0, block[PAYLOAD_BYTES_MAX:]
+        self.frame(kind, flags | END_HEADERS, stream_id, block)
+
+    def data(self, stream: Stream, data: bytes) -> None:
+        """Send data now, or queue it behind the data that is already waiting."""
+        stream.unsent.append(data)
+        if self._ready:
+            self.schedule(stream)
+        else:
+            self._frame_unsent(stream)
+
+    def schedule(self, stream: Stream) -> None:
+        """Queue the stream for `next_drained` if it has unsent data and an open window."""
+        if stream.unsent and stream.send_window > 0:
+            self._ready[stream.id] = stream
+
+    def discard(self, stream: Stream) -> None:
+        """Drop the unsent data of a closed stream."""
+        if stream.unsent:
+            stream.unsent.clear()
+            self._ready.pop(stream.id, None)
+
+    def next_drained(self) -> Stream | None:
+        """Frame waiting data; return the next stream that has none left, or None if blocked."""
+        while self._ready and self.window > 0 and self.size_bytes < BATCH_BYTES:
+            stream = self._ready.pop(next(iter(self._ready)))
+            self._frame_unsent(stream)
+            if not stream.unsent:
+                return stream
+        return None
+
+    def take(self) -> bytes:
+        """Return and clear the output."""
+        data = b"".join(self._parts)
+        self._parts.clear()
+        self.size_bytes = 0
+        return data
+
+    def _frame_unsent(self, stream: Stream) -> None:
+        while stream.unsent and self.size_bytes < BATCH_BYTES:
+            room = min(self.window, stream.send_window, PAYLOAD_BYTES_MAX)
+            if room <= 0:
+                break
+            data = stream.unsent[0]
+            payload = data[stream.unsent_at : stream.unsent_at + room]
+            self.frame(DATA, 0, stream.id, payload)
+            self.data_frames += 1
+            self.window -= len(payload)
+            stream.send_window -= len(payload)
+            stream.stalled_ms = 0
+            stream.unsent_at += len(payload)
+            if stream.unsent_at == len(data):
+                stream.unsent.pop(0)
+                stream.unsent_at = 0
+        self.schedule(stream)

@@ -1,0 +1,67 @@
+"""gRPC's conventions for header fields: response heads, statuses and timeouts."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from collections.abc import Iterable
+from typing import Final
+
+from parti_http2.errors import StatusError
+from parti_http2.hpack import encode_fields
+
+OK: Final = 0
+UNKNOWN: Final = 2
+DEADLINE_EXCEEDED: Final = 4
+RESOURCE_EXHAUSTED: Final = 8
+UNIMPLEMENTED: Final = 12
+INTERNAL: Final = 13
+UNAVAILABLE: Final = 14
+
+_TIMEOUT_DIGITS_MAX: Final = 10  # the specification allows 8, but some clients send more
+_UNIT_NS: Final = {
+    b"H": 3_600_000_000_000,
+    b"M": 60_000_000_000,
+    b"S": 1_000_000_000,
+    b"m": 1_000_000,
+    b"u": 1_000,
+    b"n": 1,
+}
+
+
+def response_head(http_status: int) -> bytes:
+    """Return the header block that starts a response. Trailers may be appended to it."""
+    return encode_fields(
+        [
+            (b":status", b"%d" % http_status),
+            (b"content-type", b"application/grpc"),
+            (b"grpc-accept-encoding", b"identity,deflate,gzip"),
+        ]
+    )
+
+
+def trailers(status: int, text: str = "", binary: Iterable[tuple[str, bytes]] = ()) -> bytes:
+    """Return the header block that ends a call; the names in `binary` end with `-bin`."""
+    fields = [(b"grpc-status", b"%d" % status)]
+    if text:
+        fields.append((b"grpc-message", _percent_encoded(text)))
+    fields.extend((name.encode(), b64encode(value).rstrip(b"=")) for name, value in binary)
+    return encode_fields(fields)
+
+
+def timeout_ns(value: bytes) -> int:
+    """Parse the value of `grpc-timeout`. Raises StatusError."""
+    digits, unit_ns = value[:-1], _UNIT_NS.get(value[-1:], 0)
+    if not unit_ns or not digits.isdigit() or len(digits) > _TIMEOUT_DIGITS_MAX:
+        raise StatusError(INTERNAL, f"grpc-timeout {value[:32]!r} is not a number with a unit")
+    return int(digits) * unit_ns
+
+
+def _percent_encoded(text: str) -> bytes:
+    """Encode a status text. HTTP/2 forbids spaces at either end of a value."""
+    data = text.encode("utf-8", "replace")
+    plain = b"".join(
+        [b"%c" % n if 0x20 <= n <= 0x7E and n != 0x25 else b"%%%02X" % n for n in data]
+    )
+    if plain.startswith(b" "):
+        plain = b"%20" + plain[1:]
+    return plain[:-1] + b"%20" if plain.endswith(b" ") else plain
