@@ -1,8 +1,8 @@
 # The images of parti. `--target sidecar` (the default) and `--target operator` are what a cluster
-# runs; `--target example` is an application. Dependencies come as wheels only.
-# parti's busiest modules are compiled, which takes minutes; `--build-arg COMPILE=0` leaves that out.
-# They hold no shell script of ours and need no shell; they run as 65532 on a read-only root.
-# To build on one certain base: --build-arg BASE=python:3.11-slim@sha256:...
+# runs; `--target example` is an application. Dependencies are installed as wheels only.
+# The hot-path modules are compiled, which takes minutes; `--build-arg COMPILE=0` skips that.
+# The images need no shell, and run as 65532 on a read-only root.
+# To pin the base image: --build-arg BASE=python:3.11-slim@sha256:...
 # /opt/parti/sbom.json lists the packages in an image, with their versions and licences (CycloneDX).
 ARG BASE=python:3.11-slim
 
@@ -29,8 +29,8 @@ COPY proto proto
 RUN PARTI_COMPILE="$COMPILE" python -m pip wheel --no-cache-dir --no-deps --no-build-isolation \
     --wheel-dir /wheels .
 
-# What parti needs lies in a layer of its own, which stays the same from one version to the next: an
-# update fetches and unpacks parti alone.
+# The dependencies have their own layer, which rarely changes between versions, so an update only
+# fetches and unpacks parti itself.
 FROM ${BASE} AS sidecar-needs
 COPY requirements/sidecar.txt /requirements.txt
 RUN python -m venv --without-pip /opt/parti \
@@ -55,8 +55,8 @@ RUN python -m pip --python /opt/parti/bin/python install --no-cache-dir --no-dep
     /wheels/*.whl \
  && rm -r /new/lib/python3.*/site-packages/parti_operator /new/bin/parti-operator
 
-# Of the Kubernetes client's 1,500 generated modules the operator imports none. They are half of all
-# that it needs, by size, and left out.
+# The operator imports none of the Kubernetes client's 1,500 generated modules. They would be half
+# the size of its dependencies, so they are deleted.
 FROM ${BASE} AS operator-needs
 COPY requirements/operator.txt /requirements.txt
 RUN python -m venv --without-pip /opt/parti \
@@ -70,7 +70,7 @@ COPY --from=operator-needs /opt/parti /opt/parti
 RUN /sbom/bin/cyclonedx-py environment --pyproject /pyproject.toml --output-reproducible \
     --no-validate --output-file /sbom.json /opt/parti/bin/python
 
-# For `--output`: the lists as files of a release.
+# For `--output`: the SBOMs as release files.
 FROM scratch AS sboms
 COPY --from=sidecar-sbom /sbom.json /parti-sidecar.cdx.json
 COPY --from=operator-sbom /sbom.json /parti-operator.cdx.json
@@ -81,8 +81,8 @@ RUN python -m pip --python /opt/parti/bin/python install --no-cache-dir --no-dep
     /wheels/*.whl \
  && rm /new/bin/parti-sidecar
 
-# The official image comes without compiled modules, and on a read-only root nothing keeps them: a
-# second of processor time at every start of a container, and at every hook and command in one.
+# Precompile the standard library. The official image has no bytecode and a read-only root cannot
+# cache it, which would cost a second of CPU for every container start, hook and command.
 FROM ${BASE} AS runtime
 RUN python -m compileall -q "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 

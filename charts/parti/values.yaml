@@ -1,6 +1,6 @@
-# Values of the parti chart. Each stands in values.schema.json too, so a misspelt one is refused.
+# Values of the parti chart. values.schema.json lists them all, so a misspelt one is rejected.
 
-# -- Replicas of the operator. One acts, the others wait to take over.
+# -- Replicas of the operator. One leads; the others stand by.
 replicas: 2
 
 image:
@@ -10,11 +10,11 @@ image:
   tag: ""
   # -- Digest (sha256:...); if set, it is used instead of the tag.
   digest: ""
-  # -- When the image is pulled.
+  # -- Pull policy of the operator's image.
   pullPolicy: IfNotPresent
 
 sidecarImage:
-  # -- Image of the sidecar, for every PartiCluster that names no other.
+  # -- Image of the sidecar, for every PartiCluster that does not set its own.
   repository: ghcr.io/parti-dev/parti-sidecar
   # -- Tag; empty means the chart's appVersion.
   tag: ""
@@ -22,23 +22,23 @@ sidecarImage:
   digest: ""
 
 rolls:
-  # -- PartiClusters that get a new sidecar from an upgrade of this chart at a time; the next one begins when the one before is ready. 0: none.
+  # -- How many PartiClusters roll to a new sidecar at once after a chart upgrade; the next starts when one is ready. 0: none.
   max: 1
 
 injection:
-  # -- Give pods with the annotation parti.dev/send-to a sidecar that sends. Installs a webhook, which needs rights on the whole Kubernetes cluster, and rbac.secrets.
+  # -- Inject a sender sidecar into pods with the annotation parti.dev/send-to. Installs a webhook, which needs cluster-wide permissions and rbac.secrets.
   enabled: false
 
 # -- Secrets for pulling the operator's image.
 imagePullSecrets: []
 
-# -- Name of the objects; empty means one made from the release's name.
+# -- Name of the objects; empty derives it from the release name.
 fullnameOverride: ""
 
 watch:
-  # -- Look after the PartiClusters of all namespaces; needs a ClusterRole.
+  # -- Manage the PartiClusters of all namespaces; needs a ClusterRole.
   all: false
-  # -- Or only of these namespaces, which must exist; empty means that of the release.
+  # -- Otherwise manage these namespaces, which must exist; empty means the release's namespace.
   namespaces: []
 
 crds:
@@ -48,33 +48,33 @@ crds:
   keep: true
 
 serviceAccount:
-  # -- Make a service account for the operator.
+  # -- Create a service account for the operator.
   create: true
-  # -- Its name; empty means the operator's name.
+  # -- Name of the service account; empty means the operator's name.
   name: ""
   # -- Annotations of the service account.
   annotations: {}
 
 rbac:
-  # -- Make the roles that the operator needs and bind them.
+  # -- Create the roles that the operator needs and bind them.
   create: true
-  # -- Let the roles view, edit and admin of Kubernetes cover PartiClusters.
+  # -- Add PartiClusters to the built-in view, edit and admin roles.
   aggregate: true
-  # -- Let the operator make PodMonitors; null means if the chart makes a ClusterRole, the CRD or a PodMonitor, or if it already could.
+  # -- Let the operator create PodMonitors; null means yes if the chart creates a ClusterRole, the CRD or a PodMonitor, or if it already could.
   podMonitors: null
-  # -- Let the operator keep the certificates of members in Secrets. Without, each PartiCluster names a Secret by spec.tls.secretName, or is not encrypted.
+  # -- Let the operator keep member certificates in Secrets. Otherwise each PartiCluster names a Secret by spec.tls.secretName, or is not encrypted.
   secrets: true
 
 log:
-  # -- Least severe events that are written: debug, info, warning or error.
+  # -- Minimum log level: debug, info, warning or error.
   level: info
-  # -- json for machines, human for people.
+  # -- Log format: json or human.
   format: json
 
-# -- Further environment variables of the operator, as in any container.
+# -- Additional environment variables of the operator, as in any container.
 extraEnv: []
 
-# -- Processor time and memory of the operator. Memory grows by about 30 KB per PartiCluster.
+# -- CPU and memory of the operator. Memory grows by about 30 KB per PartiCluster.
 resources:
   requests:
     cpu: 100m
@@ -82,7 +82,7 @@ resources:
   limits:
     memory: 256Mi
 
-# -- Rights of the operator's pods; these fit the restricted profile of Pod Security.
+# -- Security context of the operator's pods; the default meets the restricted Pod Security profile.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -91,7 +91,7 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 
-# -- Rights of the operator's container.
+# -- Security context of the operator's container.
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -102,46 +102,46 @@ securityContext:
 podLabels: {}
 # -- Annotations of the operator's pods.
 podAnnotations: {}
-# -- Priority of the operator's pods.
+# -- Priority class of the operator's pods.
 priorityClassName: ""
 # -- Labels of the nodes that the operator may run on.
 nodeSelector: {}
 # -- Taints of nodes that the operator tolerates.
 tolerations: []
-# -- Near what, or away from what, the operator's pods are placed.
+# -- Affinity rules of the operator's pods.
 affinity: {}
 # -- How the operator's pods are spread; empty means over nodes and zones, as far as possible.
 topologySpreadConstraints: []
 
 podDisruptionBudget:
-  # -- Let evictions take one pod of the operator at a time. Made only with two replicas or more.
+  # -- Allow only one operator pod to be evicted at a time. Needs two or more replicas.
   enabled: true
 
 networkPolicy:
-  # -- Allow nobody but `from` to reach the operator's pods.
+  # -- Allow only the peers in `from` to reach the operator's pods.
   enabled: false
-  # -- Who may fetch metrics, as in a NetworkPolicy; empty means everybody in the cluster.
+  # -- NetworkPolicy peers that may scrape metrics; empty means the whole cluster.
   from: []
 
 monitoring:
   podMonitor:
-    # -- Make a PodMonitor for the operator; needs the Prometheus operator.
+    # -- Create a PodMonitor for the operator; needs the Prometheus operator.
     enabled: false
-    # -- How often metrics are fetched.
+    # -- Scrape interval.
     interval: 30s
     # -- Labels by which Prometheus selects PodMonitors: this one and those of all PartiClusters.
     labels: {}
   prometheusRule:
-    # -- Make the alerts; needs the Prometheus operator.
+    # -- Create the alerts; needs the Prometheus operator.
     enabled: false
     # -- Labels by which Prometheus selects the rules.
     labels: {}
-    # -- Names of alerts that are left out.
+    # -- Names of alerts to omit.
     disabled: []
-    # -- Where people can read docs/runbooks.md; alerts link to their section of it.
+    # -- URL of docs/runbooks.md; each alert links to its section.
     runbooks: docs/runbooks.md
   dashboards:
-    # -- Make ConfigMaps with the dashboards, for Grafana's sidecar.
+    # -- Create ConfigMaps with the dashboards, for Grafana's sidecar.
     enabled: false
     # -- Labels by which Grafana's sidecar selects them.
     labels:
