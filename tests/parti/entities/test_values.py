@@ -47,7 +47,8 @@ def edited(hint, data, change):
     before, unknown = kind.restored(1, data)
     values = kind.state.decode(before)
     change(values["value"])
-    return kind.state.with_unknown(kind.state.encode(values), before, unknown)[0]
+    state = kind.state.encode(values)
+    return kind.state.with_unknown(state, before, unknown)[0] if unknown else state
 
 
 @dataclass
@@ -268,3 +269,51 @@ async def test_calls_keep_unions_counters_and_unset_fields_also_from_json():
         ]:
             reply = await box.client.send(key="a", payload=json.dumps(call))
             assert json.loads(reply.payload) == {"ok": answer}
+
+
+@dataclass(frozen=True)
+class Seat:
+    row: int
+
+
+@dataclass(frozen=True)
+class Table:
+    guests: tuple[int, ...]
+
+
+@pytest.mark.parametrize(
+    ("hint", "items", "new"),
+    [
+        (set[tuple[int, ...]], [(1,), (2, 3), (4, 5, 6)], (9,)),
+        (set[Seat | Table], [Seat(1), Table((2,))], Seat(9)),
+        (set[Table], [Table(()), Table((1, 2))], Table((9,))),
+    ],
+)
+def test_the_order_in_which_a_set_was_saved_is_not_unknown_data(hint, items, new):
+    for order in itertools.permutations(items):
+        data = edited(hint, pack({"value": order}), lambda value: value.add(new))
+        assert loaded(hint, data) == {*items, new}
+
+
+@pytest.mark.parametrize("key", [(1, 2), (2, 1)])
+def test_the_order_within_a_frozenset_key_is_not_unknown_data(key):
+    hint, changed = dict[frozenset[int], int], {frozenset(key): 5}
+    data = edited(hint, pack({"value": {key: 1}}), lambda value: value.update(changed))
+    assert loaded(hint, data) == changed
+
+
+@pytest.mark.parametrize("order", [[1, 2], [2, 1]])
+def test_a_dict_with_dataclass_keys_loads_whatever_the_order_of_its_sets(order):
+    data = pack({"value": {Seat(1): order}})
+    assert loaded(dict[Seat, set[int]], data) == {Seat(1): {1, 2}}
+
+
+def test_preserving_unknown_data_in_a_set_never_changes_its_known_items():
+    hint, items = set[Table], [{"guests": [], "note": "a"}, {"guests": [1, 2], "note": "b"}]
+    for order in itertools.permutations(items):
+        try:
+            data = edited(hint, pack({"value": order}), lambda value: value.add(Table((9,))))
+        except TypeError as error:
+            assert "Box.value would lose saved data" in str(error)  # noqa: PT017 - either outcome
+        else:
+            assert loaded(hint, data) == {Table(()), Table((1, 2)), Table((9,))}

@@ -196,18 +196,19 @@ class StateCodec:
     def _merged(self, name: str, stored: Forms, known: Forms, changed: Forms) -> Forms:
         if changed == known:
             return stored
-        try:
+        codec = self._codecs[name]
+        with contextlib.suppress(unknown.AmbiguousChangeError, msgspec.DecodeError):
             forms = changed._replace(plain=_merged(stored.plain, known.plain, changed.plain))
             if stored.exact:
                 exact = (self._as_exact(name, known), self._as_exact(name, changed))
                 forms = forms._replace(exact=_merged(stored.exact, *exact))
-            self._codecs[name].unpack(forms.plain)
-        except (unknown.AmbiguousChangeError, msgspec.DecodeError):
-            raise TypeError(
-                f"this change of {self._name}.{name} would lose saved data that this code does not "
-                "know: repeat the call after the update, or raise `version` to drop that data"
-            ) from None
-        return forms
+            codec.unpack(forms.plain)
+            if same(_value(codec, forms), _value(codec, changed)):  # set items can be mismatched
+                return forms
+        raise TypeError(
+            f"this change of {self._name}.{name} would lose saved data that this code does not "
+            "know: repeat the call after the update, or raise `version` to drop that data"
+        )
 
     def _as_exact(self, name: str, forms: Forms) -> bytes:
         codec = self._codecs[name]
@@ -259,7 +260,10 @@ def _upgraded_value(raw: Any, codec: Codec) -> Any:
 
 
 def _unknown_paths(stored: bytes, known: bytes) -> list[str]:
-    return [] if stored == known else unknown.paths(unpack(stored), unpack(known))
+    try:
+        return [] if stored == known else unknown.paths(unpack(stored), unpack(known))
+    except msgspec.DecodeError:  # a dict with records as keys needs its annotation to be decoded
+        return []
 
 
 def _merged(stored: bytes, known: bytes, changed: bytes) -> bytes:

@@ -2,11 +2,13 @@
 
 All functions work on decoded MessagePack. `stored` is what the database holds, and `known` is the
 same value after this code has decoded and encoded it. Keys that only `stored` has are unknown.
+Sets are lists here, and decoding may have changed their order.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterator
 from typing import Any
 
 from parti.entities._model.values.plain import pack
@@ -21,13 +23,17 @@ def paths(stored: Any, known: Any) -> list[str]:
     found: list[str] = []
     if isinstance(stored, dict) and isinstance(known, dict):
         for key, value in stored.items():
-            inner = paths(value, known[key]) if key in known else [""]
-            found += (f".{key}{path}" for path in inner)
+            if key in known:
+                found += (f".{key}{path}" for path in paths(value, known[key]))
+            elif _is_name(key):
+                found.append(f".{key}")
     elif isinstance(stored, list) and isinstance(known, list):
         for pair in zip(stored, known, strict=False):
             found += (f".*{path}" for path in paths(*pair))
         if len(stored) > len(known):
             found.append(f".{len(known)}")
+        if found and Counter(_places(stored)) <= Counter(_places(known)):
+            return []  # nothing is missing; the items are only in another order
     return list(dict.fromkeys(found))
 
 
@@ -40,7 +46,8 @@ def merged(stored: Any, known: Any, changed: Any) -> Any:
             key: merged(stored[key], known[key], value) if key in known and key in stored else value
             for key, value in changed.items()
         }
-        return result | {k: v for k, v in stored.items() if k not in known and k not in changed}
+        extra = (key for key in stored if _is_name(key) and key not in known and key not in changed)
+        return result | {key: stored[key] for key in extra}
     if changed == known:
         return stored
     if len(stored) != len(known) or not all(map(_correspond, stored, known)):
@@ -50,6 +57,22 @@ def merged(stored: Any, known: Any, changed: Any) -> Any:
         item if at is None else merged(stored[at], known[at], item)
         for item, at in zip(changed, origins, strict=True)
     ]
+
+
+def _is_name(key: Any) -> bool:
+    """Return whether a key can name a field. Others differ only in form, as a frozenset does."""
+    return isinstance(key, str)
+
+
+def _places(value: Any, path: str = "") -> Iterator[str]:
+    """Yield the path of every part of a value, without the positions in lists."""
+    yield path
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from _places(item, f"{path}.{key if _is_name(key) else '*'}")
+    elif isinstance(value, list):
+        for item in value:
+            yield from _places(item, f"{path}.*")
 
 
 def _correspond(stored: Any, known: Any) -> bool:
