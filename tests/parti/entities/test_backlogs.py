@@ -103,3 +103,19 @@ async def test_slow_shared_calls_of_one_entity_are_limited(box, monkeypatch):
     assert await box.entity(Sender, "b").read() == []
     GATES["g"].open.set()
     await calls
+
+
+async def test_running_shared_calls_do_not_keep_an_entity_marked_as_slow(box, monkeypatch):
+    monkeypatch.setattr(limits, "SLOW_ENTITY_WAIT_S", 0.01)
+    monkeypatch.setattr(limits, "CALLS_PER_SLOW_ENTITY_MAX", 2)
+    sender, counts = box.entity(Sender, "a", timeout=10), box.worker.entity_counts
+    listeners = gather(*(box.entity(Sender, "a", timeout=90).wait() for _ in range(3)))
+    await until(lambda: box.sidecar.running_count == 3)
+    turns = gather(sender.add_slowly("slow"), *(sender.add() for _ in range(3)))
+    await until(lambda: counts.busy)
+    GATES["slow"].open.set()
+    try:
+        assert sorted(await turns) == [1, 2, 3, 4]
+    finally:
+        GATES["g"].open.set()
+        await listeners

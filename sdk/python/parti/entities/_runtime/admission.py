@@ -26,8 +26,9 @@ async def acquire_turn(cell: Cell) -> None:
     assert cell.lock is not None
     if cell.users > limits.CALLS_PER_ENTITY_MAX:
         raise BusyError(f"{limits.CALLS_PER_ENTITY_MAX} calls wait for this entity already")
-    if cell.users <= limits.CALLS_PER_SLOW_ENTITY_MAX:
-        cell.slow = cell.slow and 2 * cell.users > limits.CALLS_PER_SLOW_ENTITY_MAX
+    waiting = cell.users - cell.shared_calls  # a shared call may be waiting for this very turn
+    if waiting <= limits.CALLS_PER_SLOW_ENTITY_MAX:
+        cell.slow = cell.slow and 2 * waiting > limits.CALLS_PER_SLOW_ENTITY_MAX
         await cell.lock.acquire()
         return
     if not cell.slow:
