@@ -260,3 +260,22 @@ async def test_an_id_reused_with_other_arguments_is_logged_and_counted(box, capl
     assert await named.add("other") == 1
     assert box.worker.entity_counts.reused_ids == 1
     assert "'order-7'" in caplog.text
+
+
+class Gatherer(Log):
+    async def gather_two(self) -> None:
+        first = asyncio.ensure_future(self.entity(Log, "b").add())
+        await asyncio.sleep(0)
+        limits.AWAITED_CALL_S = 90  # the second call is still waiting when the first is refused
+        TASKS.append(asyncio.ensure_future(self.entity(Log, "c").add()))
+        await asyncio.gather(first, TASKS[-1])
+
+
+async def test_no_call_of_a_refused_gather_runs_after_the_turn_has_failed(monkeypatch):
+    monkeypatch.setattr(limits, "AWAITED_CALL_S", 0)
+    async with Sandbox(Log, Gatherer) as box:
+        with pytest.raises(parti.HandlerFailed, match="cannot wait"):
+            await box.entity(Gatherer, "a").gather_two()
+        with pytest.raises(RuntimeError, match="cannot wait"):
+            await TASKS[-1]
+        assert await box.entity(Log, "c").read() == []

@@ -19,6 +19,7 @@ class Turn:
     task: asyncio.Task[Any] | None
     missed_ticks: int = 0
     running: bool = True  # tasks that the turn started may outlive it
+    awaited_call: bool = False  # it waited for a call to an entity, which was refused
     blank: bytes | None = None  # the state after `delete_state`
     deleted: Sequence[Any] = ()  # the values of the fields before `delete_state`
     size_bytes: int = 0

@@ -146,9 +146,12 @@ async def _until_turn_ends(turn: activity.Turn, call: Call) -> None:
             await turn.until_ended()
     except TimeoutError:
         if activity.TASK_OWNER.get() is None:
+            turn.awaited_call = True
             raise RuntimeError(text) from None
         warn_once(f"a task waits for the end of {turn.title}, which may be waiting for it; {text}")
         await turn.until_ended()
+    if turn.awaited_call and activity.TASK_OWNER.get() is None:
+        raise RuntimeError(text)  # the other calls of a `gather` must not outlive its failure
 
 
 async def _pause(answer: Answer, pause_s: float, deadline: float) -> float:
