@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import dataclasses
+import zlib
+
 import pytest
 
 import parti
 from parti.entities._runtime.database_check import KEY
-from parti.entities.stores import Fence
+from parti.entities.stores import Fence, Saved
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
@@ -63,3 +66,26 @@ async def test_a_store_without_an_identity_still_works(store):
     async with Sandbox(Log, store=store) as box:
         assert await box.entity(Log, "a").add() == 1
         assert await box.client.kv.get(KEY) is None
+
+
+class Compressing(MemoryStore):
+    """A store as written for 0.2: its rows differ from the states that the worker sees."""
+
+    async def commit(self, writes):
+        def compressed(states):
+            return {name: x and Saved(x.version, zlib.compress(x.data)) for name, x in states}
+
+        changed = [dataclasses.replace(x, states=compressed(x.states.items())) for x in writes]
+        return await super().commit(changed)
+
+    async def load(self, ids):
+        rows = await super().load(ids)
+        return {name: x._replace(data=zlib.decompress(x.data)) for name, x in rows.items()}
+
+
+async def test_a_store_that_transforms_states_saves_an_entity_that_it_has_loaded():
+    async with Sandbox(Log, store=Compressing()) as box:
+        await box.entity(Log, "a").add()
+        await box.restart()
+        assert await box.entity(Log, "a", timeout=10).add() == 2
+        assert not box.worker.entity_counts.fenced

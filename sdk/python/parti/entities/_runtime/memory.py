@@ -13,7 +13,8 @@ from parti.entities._runtime import instances
 from parti.entities._runtime.common import Batcher, Common, StoreUnavailableError, logger
 from parti.entities._runtime.records import Cell, Holding
 from parti.entities._runtime.tasks import track_tasks
-from parti.entities.stores import EntityId, Store, revision_of
+from parti.entities.stores import EntityId, Store
+from parti.entities.stores._interface import revision_to_check
 
 
 class Memory:
@@ -61,7 +62,7 @@ class Memory:
             raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
         if cell.state:
             return  # another call was faster, and turns may have run since
-        cell.revision = revision_of(saved)
+        cell.revision = revision_to_check(saved)
         track_tasks()
         if saved is None:
             cell.state, cell.is_new = kind.initial(), True

@@ -19,6 +19,7 @@ from parti.entities.stores._interface import (
     Window,
     Write,
     revision_of,
+    verbatim,
 )
 from parti.entities.stores._urls import store_at
 
@@ -38,4 +39,5 @@ __all__ = [
     "Write",
     "revision_of",
     "store_at",
+    "verbatim",
 ]

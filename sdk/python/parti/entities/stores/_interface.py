@@ -55,6 +55,25 @@ def revision_of(saved: Saved | None) -> bytes:
     return b"" if saved is None else hashlib.sha256(b"%d:%b" % saved).digest()
 
 
+class _Verbatim(Saved):
+    revision: bytes | None = None  # `_replace` does not copy it
+
+
+def verbatim(version: int, data: bytes) -> Saved:
+    """Return a state that is exactly as stored, so that the next commit checks its revision."""
+    saved = _Verbatim(version, data)
+    saved.revision = revision_of(saved)
+    return saved
+
+
+def revision_to_check(loaded: Saved | None) -> bytes | None:
+    """Return the revision of a loaded state, or None if the stored row may differ from it.
+
+    A store that wraps another one may decrypt or decompress what it loads.
+    """
+    return revision_of(None) if loaded is None else getattr(loaded, "revision", None)
+
+
 class Due(NamedTuple):
     """A stored reminder or tell."""
 
@@ -147,7 +166,7 @@ class Store(Protocol):
         ...
 
     async def load(self, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
-        """Return the states of those entities that have one."""
+        """Return the states of those entities that have one; `verbatim` enables revision checks."""
         ...
 
     async def receipts(self, fence: Fence, now_ms: int) -> list[bytes]:

@@ -16,6 +16,7 @@ from parti.entities.stores._interface import (
     Window,
     Write,
     filter_of,
+    verbatim,
 )
 from parti.entities.stores._postgres_session import Session
 from parti.entities.stores._postgres_url import parse_url
@@ -66,7 +67,7 @@ class PostgresStore:
 
     async def load(self, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
         rows = await self._fetch("SELECT * FROM {}.parti_load($1, $2, $3)", *_columns(ids, 2))
-        return {(kind, key): Saved(version, data) for kind, key, version, data in rows}
+        return {(kind, key): verbatim(version, data) for kind, key, version, data in rows}
 
     async def receipts(self, fence: Fence, now_ms: int) -> list[bytes]:
         query = "SELECT {}.parti_receipts($1, $2, $3, $4)"

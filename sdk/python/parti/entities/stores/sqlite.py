@@ -30,7 +30,8 @@ from parti.entities.stores._interface import (
     Window,
     Write,
     filter_of,
-    revision_of,
+    revision_to_check,
+    verbatim,
 )
 
 __all__ = ["MemoryStore", "SqliteStore"]
@@ -237,7 +238,7 @@ def _create_identity(database: sqlite3.Connection) -> str:
 
 def _load(database: sqlite3.Connection, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
     rows = _with_values(database, _LOAD, ids)
-    return {(kind, key): Saved(version, data) for kind, key, version, data in rows}
+    return {(kind, key): verbatim(version, data) for kind, key, version, data in rows}
 
 
 def _stale_tokens(database: sqlite3.Connection, writes: Sequence[Write]) -> set[int]:
@@ -247,7 +248,7 @@ def _stale_tokens(database: sqlite3.Connection, writes: Sequence[Write]) -> set[
         one.fence.token
         for one in writes
         for name, revision in one.revisions.items()
-        if revision != revision_of(current.get(name))
+        if revision != revision_to_check(current.get(name))
     }
 
 
