@@ -174,7 +174,7 @@ class TlsSeen:
     admin: SecretSeen
     given: SecretSeen | None = None  # the user's Secret, from spec.tls.secretName
     mounted: str | None = None  # the Secret that members mount; "": none; None: unknown
-    mounted_serves: bool = True  # the mounted Secret is readable and its files are consistent
+    mounted_fault: SecretSeen | None = None  # the mounted Secret, if it is unusable
     has_orphans: bool = False  # pods of a deleted StatefulSet still run and are not queried
 
 

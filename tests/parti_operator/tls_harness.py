@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 from functools import lru_cache
-from itertools import permutations
+from itertools import pairwise, permutations
 from typing import Any
 
 from parti_operator import names
@@ -142,11 +142,12 @@ class TlsRig(Rig):
 
     new_harness = TlsHarness
     harness: TlsHarness
+    identities: Identities  # of the operator that started last
     days = 0  # added to the certificate clock, since simulating days would take too many steps
 
     def encryption(self) -> tuple[Encryption | None, Sidecars]:
         authority = Authority(self.kube, namespace="parti", name=CA, wall_ms=self.certificates_ms)
-        identities = Identities()
+        identities = self.identities = Identities()
         secrets = CertificateSecrets(self.kube, authority, self.certificates_ms)
         return Encryption(secrets, identities), _Dialled(self.asked, self.harness, identities)
 
@@ -183,7 +184,10 @@ def _dials_plain(process: Process) -> bool:
 
 @lru_cache(maxsize=4096)
 def _signed(certificate: bytes, trusted: bytes) -> bool:
+    """Return whether each certificate of a chain is signed by the next, and the last by a CA."""
+    chain = authorities_of(certificate)
     try:
-        return any(is_signed_by(certificate, ca) for ca in authorities_of(trusted))
+        linked = bool(chain) and all(is_signed_by(*pair) for pair in pairwise(chain))
+        return linked and any(is_signed_by(chain[-1], ca) for ca in authorities_of(trusted))
     except ValueError:
         return False

@@ -1,8 +1,8 @@
 """Loading of TLS credentials from a directory, and the roles that certificates grant.
 
-The directory has the layout of a Kubernetes Secret: `tls.crt`, `tls.key`, `ca.crt`. Loading tests
-the files with an in-memory handshake, so mismatched, half-written or unsuitable files are rejected
-before any peer sees them.
+The directory has the layout of a Kubernetes Secret: `tls.crt`, `tls.key`, `ca.crt`. Intermediate
+CAs follow the certificate in `tls.crt`. Loading tests the files with an in-memory handshake, so
+mismatched, half-written or unsuitable files are rejected before any peer sees them.
 
 A certificate's DNS name identifies its cluster; IP addresses are never checked. The URI
 `parti://CLUSTER/ROLE` grants a role, and `parti:///ROLE` grants it in every cluster of the CA. A
@@ -31,6 +31,7 @@ TRUSTED: Final = "ca.crt"
 _URI: Final = "parti://"
 _FILE_BYTES_MAX: Final = 1 << 20
 _NO_CHECK_TIME: Final = 0x200000  # X509_V_FLAG_NO_CHECK_TIME, not exposed by `ssl`
+_ISSUER_NOT_FOUND: Final = 20  # X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
 _FLIGHTS_MAX: Final = 10  # bounds the in-memory handshake, which needs four
 _PEM: Final = re.compile(
     "-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.ASCII | re.DOTALL
@@ -182,6 +183,8 @@ def _context(protocol: Any, directory: Path, files: tuple[bytes, bytes, bytes]) 
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED
+    # As gRPC does, trust an intermediate CA in `ca.crt` without its root.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     try:
         # Some tools write text in any encoding before the PEM blocks.
         context.load_verify_locations(cadata=files[2].decode("ascii", "ignore"))
@@ -225,6 +228,8 @@ def _handshake(
     except ssl.SSLError as error:
         use = "server and client use" if serves else "client use"
         text = f"{directory}: {TRUSTED} does not verify {CERTIFICATE} for {use}: {error}"
+        if getattr(error, "verify_code", None) == _ISSUER_NOT_FOUND:
+            text += f"; append intermediate CAs to {CERTIFICATE}, and put the root into {TRUSTED}"
         raise CredentialsError(text) from error
     finally:
         server.verify_flags, client.verify_flags = flags

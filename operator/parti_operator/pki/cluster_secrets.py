@@ -7,6 +7,7 @@ observation, and always for a live one.
 from __future__ import annotations
 
 import asyncio
+import codecs
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -31,9 +32,11 @@ from parti_operator.pki.certificates import (
     now_utc,
 )
 from parti_operator.pki.identities import Identity
+from parti_operator.pki.user_files import FILES, fault_of
 from parti_operator.spec import ClusterRef, read_ref, read_tls
 
 READ_AGAIN_MS: Final = 3_600_000  # hourly is enough: renewal is due weeks before expiry
+READ_GIVEN_AGAIN_MS: Final = 60_000  # a user's certificate may be valid for only an hour
 
 
 @dataclass(slots=True)
@@ -56,6 +59,8 @@ class CertificateSecrets:
         self._wall_ms = wall_ms
         self._held: dict[ClusterKey, _CachedSecrets] = {}
         self._own: dict[str, KeyPair] = {}  # the operator's client certificate, by signing CA
+        # The last usable identity in a user's Secret, with the Secret's name.
+        self._last_usable: dict[ClusterKey, tuple[str, Identity]] = {}
 
     async def observe(self, resource: Object, mounted: str, *, live: bool) -> TlsSeen:
         """Summarize the cluster's Secrets, from the cache if allowed. Raises KubeError."""
@@ -65,9 +70,10 @@ class CertificateSecrets:
         held = self._held.get(key)
         if not live and held is not None and held.seen is not None:
             given_serves = held.seen.given is None or not held.seen.given.problem
-            is_new = given_serves and self._wall_ms() - held.at_ms < READ_AGAIN_MS
+            again_ms = READ_GIVEN_AGAIN_MS if given else READ_AGAIN_MS
+            is_new = given_serves and self._wall_ms() - held.at_ms < again_ms
             same = (held.seen.authorities, _name(held.seen.given)) == (authorities, given)
-            if is_new and same and held.mounted == mounted and held.seen.mounted_serves:
+            if is_new and same and held.mounted == mounted and not held.seen.mounted_fault:
                 return held.seen
         held = await self._read(ref, given, mounted)
         held.seen = self._seen(ref, held, given, authorities)
@@ -80,13 +86,20 @@ class CertificateSecrets:
         Call `observe` first. Return None if there is no usable certificate.
         """
         ref = read_ref(resource)
-        held = self._held.get(ClusterKey(ref.namespace, ref.name))
+        key = ClusterKey(ref.namespace, ref.name)
+        held = self._held.get(key)
         if held is None or held.seen is None:
             return None
         seen = held.seen
         secret = held.objects.get(mounted)
         if mounted != seen.member.name or mounted == _name(seen.given):
-            return _user_identity(secret) if secret is not None and seen.mounted_serves else None
+            if secret is None:
+                return None
+            if not seen.mounted_fault:
+                self._last_usable[key] = mounted, _user_identity(secret)
+            # Like the sidecars, keep the previous files while the Secret has unusable ones.
+            name, identity = self._last_usable.get(key, ("", None))
+            return identity if name == mounted else None
         if secret is None or seen.member.problem or not seen.authorities:
             return None
         signs = seen.member.issuer if seen.member.issuer in seen.authorities else ""
@@ -111,6 +124,7 @@ class CertificateSecrets:
     def forget(self, key: ClusterKey) -> None:
         """Drop the cached Secrets of a deleted PartiCluster."""
         self._held.pop(key, None)
+        self._last_usable.pop(key, None)
 
     async def _read(self, ref: ClusterRef, given: str, mounted: str) -> _CachedSecrets:
         held = _CachedSecrets(self._wall_ms(), mounted)
@@ -140,14 +154,13 @@ class CertificateSecrets:
         member = other if keeps_other or _is_taken(ref, held.objects[usual]) else usual
         if member in held.forbidden or _is_taken(ref, held.objects[member]):
             authorities = ()
+        mounted = self._secret_seen(ref, held, held.mounted) if held.mounted else None
         return TlsSeen(
             authorities=authorities,
             member=self._secret_seen(ref, held, member),
             admin=self._secret_seen(ref, held, admin),
             given=self._secret_seen(ref, held, given, ours=False) if given else None,
-            mounted_serves=not (
-                held.mounted and self._secret_seen(ref, held, held.mounted).problem
-            ),
+            mounted_fault=mounted if mounted is not None and mounted.problem else None,
         )
 
     def _secret_seen(
@@ -156,13 +169,16 @@ class CertificateSecrets:
         secret = held.objects[name]
         if secret is None:
             readable = name not in held.forbidden
-            return SecretSeen(name, problem="it does not exist", readable=readable)
+            problem = "it does not exist" if readable else "the operator may not read it"
+            return SecretSeen(name, problem=problem, readable=readable)
         pair = KeyPair(file_of(secret, "tls.crt"), file_of(secret, "tls.key"))
         trusted = file_of(secret, "ca.crt")
         known = authorities_of(trusted)
         signed = [ca for ca in known if fits(pair) and is_signed_by(pair.certificate, ca)]
         problem = "" if signed else "its certificate, key and CA do not match"
         now = now_utc(self._wall_ms() / 1000)
+        if _is_taken(ref, secret):
+            problem = fault_of(_user_files(secret), now)
         return SecretSeen(
             name=name,
             version=secret["metadata"]["resourceVersion"],
@@ -172,7 +188,7 @@ class CertificateSecrets:
             trusted=digest_of(trusted),
             authorities=tuple(map(digest_of, known)),
             issuer=digest_of(signed[0]) if signed else "",
-            due=not problem and is_due(pair.certificate, now),
+            due=bool(signed) and is_due(pair.certificate, now),
         )
 
     def _files(
@@ -210,9 +226,13 @@ def _certificates(pairs: Iterable[tuple[str, KeyPair]]) -> dict[str, bytes]:
 
 def _user_identity(secret: Object) -> Identity:
     """Return the identity in a user-supplied Secret, which members and the operator share."""
-    certificate = file_of(secret, "tls.crt")
-    key, trusted = file_of(secret, "tls.key"), file_of(secret, "ca.crt")
+    certificate, key, trusted = _user_files(secret).values()
     return Identity(certificate, key, trusted, name_of(certificate))
+
+
+def _user_files(secret: Object) -> dict[str, bytes]:
+    """Return the files of a user-supplied Secret without byte order marks, which gRPC rejects."""
+    return {name: file_of(secret, name).replace(codecs.BOM_UTF8, b"") for name in FILES}
 
 
 def _name(seen: SecretSeen | None) -> str:

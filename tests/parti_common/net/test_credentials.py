@@ -7,6 +7,8 @@ import grpc.aio
 import pytest
 
 from parti_common.net.credentials import CredentialsError, Role, caller_from_names, load_credentials
+from parti_operator.pki.certificates import authorities_of
+from tests.support.cert_manager import MEMBERS, CertManager, write
 from tests.support.certificates import CLUSTER, authority, folder
 
 
@@ -45,6 +47,14 @@ def test_unusable_files_are_refused_with_the_cause(
         )
     with pytest.raises(CredentialsError, match=said):
         load_credentials(good)
+
+
+def test_a_chain_without_its_intermediate_ca_is_refused_with_the_remedy(tmp_path: Path) -> None:
+    files = CertManager().secrets[MEMBERS]
+    leaf, _intermediate = authorities_of(files["tls.crt"])
+    for serves in (True, False):
+        with pytest.raises(CredentialsError, match="append intermediate CAs"):
+            load_credentials(write(tmp_path, files | {"tls.crt": leaf}), serves=serves)
 
 
 def test_half_a_certificate_is_refused(tmp_path: Path) -> None:

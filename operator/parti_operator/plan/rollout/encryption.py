@@ -28,6 +28,7 @@ from parti_operator.observed import (
 from parti_operator.plan.model.cluster_state import ClusterState
 
 _CHANGING: Final = "Changing"
+_ENCRYPTED: Final = ("Encrypted", "members require mutual TLS")
 # The first cluster level that excludes sidecars without TLS support.
 _LEVEL_MIN: Final = 2
 _NAMED_MAX: Final = 3  # pods to name in one message
@@ -62,7 +63,8 @@ def plan_encryption(state: ClusterState) -> Encryption:
     pods_stay = mounted not in ("", wanted) and not _dial_plain(state)
     secret = mounted if pods_stay else wanted
     if not secret:
-        return Encryption(reason=_why_not(state, tls), message=_WHY_NOT[_why_not(state, tls)])
+        reason, message = _why_not(state, tls)
+        return Encryption(reason=reason, message=message)
     changing = mounted not in ("", wanted) and state.exists
     goal = TlsMode.ACCEPT if changing else _goal(state, tls, secret)
     # A new cluster can start in the goal mode, unless pods without certificates already exist.
@@ -71,20 +73,21 @@ def plan_encryption(state: ClusterState) -> Encryption:
     written = _next_mode(state, goal) if mounted else TlsMode.ACCEPT
     mode = goal if begins else written
     complete = mode == TlsMode.REQUIRE and state.exists and _all_are_at(state, mode)
-    reason, message = _progress_reason(state, mode, goal)
+    reason, message = _ENCRYPTED if complete else _progress_reason(state, mode, goal)
     if secret == tls.member.name and not tls.authorities:
         complete, reason, message = False, "NoRights", f"no certificate is renewed: {_NO_RIGHTS}"
-    elif secret != tls.member.name and not tls.mounted_serves and goal != TlsMode.PREFER:
-        message = f"pods mount the Secret {secret}: restore it, and let the operator read it"
-        complete, reason = False, "SecretMissing"
+    elif secret != tls.member.name and tls.mounted_fault and goal != TlsMode.PREFER:
+        complete, (reason, message) = False, _unusable(tls.mounted_fault, "that pods mount")
+    elif tls.given and tls.given.problem and tls.given.name != wanted and wanted:
+        message += f"; pods keep the Secret {secret}, because {_unusable(tls.given)[1]}"
     changes_ca = secret == tls.member.name and len(tls.member.authorities) > 1
     return Encryption(
         secret=secret,
         mode=mode,
         pods_stay=pods_stay,
         certificates=plan_certificates(state, tls) if secret == tls.member.name else (),
-        reason="Encrypted" if complete else reason,
-        message="members require mutual TLS" if complete else message,
+        reason=reason,
+        message=message,
         complete=complete,
         waits=reason == _CHANGING or changes_ca,
         behind_spec=pods_stay or (reason == _CHANGING and _is_behind_spec(state, goal)),
@@ -323,24 +326,25 @@ _NO_RIGHTS: Final = (
     "the operator may not manage Secrets in this namespace: grant it the permissions, or set"
     " spec.tls.secretName to your own Secret"
 )
-_WHY_NOT: Final = {
-    "Disabled": "spec.tls.enabled is false",
-    "ImageNamed": (
-        "spec.sidecar.image is set and may be too old for TLS: if it is 0.2 or later,"
-        " set spec.tls.enabled to true"
-    ),
-    "SecretMissing": "the Secret in spec.tls.secretName is missing or invalid",
-    "NoRights": _NO_RIGHTS,
-}
+_IMAGE_NAMED: Final = (
+    "spec.sidecar.image is set and may be too old for TLS: if it is 0.2 or later,"
+    " set spec.tls.enabled to true"
+)
 
 
-def _why_not(state: ClusterState, tls: TlsSeen) -> str:
-    asked = state.spec.tls
-    if asked.enabled is False:
-        return "Disabled"
-    if asked.secret:
-        return "SecretMissing"
-    return "NoRights" if not tls.authorities else "ImageNamed"
+def _why_not(state: ClusterState, tls: TlsSeen) -> tuple[str, str]:
+    """Return the reason and message of the Encrypted condition if pods mount no Secret."""
+    if state.spec.tls.enabled is False:
+        return "Disabled", "spec.tls.enabled is false"
+    if tls.given is not None:
+        return _unusable(tls.given)
+    return ("ImageNamed", _IMAGE_NAMED) if tls.authorities else ("NoRights", _NO_RIGHTS)
+
+
+def _unusable(seen: SecretSeen, which: str = "in spec.tls.secretName") -> tuple[str, str]:
+    """Return the reason and message for a Secret that is absent, unreadable or faulty."""
+    reason = "SecretInvalid" if seen.version else "SecretMissing"
+    return reason, f"the Secret {seen.name} {which} is unusable: {seen.problem}"
 
 
 def _progress_reason(state: ClusterState, mode: str, goal: str) -> tuple[str, str]:
