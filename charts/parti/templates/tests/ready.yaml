@@ -1,6 +1,6 @@
 {{- /* Helm renders the deepest file first, so the values are checked here. */ -}}
 {{- include "parti.checkSections" . -}}
-# `helm test`: the operator answers that it is ready.
+# `helm test`: waits until the operator is ready. With `helm template | kubectl apply`, both start at once.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -16,7 +16,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   restartPolicy: Never
-  activeDeadlineSeconds: 120
+  activeDeadlineSeconds: 290
   automountServiceAccountToken: false
   {{- with .Values.imagePullSecrets }}
   imagePullSecrets:
@@ -31,9 +31,17 @@ spec:
       command: [python, -c]
       args:
         - |
-          import sys, urllib.request
-          with urllib.request.urlopen(sys.argv[1], timeout=30) as answer:
-              print(answer.status, answer.read().decode())
+          import sys, time, urllib.request
+          deadline = time.monotonic() + 240
+          while True:
+              try:
+                  with urllib.request.urlopen(sys.argv[1], timeout=10) as answer:
+                      print(answer.read().decode())
+                  break
+              except OSError as error:
+                  if time.monotonic() > deadline:
+                      sys.exit(f"{sys.argv[1]}: {error}")
+                  time.sleep(2)
         - http://{{ include "parti.operatorName" . }}.{{ .Release.Namespace }}.svc:8080/readyz
       resources:
         requests:
