@@ -50,6 +50,9 @@ FORCE_NEW_QUORUM_ANNOTATION: Final = f"{GROUP}/force-new-quorum"
 FORCE_SPLIT_ANNOTATION: Final = f"{GROUP}/force-split"
 # Users set the annotation on a pod to request a sender; the webhook then adds the label.
 SEND_TO_ANNOTATION: Final = f"{GROUP}/send-to"
+# On a PartiCluster's pod template: the service mesh whose proxy the sidecar's ports bypass.
+MESH_ANNOTATION: Final = f"{GROUP}/mesh"
+MESHES: Final = ("istio", "linkerd")
 SENDER_LABEL: Final = f"{GROUP}/sender-of"
 
 SIDECAR_CONTAINER: Final = "parti-sidecar"

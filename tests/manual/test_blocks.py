@@ -48,8 +48,12 @@ RUN: dict[str, dict[str, str]] = {
         "console": "process/http_workers/test_hello.py",
     },
     "docs/items.md": {"python": "parti/test_items.py"},
-    "docs/kubernetes.md": {"console": "kube/scenarios/test_manual.py"},
+    "docs/kubernetes.md": {
+        "console": "kube/scenarios/test_manual.py",
+        "yaml": "kube/test_kustomize.py",
+    },
     "docs/kv.md": {"python": _HERE, "console": _HERE},
+    "docs/meshes.md": {"yaml": "parti_operator/injection/test_meshes.py"},
     "docs/protocol.md": {"sh": "manual/test_protocol_page.py"},
     "docs/releasing.md": {"sh": "repo/test_packaging.py"},
     "docs/runbooks.md": {"sh": _HERE},

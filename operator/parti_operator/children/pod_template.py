@@ -12,6 +12,7 @@ from typing import Any
 from parti_operator import names
 from parti_operator.children.common import labels
 from parti_operator.children.config_map import config_hash, grace_period_s
+from parti_operator.children.meshes import member_annotations
 from parti_operator.children.sidecar_container import (
     USER_ID,
     plain_variables,
@@ -75,6 +76,7 @@ def _metadata(cluster: ClusterSpec, given: Mapping[str, Any]) -> dict[str, Any]:
         },
         "annotations": {
             **given.get("annotations", {}),
+            **member_annotations({"metadata": given}),
             names.CONFIG_HASH_ANNOTATION: config_hash(cluster),
         },
     }

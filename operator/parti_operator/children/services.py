@@ -32,8 +32,8 @@ def headless_service(cluster: ClusterSpec) -> dict[str, Any]:
                 "publishNotReadyAddresses": True,
                 "selector": names.selector_labels(cluster.ref.name),
                 "ports": [
-                    _port(names.PEER_PORT_NAME, names.PEER_PORT),
-                    _port(names.PEER_STREAM_PORT_NAME, names.PEER_STREAM_PORT),
+                    _sidecar_port(names.PEER_PORT_NAME, names.PEER_PORT),
+                    _sidecar_port(names.PEER_STREAM_PORT_NAME, names.PEER_STREAM_PORT),
                 ],
             }
         },
@@ -45,8 +45,8 @@ def client_service(cluster: ClusterSpec) -> dict[str, Any]:
     named = [{**_port(each["name"], each["port"]), **each} for each in cluster.service_ports]
     ports = named or list(application_ports(cluster.template["spec"]))
     if cluster.service_type is ServiceType.CLUSTER_IP:
-        ports.append(_port(names.ADMIN_PORT_NAME, names.ADMIN_PORT))
-        ports.append(_port(names.HTTP_PORT_NAME, names.HTTP_PORT))
+        ports.append(_sidecar_port(names.ADMIN_PORT_NAME, names.ADMIN_PORT))
+        ports.append(_sidecar_port(names.HTTP_PORT_NAME, names.HTTP_PORT, "http"))
     return child(
         cluster.ref,
         kind=_SERVICE,
@@ -86,6 +86,11 @@ def running_containers(pod: Mapping[str, Any]) -> list[Any]:
     """Return the regular containers and the restartable init containers (native sidecars)."""
     early = pod.get("initContainers") or ()
     return [*pod["containers"], *(each for each in early if each.get("restartPolicy") == "Always")]
+
+
+def _sidecar_port(name: str, number: int, application_protocol: str = "tcp") -> dict[str, Any]:
+    """Build a port of the sidecar. `tcp` makes a service mesh forward its bytes unparsed."""
+    return {**_port(name, number), "appProtocol": application_protocol}
 
 
 def _port(name: str, number: int, protocol: str = "TCP") -> dict[str, Any]:

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from parti_operator import names
 from parti_operator.children.config_map import shared_settings
+from parti_operator.children.meshes import PROXY_CONTAINERS, mesh_of, missing_exclusions
 from parti_operator.children.pod_template import application_variables
 from parti_operator.children.sidecar_container import plain_variables, sidecar_container
 from parti_operator.children.tls_files import tls_volume, with_tls
@@ -44,7 +45,10 @@ class Target:
 
 
 def target_name(pod: Mapping[str, Any]) -> str | None:
-    """Return the PartiCluster named by the pod's annotation, or None if nothing is to inject."""
+    """Return the PartiCluster named by the pod's annotation, or None if nothing is to inject.
+
+    Raises CannotInjectError.
+    """
     metadata = pod.get("metadata") or {}
     name = (metadata.get("annotations") or {}).get(names.SEND_TO_ANNOTATION)
     if name is None:
@@ -54,7 +58,14 @@ def target_name(pod: Mapping[str, Any]) -> str | None:
     # A copied pod already has the sidecar: `kubectl debug --copy-to`, or a restored backup.
     has_it = names.SIDECAR_CONTAINER in containers
     labels = metadata.get("labels") or {}
-    return None if has_it and names.CLUSTER_LABEL not in labels else name
+    if has_it and names.CLUSTER_LABEL not in labels:
+        return None
+    if "/" in name:
+        raise CannotInjectError(
+            f"{name!r}: NAMESPACE/NAME is not supported, because a pod can only send to a"
+            " PartiCluster of its own namespace; give the name alone"
+        )
+    return name
 
 
 def sender_patch(pod: Mapping[str, Any], target: Target) -> list[Document]:
@@ -68,8 +79,8 @@ def sender_patch(pod: Mapping[str, Any], target: Target) -> list[Document]:
         volumes.append(tls_volume(cluster, target.tls_secret))
     changes = {
         "/metadata/labels": {**labels, names.SENDER_LABEL: cluster.ref.name},
-        "/metadata/annotations": _annotations(pod["metadata"]["annotations"]),
-        "/spec/initContainers": [sidecar, *(spec.get("initContainers") or ())],
+        "/metadata/annotations": _annotations(pod, mesh_of(cluster.template)),
+        "/spec/initContainers": _init_containers(spec.get("initContainers") or [], sidecar),
         "/spec/volumes": [*(spec.get("volumes") or ()), *volumes],
         "/spec/imagePullSecrets": _pull_secrets(spec, cluster),
         **dict(_application_changes(spec)),
@@ -89,15 +100,37 @@ def _check(spec: Mapping[str, Any], labels: Mapping[str, str]) -> None:
         raise CannotInjectError("; ".join(clashes))
 
 
-def _annotations(given: Mapping[str, str]) -> dict[str, str]:
+def _annotations(pod: Mapping[str, Any], mesh: str) -> dict[str, str]:
+    """Return the pod's annotations with those that the sender needs. Raises CannotInjectError.
+
+    Webhooks run in the order of their names, so a mesh has usually configured its proxy already,
+    and would ignore port exclusions that are added now.
+    """
+    given, spec = pod["metadata"]["annotations"], pod["spec"]
+    exclusions = missing_exclusions(mesh, given)
+    containers = (*spec["containers"], *(spec.get("initContainers") or ()))
+    if exclusions and any(each.get("name") in PROXY_CONTAINERS for each in containers):
+        listed = " and ".join(f'{key}: "{ports}"' for key, ports in exclusions.items())
+        raise CannotInjectError(f"the members' ports bypass {mesh}: annotate the pod with {listed}")
     volumes = filter(None, (given.get(_EVICTABLE), names.DATA_VOLUME))
-    return {**given, _EVICTABLE: ",".join(volumes)}
+    return {**given, **exclusions, _EVICTABLE: ",".join(volumes)}
+
+
+def _init_containers(given: list[Document], sidecar: Document) -> list[Document]:
+    """Insert the sender first, or after a mesh's native proxy, and connect those that follow it."""
+    proxies = (at for at, each in enumerate(given, 1) if each.get("name") in PROXY_CONTAINERS)
+    at = next(proxies, 0)
+    return [*given[:at], sidecar, *({**each, "env": _connected(each)} for each in given[at:])]
 
 
 def _application_changes(spec: Mapping[str, Any]) -> Iterator[tuple[str, list[Document]]]:
-    more = {names.URL_VARIABLE: names.HTTP_URL}
     for at, container in enumerate(spec["containers"]):
-        yield f"/spec/containers/{at}/env", application_variables(container.get("env") or [], more)
+        yield f"/spec/containers/{at}/env", _connected(container)
+
+
+def _connected(container: Mapping[str, Any]) -> list[Document]:
+    """Return the container's variables, preceded by those with the sender's addresses."""
+    return application_variables(container.get("env") or [], {names.URL_VARIABLE: names.HTTP_URL})
 
 
 def _pull_secrets(spec: Mapping[str, Any], cluster: ClusterSpec) -> list[Document]:

@@ -51,6 +51,10 @@ def _label_problems(template: Mapping[str, Any]) -> Iterator[Problem]:
     ):
         if key in (metadata.get(kind) or {}):
             yield Problem(f"{_ROOT}.metadata.{kind}", f"{key} is set by the operator")
+    mesh = (metadata.get("annotations") or {}).get(names.MESH_ANNOTATION) or ""
+    if str(mesh).strip().lower() not in ("", *names.MESHES):
+        text = f"{names.MESH_ANNOTATION} must be {' or '.join(names.MESHES)}, not {mesh!r}"
+        yield Problem(f"{_ROOT}.metadata.annotations", text)
 
 
 def _pod_problems(pod: Mapping[str, Any]) -> Iterator[Problem]:

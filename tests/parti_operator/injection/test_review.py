@@ -113,6 +113,14 @@ def test_only_the_sidecar_mounts_the_certificate_and_the_pods_fields_are_kept() 
     assert {row["name"] for row in application["env"]} >= {"PARTI_ADDRESS", "PARTI_URL"}
 
 
+def test_init_containers_get_the_senders_addresses_unless_they_set_their_own() -> None:
+    own = {"name": "PARTI_ADDRESS", "value": "elsewhere:1"}
+    made = injected(running(), pod(initContainers=[{"name": "seed", "image": "a", "env": [own]}]))
+    variables = made["spec"]["initContainers"][1]["env"]
+    assert {"name": "PARTI_URL", "value": names.HTTP_URL} in variables
+    assert [row for row in variables if row["name"] == own["name"]] == [own]
+
+
 def test_the_network_policy_admits_the_sender_and_no_service_selects_it() -> None:
     labels = injected(running(), pod())["metadata"]["labels"]
     assert labels == {"app": "web", names.SENDER_LABEL: "orders"}
@@ -128,7 +136,9 @@ def test_pods_without_the_annotation_or_with_a_sidecar_are_not_patched() -> None
 def test_a_pod_that_cannot_have_a_sender_is_refused_with_the_cause() -> None:
     member = pod_template(cluster_spec(template=pod()))
     port = pod(containers=[{"name": "web", "ports": [{"containerPort": 5100}]}])
+    remote = {**pod(), "metadata": {"annotations": {names.SEND_TO_ANNOTATION: "shop/orders"}}}
     for words, response in {
+        "'shop/orders': NAMESPACE/NAME is not supported": answer(running(), remote, "other"),
         "other has no PartiCluster 'orders'": answer(running(), pod(), "other"),
         "not running yet": answer(running(ip=""), pod()),
         "0.2 or later": answer(running(version="0.1.0"), pod()),

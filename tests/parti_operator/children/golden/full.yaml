@@ -55,7 +55,7 @@ metadata:
     app.kubernetes.io/component: peers
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: 7f127c0a07feddcb
+    parti.dev/spec-hash: be2e65b9509b9a09
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -73,10 +73,12 @@ spec:
     port: 5101
     targetPort: 5101
     protocol: TCP
+    appProtocol: tcp
   - name: parti-stream
     port: 5104
     targetPort: 5104
     protocol: TCP
+    appProtocol: tcp
 ---
 apiVersion: v1
 kind: Service
@@ -91,7 +93,7 @@ metadata:
     app.kubernetes.io/managed-by: parti-operator
   annotations:
     example.com/exposed: 'yes'
-    parti.dev/spec-hash: 277b5a1a688f8dd7
+    parti.dev/spec-hash: 4fdbd2a34c80e08c
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -124,10 +126,12 @@ spec:
     port: 5102
     targetPort: 5102
     protocol: TCP
+    appProtocol: tcp
   - name: parti-http
     port: 5103
     targetPort: 5103
     protocol: TCP
+    appProtocol: http
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

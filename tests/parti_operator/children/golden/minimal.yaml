@@ -55,7 +55,7 @@ metadata:
     app.kubernetes.io/component: peers
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: 7f127c0a07feddcb
+    parti.dev/spec-hash: be2e65b9509b9a09
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -73,10 +73,12 @@ spec:
     port: 5101
     targetPort: 5101
     protocol: TCP
+    appProtocol: tcp
   - name: parti-stream
     port: 5104
     targetPort: 5104
     protocol: TCP
+    appProtocol: tcp
 ---
 apiVersion: v1
 kind: Service
@@ -90,7 +92,7 @@ metadata:
     app.kubernetes.io/component: clients
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: e60b6b464b8e3839
+    parti.dev/spec-hash: 7744aaed12ec6158
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -107,10 +109,12 @@ spec:
     port: 5102
     targetPort: 5102
     protocol: TCP
+    appProtocol: tcp
   - name: parti-http
     port: 5103
     targetPort: 5103
     protocol: TCP
+    appProtocol: http
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
