@@ -3,7 +3,7 @@
 The chart is the only source. Helm renders the manifests from it for users who install without Helm,
 leaving out test pods and the labels and annotations that only Helm reads. `crd.yaml` holds the CRD,
 and `roles.yaml` the roles for using it. `install.yaml` holds everything: it runs in the namespace
-`parti-system` and manages PartiClusters in all namespaces.
+`parti-system` and manages PartiClusters in all namespaces. `kustomize_files` builds the rest.
 
 `python -m tools.render_manifests` rewrites the files; `--check` compares and exits 1 on a
 difference.
@@ -20,7 +20,7 @@ from typing import Any
 import helm_python
 import yaml
 
-from tools import chart_values, dashboards
+from tools import chart_values, dashboards, kustomize_files
 
 ROOT = Path(__file__).resolve().parent.parent
 CHART = ROOT / "charts" / "parti"
@@ -132,6 +132,13 @@ FILES: dict[str, Callable[[], str]] = {
     "manifests/crd.yaml": lambda: dumped(crd()),
     "manifests/roles.yaml": lambda: dumped(roles()),
     "manifests/install.yaml": lambda: dumped(install()),
+    "manifests/kustomization.yaml": lambda: dumped([kustomize_files.base()]),
+    "manifests/kustomize/sidecar-image.yaml": lambda: dumped(
+        [kustomize_files.sidecar_image_patch(install())]
+    ),
+    "manifests/kustomize/kustomization.yaml": lambda: dumped([kustomize_files.component()]),
+    "manifests/kustomize/transformers.yaml": lambda: dumped([kustomize_files.transformers()]),
+    "manifests/kustomize/schema.json": lambda: kustomize_files.schema(*crd()),
 }
 
 

@@ -23,6 +23,7 @@ TEST_SECONDS = 180.0
 # Ordered by what the tests need and by what they leave behind:
 _ORDER = (
     # These need no images, which are built meanwhile.
+    "test_kustomize.py",
     "test_crd.py",
     "test_operator_api.py",  # stops the apiserver at its end
     "test_operator_process.py",

@@ -1,0 +1,71 @@
+# Rendered from charts/parti by tools.render_manifests; do not edit.
+images:
+- kind: PartiCluster
+  path: spec/sidecar/image
+- kind: Deployment
+  path: spec/template/metadata/annotations/parti.dev\/sidecar-image
+replicas:
+- kind: PartiCluster
+  path: spec/replicas
+  create: true
+nameReference:
+- kind: Secret
+  fieldSpecs:
+  - kind: PartiCluster
+    path: spec/template/spec/containers/env/valueFrom/secretKeyRef/name
+  - kind: PartiCluster
+    path: spec/template/spec/initContainers/env/valueFrom/secretKeyRef/name
+  - kind: PartiCluster
+    path: spec/sidecar/env/valueFrom/secretKeyRef/name
+  - kind: PartiCluster
+    path: spec/template/spec/containers/envFrom/secretRef/name
+  - kind: PartiCluster
+    path: spec/template/spec/initContainers/envFrom/secretRef/name
+  - kind: PartiCluster
+    path: spec/template/spec/volumes/projected/sources/secret/name
+  - kind: PartiCluster
+    path: spec/template/spec/volumes/secret/secretName
+  - kind: PartiCluster
+    path: spec/template/spec/volumes/csi/nodePublishSecretRef/name
+  - kind: PartiCluster
+    path: spec/template/spec/imagePullSecrets/name
+  - kind: PartiCluster
+    path: spec/tls/secretName
+- kind: ConfigMap
+  fieldSpecs:
+  - kind: PartiCluster
+    path: spec/template/spec/containers/env/valueFrom/configMapKeyRef/name
+  - kind: PartiCluster
+    path: spec/template/spec/initContainers/env/valueFrom/configMapKeyRef/name
+  - kind: PartiCluster
+    path: spec/sidecar/env/valueFrom/configMapKeyRef/name
+  - kind: PartiCluster
+    path: spec/template/spec/containers/envFrom/configMapRef/name
+  - kind: PartiCluster
+    path: spec/template/spec/initContainers/envFrom/configMapRef/name
+  - kind: PartiCluster
+    path: spec/template/spec/volumes/projected/sources/configMap/name
+  - kind: PartiCluster
+    path: spec/template/spec/volumes/configMap/name
+- kind: PersistentVolumeClaim
+  fieldSpecs:
+  - kind: PartiCluster
+    path: spec/template/spec/volumes/persistentVolumeClaim/claimName
+- kind: ServiceAccount
+  fieldSpecs:
+  - kind: PartiCluster
+    path: spec/template/spec/serviceAccountName
+- kind: PriorityClass
+  fieldSpecs:
+  - kind: PartiCluster
+    path: spec/template/spec/priorityClassName
+- kind: StorageClass
+  fieldSpecs:
+  - kind: PartiCluster
+    path: spec/storage/className
+  - kind: PartiCluster
+    path: spec/volumeClaimTemplates/spec/storageClassName
+- kind: PartiCluster
+  fieldSpecs:
+  - kind: HorizontalPodAutoscaler
+    path: spec/scaleTargetRef/name

@@ -1,0 +1,133 @@
+"""The real `kubectl kustomize` renders overlays on `manifests`. No cluster is needed."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.kube.clusters import cannot
+from tests.kube.testbed import host, programs
+from tests.kube.testbed.kubectl import Kubectl
+from tools.render_manifests import ROOT
+
+PAGE = (ROOT / "docs" / "kubernetes.md").read_text(encoding="utf-8")
+OVERLAY = yaml.safe_load(PAGE.partition("```yaml\n")[2].partition("```")[0])
+CLUSTER = """
+apiVersion: parti.dev/v1alpha1
+kind: PartiCluster
+metadata: {name: orders}
+spec:
+  tls: {secretName: database}
+  sidecar:
+    image: ghcr.io/parti-dev/parti-sidecar:1
+    env:
+      - {name: A, valueFrom: {secretKeyRef: {name: database, key: url}}}
+  template:
+    spec:
+      imagePullSecrets: [{name: database}]
+      volumes: [{name: files, secret: {secretName: database}}]
+      containers:
+        - name: app
+          image: example/app:1
+          envFrom: [{secretRef: {name: database}}]
+          env:
+            - {name: URL, valueFrom: {secretKeyRef: {name: database, key: url}}}
+        - {name: helper, image: "example/helper:1"}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  template:
+    spec:
+      containers:
+        - {name: app, image: "redis:7", env: [{name: HOST, value: redis}]}
+        - {name: helper, image: "example/helper:1"}
+"""
+ADDED = {"name": "ADDED", "value": "1"}
+
+
+def patch(api_version: str, kind: str, name: str, **spec: object) -> dict[str, str]:
+    """Return a patch that adds a variable to the container `app`."""
+    template = {"spec": {"containers": [{"name": "app", "env": [ADDED]}]}}
+    head = {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}}
+    return {"patch": yaml.safe_dump({**head, "spec": {"template": template, **spec}})}
+
+
+@pytest.fixture(scope="module", params=["with the operator", "the component alone"])
+def built(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict:
+    """The objects of the overlay in docs/kubernetes.md with some patches, by their names."""
+    if not programs.are_built() and (reason := host.obstacle()):
+        cannot(reason)
+    folder = tmp_path_factory.mktemp("overlay")
+    shutil.copytree(ROOT / "manifests", folder / "parti" / "manifests")
+    overlay = OVERLAY | {
+        "images": [*OVERLAY["images"], {"name": "redis", "newTag": "8"}],
+        "replicas": [{"name": "orders", "count": 5}],
+        "patches": [
+            patch("parti.dev/v1alpha1", "PartiCluster", "orders", sidecar={"env": [ADDED]}),
+            patch("apps/v1", "Deployment", "web"),
+        ],
+    }
+    if request.param == "the component alone":
+        overlay |= {"resources": ["orders.yaml"], "components": ["parti/manifests/kustomize"]}
+    texts = {"kustomization.yaml": yaml.safe_dump(overlay), "orders.yaml": CLUSTER, "config": ""}
+    for name, text in (texts | {"database.env": "url=postgresql://db\n"}).items():
+        (folder / name).write_text(text, encoding="utf-8")
+    output = kubectl_without_a_cluster(folder / "config")("kustomize", str(folder))
+    documents = yaml.load_all(output, yaml.CSafeLoader)
+    return {(each["kind"], each["metadata"]["name"]): each for each in documents}
+
+
+def kubectl_without_a_cluster(empty_kubeconfig: Path) -> Kubectl:
+    return Kubectl(str(programs.build() / "kubectl"), empty_kubeconfig)
+
+
+def containers(built: dict, kind: str, name: str) -> list[dict]:
+    return built[kind, name]["spec"]["template"]["spec"]["containers"]
+
+
+@pytest.mark.parametrize("built", ["with the operator"], indirect=True)
+def test_the_operator_and_its_default_sidecar_come_from_the_private_registry(built: dict) -> None:
+    template = built["Deployment", "parti-operator"]["spec"]["template"]
+    [container] = template["spec"]["containers"]
+    [variable] = (row for row in container["env"] if row["name"].endswith("_SIDECAR_IMAGE"))
+    key = variable["valueFrom"]["fieldRef"]["fieldPath"].split("'")[1]
+    assert "value" not in variable
+    assert template["metadata"]["annotations"][key].startswith(
+        "registry.example.com/parti-sidecar:"
+    )
+    assert "ghcr.io" not in str(template)
+    assert len(container["env"]) > 1
+
+
+def test_images_reaches_a_pinned_sidecar_and_no_unrelated_variable(built: dict) -> None:
+    sidecar = built["PartiCluster", "orders"]["spec"]["sidecar"]
+    assert sidecar["image"] == "registry.example.com/parti-sidecar:1"
+    app, _helper = containers(built, "Deployment", "web")
+    assert app["image"] == "redis:8"
+    assert {"name": "HOST", "value": "redis"} in app["env"]
+
+
+def test_every_reference_gets_the_name_of_the_generated_secret(built: dict) -> None:
+    [generated] = (name for kind, name in built if kind == "Secret")
+    assert generated.startswith("database-")
+    assert str(built["PartiCluster", "orders"]).count(generated) == CLUSTER.count("database")
+
+
+@pytest.mark.parametrize(("kind", "name"), [("PartiCluster", "orders"), ("Deployment", "web")])
+def test_a_patch_of_one_container_keeps_the_lists(built: dict, kind: str, name: str) -> None:
+    app, helper = containers(built, kind, name)
+    assert (helper["image"], len(app["env"])) == ("example/helper:1", 2)
+    assert ADDED in app["env"]
+
+
+def test_the_clusters_own_lists_are_merged_and_its_replicas_are_set(built: dict) -> None:
+    spec = built["PartiCluster", "orders"]["spec"]
+    assert ({row["name"] for row in spec["sidecar"]["env"]}, spec["replicas"]) == (
+        {"A", "ADDED"},
+        5,
+    )
