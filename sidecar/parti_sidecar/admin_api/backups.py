@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 
 from msgspec.structs import asdict
 
@@ -23,6 +23,7 @@ from parti_shard.state_machine.table import Table
 from parti_sidecar.app_api.table_messages import table_of
 from parti_sidecar.host.host import Host
 from parti_sidecar.kv_api.calls import KvCalls
+from parti_sidecar.rpc.grpc_streams import StreamWriter
 
 RUNNING_MAX = 2  # each backup keeps the values alive that are overwritten while it runs
 READ_TIMEOUT_MS = 5_000
@@ -55,10 +56,17 @@ class Backups:
         table = table_of(self._host)
         store = await KvCalls(self._host).read(READ_TIMEOUT_MS)
         summary = summarize(table, store, time.time_ns() // 1_000_000)
-        for piece in encode_backup(summary, ClusterMachine(table, store, origin=0).freeze()):
-            for start in range(0, len(piece), CHUNK_BYTES_MAX):
-                data = piece[start : start + CHUNK_BYTES_MAX]
-                await write(admin_pb2.BackupChunk(data=data, estimated_bytes=summary.store_bytes))
+        chunks = _chunks(summary, ClusterMachine(table, store, origin=0).freeze())
+        writer = StreamWriter(write, lambda: next(chunks, None))
+        writer.end()
+        await writer.run()
+
+
+def _chunks(summary: Summary, state: Iterator[bytes]) -> Iterator[admin_pb2.BackupChunk]:
+    for piece in encode_backup(summary, state):
+        for start in range(0, len(piece), CHUNK_BYTES_MAX):
+            data = piece[start : start + CHUNK_BYTES_MAX]
+            yield admin_pb2.BackupChunk(data=data, estimated_bytes=summary.store_bytes)
 
 
 def summarize(table: Table, store: KvStore, now_unix_ms: int) -> Summary:

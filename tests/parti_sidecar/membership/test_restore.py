@@ -236,6 +236,14 @@ async def test_a_member_without_a_quorum_refuses_a_backup(
         await save(harness.runs[MemberId(2)], file)
 
 
+async def test_a_caller_that_disconnects_is_not_an_internal_error(harness: DriverHarness) -> None:
+    async def closed(_chunk: admin_pb2.BackupChunk) -> None:
+        raise RuntimeError("gRPC raises private exception classes")
+
+    service = Backups((await harness.found()).driver)
+    assert (await refusal(service.stream(closed)))[0] is Reason.CONNECTION_LOST
+
+
 async def test_unread_backups_are_limited_in_number_and_time(
     harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
