@@ -1,7 +1,7 @@
 """The `kubectl parti` plugin: the `parti` commands for a PartiCluster.
 
-It adds `status`, `wait`, `split` and `report`. The other commands reach the sidecar of one pod
-through a forwarded port. Members are named after their pods.
+It adds `status`, `wait`, `split`, `backup` and `report`. The other commands reach the sidecar of
+one pod through a forwarded port. Members are named after their pods.
 """
 
 from __future__ import annotations
@@ -102,8 +102,9 @@ def _kubectl_options(command: _Command) -> _Command:
 def plugin() -> None:
     """Inspect and manage a PartiCluster.
 
-    NAME is the PartiCluster's name, MEMBER a pod's name. All commands but `status`, `wait`, `split`
-    and `report` are those of `parti`; `kubectl parti COMMAND NAME --help` shows their options.
+    NAME is the PartiCluster's name, MEMBER a pod's name. All commands but `status`, `wait`,
+    `split`, `backup` and `report` are those of `parti`; `kubectl parti COMMAND NAME --help` shows
+    their options.
 
     Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect.
     """

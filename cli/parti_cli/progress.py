@@ -6,7 +6,9 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-__all__ = ["progress_bar"]
+from parti_cli import output
+
+__all__ = ["countdown", "progress_bar"]
 
 
 @contextmanager
@@ -26,3 +28,22 @@ def progress_bar() -> Iterator[Callable[[str, int, int], None]]:
         yield lambda text, done, total: bar.update(
             task, description=text, completed=done, total=total
         )
+
+
+@contextmanager
+def countdown() -> Iterator[Callable[[str, int], None]]:
+    """Yield a function that shows a text and the work left, for commands that wait for a cluster.
+
+    A terminal gets a progress bar. Otherwise each new text is printed as a line, for logs.
+    """
+    most, printed = 0, ""
+    with progress_bar() as draw:
+
+        def show(text: str, left: int) -> None:
+            nonlocal most, printed
+            most = max(most, left)
+            draw(text, most - left, most)
+            if text != printed and not sys.stderr.isatty():
+                output.note(printed := text)
+
+        yield show

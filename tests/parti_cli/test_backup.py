@@ -11,13 +11,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 
-from parti_cli.progress import progress_bar
+from parti_cli.plugin import plugin
+from parti_cli.progress import countdown, progress_bar
 from parti_common.formats import backups
 from parti_common.formats.backups import BackupError, Summary, decode_backup, encode_backup
 from parti_proto import admin_pb2
 from tests.parti_cli.conftest import Run
-from tests.parti_cli.fakes import FakeCluster
+from tests.parti_cli.fakes import FakeCluster, served
+from tests.parti_cli.test_plugin import Kubectl
 
 SUMMARY = Summary("old", 1_800_000_000_000, "0.3", 1, 8, 3, 2, 1, 500, 7, 4, {"voters_max": 3})
 NAME = "parti-20270115T080000Z.backup"
@@ -59,6 +62,18 @@ def test_a_saved_file_is_shown_and_not_readable_by_others(run: Run, tmp_path: Pa
 
 def test_standard_output_gets_only_the_file(run: Run) -> None:
     assert run("backup", "save", "-").stdout_bytes == FILE
+
+
+def test_the_kubectl_plugin_saves_to_the_current_directory_or_standard_output(
+    cluster: SavingCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    with served(cluster) as address:
+        Kubectl(tmp_path, address)
+        assert CliRunner().invoke(plugin, ["backup", "orders", "--keep", "1"]).exit_code == 0
+        assert CliRunner().invoke(plugin, ["backup", "orders", "-"]).stdout_bytes == FILE
+    assert (tmp_path / NAME).read_bytes() == FILE
 
 
 def test_a_pipe_is_written_and_not_replaced(run: Run, tmp_path: Path) -> None:
@@ -141,3 +156,11 @@ def test_progress_is_drawn_only_on_a_terminal(
     with progress_bar() as show:
         show("[m1] is half done", 1, 2)
     assert "[m1] is half done" in stream.getvalue() if terminal else not stream.getvalue()
+    with countdown() as count:
+        for left in (2, 2, 1):
+            count(f"{left} left", left)
+    if terminal:
+        assert "1 left" in stream.getvalue()
+        assert "1 left\n" not in stream.getvalue()
+    else:
+        assert stream.getvalue() == "2 left\n1 left\n"

@@ -17,6 +17,7 @@ from parti_cli.errors import CannotConnectError, CliError
 from parti_cli.params.members import find_member, format_id, list_members, named
 from parti_cli.params.numbers import Seconds
 from parti_cli.params.options import PARTITION, Settings, admin_options
+from parti_cli.progress import countdown
 from parti_proto import admin_pb2
 
 __all__ = ["cordon", "drain", "move", "remove", "transfer_leader", "uncordon"]
@@ -182,16 +183,14 @@ def _report(
 
 def _wait_until_empty(admin: AdminConnection, found: admin_pb2.Member, timeout_s: float) -> None:
     deadline = time.monotonic() + timeout_s
-    reported = -1
-    while True:
-        now = _current(admin, found)
-        left = now.partitions_owned if now is not None else 0
-        if left != reported:
-            output.note(f"{found.name} owns {left} partitions")
-            reported = left
-        if left == 0:
-            return
-        sleep_until(deadline, f"{found.name} still owns {left} partitions")
+    with countdown() as show:
+        while True:
+            now = _current(admin, found)
+            left = now.partitions_owned if now is not None else 0
+            show(f"{found.name} owns {left} partitions", left)
+            if left == 0:
+                return
+            sleep_until(deadline, f"{found.name} still owns {left} partitions")
 
 
 def _wait_until_left(
@@ -214,12 +213,10 @@ def _wait_until_left(
 
 def _wait_until_gone(admin: AdminConnection, found: admin_pb2.Member, timeout_s: float) -> None:
     deadline = time.monotonic() + timeout_s
-    reported = -1
-    while (now := _current(admin, found)) is not None:
-        if now.partitions_owned != reported:
-            output.note(f"{found.name} owns {now.partitions_owned} partitions")
-            reported = now.partitions_owned
-        sleep_until(deadline, f"{found.name} is still a member")
+    with countdown() as show:
+        while (now := _current(admin, found)) is not None:
+            show(f"{found.name} owns {now.partitions_owned} partitions", now.partitions_owned)
+            sleep_until(deadline, f"{found.name} is still a member")
 
 
 def sleep_until(deadline: float, state: str) -> None:

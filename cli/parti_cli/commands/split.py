@@ -13,6 +13,7 @@ from parti_cli.connection import AdminConnection
 from parti_cli.errors import CliError, UsageError
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, admin_options
+from parti_cli.progress import countdown
 from parti_proto import admin_pb2
 
 __all__ = ["split"]
@@ -74,14 +75,15 @@ def _confirm(before: int, after: int) -> None:
 
 
 def _wait_until_split(admin: AdminConnection, partitions: int, timeout_s: float) -> None:
-    deadline, reported = time.monotonic() + timeout_s, ""
-    while True:
-        status = admin.call(admin.stub.GetStatus, admin_pb2.GetStatusRequest())
-        # The queried member may not have applied this split yet, or may be in the next one.
-        left = status.partitions if status.partitions < partitions else status.partitions_unsplit
-        if not left or status.partitions > partitions:
-            return
-        state = f"{left} partitions are still to be divided"
-        if state != reported:
-            output.note(reported := state)
-        sleep_until(deadline, state)
+    deadline = time.monotonic() + timeout_s
+    with countdown() as show:
+        while True:
+            status = admin.call(admin.stub.GetStatus, admin_pb2.GetStatusRequest())
+            # The queried member may not have applied this split yet, or may be in the next one.
+            begun = status.partitions >= partitions
+            left = status.partitions_unsplit if begun else status.partitions
+            if not left or status.partitions > partitions:
+                return
+            state = f"{left} partitions are still to be divided"
+            show(state, left)
+            sleep_until(deadline, state)
