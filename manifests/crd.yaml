@@ -71,6 +71,11 @@ spec:
       description: Raft's term; it rises with every election.
       jsonPath: .status.term
       priority: 1
+    - name: Backup
+      type: date
+      description: Age of the last good backup.
+      jsonPath: .status.backup.lastSuccessTime
+      priority: 1
     schema:
       openAPIV3Schema:
         type: object
@@ -1088,6 +1093,47 @@ spec:
                                   minLength: 1
                                   maxLength: 32
                                   description: Such as 10Gi.
+              backup:
+                type: object
+                required:
+                - schedule
+                - claimName
+                description: Scheduled backups, which a CronJob saves. A change replaces no pod.
+                properties:
+                  schedule:
+                    type: string
+                    maxLength: 200
+                    pattern: ^(@[a-z]+( \S+)?|\S+( +\S+){4})$
+                    description: Schedule of the CronJob, in UTC, such as "0 3 * * *" or "@hourly".
+                  claimName:
+                    type: string
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    description: Your PersistentVolumeClaim. Files go into a directory named after this
+                      resource.
+                  keep:
+                    type: integer
+                    format: int32
+                    minimum: 1
+                    maximum: 10000
+                    description: Number of files to keep. Not set means 7.
+              restore:
+                type: object
+                required:
+                - claimName
+                description: The backup from which a new cluster starts. Ignored once the cluster exists.
+                properties:
+                  claimName:
+                    type: string
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    description: The PersistentVolumeClaim that holds the backup.
+                  path:
+                    type: string
+                    minLength: 1
+                    maxLength: 1024
+                    description: 'A file in the volume, or a directory, which means its newest backup.
+                      Not set: the name of this resource.'
               disruption:
                 type: object
                 default: {}
@@ -1223,9 +1269,9 @@ spec:
                     type: boolean
                     default: false
                     description: 'Make a NetworkPolicy: peer ports are open to the cluster''s pods and
-                      senders, the admin port to its pods and the operator, the application''s ports to
-                      everybody. Declare those in the template''s containers: some network plugins know
-                      no ranges of ports, and there a port that is not declared is shut.'
+                      senders, the admin port to its pods, backup jobs and the operator, the application''s
+                      ports to everybody. Declare those in the template''s containers: some network plugins
+                      know no ranges of ports, and there a port that is not declared is shut.'
               tls:
                 type: object
                 description: Encryption of what members, the operator and people say to each other. Nothing
@@ -1553,6 +1599,21 @@ spec:
                   hash:
                     type: string
                     description: Stands for the items that the cluster has; absent while they change.
+              backup:
+                type: object
+                description: The result of spec.backup.
+                properties:
+                  state:
+                    type: string
+                    description: Scheduled (no run yet), Saved, Due (the latest run has not succeeded)
+                      or Blocked (there is no CronJob).
+                  lastSuccessTime:
+                    type: string
+                    format: date-time
+                    description: When the last good backup was saved. Absent if none was.
+                  message:
+                    type: string
+                    description: What is missing, and what to do.
               intents:
                 type: array
                 description: What the operator has asked of members and takes back when it is not needed

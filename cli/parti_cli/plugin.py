@@ -126,6 +126,7 @@ def status(kubectl: Kubectl, name: str) -> None:
             ("ready", known.get("ready", "unknown")),
             ("leader", known.get("leader") or "none"),
             ("partitions", f"{partitions.get('total', 0)}: {counts}"),
+            *_backup_fields(known.get("backup")),
         ]
     )
     for warning in known.get("warnings", []):
@@ -143,6 +144,13 @@ def status(kubectl: Kubectl, name: str) -> None:
         ("member", "role", "ready", "owns", "lag", "version", "zone"),
         [_member_row(each, known.get("leader")) for each in known.get("members", [])],
     )
+
+
+def _backup_fields(backup: Any) -> list[tuple[str, str]]:
+    if not backup:
+        return []
+    parts = (f"last saved {backup.get('lastSuccessTime', 'never')}", backup.get("message"))
+    return [("backup", "; ".join(filter(None, parts)))]
 
 
 def _member_row(member: Any, leader: str | None) -> tuple[object, ...]:

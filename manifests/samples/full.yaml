@@ -57,6 +57,13 @@ spec:
     retention:
       whenDeleted: Delete
       whenScaled: Delete
+  backup:
+    schedule: "0 3 * * *"
+    claimName: backups
+    keep: 14
+  restore:
+    claimName: backups
+    path: full
   disruption:
     maxUnavailable: 2
   service:

@@ -38,6 +38,7 @@ _CHILDREN = (
     api.DISRUPTION_BUDGET,
     api.NETWORK_POLICY,
     api.POD_MONITOR,
+    api.CRON_JOB,
 )
 _REQUESTS = {
     "get": (
@@ -75,6 +76,8 @@ class ClusterReading:
     partitions_unowned: int
     partitions_moving: int
     last_success_s: float  # wall clock
+    last_backup_s: float | None = None  # wall clock; 0: never; None: the spec has no backups
+    backup_due: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,7 +223,8 @@ class _Clusters(Collector):
         for name, text, value in _CLUSTER_GAUGES:
             family = GaugeMetricFamily(name, text, labels=_CLUSTER_LABELS)
             for key, reading in self._clusters.items():
-                family.add_metric(list(key), value(reading))
+                if (number := value(reading)) is not None:
+                    family.add_metric(list(key), number)
             yield family
 
     def _phases(self) -> GaugeMetricFamily:
@@ -233,7 +237,7 @@ class _Clusters(Collector):
 _CLUSTER_LABELS = ("namespace", "cluster")
 _PHASE = "parti_operator_cluster_phase"
 _PHASE_TEXT = "1 for the phase that a cluster is in"
-_CLUSTER_GAUGES: tuple[tuple[str, str, Callable[[ClusterReading], float]], ...] = (
+_CLUSTER_GAUGES: tuple[tuple[str, str, Callable[[ClusterReading], float | None]], ...] = (
     (
         "parti_operator_cluster_ready",
         "1 if the condition Ready of a cluster is True",
@@ -278,6 +282,16 @@ _CLUSTER_GAUGES: tuple[tuple[str, str, Callable[[ClusterReading], float]], ...] 
         "parti_operator_cluster_last_success_timestamp_seconds",
         "When a pass over a cluster last ended without an error, or the operator started",
         lambda reading: reading.last_success_s,
+    ),
+    (
+        "parti_operator_cluster_last_backup_timestamp_seconds",
+        "When a cluster with spec.backup last saved a backup; 0 if it never has",
+        lambda reading: reading.last_backup_s,
+    ),
+    (
+        "parti_operator_cluster_backup_due",
+        "1 while a cluster's latest scheduled backup has not succeeded, or none can be scheduled",
+        lambda reading: reading.backup_due,
     ),
 )
 _PER_CLUSTER = (

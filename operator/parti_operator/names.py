@@ -6,6 +6,7 @@ label, a child's name or a port breaks existing clusters.
 
 from __future__ import annotations
 
+import zlib
 from enum import StrEnum
 from typing import Final
 
@@ -54,6 +55,8 @@ SEND_TO_ANNOTATION: Final = f"{GROUP}/send-to"
 MESH_ANNOTATION: Final = f"{GROUP}/mesh"
 MESHES: Final = ("istio", "linkerd")
 SENDER_LABEL: Final = f"{GROUP}/sender-of"
+BACKUP_LABEL: Final = f"{GROUP}/backup-of"  # on the Jobs and pods that save backups
+RESTORE_LABEL: Final = f"{GROUP}/restore"  # on a pod that mounts a backup: a hash of its location
 
 SIDECAR_CONTAINER: Final = "parti-sidecar"
 
@@ -80,6 +83,9 @@ CONFIG_MOUNT: Final = "/etc/parti"
 CONFIG_FILE: Final = "sidecar.yaml"
 TLS_MOUNT: Final = "/etc/parti-tls"
 TLS_VARIABLE: Final = "PARTI_TLS_DIR"
+BACKUP_VOLUME: Final = f"{VOLUME_PREFIX}backups"
+BACKUP_MOUNT: Final = "/backups"
+RESTORE_VARIABLE: Final = "PARTI_RESTORE"
 
 ADDRESS_VARIABLE: Final = "PARTI_ADDRESS"  # read by the SDK
 POD_NAME_VARIABLE: Final = "PARTI_POD_NAME"
@@ -205,6 +211,14 @@ def network_policy(cluster: str) -> str:
 
 def pod_monitor(cluster: str) -> str:
     return cluster
+
+
+def backup_job(cluster: str) -> str:
+    """Return the name of the backup CronJob, shortened with a hash to Kubernetes' 52 characters."""
+    name = f"{cluster}-parti-backup"
+    if len(name) <= NAME_LENGTH_MAX:
+        return name
+    return f"{cluster[:30]}-{zlib.crc32(cluster.encode()):08x}-parti-backup"
 
 
 def peers_host(cluster: str, namespace: str) -> str:

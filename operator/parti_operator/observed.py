@@ -294,7 +294,7 @@ class Observed:
     claims: tuple[ClaimSeen, ...]
     children: Mapping[ChildKey, KubeObject]  # whole objects, controlled by this PartiCluster
     foreign: tuple[ChildKey, ...]  # objects that have a child's name but another owner
-    optional_kinds: frozenset[str]  # installed third-party kinds (PodMonitor)
+    optional_kinds: frozenset[str]  # those that are installed and permitted (PodMonitor, CronJob)
     nodes: Mapping[str, NodeSeen] | None  # None if this operator may not read nodes
     sidecars: Mapping[str, SidecarSeen]  # by pod name
     view: ClusterView | None

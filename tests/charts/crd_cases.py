@@ -103,6 +103,8 @@ TAKEN = (
         {"sidecar.env": [{"name": "PARTI_SNAPSHOT_EVERY_ENTRIES", "value": "5000"}]},
     ),
     Creation("a fraction as a quantity", {"sidecar.resources.requests": {"cpu": 0.5}}),
+    Creation("a backup", {"backup": {"schedule": "*/5 3 * * MON-FRI", "claimName": "backups"}}),
+    Creation("a named schedule", {"backup": {"schedule": "@every 6h", "claimName": "backups"}}),
     Creation("numbers as quantities", {"sidecar.resources.limits": {"cpu": 2, "memory": "1Gi"}}),
     Creation(
         "a port of another protocol",
@@ -112,6 +114,11 @@ TAKEN = (
 )
 
 REFUSED_BY_SCHEMA = (
+    Creation(
+        "a schedule with seconds",
+        {"backup": {"schedule": "0 0 3 * * *", "claimName": "backups"}},
+        "spec.backup.schedule",
+    ),
     Creation("no template", {"template": None}, "spec.template: Required value"),
     Creation("no containers", {"template.spec.containers": None}, "containers: Required value"),
     Creation("an empty list", {"template.spec.containers": []}, "should have at least 1 items"),

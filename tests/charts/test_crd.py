@@ -132,6 +132,7 @@ def test_columns_show_fields_that_exist() -> None:
         "Version",
         "Level",
         "Term",
+        "Backup",
     ]
 
 

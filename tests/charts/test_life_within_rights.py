@@ -78,10 +78,12 @@ class _Guard:
 
 
 async def _life(rig: Rig) -> None:
-    rig.create(networkPolicy={"enabled": True})
+    backup = {"schedule": "@daily", "claimName": "backups"}
+    rig.create(networkPolicy={"enabled": True}, backup=backup)
     await rig.until(lambda: rig.is_settled(3), "ready")
     rig.change(replicas=5, networkPolicy={"enabled": False})
     await rig.until(lambda: rig.is_settled(5), "scaled up")
+    rig.kube.edit(PARTI_CLUSTER, "shop", "orders", {"spec": {"backup": None}})
     rig.change(replicas=2)
     await rig.until(lambda: rig.is_settled(2), "scaled down")
     rig.change(replicas=3)
@@ -138,7 +140,7 @@ def _assert_statuses_are_known(statuses: list[Object]) -> None:
     schema: Any = crd.schema()["properties"]["status"]
     checker = jsonschema.Draft202012Validator(schema)
     fields = {field for status in statuses for field in status}
-    assert fields >= {"conditions", "members", "scaling", "roll", "intents", "bootstrap"}
+    assert fields >= {"conditions", "members", "scaling", "roll", "intents", "bootstrap", "backup"}
     for status in statuses:
         assert crd.unknown_fields(status, schema, "status") == []
         assert [error.message for error in checker.iter_errors(status)] == []
@@ -163,6 +165,7 @@ def test_kinds_that_are_always_there_are_never_deleted() -> None:
     deleted = {resource for _, resource, verb in rights if verb == "delete"}
     assert deleted == {
         "configmaps",
+        "cronjobs",
         "poddisruptionbudgets",
         "services",
         "networkpolicies",

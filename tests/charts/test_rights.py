@@ -122,6 +122,7 @@ OF_AN_ADMIN: dict[tuple[str, str], frozenset[str]] = {
     ("", "events"): READ | WRITE,
     ("apps", "statefulsets"): READ | WRITE,
     ("apps", "deployments"): READ | WRITE,
+    ("batch", "cronjobs"): READ | WRITE,
     ("policy", "poddisruptionbudgets"): READ | WRITE,
     ("networking.k8s.io", "networkpolicies"): READ | WRITE,
     ("coordination.k8s.io", "leases"): READ | WRITE,

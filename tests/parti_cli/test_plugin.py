@@ -33,6 +33,7 @@ CLUSTER: dict[str, Any] = {
         "selector": SELECTOR,
         "operator": "parti-system/parti-operator",
         "partitions": {"total": 64, "owned": 60, "moving": 3, "unowned": 1},
+        "backup": {"state": "Blocked", "message": "no CronJob"},
         "warnings": ["voters 5 of 2 replicas"],
         "conditions": [{"type": "Ready", "status": "False", "reason": "Why", "message": "so"}],
         "members": [
@@ -129,6 +130,7 @@ def test_status_shows_conditions_and_members(run: Run) -> None:
     result = run("status", "orders")
     assert result.exit_code == 0, result.output
     assert "shop/orders" in result.stdout
+    assert "last saved never; no CronJob" in result.stdout
     assert "64: 60 owned, 3 moving, 1 unowned" in result.stdout
     assert "leader" in next(line for line in result.stdout.splitlines() if "orders-0  " in line)
     assert "learner" in result.stdout

@@ -113,6 +113,7 @@ class MemorySidecars:
         self.received: list[SidecarAction] = []
         self.fail: Callable[[str, str], None] = lambda _method, _moment: None
         self.observations = 0
+        self.version = "0.2.0"
         self._ids = itertools.count(101)
 
     # --- the admin API
@@ -382,7 +383,7 @@ class MemorySidecars:
             commit_index=10 * cluster.config_index if cluster else 0,
             apply_lag=0,
             partitions_owned=cluster.owned(process.disk.member_id) if cluster else 0,
-            version="0.2.0",
+            version=self.version,
             tls=process.tls,
         )
 
@@ -424,7 +425,7 @@ class MemorySidecars:
             capacity=member.capacity,
             zone=member.zone,
             last_heard_ms=member.silent_steps * 200,
-            version="0.2.0",
+            version=self.version,
             address="",
             lag=0,
         )

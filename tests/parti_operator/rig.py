@@ -15,6 +15,7 @@ from parti_operator.admin_client import Sidecars
 from parti_operator.kube.api import (
     CLAIM,
     CONFIG_MAP,
+    CRON_JOB,
     DISRUPTION_BUDGET,
     NETWORK_POLICY,
     NODE,
@@ -88,7 +89,7 @@ class OperatorRun:
             kube,
             self.cache,
             kinds=KINDS,
-            optional=(),
+            optional=(CRON_JOB,),
             namespaces=(),
             missed=lambda _plural, _number: None,
         )
@@ -107,7 +108,7 @@ class OperatorRun:
             ),
             sidecar_image=image or SIDECAR_IMAGE,
             reads_nodes=True,
-            optional_kinds=frozenset,
+            optional_kinds=lambda: self.resync.known_optional,
         )
         observer.encryption = encryption
         actor = Actor(

@@ -37,6 +37,8 @@ EVERYTHING = {
     "placement": {**FULL["placement"], "weightLabel": "example.com/weight"},
     "tls": {"enabled": True, "secretName": "orders-certificate"},
     "http": {"port": 8081},
+    "backup": {"schedule": "@daily", "claimName": "backups"},
+    "restore": {"claimName": "backups"},
     "items": [{"set": "regions", "names": [{"name": "eu"}]}],
     "tracing": {"endpoint": "http://127.0.0.1:4318"},
 }
@@ -90,7 +92,7 @@ class Recorder(dict[str, Any]):
 def with_field(path: str, value: Any) -> dict[str, Any]:
     """Return a PartiCluster with the field at `path` set to `value`."""
     service = {"type": "NodePort", "ports": [{"name": "web", "port": 80}]}
-    resource = particluster(http={"port": 8080}, service=service)
+    resource = particluster(http={"port": 8080}, service=service, backup=EVERYTHING["backup"])
     *parents, last = path.replace("[]", "").split(".")
     section = resource["spec"]
     for name in parents:

@@ -25,11 +25,18 @@ REVISION_DIGITS = 10
         names.config_map,
         names.network_policy,
         names.pod_monitor,
+        names.backup_job,
     ],
 )
 def test_names_of_children_are_labels(of: Callable[[str], str]) -> None:
     assert re.fullmatch(r"[a-z]([-a-z0-9]*[a-z0-9])?", of(LONGEST))
     assert len(of(LONGEST)) <= LABEL_LENGTH_MAX
+
+
+def test_long_names_give_distinct_cron_job_names_within_the_limit() -> None:
+    jobs = {names.backup_job(name) for name in (LONGEST, LONGEST[:-1], LONGEST[:40], LONGEST[:39])}
+    assert len(jobs) == 4
+    assert max(map(len, jobs)) == 52
 
 
 def test_the_longest_name_leaves_room_for_revisions_and_ordinals() -> None:

@@ -210,3 +210,20 @@ parti-operator:
     annotations:
       summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has had pods that are not ready for half an hour"
       description: A change of size or a rolling update does not come to its end, or pods fail.
+  - alert: PartiBackupFailing
+    expr: >-
+      time() - (parti_operator_cluster_last_backup_timestamp_seconds > 0)
+      and on (namespace, cluster) parti_operator_cluster_backup_due == 1
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: "The last good backup of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} old"
+      description: A scheduled backup has not succeeded for an hour.
+  - alert: PartiBackupMissing
+    # Long enough for the first run of a daily schedule.
+    expr: parti_operator_cluster_last_backup_timestamp_seconds == 0
+    for: 25h
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has never saved a backup"
+      description: The cluster has had spec.backup for more than a day, and no run has succeeded.

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from typing import Any
 
 from parti_operator.children.admission import must_be_written, spec_hash
+from parti_operator.children.backups import CRON_JOB_KIND, backup_job, restore_mark
 from parti_operator.children.comparing import differs
 from parti_operator.children.config_map import config_hash, config_map, config_text, grace_period_s
 from parti_operator.children.disruption_budget import disruption_budget
@@ -30,6 +31,8 @@ from parti_operator.children.tls_files import (
 from parti_operator.spec import ClusterSpec
 
 __all__ = [
+    "CRON_JOB_KIND",
+    "backup_job",
     "children",
     "client_service",
     "config_hash",
@@ -46,6 +49,7 @@ __all__ = [
     "pod_spec_hash",
     "pod_template",
     "repaired",
+    "restore_mark",
     "sidecar_image",
     "spec_hash",
     "stateful_set",
@@ -67,11 +71,12 @@ def children(
     optional_kinds: Collection[str] = (),
     tls_mode: str = "",
 ) -> list[dict[str, Any]]:
-    """Return all children in creation order: the StatefulSet comes after what its pods need.
+    """Return the children in creation order: the StatefulSet comes after what its pods need.
 
     `claim_size` is the size in the existing StatefulSet's claim template. `config_name` names the
     ConfigMap if it is not the cluster's first. `optional_kinds` lists the third-party kinds that
-    the API server supports. `tls_mode` is set if members have certificates.
+    the API server supports. `tls_mode` is set if members have certificates. The backup CronJob is
+    planned separately.
     """
     wanted = [
         config_map(cluster, config_name),

@@ -25,6 +25,9 @@ def network_policy(cluster: ClusterSpec) -> dict[str, Any]:
         "namespaceSelector": {},
         "podSelector": {"matchLabels": {names.NAME_LABEL: names.OPERATOR}},
     }
+    admins = [members, operator]
+    if cluster.backup is not None:
+        admins.append({"podSelector": {"matchLabels": {names.BACKUP_LABEL: cluster.ref.name}}})
     return child(
         cluster.ref,
         kind=("networking.k8s.io/v1", "NetworkPolicy"),
@@ -39,7 +42,7 @@ def network_policy(cluster: ClusterSpec) -> dict[str, Any]:
                         "from": [members, senders],
                         "ports": [_tcp(names.PEER_PORT), _tcp(names.PEER_STREAM_PORT)],
                     },
-                    {"from": [members, operator], "ports": [_tcp(names.ADMIN_PORT)]},
+                    {"from": admins, "ports": [_tcp(names.ADMIN_PORT)]},
                     {
                         "ports": [
                             _tcp(names.HTTP_PORT),

@@ -10,13 +10,14 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator import names
+from parti_operator.children.backups import add_restore
 from parti_operator.children.common import labels
 from parti_operator.children.config_map import config_hash, grace_period_s
 from parti_operator.children.meshes import member_annotations
 from parti_operator.children.sidecar_container import (
-    USER_ID,
     plain_variables,
     pod_name_variable,
+    pod_security,
     sidecar_container,
 )
 from parti_operator.children.stop_hooks import add_service_pause
@@ -48,11 +49,13 @@ def pod_template(
         own_volumes.append(tls_volume(cluster, tls_secret))
     pod["initContainers"] = [sidecar, *pod.get("initContainers", [])]
     pod["volumes"] = [*pod.get("volumes", []), *own_volumes]
-    pod["securityContext"] = {**_pod_security(), **pod.get("securityContext", {})}
+    pod["securityContext"] = {**pod_security(), **pod.get("securityContext", {})}
     pod["terminationGracePeriodSeconds"] = max(
         grace_period_s(cluster), pod.get("terminationGracePeriodSeconds", 0)
     )
     _fill_in(cluster, pod)
+    if cluster.restore is not None:
+        add_restore(template, cluster.restore)
     return template
 
 
@@ -118,15 +121,6 @@ def _volumes(cluster: ClusterSpec, config_map: str) -> list[dict[str, Any]]:
     if not cluster.storage.ephemeral:
         return [config]  # the StatefulSet adds the data volume from its claim template
     return [config, {"name": names.DATA_VOLUME, "emptyDir": {}}]
-
-
-def _pod_security() -> dict[str, Any]:
-    return {
-        "runAsNonRoot": True,
-        "fsGroup": USER_ID,
-        "fsGroupChangePolicy": "OnRootMismatch",
-        "seccompProfile": {"type": "RuntimeDefault"},
-    }
 
 
 def _fill_in(cluster: ClusterSpec, pod: dict[str, Any]) -> None:

@@ -28,6 +28,8 @@ def pod_spec_hash(cluster: ClusterSpec) -> str:
         later.append(dict(cluster.settings))
     if cluster.http is not None:
         later.append(cluster.http.container)
+    if cluster.restore is not None:  # only until the bootstrap: see `ClusterState.rendered`
+        later.append([cluster.restore.claim, cluster.restore.path])
     return digest(
         [
             cluster.template,

@@ -50,7 +50,7 @@ def sidecar_container(cluster: ClusterSpec) -> dict[str, Any]:
             {"name": names.DATA_VOLUME, "mountPath": names.DATA_MOUNT},
             {"name": names.CONFIG_VOLUME, "mountPath": names.CONFIG_MOUNT, "readOnly": True},
         ],
-        "securityContext": _restricted(),
+        "securityContext": restricted_security(),
         "resources": dict(sidecar.resources),
     }
 
@@ -94,7 +94,17 @@ def _probe(path: str, period_s: int, failures: int) -> dict[str, Any]:
     }
 
 
-def _restricted() -> dict[str, Any]:
+def pod_security() -> dict[str, Any]:
+    """Return the defaults of a pod's security context."""
+    return {
+        "runAsNonRoot": True,
+        "fsGroup": USER_ID,
+        "fsGroupChangePolicy": "OnRootMismatch",
+        "seccompProfile": {"type": "RuntimeDefault"},
+    }
+
+
+def restricted_security() -> dict[str, Any]:
     """Return a security context for the restricted Pod Security profile, with a read-only root.
 
     It sets the user and the seccomp profile, because the pod's values may be the application's.

@@ -53,6 +53,9 @@ VOLUME: Final = Kind("v1", "PersistentVolume", "persistentvolumes", namespaced=F
 DISRUPTION_BUDGET: Final = Kind("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets")
 NETWORK_POLICY: Final = Kind("networking.k8s.io/v1", "NetworkPolicy", "networkpolicies")
 POD_MONITOR: Final = Kind("monitoring.coreos.com/v1", "PodMonitor", "podmonitors")
+CRON_JOB: Final = Kind("batch/v1", "CronJob", "cronjobs")
+# The operator also runs if these are not installed, or if its role does not cover them.
+OPTIONAL_KINDS: Final = (POD_MONITOR, CRON_JOB)
 LEASE: Final = Kind("coordination.k8s.io/v1", "Lease", "leases")
 WEBHOOKS: Final = Kind(
     "admissionregistration.k8s.io/v1",
@@ -77,6 +80,7 @@ KINDS: Final = {
         DISRUPTION_BUDGET,
         NETWORK_POLICY,
         POD_MONITOR,
+        CRON_JOB,
         LEASE,
         WEBHOOKS,
     )

@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 from parti_operator.children import entries_of_others
 from parti_operator.kube.api import (
     CONFIG_MAP,
+    CRON_JOB,
     DISRUPTION_BUDGET,
     NETWORK_POLICY,
     NODE,
@@ -38,7 +39,7 @@ _OF_POD_STATUS = (
     *("initContainerStatuses", "containerStatuses"),
 )
 _CHILDREN = frozenset(
-    {CONFIG_MAP, DISRUPTION_BUDGET, NETWORK_POLICY, POD_MONITOR, SERVICE, STATEFUL_SET}
+    {CONFIG_MAP, CRON_JOB, DISRUPTION_BUDGET, NETWORK_POLICY, POD_MONITOR, SERVICE, STATEFUL_SET}
 )
 
 

@@ -14,6 +14,7 @@ from parti_operator import names
 from parti_operator.children import tls_secret_of, tls_secret_of_pod, written_mode
 from parti_operator.kube.api import (
     CONFIG_MAP,
+    CRON_JOB,
     DISRUPTION_BUDGET,
     NETWORK_POLICY,
     POD_MONITOR,
@@ -58,6 +59,7 @@ def possible_children(cluster: str, chosen: ChildNames) -> tuple[tuple[Kind, str
         (DISRUPTION_BUDGET, chosen.disruption_budget),
         (NETWORK_POLICY, chosen.network_policy),
         (POD_MONITOR, chosen.pod_monitor),
+        (CRON_JOB, names.backup_job(cluster)),
         (STATEFUL_SET, names.stateful_set(cluster)),
     )
 

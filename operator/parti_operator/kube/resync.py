@@ -155,7 +155,7 @@ class Resync:
         try:
             objects = await self._list(kind)
         except KubeError as error:
-            # Treat a third-party kind that the operator may not read as not installed.
+            # Treat an optional kind that the operator may not read as not installed.
             if not (optional and (error.is_missing or error.status == _FORBIDDEN)):
                 raise
         finally:

@@ -45,6 +45,7 @@ from parti_operator.plan.rollout.release import (
     slot_marker,
 )
 from parti_operator.plan.rollout.rolling import plan_rolling
+from parti_operator.plan.settings.backups import plan_backup_job
 from parti_operator.plan.settings.items import Declaring, plan_items
 from parti_operator.plan.settings.member_facts import plan_descriptions, plan_policy
 from parti_operator.plan.settings.splitting import plan_splitting
@@ -193,6 +194,7 @@ def _act(state: ClusterState, found: Findings) -> Plan:
     )
     if not actions and found.progressing is None and not found.encryption.pods_stay:
         actions = found.splitting.actions
+    actions += plan_backup_job(state, found.encryption)
     found = replace(found, asked=intents.records, writing=bool(children))
     if clearing:
         found = _keep_in_progress(state, found)

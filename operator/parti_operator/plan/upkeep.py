@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from parti_operator.actions import Action, ApplyChild, SetIntent, WriteCertificate
+from parti_operator.children import CRON_JOB_KIND
 from parti_operator.observed import Observed
 from parti_operator.plan.membership.intents import plan_intents
 from parti_operator.plan.model.cluster_state import ClusterState
@@ -46,4 +47,6 @@ def after_refusal(action: Action, observed: Observed, now_ms: int) -> tuple[SetI
     """
     if action.destructive or not isinstance(action, ApplyChild | WriteCertificate):
         return ()
+    if isinstance(action, ApplyChild) and action.child["kind"] == CRON_JOB_KIND:
+        return ()  # it is the last action, so it blocks nothing
     return plan_intents(ClusterState(observed, now_ms), {}, may_remove=False).actions

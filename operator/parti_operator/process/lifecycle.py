@@ -27,9 +27,9 @@ from parti_operator.kube.api import (
     DISRUPTION_BUDGET,
     NETWORK_POLICY,
     NODE,
+    OPTIONAL_KINDS,
     PARTI_CLUSTER,
     POD,
-    POD_MONITOR,
     SERVICE,
     STATEFUL_SET,
     KubeApi,
@@ -102,7 +102,7 @@ class Operator:
             dependencies.kube,
             self._cache,
             kinds=self._kinds,
-            optional=(POD_MONITOR,),
+            optional=OPTIONAL_KINDS,
             namespaces=config.namespaces,
             missed=lambda plural, number: self._metrics.missed.labels(plural).inc(number),
         )
@@ -170,9 +170,8 @@ class Operator:
 
     async def _work(self) -> None:
         await self._resync.first()
-        watched = [*self._kinds]
-        if POD_MONITOR.name in self._resync.known_optional:
-            watched.append(POD_MONITOR)
+        known = (kind for kind in OPTIONAL_KINDS if kind.name in self._resync.known_optional)
+        watched = [*self._kinds, *known]
         self._watches = Watches(
             self._cache,
             kinds=watched,

@@ -32,7 +32,16 @@ from parti_operator.actions import (
 )
 from parti_operator.admin_client import SidecarAction, SidecarError, Sidecars
 from parti_operator.children import must_be_written, repaired
-from parti_operator.kube.api import CLAIM, KINDS, PARTI_CLUSTER, POD, KubeApi, KubeError, Object
+from parti_operator.kube.api import (
+    CLAIM,
+    CRON_JOB,
+    KINDS,
+    PARTI_CLUSTER,
+    POD,
+    KubeApi,
+    KubeError,
+    Object,
+)
 from parti_operator.kube.leader_election import LeaseLostError
 from parti_operator.observed import ChildKey
 from parti_operator.pki.cluster_secrets import CertificateSecrets
@@ -224,18 +233,20 @@ class _TargetGoneError(Exception):
 
 
 def _is_refused_by_cluster(action: Action, error: Exception) -> bool:
-    """Return whether the leader permanently rejected a change of items, level or partitions."""
-    asked_for = isinstance(action, DeclareItems | RaiseLevel | Split)
+    """Return whether a sidecar permanently rejected a restore, items, a level or a split."""
+    asked_for = isinstance(action, Bootstrap | DeclareItems | RaiseLevel | Split)
     return asked_for and isinstance(error, SidecarError) and error.reason in _LASTING
 
 
 def _retry_after_ms(action: Action, error: Exception) -> int:
     """Return a fixed retry delay for an expected refusal, or 0 for exponential backoff.
 
-    An eviction blocked by the disruption budget and a refusal by the leader must not slow down the
+    A blocked eviction, a refused backup CronJob and a refusal by the leader must not slow down the
     cluster's other work. Any other failure may last for hours, so it backs off.
     """
     if _is_refused_by_cluster(action, error):
+        return REFUSED_AGAIN_MS
+    if isinstance(action, ApplyChild) and action.child["kind"] == CRON_JOB.name:
         return REFUSED_AGAIN_MS
     if isinstance(action, EvictPod) and isinstance(error, KubeError) and error.status == _BUSY:
         return max(error.retry_after_ms, EVICTION_AGAIN_MS)

@@ -17,9 +17,9 @@ from parti_operator.kube import parsing as facts
 from parti_operator.kube.api import (
     CLAIM,
     CONFIG_MAP,
+    OPTIONAL_KINDS,
     PARTI_CLUSTER,
     POD,
-    POD_MONITOR,
     STATEFUL_SET,
     Kind,
     KubeApi,
@@ -215,7 +215,7 @@ class Observer:
         targets = [
             (kind, name)
             for kind, name in wanted
-            if kind != POD_MONITOR or POD_MONITOR.name in self._optional_kinds()
+            if kind not in OPTIONAL_KINDS or kind.name in self._optional_kinds()
         ]
         config_maps, found = await asyncio.gather(
             self._kube.list(CONFIG_MAP, key.namespace, names.selector(key.name)),

@@ -28,6 +28,7 @@ from parti_operator.metrics import ClusterReading, Metrics
 from parti_operator.names import ConditionType, EventReason
 from parti_operator.observed import Observed
 from parti_operator.plan.model.rollout_order import NOT_IN_ROLLOUT
+from parti_operator.plan.model.timestamps import read_ms
 from parti_operator.plan.model.values import Event, Plan
 from parti_operator.plan.settings.items import with_previous_items
 from parti_operator.plan.status.refused_action import with_refused_action
@@ -306,6 +307,7 @@ def _with_refusal(resource: Object, plan: Plan, text: str, now_ms: int) -> Plan:
 def _reading(resource: Object, status: Mapping[str, Any], success_s: float) -> ClusterReading:
     conditions = {row["type"]: row["status"] == "True" for row in status.get("conditions") or ()}
     partitions = status.get("partitions") or {}
+    backup = status.get("backup")
     return ClusterReading(
         phase=status.get("phase", "Pending"),
         ready=conditions.get(ConditionType.READY, False),
@@ -320,4 +322,6 @@ def _reading(resource: Object, status: Mapping[str, Any], success_s: float) -> C
         partitions_unowned=partitions.get("unowned", 0),
         partitions_moving=partitions.get("moving", 0),
         last_success_s=success_s,
+        last_backup_s=read_ms(backup.get("lastSuccessTime"), 0) / 1000 if backup else None,
+        backup_due=backup.get("state") in ("Due", "Blocked") if backup else None,
     )

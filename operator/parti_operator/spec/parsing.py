@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator import names
+from parti_operator.spec.backups import read_backup, read_restore
 from parti_operator.spec.items import read_items
 from parti_operator.spec.problems import InvalidSpecError
 from parti_operator.spec.reading import Section
@@ -126,6 +127,8 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         settings=tuple(read_settings(spec)),
         service_type=_service_type(spec.section("service")),
         service_ports=tuple(row.value for row in spec.section("service").objects("ports")),
+        backup=read_backup(spec),
+        restore=read_restore(spec, ref.name),
         service_labels=_texts(spec.section("service"), "labels"),
         service_policies=_service_policies(spec.section("service")),
     )

@@ -187,6 +187,8 @@ def _service_spares_the_sidecar(cluster: ClusterSpec) -> list[Problem]:
 
 def _variables_are_free(cluster: ClusterSpec) -> list[Problem]:
     taken = RESERVED_VARIABLES | dict(cluster.settings).keys()
+    if cluster.restore is not None:
+        taken |= {names.RESTORE_VARIABLE}
     return [
         Problem(f"spec.sidecar.env[{at}].name", f"{row.get('name')} is set by the operator")
         for at, row in enumerate(cluster.sidecar.env)

@@ -183,6 +183,23 @@ class Storage:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Backup:
+    """The schedule, volume claim and retention of backups."""
+
+    schedule: str
+    claim: str
+    keep: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Restore:
+    """The location of the backup from which a new cluster starts."""
+
+    claim: str
+    path: str  # a file or a directory, relative to the volume's root
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ChildNames:
     """The names of the children that users can rename to avoid conflicts with their objects."""
 
@@ -244,6 +261,8 @@ class ClusterSpec:
     service_ports: tuple[Mapping[str, Any], ...] = ()  # empty: use the containers' ports
     service_labels: Mapping[str, str] = field(default_factory=dict)
     service_policies: Mapping[str, str] = field(default_factory=dict)  # by field of a Service
+    backup: Backup | None = None
+    restore: Restore | None = None
 
     def voters_for(self, replicas: int) -> int:
         """Return the voter count: as specified, or the largest odd number that `replicas`

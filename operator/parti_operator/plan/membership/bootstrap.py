@@ -18,6 +18,11 @@ from typing import Any
 
 from parti_operator.actions import Bootstrap
 from parti_operator.names import EventReason
+from parti_operator.plan.membership.restoring import (
+    restore_refusal,
+    restore_waits_for,
+    unused_restore_events,
+)
 from parti_operator.plan.model.cluster_state import BLANK_STATES, ClusterState
 from parti_operator.plan.model.values import Event
 
@@ -47,9 +52,14 @@ def plan_bootstrap(state: ClusterState) -> Bootstrapping:
         return Bootstrapping(state.recorded_cluster_id, record)
     if any(s.cluster_id == state.cluster_id for s in state.observed.sidecars.values()):
         event = Event(EventReason.BOOTSTRAPPED, f"cluster {state.cluster_id} exists")
-        return Bootstrapping(state.cluster_id, record, (), (event,))
+        return Bootstrapping(state.cluster_id, record, (), (event, *unused_restore_events(state)))
     waits_for = _not_blank(state, max(state.want, state.kept_replicas))
     if waits_for:
+        return Bootstrapping("", record, waits_for=waits_for)
+    if refusal := restore_refusal(state):
+        event = Event(EventReason.BOOTSTRAP_REFUSED, refusal, warning=True)
+        return Bootstrapping("", record, (), (event,), refused=refusal)
+    if waits_for := restore_waits_for(state, state.pods[_FIRST]):
         return Bootstrapping("", record, waits_for=waits_for)
     if record is None:
         return Bootstrapping("", _record(state), waits_for="bootstrap")

@@ -31,6 +31,7 @@ from parti_operator.observed import (
 from parti_operator.plan.model.records import IntentRecord, read_records
 from parti_operator.plan.model.timestamps import elapsed_ms
 from parti_operator.spec import ClusterSpec
+from parti_operator.spec.values import Restore
 
 FALSE_WORDS = frozenset({"", "false", "no", "0"})
 SILENT_AFTER_MS_MIN = 2_000  # with a short lease, a renewal may just be in flight
@@ -50,8 +51,8 @@ class ClusterState:
         self.now_ms = now_ms
         self.spec = observed.cluster
         self.ref = observed.cluster.ref
-        self.want = observed.cluster.replicas
         self.status = observed.status
+        self.want = 1 if self.restore is not None else observed.cluster.replicas
         # A cached pod address may by now belong to another cluster, so check the cluster ID.
         view = observed.view
         self.view = view if view is not None and view.cluster_id == self.cluster_id else None
@@ -84,8 +85,20 @@ class ClusterState:
 
     @cached_property
     def rendered(self) -> ClusterSpec:
-        """The spec from which children are built, with the effective cluster ID."""
-        return replace(self.spec, cluster_id=self.cluster_id)
+        """The spec from which children are built, with the effective cluster ID and restore."""
+        return replace(self.spec, cluster_id=self.cluster_id, restore=self.restore)
+
+    @cached_property
+    def restore(self) -> Restore | None:
+        """`spec.restore` while it applies: before the bootstrap, if there are no earlier disks.
+
+        The cluster then has one pod, so this never applies to a cluster that has more.
+        """
+        if self.spec.restore is None or self.exists or self.have > 1:
+            return None
+        stay = (claim for claim in self.observed.claims if not claim.deleting)
+        is_new = all((claim.ordinal, claim.cluster_id) == (0, self.cluster_id) for claim in stay)
+        return self.spec.restore if is_new and self.cluster_id == self.ref.uid else None
 
     @cached_property
     def kept_replicas(self) -> int:

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator.actions import ApplyChild, DeleteChild, DeleteClaim, GrowClaim
-from parti_operator.children import children, must_be_written, spec_hash, with_pods
+from parti_operator.children import CRON_JOB_KIND, children, must_be_written, spec_hash, with_pods
 from parti_operator.names import EventReason
 from parti_operator.observed import ChildKey, KubeObject
 from parti_operator.plan.model.cluster_state import ClusterState
@@ -52,7 +52,7 @@ def plan_children(
             events.append(_event(key, live, child))
     needed = {ChildKey(child["kind"], child["metadata"]["name"]) for child in wanted}
     for key, live in state.observed.children.items():
-        if key not in needed and key.kind != config_maps.KIND:
+        if key not in needed and key.kind not in (config_maps.KIND, CRON_JOB_KIND):
             uid = str(live["metadata"]["uid"])
             actions.append(DeleteChild(str(live["apiVersion"]), key.kind, key.name, uid))
     return tuple(actions), tuple(event for event in events if event is not None)

@@ -28,6 +28,7 @@ from parti_operator.actions import DeletePod, EvictPod, TransferLeader
 from parti_operator.names import EventReason
 from parti_operator.observed import Intent, MemberSeen, PodSeen, Role
 from parti_operator.plan.membership.quorum import sidecar_cannot_start
+from parti_operator.plan.membership.restoring import has_other_backup
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.progress import progress, stall_after_ms
 from parti_operator.plan.model.values import Event
@@ -100,13 +101,14 @@ def is_outdated(state: ClusterState, pod: PodSeen) -> bool:
 def _before_bootstrap(state: ClusterState) -> DeletePod | None:
     """Return the deletion of an outdated pod of a cluster that is not bootstrapped yet.
 
-    Once a bootstrap is recorded, only a silent pod is deleted, and only if its disk survives that.
+    Once a bootstrap is recorded, only a pod that is silent or has another backup is deleted, and
+    only if its disk survives that.
     """
     record = state.status.get("bootstrap")
     if record is not None and not record.get("claimUID"):
         return None
     for pod in state.desired_pods:
-        may_go = record is None or state.sidecar(pod) is None
+        may_go = record is None or state.sidecar(pod) is None or has_other_backup(state, pod)
         if may_go and is_outdated(state, pod) and not pod.deleting:
             return DeletePod(pod.name, pod.uid)
     return None

@@ -15,6 +15,7 @@ from parti_operator.plan.membership.replacing import lost_since
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.rollout.release import template_record
+from parti_operator.plan.settings.backups import backup_status
 from parti_operator.plan.status.conditions import (
     Condition,
     as_conditions,
@@ -47,6 +48,7 @@ def status_of(state: ClusterState, found: Findings) -> dict[str, Any]:
         "split": found.splitting.status,
         "partitionsConfirmed": found.splitting.confirmed or None,
         "items": found.declaring.record,
+        "backup": backup_status(state),
         "intents": [record.as_status() for record in found.asked],
         "forcedQuorum": found.quorum.record,
         "leaderlessSince": found.quorum.leaderless_since,

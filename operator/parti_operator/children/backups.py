@@ -1,0 +1,111 @@
+"""Build the CronJob that saves backups, and the additions to a pod that restores one. Pure.
+
+The job's pods lack the cluster label, which would put them behind the Services and into the
+disruption budget. Each cluster saves into its own directory, so clusters can share a volume.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from parti_operator import names
+from parti_operator.children.common import child, digest
+from parti_operator.children.sidecar_container import (
+    plain_variables,
+    pod_security,
+    restricted_security,
+)
+from parti_operator.spec import ClusterSpec
+from parti_operator.spec.values import Backup, Restore
+
+CRON_JOB_KIND = "CronJob"
+# Runs never overlap, so a pod that cannot start (a missing claim) must not block the next for ever.
+_DEADLINE_S = 1_800
+_RETRIES = 4  # with Kubernetes' back-off, this outlasts an election or the restart of a member
+# The command holds the whole backup in memory.
+_RESOURCES = {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}}
+# Template fields that the job may need to pull the sidecar's image or to find a node.
+_INHERITED = ("imagePullSecrets", "serviceAccountName", "nodeSelector", "tolerations")
+
+
+def backup_job(cluster: ClusterSpec, backup: Backup, tls_secret: str) -> dict[str, Any]:
+    """Build the CronJob. `tls_secret` names its client certificate, or is "" for plaintext."""
+    labels = {names.BACKUP_LABEL: cluster.ref.name}
+    job = {
+        "activeDeadlineSeconds": _DEADLINE_S,
+        "backoffLimit": _RETRIES,
+        "template": {"metadata": {"labels": labels}, "spec": _pod(cluster, backup, tls_secret)},
+    }
+    return child(
+        cluster.ref,
+        kind=("batch/v1", CRON_JOB_KIND),
+        name=names.backup_job(cluster.ref.name),
+        component="backup",
+        body={
+            "spec": {
+                "schedule": backup.schedule,
+                "timeZone": "Etc/UTC",
+                "concurrencyPolicy": "Forbid",
+                "successfulJobsHistoryLimit": 1,
+                "jobTemplate": {"metadata": {"labels": labels}, "spec": job},
+            }
+        },
+    )
+
+
+def _pod(cluster: ClusterSpec, backup: Backup, tls_secret: str) -> dict[str, Any]:
+    given, container = cluster.template["spec"], _container(cluster, backup)
+    volumes: list[dict[str, Any]] = [
+        {"name": names.BACKUP_VOLUME, "persistentVolumeClaim": {"claimName": backup.claim}}
+    ]
+    if tls_secret:
+        volumes.append({"name": names.TLS_VOLUME, "secret": {"secretName": tls_secret}})
+        mount = {"name": names.TLS_VOLUME, "mountPath": names.TLS_MOUNT, "readOnly": True}
+        container["volumeMounts"].append(mount)
+        container["command"] += ["--tls-dir", names.TLS_MOUNT]
+    inherited = (given.get("securityContext") or {}).items()
+    security = {key: value for key, value in inherited if value is not None}
+    return {
+        **{field: given[field] for field in _INHERITED if given.get(field)},
+        "restartPolicy": "Never",
+        "automountServiceAccountToken": False,
+        "securityContext": {**pod_security(), **security},
+        "containers": [container],
+        "volumes": volumes,
+    }
+
+
+def _container(cluster: ClusterSpec, backup: Backup) -> dict[str, Any]:
+    """Build the job's container. It dials the headless Service, which lists unready pods too."""
+    ref = cluster.ref
+    address = f"{names.peers_host(ref.name, ref.namespace)}:{names.ADMIN_PORT}"
+    options = ["--keep", str(backup.keep), "--addr", address]
+    mount = {"name": names.BACKUP_VOLUME, "mountPath": names.BACKUP_MOUNT, "subPath": ref.name}
+    return {
+        "name": "backup",
+        "image": cluster.sidecar.image,
+        "imagePullPolicy": cluster.sidecar.image_pull_policy,
+        "command": ["parti", "backup", "save", names.BACKUP_MOUNT, *options],
+        "volumeMounts": [mount],
+        "securityContext": restricted_security(),
+        "resources": _RESOURCES,
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+    }
+
+
+def restore_mark(restore: Restore | None) -> str:
+    """Return the value of the restore label on a pod that mounts this backup; "" for none."""
+    return "" if restore is None else digest([restore.claim, restore.path])
+
+
+def add_restore(template: dict[str, Any], restore: Restore) -> None:
+    """Mount the backup's volume into the sidecar of a pod template, and point it to the backup."""
+    pod = template["spec"]
+    sidecar = next(one for one in pod["initContainers"] if one["name"] == names.SIDECAR_CONTAINER)
+    claim = {"claimName": restore.claim, "readOnly": True}
+    pod["volumes"].append({"name": names.BACKUP_VOLUME, "persistentVolumeClaim": claim})
+    mount = {"name": names.BACKUP_VOLUME, "mountPath": names.BACKUP_MOUNT, "readOnly": True}
+    sidecar["volumeMounts"].append(mount)
+    path = f"{names.BACKUP_MOUNT}/{restore.path}"
+    sidecar["env"] += plain_variables([(names.RESTORE_VARIABLE, path)])
+    template["metadata"]["labels"][names.RESTORE_LABEL] = restore_mark(restore)

@@ -1,0 +1,174 @@
+"""`spec.restore`: one pod mounts the backup and bootstraps; afterwards the field has no effect."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from parti_operator import names
+from parti_operator.admin_client import SidecarError
+from parti_operator.children import stateful_set
+from parti_operator.kube.api import EVENT, PARTI_CLUSTER, POD
+from parti_operator.plan import plan
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.spec import InvalidSpecError
+from tests.parti_operator.defaults import cluster_spec
+from tests.parti_operator.kubernetes_schemas import validate
+from tests.parti_operator.plan.observations import NOW_MS, observed
+from tests.parti_operator.rig import Rig
+from tests.parti_operator.test_backups import play, pod_uids
+
+RESTORE = {"claimName": "backups"}
+
+
+def restore_path(pod):
+    variables = pod["spec"]["initContainers"][0]["env"]
+    return next((row["value"] for row in variables if row["name"] == "PARTI_RESTORE"), "")
+
+
+class RestoreRig(Rig):
+    """Records which pods mount a backup and which path each bootstrap reads."""
+
+    def __init__(self):
+        super().__init__()
+        self.sidecars.version = "0.3.0"
+        self.mounting = set()
+        self.restored = []
+        self.kube.on_write.append(self._record_mount)
+        self.sidecars.fail = self._read_backup
+
+    def _record_mount(self, kind, object_, _):
+        if kind is POD and "backups" in str(object_["spec"]["volumes"]):
+            self.mounting.add(object_["metadata"]["name"])
+
+    def _read_backup(self, method, moment):
+        if (method, moment) == ("Bootstrap", "before"):
+            path = restore_path(self.kube.find(POD, "shop", "orders-0"))
+            if path.endswith("missing"):
+                raise SidecarError(method, "INVALID_ARGUMENT", f"restore: cannot read {path}")
+            self.restored.append(path)
+
+    def is_done(self):
+        return self.is_settled(3) and not any(map(restore_path, self.kube.all(POD)))
+
+    def reports(self, text):
+        return text in str(self.status().get("conditions"))
+
+
+def test_one_pod_restores_and_later_changes_of_the_field_replace_no_pod():
+    rig = RestoreRig()
+
+    async def script(_):
+        rig.create(restore=RESTORE)
+        await rig.until(rig.is_done, "restored")
+        assert (rig.restored, rig.mounting) == (["/backups/orders"], {"orders-0"})
+        assert (rig.harness.partitions_lost, rig.raft().policy.voters_max) == (0, 3)
+        assert not rig.reports("TurnBegun")
+        before = pod_uids(rig)
+        for restore in ({"claimName": "other", "path": "x"}, None):
+            rig.kube.edit(PARTI_CLUSTER, "shop", "orders", {"spec": {"restore": restore}})
+            await asyncio.sleep(30)
+            assert (rig.is_done(), pod_uids(rig)) == (True, before)
+
+    play(rig, script)
+
+
+def test_the_restored_pod_is_replaced_without_a_rollout_slot():
+    rig = RestoreRig()
+    rig.rolls_max = 0
+
+    async def script(_):
+        rig.create(restore=RESTORE)
+        await rig.until(rig.is_done, "restored")
+
+    play(rig, script)
+
+
+@pytest.mark.parametrize(
+    ("fixed", "read"), [({"path": "a.backup"}, "/backups/a.backup"), (None, "")]
+)
+def test_a_refused_backup_is_reported_and_the_spec_can_be_corrected(fixed, read):
+    rig = RestoreRig()
+
+    async def script(_):
+        rig.create(restore={**RESTORE, "path": "missing"})
+        await rig.until(lambda: rig.reports("cannot read /backups/missing"), "reported")
+        rig.kube.edit(PARTI_CLUSTER, "shop", "orders", {"spec": {"restore": fixed}})
+        await rig.until(rig.is_done, "bootstrapped")
+        assert rig.restored == [read]
+
+    play(rig, script)
+
+
+def test_a_sidecar_that_would_ignore_the_backup_is_not_bootstrapped():
+    rig = RestoreRig()
+    rig.sidecars.version = "0.2.0"
+
+    async def script(_):
+        rig.create(restore=RESTORE)
+        await asyncio.sleep(60)
+        assert (rig.reports("0.2.0 cannot restore"), rig.restored) == (True, [])
+
+    play(rig, script)
+
+
+def test_blank_pods_that_were_created_without_the_backup_are_not_bootstrapped():
+    rig = RestoreRig()
+
+    def unreachable(method, _):
+        raise SidecarError(method, "CONNECTION_LOST", "")
+
+    async def script(_):
+        reachable, rig.sidecars.fail = rig.sidecars.fail, unreachable
+        rig.create()
+        await rig.until(lambda: "bootstrap" in rig.status(), "about to bootstrap")
+        rig.change(restore=RESTORE)
+        rig.sidecars.fail = reachable
+        await asyncio.sleep(120)
+        assert (rig.reports("without earlier volume claims"), rig.restored) == (True, [])
+
+    play(rig, script)
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_kept_volumes_continue_their_cluster_with_a_warning(replicas):
+    rig = RestoreRig()
+
+    async def script(_):
+        rig.create(replicas=replicas)
+        await rig.until(lambda: rig.is_settled(replicas), "ready")
+        cluster_id = rig.status()["clusterID"]
+        rig.kube.remove(PARTI_CLUSTER, "shop", "orders")
+        await rig.until(lambda: not rig.pods(), "deleted")
+        rig.create(replicas=replicas, restore=RESTORE)
+        await rig.until(lambda: rig.is_settled(replicas), "continued")
+        assert (rig.status()["clusterID"], rig.mounting) == (cluster_id, set())
+        assert "spec.restore is not used" in str(list(rig.kube.all(EVENT)))
+
+    play(rig, script)
+
+
+def test_a_cluster_whose_status_was_lost_is_not_scaled_down_to_restore():
+    seen = replace(observed(status={}), cluster=cluster_spec(restore=RESTORE))
+    assert ClusterState(replace(seen, claims=()), NOW_MS).want == 3
+    assert names.BACKUP_VOLUME not in str(plan(seen, NOW_MS).actions)
+
+
+def test_the_restoring_pods_are_valid():
+    validate(stateful_set(cluster_spec(restore=RESTORE), 1))
+
+
+@pytest.mark.parametrize(
+    ("spec", "problem"),
+    [
+        ({"restore": {**RESTORE, "path": "/a"}}, r"restore\.path.*'/a'"),
+        ({"restore": {**RESTORE, "path": "a/../.."}}, r"restore\.path.*'a/\.\./\.\.'"),
+        ({"restore": RESTORE, "storage": {"ephemeral": True}}, "storage.ephemeral"),
+        ({"restore": RESTORE, "sidecar": {"env": [{"name": "PARTI_RESTORE"}]}}, "PARTI_RESTORE"),
+    ],
+)
+def test_a_restore_that_cannot_work_is_refused(spec, problem):
+    with pytest.raises(InvalidSpecError, match=problem):
+        cluster_spec(**spec)
