@@ -33,6 +33,7 @@ _ORDER = (
     "test_graceful.py",
     "test_applications.py",
     "test_cart.py",
+    "test_backup.py",
     "test_operating.py",
     "test_encryption.py",
     "test_company_ca.py",
