@@ -30,7 +30,7 @@ def _serving(cluster: ClusterSpec, pod: Mapping[str, Any]) -> list[Any]:
     containers = running_containers(pod)
     if not cluster.service_ports:
         return [container for container in containers if container.get("ports")]
-    serving = []
+    serving: list[Any] = []
     for port in cluster.service_ports:
         target = port.get("targetPort") or port["port"]
         serving += [each for each in containers if _declares(each, target)] or pod["containers"]

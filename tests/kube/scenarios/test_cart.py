@@ -39,9 +39,9 @@ def cart_cluster(image):
     return resource
 
 
-def shopper(image):
+def shopper(image, service_ip):
     [container, _] = parti_cluster(image, {})["spec"]["template"]["spec"]["containers"]
-    container |= {"args": ["tests.kube.app.shopper", "http://cart:8000"], "volumeMounts": []}
+    container |= {"args": ["tests.kube.app.shopper", f"{service_ip}:8000"], "volumeMounts": []}
     security = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
     spec = {"containers": [container], "securityContext": security}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "shopper"}, "spec": spec}
@@ -66,7 +66,7 @@ def test_the_cart_rolls_without_a_failed_request(namespace, cart_image, monkeypa
     resource = cart_cluster(cart_image)
     namespace.apply(notes_claim())
     before = roll_out(resource)
-    namespace.apply(shopper(cart_image))
+    namespace.apply(shopper(cart_image, namespace.json("service", "cart")["spec"]["clusterIP"]))
     namespace("wait", "pod/shopper", "--for=condition=Ready", "--timeout=50s")
     wait_for(lambda: outcomes()["ok"] > 20, 60.0, "the first requests")
     first = outcomes()["ok"]

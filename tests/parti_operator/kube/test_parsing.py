@@ -7,11 +7,12 @@ from typing import Any
 import pytest
 
 from parti_operator import names
-from parti_operator.children import children
+from parti_operator.children import backup_job, children
 from parti_operator.kube import parsing as facts
 from parti_operator.kube.api import CONFIG_MAP, KINDS, SERVICE, Object
 from parti_operator.observed import ChildKey, NodeState, PodProblem
 from parti_operator.spec import parse
+from parti_operator.spec.values import Backup
 from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster
 
 
@@ -351,4 +352,5 @@ def test_possible_children_lists_every_child() -> None:
     spec = parse(particluster(networkPolicy={"enabled": True}), SIDECAR_IMAGE)
     made = children(spec, replicas=3, optional_kinds={"PodMonitor"}, tls_mode="require")
     possible = set(facts.possible_children("orders", spec.child_names))
+    made.append(backup_job(spec, Backup(schedule="@daily", claim="backups", keep=1), ""))
     assert {(KINDS[child["kind"]], child["metadata"]["name"]) for child in made} == possible
