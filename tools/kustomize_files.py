@@ -81,7 +81,11 @@ def transformers() -> Object:
             "spec/tls/secretName",
         ],
         "ConfigMap": [*_references("configMap"), f"{_POD}/volumes/configMap/name"],
-        "PersistentVolumeClaim": [f"{_POD}/volumes/persistentVolumeClaim/claimName"],
+        "PersistentVolumeClaim": [
+            f"{_POD}/volumes/persistentVolumeClaim/claimName",
+            "spec/backup/claimName",
+            "spec/restore/claimName",
+        ],
         "ServiceAccount": [f"{_POD}/serviceAccountName"],
         "PriorityClass": [f"{_POD}/priorityClassName"],
         "StorageClass": [

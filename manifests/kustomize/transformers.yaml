@@ -51,6 +51,10 @@ nameReference:
   fieldSpecs:
   - kind: PartiCluster
     path: spec/template/spec/volumes/persistentVolumeClaim/claimName
+  - kind: PartiCluster
+    path: spec/backup/claimName
+  - kind: PartiCluster
+    path: spec/restore/claimName
 - kind: ServiceAccount
   fieldSpecs:
   - kind: PartiCluster

@@ -9,7 +9,9 @@ import pytest
 
 from parti_cli.commands.backup import save
 from parti_operator import names
+from parti_operator.children import backup_job
 from parti_operator.kube.api import CRON_JOB, NETWORK_POLICY, PARTI_CLUSTER, POD, KubeError
+from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.kubernetes_schemas import validate
 from tests.parti_operator.rig import Rig
 from tests.parti_operator.tls_harness import TlsRig
@@ -100,6 +102,20 @@ def test_the_job_never_mounts_a_foreign_admin_secret(enabled, secrets):
         assert ("--tls-dir" in pod["containers"][0]["command"]) == enabled
 
     play(rig, script)
+
+
+@pytest.mark.parametrize(("mesh", "value"), [("istio", "false"), ("linkerd", "disabled")])
+def test_the_job_pulls_like_the_members_and_gets_no_proxy_of_their_mesh(mesh, value):
+    pulling = {"imagePullSecrets": [{"name": "registry"}]}
+    template = {
+        "metadata": {"annotations": {names.MESH_ANNOTATION: mesh}},
+        "spec": {"containers": [{"name": "app", "image": "app:1"}], **pulling},
+    }
+    cluster = cluster_spec(template=template, backup=BACKUP)
+    pod = backup_job(cluster, cluster.backup, "")["spec"]["jobTemplate"]["spec"]["template"]
+    [(key, found)] = pod["metadata"]["annotations"].items()
+    assert (mesh in key, found) == (True, value)
+    assert pod["spec"]["imagePullSecrets"] == pulling["imagePullSecrets"]
 
 
 def test_the_status_and_the_metrics_follow_the_runs():

@@ -10,6 +10,7 @@ from typing import Any
 
 from parti_operator import names
 from parti_operator.children.common import child, digest
+from parti_operator.children.meshes import mesh_of
 from parti_operator.children.sidecar_container import (
     plain_variables,
     pod_security,
@@ -26,15 +27,21 @@ _RETRIES = 4  # with Kubernetes' back-off, this outlasts an election or the rest
 _RESOURCES = {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}}
 # Template fields that the job may need to pull the sidecar's image or to find a node.
 _INHERITED = ("imagePullSecrets", "serviceAccountName", "nodeSelector", "tolerations")
+# With a named mesh the admin port bypasses the proxies, and a proxy could keep the job running.
+_NO_PROXY = {
+    "istio": {"annotations": {"sidecar.istio.io/inject": "false"}},
+    "linkerd": {"annotations": {"linkerd.io/inject": "disabled"}},
+}
 
 
 def backup_job(cluster: ClusterSpec, backup: Backup, tls_secret: str) -> dict[str, Any]:
     """Build the CronJob. `tls_secret` names its client certificate, or is "" for plaintext."""
     labels = {names.BACKUP_LABEL: cluster.ref.name}
+    metadata = {"labels": labels, **_NO_PROXY.get(mesh_of(cluster.template), {})}
     job = {
         "activeDeadlineSeconds": _DEADLINE_S,
         "backoffLimit": _RETRIES,
-        "template": {"metadata": {"labels": labels}, "spec": _pod(cluster, backup, tls_secret)},
+        "template": {"metadata": metadata, "spec": _pod(cluster, backup, tls_secret)},
     }
     return child(
         cluster.ref,
