@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import shlex
-import signal
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import asdict
 from functools import partial, wraps
 from pathlib import Path
-from types import FrameType
-from typing import Any, Never
+from typing import Any
 
 import click
 
@@ -23,6 +20,7 @@ from parti_cli.dev.logs import PARTS, check_members, show_logs
 from parti_cli.dev.processes import is_paused, is_running
 from parti_cli.dev.settings import extra_stop_s, sidecar_flags
 from parti_cli.dev.state import DEFAULT_DIRECTORY, MemberState, nearest_directory
+from parti_cli.dev.termination import raise_on_termination
 from parti_cli.errors import CliError, DevClusterError, ExitCode
 from parti_cli.lock.exec_child import become
 from parti_cli.lock.shebang import explain_script
@@ -33,7 +31,6 @@ from parti_common.extras import extra_missing, missing_packages
 __all__ = ["dev"]
 
 _LOG_LINES = 20
-TERMINATION_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 _part_option = click.option(
     "--only",
@@ -51,28 +48,7 @@ def dev(context: click.Context) -> None:
     MEMBER is m1, m2... as `parti dev status` shows them. The commands also find the cluster from
     any folder below the one where it was started.
     """
-    for number in TERMINATION_SIGNALS:
-        before = signal.getsignal(number)
-        # Keep SIGHUP ignored under nohup. Handle SIGINT even if it is ignored, as it is for a
-        # script's background jobs: an interrupted start must be rolled back there too.
-        if number != signal.SIGHUP or before is not signal.SIG_IGN:
-            signal.signal(number, _on_termination)
-            context.call_on_close(partial(_restore, number, before))
-
-
-def _restore(number: int, before: signal.Handlers | Callable[..., Any] | int | None) -> None:
-    # otherwise the program is exiting and signals stay ignored
-    if signal.getsignal(number) is _on_termination:
-        signal.signal(number, before)
-
-
-def _on_termination(number: int, _frame: FrameType | None) -> Never:
-    """Handle a termination signal by raising, and ignore further ones so that cleanup completes."""
-    for each in TERMINATION_SIGNALS:
-        signal.signal(each, signal.SIG_IGN)
-    if number == signal.SIGINT:
-        raise KeyboardInterrupt
-    sys.exit(128 + number)
+    raise_on_termination(context)
 
 
 @contextmanager

@@ -20,6 +20,7 @@ from parti_cli.dev import launching
 from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.launching import import_path_environment
 from parti_cli.dev.processes import Process, is_paused, is_running, wait_ended
+from parti_cli.dev.termination import TERMINATION_SIGNALS
 from parti_cli.errors import DevClusterError
 from parti_cli.main import root
 
@@ -95,7 +96,7 @@ def test_a_member_is_removed_though_another_one_is_frozen(cluster: DevCluster) -
 
 
 def test_sigterm_makes_up_roll_back(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    before = {number: signal.getsignal(number) for number in dev_commands.TERMINATION_SIGNALS}
+    before = {number: signal.getsignal(number) for number in TERMINATION_SIGNALS}
     undone: list[int | str | None] = []
 
     def up(*_given: object, **_more: object) -> None:
