@@ -90,13 +90,13 @@ def snapshot_head(table: bytes) -> bytes:
     return _HEAD.pack(SNAPSHOT_MARK, len(table)) + table
 
 
-def split_snapshot(data: bytes) -> tuple[bytes, bytes]:
+def split_snapshot(data: bytes | memoryview) -> tuple[bytes, bytes]:
     """Return the encoded table and store of a snapshot. Raises MalformedFrameError."""
     if len(data) < _HEAD.size:
         raise MalformedFrameError("snapshot header is truncated")
     _, table_bytes = _HEAD.unpack_from(data)
     end = _HEAD.size + table_bytes
-    return data[_HEAD.size : end], data[end:]
+    return bytes(data[_HEAD.size : end]), bytes(data[end:])
 
 
 def level_of_snapshot(data: bytes) -> int:

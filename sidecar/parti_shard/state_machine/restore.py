@@ -9,6 +9,8 @@ in a signed 64-bit column, and in the doubles of JavaScript and Lua.
 
 from __future__ import annotations
 
+from io import BytesIO
+
 from msgspec.structs import replace
 
 from parti_kv.snapshot import encode_state, read_state
@@ -19,7 +21,7 @@ from parti_shard.state_machine.table import Table
 from parti_shard.state_machine.table_codec import decode_state
 
 
-def restore_into(table: Table, saved: bytes, now_unix_us: int) -> bytes:
+def restore_into(table: Table, saved: memoryview, now_unix_us: int) -> bytes:
     """Complete the initial `table` from the snapshot `saved`; return the cluster's first snapshot.
 
     Keys with their revisions, the level, the splits and the policy are kept. Members, pins,
@@ -36,7 +38,11 @@ def restore_into(table: Table, saved: bytes, now_unix_us: int) -> bytes:
     store.revision = Revision(now_unix_us)
     store.last_session = SessionId(now_unix_us)  # an old client must not share a new one's session
     store.sessions, store.locks = [], {}
-    return b"".join((snapshot_head(table.snapshot()), *encode_state(store)))
+    del store_data  # as large as the store
+    snapshot = BytesIO()  # grows in place, and is not copied at the end
+    snapshot.write(snapshot_head(table.snapshot()))
+    snapshot.writelines(encode_state(store))
+    return snapshot.getvalue()
 
 
 def _merged_policy(saved: Policy, given: Policy) -> Policy:

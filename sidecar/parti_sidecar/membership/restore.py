@@ -51,7 +51,7 @@ def restored_snapshot(table: Table, backup: Backup) -> bytes:
     """Complete the initial `table` and return the first snapshot. Raises RestoreRefusedError."""
     saved = backup.summary
     try:
-        snapshot = restore_into(table, bytes(backup.state), time.time_ns() // 1000)
+        snapshot = restore_into(table, backup.state, time.time_ns() // 1000)
     except (MalformedFrameError, MalformedKvError) as error:
         raise RestoreRefusedError(f"the backup is damaged: {error}") from error
     taken = saved.taken.isoformat()
