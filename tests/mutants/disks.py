@@ -146,8 +146,8 @@ DISKS: Final = (
         "two processes vote as one member",
         "parti_sidecar/peer_api/duplicate_identity.py",
         "DuplicateDetector.refuse",
-        "if await self._run_at(known, member) not in (0, run):",
-        "if await self._run_at(known, member) == run:",
+        "if answering not in (0, run):",
+        "if answering == run:",
         (_DOUBLES + "a_second_process_is_refused_while_the_first_one_lives",),
     ),
     Mutant(

@@ -215,6 +215,9 @@ class FakeHost:
     def force_new_quorum(self, cluster_id: str, incarnation: int) -> None:
         self.new_quorums.append((cluster_id, incarnation))
 
+    def refused_as_copy(self, message: str) -> None:
+        pass
+
     def left_behind(self, told_by: str) -> None:
         self.left_behind_by.append(told_by)
 

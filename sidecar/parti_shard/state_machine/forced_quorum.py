@@ -28,6 +28,22 @@ class CannotSurviveError(Exception):
     """This member cannot be the survivor of a forced quorum."""
 
 
+def replayed_table(me: MemberId, restored: RestoredState) -> Table:
+    """Return the table as it is after all committed entries of the stored state."""
+    table = Table.empty()
+    _replay(me, ClusterMachine(table, KvStore(), origin=0), restored)
+    return table
+
+
+def _replay(me: MemberId, machine: ClusterMachine, restored: RestoredState) -> LogIndex:
+    """Apply the committed entries to `machine`, and return the last applied index."""
+    replica = Replica(
+        me, machine, ReplicaLimits(), restored, random_timeout=lambda _low, high: high
+    )
+    replica.turn()
+    return replica.applied_index
+
+
 def survivor(
     me: MemberId, restored: RestoredState, now_unix_us: int = 0
 ) -> tuple[HardState, Snapshot]:
@@ -38,10 +54,9 @@ def survivor(
     table = Table.empty()
     machine = ClusterMachine(table, KvStore(), origin=0)
     decided = HardState(restored.hard_state.term, restored.hard_state.vote, last_index)
-    replica = Replica(
+    applied = _replay(
         me,
         machine,
-        ReplicaLimits(),
         RestoredState(
             decided,
             restored.snapshot,
@@ -49,10 +64,8 @@ def survivor(
             restored.floor_term,
             restored.entries,
         ),
-        random_timeout=lambda _low, high: high,
     )
-    replica.turn()
-    assert replica.applied_index == last_index, f"{replica.applied_index} of {last_index} applied"
+    assert applied == last_index, f"{applied} of {last_index} applied"
     if me not in table.members:
         raise CannotSurviveError("this member is not in its cluster: it was removed, or is new")
     index = LogIndex(last_index + 1)

@@ -43,6 +43,8 @@ def status_of(host: Host, version: str) -> admin_pb2.Status:
         _fill_partitions(status, member)
         _fill_traffic(status, member, host.now_ms())
         fill_assign_failures(status, member)
+    elif status.state == "copy":  # the survivor of a forced quorum is chosen by these
+        status.term, status.commit_index = own.stored_progress
     return status
 
 

@@ -365,6 +365,8 @@ class Driver:
         """Return the reasons why this member is not ready for traffic; empty if it is."""
         if self.membership.removed:
             return (REMOVED,)
+        if self.membership.copy_reason:
+            return (self.membership.copy_reason,)
         return ready_missing(self.member, self.now_ms())
 
     def cluster_page(self) -> ClusterPage:

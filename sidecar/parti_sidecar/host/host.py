@@ -74,7 +74,11 @@ class Membership(Protocol):
 
     @property
     def state(self) -> str:
-        """The membership state: waiting, joining, ready, draining or removed."""
+        """The membership state: waiting, joining, ready, draining, removed or copy."""
+
+    @property
+    def stored_progress(self) -> tuple[int, int]:
+        """The term and the commit index that the disk held at start-up."""
 
     async def bootstrap(
         self, cluster_id: str, partitions: int, policy: Policy, lease_ttl_ms: int
@@ -95,6 +99,9 @@ class Membership(Protocol):
 
     def left_behind(self, told_by: str) -> None:
         """Handle a peer's report that this member no longer belongs to the cluster."""
+
+    def refused_as_copy(self, message: str) -> None:
+        """Record that a peer refused this process as a copy, for the status and readiness."""
 
     async def prepare_to_stop(self) -> str:
         """Hand over partitions and leadership, while still routing local messages.

@@ -37,6 +37,7 @@ from parti_sidecar.membership.forced_quorum import (
     quorum_seen,
     write_order,
 )
+from parti_sidecar.membership.home_namespace import why_copy
 from parti_sidecar.membership.join import Joiner, joiner_of, refuse_without_cluster
 from parti_sidecar.membership.leader_transfer import transfer_leader
 from parti_sidecar.membership.rejoin import rediscover_leader
@@ -47,6 +48,8 @@ from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.storage.base import Identity, Storage, StorageError, StoredState
 
 Result = TypeVar("Result")
+
+REFUSAL_SHOWN_MS = 30_000  # longer than the pause between two attempts of a refused link
 
 _log = logging.getLogger(__name__)
 
@@ -87,6 +90,8 @@ class LocalMembership:
         self._admissions: Admissions | None = None
         self._leaving: Leaving | None = None
         self._preparing: asyncio.Task[str] | None = None
+        self._idle_copy = ""  # why this process stays idle as a copy
+        self._refusal = "", 0  # a peer's last refusal of this process as a copy, and its time
 
     @property
     def me(self) -> MemberId:
@@ -109,8 +114,25 @@ class LocalMembership:
         return self._stored.identity.removed
 
     @property
+    def copy_reason(self) -> str:
+        """Why this process counts as a copy of another member; empty if it does not."""
+        member, (text, at_ms) = self._host.member, self._refusal
+        if member is None or not text:
+            return self._idle_copy
+        now_ms = self.now_ms()
+        is_current = now_ms - at_ms < REFUSAL_SHOWN_MS and member.lease_remaining_ms(now_ms) <= 0
+        return text if is_current else ""
+
+    @property
+    def stored_progress(self) -> tuple[int, int]:
+        """The term and the commit index that the disk held at start-up."""
+        return self._stored.hard_state.term, self._stored.hard_state.commit
+
+    @property
     def state(self) -> str:
         """The membership state as `GetStatus` reports it."""
+        if self.copy_reason:
+            return "copy"
         if self._host.member is not None:
             return member_state(self._host.member)
         if self.removed:
@@ -122,12 +144,15 @@ class LocalMembership:
     async def start(self, advertised: str) -> None:
         """Resume as the stored member, or bootstrap or join as the settings say.
 
-        A removed member stays idle instead of exiting, which would cause a restart loop.
+        A removed member or a copy stays idle instead of exiting, which would cause a restart loop.
         """
         self._advertised = advertised
         config = self._config
         if self.removed:
             event(_log, "waiting to be stopped", reason=REMOVED)
+        elif reason := why_copy(config, self._storage, self._stored):
+            self._idle_copy = reason
+            event(_log, "staying idle as a copy", level=logging.WARNING, reason=reason)
         elif self.cluster_id:
             self._begin(initial_state.resumed(self._storage, self._stored))
         elif config.bootstrap:
@@ -151,6 +176,8 @@ class LocalMembership:
             )
         if self.removed:
             refuse(Reason.CONFLICT, REMOVED)
+        if self._idle_copy:
+            refuse(Reason.CONFLICT, self._idle_copy)
         if config.role is Role.SENDER:
             refuse(Reason.CONFLICT, "a sender has no vote, and cannot bootstrap a cluster")
         backup = None
@@ -241,10 +268,10 @@ class LocalMembership:
     def force_new_quorum(self, cluster_id: str, incarnation: int) -> None:
         """Store the order and exit, so that the process restarts as the cluster's only voter."""
         member = self._host.member
-        if member is None:
+        if member is None and not (self._idle_copy and self.cluster_id):
             refuse(Reason.NOT_READY, "this member is in no cluster")
         order = demanded_order(self._stored.identity, cluster_id, incarnation)
-        if quorum_seen(member, self.now_ms()):
+        if member is not None and quorum_seen(member, self.now_ms()):
             refuse(Reason.CONFLICT, "the cluster has a leader: its quorum is not lost")
         write_order(self._config.data_dir, order)
         self._host.fail(NewQuorumOrderedError())
@@ -261,6 +288,12 @@ class LocalMembership:
         if member is not None and quorum_lost(member, self._began_at_ms, self.now_ms()):
             event(_log, "the cluster continued without this member", told_by=told_by)
             self._host.fail(RemovedError())
+
+    def refused_as_copy(self, message: str) -> None:
+        """Record that a peer refused this process as a copy, for the status and readiness."""
+        if not self._refusal[0]:
+            event(_log, "refused as a copy", level=logging.WARNING, reason=message)
+        self._refusal = message, self.now_ms()
 
     async def prepare_to_stop(self) -> str:
         """Hand over partitions and leadership, while still routing; describe what remains.

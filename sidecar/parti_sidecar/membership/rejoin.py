@@ -13,6 +13,7 @@ from parti_shard.errors import Reason
 from parti_shard.member.member import Member
 from parti_sidecar.membership.forced_quorum import quorum_seen
 from parti_sidecar.membership.join import Joiner
+from parti_sidecar.peer_api.duplicate_identity import is_refusal_of_copy
 
 ALONE_S = 3.0  # interval between checks; longer than an election takes
 
@@ -22,6 +23,7 @@ class RejoinHost(Protocol):
 
     def now_ms(self) -> int: ...
     def left_behind(self, told_by: str) -> None: ...
+    def refused_as_copy(self, message: str) -> None: ...
 
 
 async def rediscover_leader(host: RejoinHost, member: Member, joiner: Joiner) -> None:
@@ -34,5 +36,7 @@ async def rediscover_leader(host: RejoinHost, member: Member, joiner: Joiner) ->
             for address, failure in (await joiner.announce_address()).items():
                 if failure.reason is Reason.UNKNOWN_MEMBER:
                     host.left_behind(address)
+                elif is_refusal_of_copy(failure):
+                    host.refused_as_copy(failure.message)
     finally:
         await joiner.close()

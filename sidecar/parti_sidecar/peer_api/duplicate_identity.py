@@ -1,8 +1,10 @@
 """Detects two processes with one member id, as after copying a disk or cloning a machine.
 
-Both would vote under one id and end each other's sessions. So when a member connects from a new
-address, its known address is probed. If a different process answers there, the newcomer is refused
-while that process lives, and for RESERVED_S more, so that the original can restart.
+Both would vote under one id and end each other's sessions. So when a member connects as a new
+process or from a new address, its known address is probed. If a different process answers there,
+the newcomer is refused while that process lives, and for RESERVED_S more, so that the original can
+restart. A newcomer that advertises the original's own address had its settings copied too. It stays
+refused until it answers at that address itself.
 """
 
 from __future__ import annotations
@@ -14,17 +16,23 @@ import msgspec
 
 from parti_common.logs import event
 from parti_proto import peer_pb2
-from parti_shard.errors import PartiError, Reason, refuse
+from parti_shard.errors import Failure, PartiError, Reason, refuse
 from parti_shard.ids import MemberId
 from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.dialling import ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer, this_run
 
-ASK_TIMEOUT_S = 1.0  # the longest delay for a member with a new address
+ASK_TIMEOUT_S = 1.0  # the longest delay for a restarted member
 RESERVED_S = 60.0  # the id stays reserved this long after the original last answered
 DUPLICATES_MAX = 1_024  # the oldest records are dropped beyond this
+_SECOND_PROCESS = "this is a second process with its identity"  # peers look for these words
 
 _log = logging.getLogger(__name__)
+
+
+def is_refusal_of_copy(failure: Failure) -> bool:
+    """Return whether a peer refused this process because the original member is alive."""
+    return failure.reason is Reason.CONFLICT and _SECOND_PROCESS in failure.message
 
 
 class _Duplicate(msgspec.Struct, frozen=True):
@@ -41,6 +49,7 @@ class DuplicateDetector:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._known: dict[MemberId, _Duplicate] = {}
+        self._accepted: dict[MemberId, int] = {}  # the last accepted run of each member
 
     async def refuse(self, member: MemberId, address: str, run: int) -> None:
         """Raise PartiError if a process other than `run` is alive as this member."""
@@ -49,15 +58,21 @@ class DuplicateDetector:
         if member == self._host.me:
             self._refuse(member, address, _Duplicate(run, "this address", time.monotonic()))
         known = self._host.address_of(member)
-        if known in ("", address):
+        if not known or (known == address and self._accepted.get(member) == run):
             return
-        duplicate = self._known.get(member)
-        if await self._run_at(known, member) not in (0, run):
+        answering = await self._run_at(known, member)
+        if answering not in (0, run):
             self._refuse(member, address, _Duplicate(run, known, time.monotonic()))
+        duplicate = self._known.get(member)
         if duplicate is not None and duplicate.run == run:
-            if time.monotonic() - duplicate.heard_s < RESERVED_S:
+            reserved = time.monotonic() - duplicate.heard_s < RESERVED_S
+            if answering != run and (reserved or address == duplicate.alive_at):
                 self._refuse(member, address, duplicate)
             del self._known[member]
+        self._accepted.pop(member, None)
+        self._accepted[member] = run
+        if len(self._accepted) > DUPLICATES_MAX:
+            del self._accepted[next(iter(self._accepted))]
 
     async def _run_at(self, address: str, member: MemberId) -> int:
         """Return the run id of the member's process at `address`; 0 if there is none or it is old.
@@ -89,8 +104,7 @@ class DuplicateDetector:
                 alive_at=duplicate.alive_at,
             )
         text = (
-            f"member {member:016x} is alive at {duplicate.alive_at}, and this is a second process"
-            " with its identity: its disk or machine was copied. Empty the data directory here to"
-            " join as a new member"
+            f"member {member:016x} is alive at {duplicate.alive_at}, and {_SECOND_PROCESS}: its"
+            " disk or machine was copied. Empty the data directory here to join as a new member"
         )
         refuse(Reason.CONFLICT, text)

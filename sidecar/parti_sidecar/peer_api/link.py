@@ -23,6 +23,7 @@ from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import MemberId
 from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.dialling import HANDSHAKE_MS, Route, run_stream
+from parti_sidecar.peer_api.duplicate_identity import is_refusal_of_copy
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
 
@@ -176,6 +177,8 @@ class MemberLink(ABC):
             self._log_failure(error, refused=refused)
             if error.failure.reason is Reason.LEFT_BEHIND:
                 self.host.membership.left_behind(f"{self.member:016x}")
+            elif is_refusal_of_copy(error.failure):
+                self.host.membership.refused_as_copy(error.failure.message)
             if (loop.time() - started) * 1000 > STEADY_AFTER_MS + HANDSHAKE_MS:
                 self._backoff.reset()
             await self._pause(self._backoff.next_s(retry_schedule(refused=refused)))

@@ -24,6 +24,7 @@ from parti_sidecar.membership.forced_quorum import (
     remove_order,
     write_order,
 )
+from parti_sidecar.membership.home_namespace import record_namespace
 from parti_sidecar.process.address_file import forget_addresses
 from parti_sidecar.storage.base import ForeignIdentity, Identity, Storage, StoredState
 from parti_sidecar.storage.sqlite import SqliteStorage
@@ -55,6 +56,7 @@ def open_storage(config: SidecarConfig, force_new_quorum: str = "") -> tuple[Sto
             except OrderRefusedError:
                 remove_order(config.data_dir)  # otherwise every later start would fail on it
                 raise
+            record_namespace(config)
             remove_order(config.data_dir)
             storage.close()
             storage, stored = _open(config, new_id)

@@ -77,3 +77,16 @@ async def test_another_process_with_this_members_id_is_refused(
     cluster: FakeCluster, detector: DuplicateDetector
 ) -> None:
     assert await refused(detector, COPY, cluster.nodes[0].host.me)
+
+
+async def test_a_copy_that_advertises_the_address_of_the_original_is_refused_for_good(
+    cluster: FakeCluster, detector: DuplicateDetector, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    address = cluster.nodes[0].host.address_of(TWO)
+    with pytest.raises(PartiError, match="copied"):
+        await detector.refuse(TWO, address, COPY)
+    await cluster.nodes[1].stop()
+    monkeypatch.setattr(duplicate_identity, "RESERVED_S", 0)
+    await detector.refuse(TWO, address, COPY + 1)  # the original, restarted
+    with pytest.raises(PartiError, match="copied"):
+        await detector.refuse(TWO, address, COPY)
