@@ -9,6 +9,7 @@ A destructive action cannot be undone. A plan contains one only if it is based o
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
@@ -104,6 +105,16 @@ class GrowClaim(_Action):
     claim: str
     uid: str
     size: str
+
+
+@dataclass(frozen=True, slots=True)
+class LabelClaim(_Action):
+    """Set the labels and annotations that the operator manages on a PersistentVolumeClaim."""
+
+    claim: str
+    uid: str
+    labels: Mapping[str, str]
+    annotations: Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,6 +214,7 @@ Action: TypeAlias = (
     | DeletePod
     | DeleteClaim
     | GrowClaim
+    | LabelClaim
     | ClearAnnotation
     | Bootstrap
     | ForceNewQuorum

@@ -54,6 +54,7 @@ class SidecarState(StrEnum):
     READY = "ready"
     DRAINING = "draining"
     REMOVED = "removed"  # has stored state, but is no longer a member
+    COPY = "copy"  # restored from another member's disk or settings, and idle or refused
     OTHER = "other"  # a state unknown to this operator version
 
 
@@ -74,6 +75,7 @@ class StatefulSetSeen:
     replicas: int
     update_revision: str  # "" until the controller has processed the newest template
     claim_size: str  # size in the immutable claim template; "" without one
+    claim_cluster_id: str = ""  # the cluster ID label in that template
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +124,8 @@ class ClaimSeen:
     volume: str = ""  # name of the PersistentVolume; "" until there is one
     bound: bool = True  # Kubernetes refuses to resize an unbound claim
     deleting: bool = False
+    labels: Mapping[str, str] = field(default_factory=dict)
+    annotations: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,6 +230,8 @@ class MemberSeen:
     version: str
     address: str
     lag: int  # entries behind the leader's commit index
+    partitions_refused: int = 0  # partitions that its worker repeatedly failed to accept
+    refusal: str = ""  # the worker's error for one of them
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,7 +298,7 @@ class Observed:
     stateful_set: StatefulSetSeen | None
     pods: tuple[PodSeen, ...]  # controlled by that StatefulSet
     claims: tuple[ClaimSeen, ...]
-    children: Mapping[ChildKey, KubeObject]  # whole objects, controlled by this PartiCluster
+    children: Mapping[ChildKey, KubeObject]  # whole objects: its own, and orphans to adopt
     foreign: tuple[ChildKey, ...]  # objects that have a child's name but another owner
     optional_kinds: frozenset[str]  # those that are installed and permitted (PodMonitor, CronJob)
     nodes: Mapping[str, NodeSeen] | None  # None if this operator may not read nodes

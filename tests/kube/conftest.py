@@ -37,6 +37,7 @@ _ORDER = (
     "test_operating.py",
     "test_encryption.py",
     "test_company_ca.py",
+    "test_copies.py",
     "test_operator_away.py",
     "test_faults.py",  # a power cut at its end: the operator leads again half a minute later
     "test_outage.py",

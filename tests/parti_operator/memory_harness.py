@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from dataclasses import replace
 from typing import Any
 
 from parti_operator import names
@@ -59,6 +60,12 @@ class MemoryHarness:
         """Delete a claim and its pod, as a user would."""
         self.kube.begin_removal(CLAIM, namespace, claim, force=False)
         self.kube.begin_removal(POD, namespace, pod, force=False)
+
+    def copy_disk(self, source: Object, target: Object) -> None:
+        """Give the claim `target` the content of the claim `source`, as a backup tool would."""
+        moved = source["metadata"]["namespace"] != target["metadata"]["namespace"]
+        disk = self._disks[source["metadata"]["uid"]]
+        self._disks[target["metadata"]["uid"]] = replace(disk, copied=moved)
 
     # --- the StatefulSet controller
 
@@ -194,6 +201,8 @@ class MemoryHarness:
             process.draining = True
             cluster = self.sidecars.clusters.get(process.disk.cluster_id)
             owns = cluster.owned(process.disk.member_id) if cluster is not None else 0
+            if process.disk.copied:
+                owns = 0
             if owns and steps < _GRACE_STEPS:
                 return
             self.partitions_lost += self.sidecars.stop(address)
@@ -202,7 +211,8 @@ class MemoryHarness:
     def _serves(self, process: Process) -> bool:
         cluster = self.sidecars.clusters.get(process.disk.cluster_id)
         member = cluster.members.get(process.disk.member_id) if cluster is not None else None
-        return member is not None and member.session != 0 and not process.frozen
+        idle = process.frozen or process.disk.copied
+        return member is not None and member.session != 0 and not idle
 
     def _set_ready(self, pod: Object, *, ready: bool) -> None:
         metadata = pod["metadata"]

@@ -51,6 +51,7 @@ class Disk:
     member_id: int = 0
     cluster_id: str = ""
     incarnation: int = 0
+    copied: bool = False  # it was restored into another namespace, so its sidecar stays idle
 
 
 @dataclass(slots=True)
@@ -211,6 +212,7 @@ class MemorySidecars:
         survivor = cluster.members[process.disk.member_id]
         cluster.members = {survivor.member_id: survivor}
         survivor.voter = True
+        process.disk.copied, cluster.group = False, process.group
         cluster.owners = [o if o == survivor.member_id else _FREE for o in cluster.owners]
         cluster.incarnation += 1
         process.disk.incarnation = cluster.incarnation
@@ -358,7 +360,7 @@ class MemorySidecars:
     def _process_of(self, member_id: int) -> Process | None:
         found: Iterable[Process] = self.processes.values()
         alive = (p for p in found if p.disk.member_id == member_id and not p.frozen)
-        return next(alive, None)
+        return next((p for p in alive if not p.disk.copied), None)
 
     def _running(self, address: str) -> Process | None:
         process = self.processes.get(address)
@@ -367,7 +369,7 @@ class MemorySidecars:
     def _cluster_led_by(self, process: Process) -> Cluster | None:
         cluster = self.clusters.get(process.disk.cluster_id)
         leads = cluster is not None and cluster.leader == process.disk.member_id
-        return cluster if leads else None
+        return cluster if leads and not process.disk.copied else None
 
     # --- views
 
@@ -378,7 +380,7 @@ class MemorySidecars:
             state=self._state(process),
             cluster_id=process.disk.cluster_id,
             incarnation=process.disk.incarnation,
-            leader=cluster.leader if cluster else 0,
+            leader=cluster.leader if cluster and not process.disk.copied else 0,
             term=cluster.term if cluster else 0,
             commit_index=10 * cluster.config_index if cluster else 0,
             apply_lag=0,
@@ -390,6 +392,8 @@ class MemorySidecars:
     def _state(self, process: Process) -> SidecarState:
         if not process.disk.cluster_id:
             return SidecarState.JOINING
+        if process.disk.copied:
+            return SidecarState.COPY
         if self.is_removed(process):
             return SidecarState.REMOVED
         return SidecarState.DRAINING if process.draining else SidecarState.READY

@@ -838,6 +838,20 @@ spec:
                       description: >-
                         Storage class of the volume. Not set means the class that is the default in
                         the Kubernetes cluster.
+                    labels:
+                      type: object
+                      maxProperties: 32
+                      additionalProperties:
+                        type: string
+                        maxLength: 63
+                      description: >-
+                        Labels of the members' claims, existing ones included; for example to exclude
+                        them from backups.
+                    annotations:
+                      type: object
+                      additionalProperties:
+                        type: string
+                      description: Annotations of the members' claims, set once a claim exists.
                     retention:
                       type: object
                       default: {}
@@ -1281,6 +1295,9 @@ spec:
                       zone:
                         type: string
                         description: Zone of its node.
+                      diskUID:
+                        type: string
+                        description: UID of the claim, or ephemeral pod, on which it last answered.
                       lostSince:
                         type: string
                         format: date-time

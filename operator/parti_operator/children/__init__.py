@@ -66,6 +66,7 @@ def children(
     *,
     replicas: int,
     claim_size: str = "",
+    claim_cluster_id: str = "",
     config_name: str = "",
     shrinking: bool = False,
     optional_kinds: Collection[str] = (),
@@ -73,10 +74,10 @@ def children(
 ) -> list[dict[str, Any]]:
     """Return the children in creation order: the StatefulSet comes after what its pods need.
 
-    `claim_size` is the size in the existing StatefulSet's claim template. `config_name` names the
-    ConfigMap if it is not the cluster's first. `optional_kinds` lists the third-party kinds that
-    the API server supports. `tls_mode` is set if members have certificates. The backup CronJob is
-    planned separately.
+    `claim_size` and `claim_cluster_id` come from the existing claim template. `config_name` names
+    the ConfigMap if it is not the cluster's first. `optional_kinds` lists the third-party kinds
+    that the API server supports. `tls_mode` is set if members have certificates. The backup CronJob
+    is planned separately.
     """
     wanted = [
         config_map(cluster, config_name),
@@ -90,5 +91,12 @@ def children(
         wanted.append(network_policy(cluster))
     if cluster.pod_monitor and POD_MONITOR_KIND in optional_kinds:
         wanted.append(pod_monitor(cluster))
-    pods = stateful_set(cluster, replicas, claim_size, config_map=config_name, shrinking=shrinking)
+    pods = stateful_set(
+        cluster,
+        replicas,
+        claim_size,
+        claim_cluster_id=claim_cluster_id,
+        config_map=config_name,
+        shrinking=shrinking,
+    )
     return [*wanted, pods]

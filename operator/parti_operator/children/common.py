@@ -52,7 +52,7 @@ def child(
             "namespace": ref.namespace,
             "labels": {**(own_labels or {}), **labels(ref, component)},
             "annotations": dict(annotations or {}),
-            "ownerReferences": [_owner(ref)],
+            "ownerReferences": [owner_reference(ref)],
         },
         **body,
     }
@@ -66,7 +66,8 @@ def digest(value: object) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:_HASH_DIGITS]
 
 
-def _owner(ref: ClusterRef) -> dict[str, Any]:
+def owner_reference(ref: ClusterRef) -> dict[str, Any]:
+    """Return the reference that makes the PartiCluster the controller of an object."""
     return {
         "apiVersion": names.API_VERSION,
         "kind": names.KIND,

@@ -4,7 +4,8 @@
   would never recover from a full outage.
 - `OnDelete`: the operator chooses the next pod to replace, the leader last. The controller would
   follow the ordinals.
-- The claim template is immutable and keeps its original size; the claims are resized directly.
+- The claim template is immutable and keeps its original size and cluster ID; the claims are resized
+  and labelled directly.
 - `whenScaled` is `Retain` except while the operator itself scales down. So scaling to 0 by hand,
   while the operator is paused or down, stops the cluster without destroying it.
 - The retention policy covers all claims. If the application has its own volumes, it therefore stays
@@ -28,9 +29,10 @@ def stateful_set(
     claim_size: str = "",
     *,
     config_map: str = "",
+    claim_cluster_id: str = "",
     shrinking: bool = False,
 ) -> dict[str, Any]:
-    """Build the StatefulSet. `claim_size` is the size in the existing claim template, if any."""
+    """Build the StatefulSet. `claim_size` and `claim_cluster_id` come from the existing one."""
     spec: dict[str, Any] = {
         "replicas": replicas,
         "serviceName": names.headless_service(cluster.ref.name),
@@ -39,7 +41,8 @@ def stateful_set(
         "selector": {"matchLabels": names.selector_labels(cluster.ref.name)},
         "template": pod_template(cluster, config_map),
     }
-    claims = [] if cluster.storage.ephemeral else [_claim_template(cluster, claim_size)]
+    data = _claim_template(cluster, claim_size, claim_cluster_id or cluster.cluster_id)
+    claims = [] if cluster.storage.ephemeral else [data]
     claims += [_own_claim(template) for template in cluster.volume_claims]
     if claims:
         goes = shrinking and not cluster.volume_claims
@@ -61,7 +64,7 @@ def _own_claim(template: Mapping[str, Any]) -> dict[str, Any]:
     return {**template, "spec": {"accessModes": ["ReadWriteOnce"], **template["spec"]}}
 
 
-def _claim_template(cluster: ClusterSpec, claim_size: str) -> dict[str, Any]:
+def _claim_template(cluster: ClusterSpec, claim_size: str, cluster_id: str) -> dict[str, Any]:
     storage = cluster.storage
     spec: dict[str, Any] = {
         "accessModes": ["ReadWriteOnce"],
@@ -74,7 +77,7 @@ def _claim_template(cluster: ClusterSpec, claim_size: str) -> dict[str, Any]:
             "name": names.DATA_VOLUME,
             "labels": {
                 **names.selector_labels(cluster.ref.name),
-                names.CLUSTER_ID_LABEL: cluster.cluster_id,
+                names.CLUSTER_ID_LABEL: cluster_id,
             },
         },
         "spec": spec,

@@ -39,9 +39,26 @@ def review(cache: Cache, request: Mapping[str, Any]) -> Object:
 def _changes(cache: Cache, namespace: str, pod: Object) -> Object:
     name = target_name(pod)
     if name is None:
+        _refuse_restored_sender(namespace, pod)
         return {}
     patch = json.dumps(sender_patch(pod, _target(cache, ClusterKey(namespace, name))))
     return {"patchType": "JSONPatch", "patch": base64.b64encode(patch.encode()).decode()}
+
+
+def _refuse_restored_sender(namespace: str, pod: Object) -> None:
+    """Reject a copy of an injected pod that would join the cluster of another namespace."""
+    cluster = ((pod.get("metadata") or {}).get("labels") or {}).get(names.SENDER_LABEL)
+    if cluster is None:
+        return
+    containers = pod["spec"].get("initContainers") or ()
+    sidecars = (each for each in containers if each.get("name") == names.SIDECAR_CONTAINER)
+    for variable in (variable for each in sidecars for variable in each.get("env") or ()):
+        join = variable.get("value", "") if variable.get("name") == "PARTI_JOIN" else ""
+        if join and names.peers_host(cluster, namespace) not in join:
+            raise CannotInjectError(
+                f"this pod is a copy from another namespace, whose cluster {cluster} its sidecar"
+                " would join: create it again from its template"
+            )
 
 
 def _target(cache: Cache, key: ClusterKey) -> Target:

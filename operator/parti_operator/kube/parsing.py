@@ -105,15 +105,37 @@ def is_controlled_by(object_: Mapping[str, Any], uid: str) -> bool:
     return any(owner.get("controller") and owner["uid"] == uid for owner in owners)
 
 
+def is_orphan(object_: Mapping[str, Any]) -> bool:
+    """Return whether the operator built this object for a PartiCluster that no longer owns it.
+
+    Backup tools restore objects without their owners, and `--cascade=orphan` leaves them so.
+    """
+    metadata = object_["metadata"]
+    return (
+        not metadata.get("ownerReferences")
+        and (metadata.get("labels") or {}).get(names.MANAGED_BY_LABEL) == names.OPERATOR
+        and names.SPEC_HASH_ANNOTATION in (metadata.get("annotations") or {})
+    )
+
+
+def is_child_of(object_: Mapping[str, Any], cluster: str, uid: str) -> bool:
+    """Return whether the PartiCluster controls the object, or adopts it with its next write."""
+    labelled = (object_["metadata"].get("labels") or {}).get(names.CLUSTER_LABEL) == cluster
+    return is_controlled_by(object_, uid) or (labelled and is_orphan(object_))
+
+
 def sort_children(
-    uid: str, found: Iterable[tuple[Kind, Object]]
+    uid: str, found: Iterable[tuple[Kind, Object]], cluster: str = ""
 ) -> tuple[dict[ChildKey, Object], tuple[ChildKey, ...]]:
-    """Split objects into the children of the PartiCluster `uid` and the keys of all others."""
+    """Split objects into the children of the PartiCluster `uid` and the keys of all others.
+
+    Orphans of an earlier PartiCluster named `cluster` count as children.
+    """
     own: dict[ChildKey, Object] = {}
     foreign: list[ChildKey] = []
     for kind, object_ in found:
         key = ChildKey(kind.name, object_["metadata"]["name"])
-        if is_controlled_by(object_, uid):
+        if is_child_of(object_, cluster, uid):
             own[key] = object_
         else:
             foreign.append(key)
@@ -130,6 +152,7 @@ def stateful_set_seen(object_: Mapping[str, Any]) -> StatefulSetSeen:
         replicas=spec.get("replicas", 1),
         update_revision=status.get("updateRevision", "") if is_current else "",
         claim_size=_claim_size(spec),
+        claim_cluster_id=_claim_cluster_id(spec),
     )
 
 
@@ -194,6 +217,8 @@ def claim_seen(
         volume=object_["spec"].get("volumeName", ""),
         bound=(object_.get("status") or {}).get("phase") == "Bound",
         deleting="deletionTimestamp" in metadata or bool(sets - {stateful_set}),
+        labels=metadata.get("labels") or {},
+        annotations=metadata.get("annotations") or {},
     )
 
 
@@ -246,6 +271,13 @@ def _claim_size(spec: Mapping[str, Any]) -> str:
         if template["metadata"]["name"] == names.DATA_VOLUME:
             requests = (template["spec"].get("resources") or {}).get("requests") or {}
             return str(requests.get("storage", ""))
+    return ""
+
+
+def _claim_cluster_id(spec: Mapping[str, Any]) -> str:
+    for template in spec.get("volumeClaimTemplates") or ():
+        if template["metadata"]["name"] == names.DATA_VOLUME:
+            return str((template["metadata"].get("labels") or {}).get(names.CLUSTER_ID_LABEL, ""))
     return ""
 
 

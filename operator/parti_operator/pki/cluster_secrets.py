@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from parti_operator import names
 from parti_operator.actions import WriteCertificate
-from parti_operator.children.common import child
+from parti_operator.children.common import child, owner_reference
 from parti_operator.kube import parsing as facts
 from parti_operator.kube.api import SECRET, KubeApi, KubeError, Object
 from parti_operator.kube.cache import ClusterKey
@@ -47,6 +47,7 @@ class _CachedSecrets:
     mounted: str  # the Secret that members mount; the spec may name another one by now
     objects: dict[str, Object | None] = field(default_factory=dict)  # None: it does not exist
     forbidden: set[str] = field(default_factory=set)
+    orphans: set[str] = field(default_factory=set)  # restored Secrets, adopted by the next write
     seen: TlsSeen | None = None
 
 
@@ -115,8 +116,10 @@ class CertificateSecrets:
         if before is None or not action.version:
             written = await self._kube.create(_secret(ref, action, files))
         else:
-            version = {"resourceVersion": action.version}
-            patch = {"metadata": version, "data": as_data(files)}
+            metadata: dict[str, Any] = {"resourceVersion": action.version}
+            if action.secret in held.orphans:
+                metadata["ownerReferences"] = [owner_reference(ref)]
+            patch = {"metadata": metadata, "data": as_data(files)}
             written = await self._kube.merge(SECRET, ref.namespace, action.secret, patch)
         held.objects[action.secret] = written
         held.seen = None  # make the next observation read the Secrets again
@@ -133,6 +136,12 @@ class CertificateSecrets:
         await asyncio.gather(*(self._get(ref, name, held) for name in wanted if name))
         if _is_taken(ref, held.objects.get(own[0])):
             await self._get(ref, names.other_tls_secret(ref.name), held)
+        for name, secret in held.objects.items():
+            if name == given or secret is None or not _is_taken(ref, secret):
+                continue
+            if facts.is_child_of(secret, ref.name, ref.uid):
+                held.orphans.add(name)
+                held.objects[name] = _adopted(ref, secret)
         return held
 
     async def _get(self, ref: ClusterRef, name: str, held: _CachedSecrets) -> None:
@@ -179,6 +188,8 @@ class CertificateSecrets:
         now = now_utc(self._wall_ms() / 1000)
         if _is_taken(ref, secret):
             problem = fault_of(_user_files(secret), now)
+        if name in held.orphans:  # its certificate may name another namespace
+            problem = "it was issued for an earlier PartiCluster"
         return SecretSeen(
             name=name,
             version=secret["metadata"]["resourceVersion"],
@@ -241,6 +252,10 @@ def _name(seen: SecretSeen | None) -> str:
 
 def _is_taken(ref: ClusterRef, secret: Object | None) -> bool:
     return secret is not None and not facts.is_controlled_by(secret, ref.uid)
+
+
+def _adopted(ref: ClusterRef, secret: Object) -> Object:
+    return {**secret, "metadata": {**secret["metadata"], "ownerReferences": [owner_reference(ref)]}}
 
 
 def _secret(ref: ClusterRef, action: WriteCertificate, files: dict[str, bytes]) -> dict[str, Any]:

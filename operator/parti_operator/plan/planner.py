@@ -20,6 +20,7 @@ from parti_operator.actions import Action, ClearAnnotation
 from parti_operator.names import ConditionType, EventReason
 from parti_operator.observed import ChildKey, Intent, Observed
 from parti_operator.plan.membership.bootstrap import plan_bootstrap
+from parti_operator.plan.membership.claim_labels import plan_claim_labels
 from parti_operator.plan.membership.intents import IntentPlan, plan_intents
 from parti_operator.plan.membership.quorum import plan_quorum
 from parti_operator.plan.membership.replacing import plan_replacing
@@ -191,6 +192,7 @@ def _act(state: ClusterState, found: Findings) -> Plan:
         *clearing,
         *plan_unread(state),
         *found.declaring.actions,
+        *(() if found.bootstrapping.actions else plan_claim_labels(state)),
     )
     if not actions and found.progressing is None and not found.encryption.pods_stay:
         actions = found.splitting.actions

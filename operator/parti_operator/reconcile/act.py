@@ -23,6 +23,7 @@ from parti_operator.actions import (
     EvictPod,
     ForceNewQuorum,
     GrowClaim,
+    LabelClaim,
     RaiseLevel,
     SetIntent,
     SetPolicy,
@@ -107,6 +108,7 @@ class Actor:
             DeletePod: self._delete_pod,
             DeleteClaim: self._delete_claim,
             GrowClaim: self._grow_claim,
+            LabelClaim: self._label_claim,
             ClearAnnotation: self._clear_annotation,
             Bootstrap: self._send_to_pod,
             ForceNewQuorum: self._send_to_pod,
@@ -185,6 +187,17 @@ class Actor:
         await self._kube.merge(
             CLAIM, observation.observed.cluster.ref.namespace, action.claim, patch
         )
+
+    async def _label_claim(self, observation: Observation, action: LabelClaim) -> None:
+        metadata = {
+            "name": action.claim,
+            "namespace": observation.observed.cluster.ref.namespace,
+            "uid": action.uid,
+            "labels": dict(action.labels),
+            "annotations": dict(action.annotations),
+        }
+        claim = {"apiVersion": CLAIM.api_version, "kind": CLAIM.name, "metadata": metadata}
+        await self._kube.apply(claim, force=True)
 
     async def _clear_annotation(self, observation: Observation, action: ClearAnnotation) -> None:
         ref = observation.observed.cluster.ref

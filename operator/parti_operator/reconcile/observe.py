@@ -263,7 +263,7 @@ class Observer:
         resource = objects.resource
         cluster = self._spec(resource) if valid else placeholder(read_ref(resource))
         pods = _own_pods(objects)
-        own, foreign = facts.sort_children(cluster.ref.uid, objects.children)
+        own, foreign = facts.sort_children(cluster.ref.uid, objects.children, cluster.ref.name)
         stateful_set = own.get(_stateful_set_key(cluster.ref.name))
         set_uid = "" if stateful_set is None else stateful_set["metadata"]["uid"]
         claims = (facts.claim_seen(cluster.ref.name, claim, set_uid) for claim in objects.claims)
@@ -303,8 +303,8 @@ def _own_pods(objects: _Objects) -> list[Object]:
     stateful_set = objects.stateful_set
     if stateful_set is None:
         return []
-    owner, uid = objects.resource["metadata"]["uid"], stateful_set["metadata"]["uid"]
-    if not facts.is_controlled_by(stateful_set, owner):
+    owner, uid = objects.resource["metadata"], stateful_set["metadata"]["uid"]
+    if not facts.is_child_of(stateful_set, owner["name"], owner["uid"]):
         return []
     return [pod for pod in objects.pods if facts.is_controlled_by(pod, uid)]
 

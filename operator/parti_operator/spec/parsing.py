@@ -205,6 +205,8 @@ def _storage(section: Section) -> Storage:
         when_deleted=retention.choice("whenDeleted", Retention),
         when_scaled=retention.choice("whenScaled", Retention),
         ephemeral=section.flag("ephemeral"),
+        labels=_texts(section, "labels"),
+        annotations=_texts(section, "annotations"),
     )
 
 

@@ -180,6 +180,8 @@ class Storage:
     when_deleted: Retention
     when_scaled: Retention
     ephemeral: bool
+    labels: Mapping[str, str] = field(default_factory=dict)  # of the claims
+    annotations: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,8 +2,8 @@
 
 Such a copy has the ids, the certificates and the peer addresses of the original cluster, which may
 still run. It must neither contact that cluster nor serve the same partitions a second time, so it
-stays idle. A member's namespace is part of its advertised name, `POD.SERVICE.NAMESPACE.svc`. Members
-with any other kind of address may move freely and are not checked.
+stays idle. A member's namespace is part of its advertised name, `POD.SERVICE.NAMESPACE.svc`.
+Members with any other kind of address may move freely and are not checked.
 
 The data directory records its namespace in a file. Only a forced quorum moves it to another one.
 """

@@ -148,3 +148,11 @@ def test_a_pod_that_cannot_have_a_sender_is_refused_with_the_cause() -> None:
     }.items():
         assert not response["allowed"]
         assert words in response["status"]["message"]
+
+
+def test_a_sender_pod_that_is_restored_into_another_namespace_is_refused() -> None:
+    made = injected(running(), pod())
+    assert answer(running(), made)["allowed"]
+    refusal = answer(running(), made, "drill")
+    assert not refusal["allowed"]
+    assert "copy from another namespace" in refusal["status"]["message"]

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from parti_operator.actions import Bootstrap
+from parti_operator.names import CLUSTER_ID_LABEL
 from parti_operator.observed import SidecarSeen, SidecarState
 from parti_operator.plan.membership.bootstrap import Bootstrapping, plan_bootstrap
 from tests.parti_operator.plan.observations import UID, blank, claim, pod, sidecar, state
@@ -125,3 +126,18 @@ def test_when_all_disks_are_blank_again_the_cluster_is_gone() -> None:
     assert not begin({"clusterID": UID}, have=4).refused  # one more may still have state
     incomplete = dict(list(BLANK.items())[:2])
     assert not begin({"clusterID": UID}, sidecars=incomplete).refused
+
+
+def test_empty_claims_of_an_earlier_cluster_get_a_fresh_id_once_all_have_answered() -> None:
+    claims = tuple(claim(ordinal, cluster_id="earlier") for ordinal in range(3))
+    made = begin(claims=claims)
+    assert [action.labels[CLUSTER_ID_LABEL] for action in made.actions] == [UID] * 3
+    assert made.record is None
+    assert not begin(claims=claims, sidecars=dict(list(BLANK.items())[:2])).actions
+    assert not begin(claims=(*claims, claim(3, cluster_id="earlier"))).actions
+
+
+def test_pods_that_are_configured_for_another_id_are_not_recorded() -> None:
+    made = begin(pods=(pod(0, config_hash="earlier"), pod(1), pod(2)))
+    assert made.record is None
+    assert "orders-0" in made.waits_for

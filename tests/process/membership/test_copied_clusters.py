@@ -20,7 +20,7 @@ LEASE_TTL_MS = 10_000  # so that a busy machine ends no session
 
 def in_namespace(namespace: str) -> tuple[str, str]:
     """Return the flag for a pod's name. A single member without `join` never resolves it."""
-    return "--advertise-address", f"orders-0.orders-peers.{namespace}.svc"
+    return "--advertise-address", f"orders-0.orders-peers.{namespace}.svc:5101"
 
 
 async def test_copies_with_the_settings_of_the_originals_are_refused_and_report_it(

@@ -5,6 +5,9 @@
    repeated as needed, but only ever for the recorded disk.
 3. When a sidecar reports the cluster ID, record it. After that, nothing is bootstrapped again.
 
+Empty claims may carry the ID of an earlier cluster. Once step 1 has found all of them empty, they
+are relabelled with a fresh ID, so that no two histories of epochs share one.
+
 A crash between any two steps thus leads to the same cluster. Three cases need a user's decision:
 the recorded disk disappears between steps 1 and 3 (it may or may not have been bootstrapped), a
 sidecar reports another cluster, or all disks of an existing cluster are lost.
@@ -16,8 +19,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from parti_operator.actions import Bootstrap
+from parti_operator.actions import Bootstrap, LabelClaim
+from parti_operator.children import config_hash
 from parti_operator.names import EventReason
+from parti_operator.plan.membership.claim_labels import label_claim
 from parti_operator.plan.membership.restoring import (
     restore_refusal,
     restore_waits_for,
@@ -35,7 +40,7 @@ class Bootstrapping:
 
     cluster_id: str  # "" until the cluster is known to exist
     record: Mapping[str, Any] | None
-    actions: tuple[Bootstrap, ...] = ()
+    actions: tuple[Bootstrap | LabelClaim, ...] = ()
     events: tuple[Event, ...] = ()
     refused: str = ""  # a conflict that a user must resolve
     waits_for: str = ""
@@ -62,8 +67,22 @@ def plan_bootstrap(state: ClusterState) -> Bootstrapping:
     if waits_for := restore_waits_for(state, state.pods[_FIRST]):
         return Bootstrapping("", record, waits_for=waits_for)
     if record is None:
-        return Bootstrapping("", _record(state), waits_for="bootstrap")
+        return _prepare(state)
     return _begin(state, record)
+
+
+def _prepare(state: ClusterState) -> Bootstrapping:
+    """Plan step 1 for empty disks: a fresh ID, then pods with that ID, then the record."""
+    if state.cluster_id != state.ref.uid:
+        kept = (c for c in state.observed.claims if c.cluster_id and not c.deleting)
+        fresh = tuple(label_claim(state, claim, state.ref.uid) for claim in kept)
+        text = f"the disks of cluster {state.cluster_id} are empty: a new cluster gets a new id"
+        return Bootstrapping("", None, fresh, waits_for=text)
+    settings = config_hash(state.rendered)
+    for pod in state.desired_pods:
+        if pod.config_hash not in ("", settings):
+            return Bootstrapping("", None, waits_for=f"{pod.name} has outdated settings")
+    return Bootstrapping("", _record(state), waits_for="bootstrap")
 
 
 def _contradiction(state: ClusterState) -> str:
@@ -77,7 +96,7 @@ def _contradiction(state: ClusterState) -> str:
     if state.exists and state.view is None and not _not_blank(state, max(state.want, state.have)):
         return (
             "the disks of all members are gone, so the cluster is lost: delete and recreate this"
-            " PartiCluster; its epochs restart at 1"
+            " PartiCluster; it gets a new id, and its epochs restart at 1"
         )
     return ""
 

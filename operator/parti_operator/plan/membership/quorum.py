@@ -31,6 +31,7 @@ from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.model.values import Event
 
 LOST_AFTER_MS = 30_000  # time without a leader; an election takes a second or two
+RESTORED_COPY = "RestoredCopy"  # a reason of the conditions
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +104,15 @@ def _without_leader(state: ClusterState) -> Quorum:
     if not with_state:
         text = "no member of the cluster answers the operator"
         return Quorum("Unknown", "NobodyAnswers", text)
+    if state.is_copy:
+        text = (
+            f"the disks are copies from cluster {state.cluster_id}, which may still run elsewhere,"
+            " so the members stay idle. If that cluster is gone for good, annotate the PartiCluster"
+            f" with {_force_request(state)} to continue from the newest disk; otherwise delete"
+            " this PartiCluster and its claims"
+        )
+        event = Event(EventReason.QUORUM_LOST, text, warning=True)
+        return Quorum("False", RESTORED_COPY, text, events=(event,))
     if state.since_ms(since) < LOST_AFTER_MS:
         text = "the members are electing a leader"
         return Quorum("Unknown", "NoLeader", text, leaderless_since=since)
@@ -122,11 +132,27 @@ def _advice(state: ClusterState) -> str:
             " nothing is lost once these pods run. The Degraded condition and `kubectl logs"
             f" {recoverable[0]} -c {names.SIDECAR_CONTAINER} --previous` show why they do not"
         )
+    if _all_answer_with_disks(state):
+        return (
+            "Every pod runs with its disk: check the network between them. If the disks were"
+            " restored from another namespace, whose cluster is gone for good, annotate the"
+            f" PartiCluster with {_force_request(state)} to continue from the newest disk"
+        )
     return (
         "Bring the missing voters back with their disks; if they are gone for good, annotate the"
-        f" PartiCluster with {names.FORCE_NEW_QUORUM_ANNOTATION}={state.ref.uid} to continue"
+        f" PartiCluster with {_force_request(state)} to continue"
         " without them: writes that only they had are lost"
     )
+
+
+def _force_request(state: ClusterState) -> str:
+    return f"{names.FORCE_NEW_QUORUM_ANNOTATION}={state.ref.uid}"
+
+
+def _all_answer_with_disks(state: ClusterState) -> bool:
+    pods = (state.pod_name(ordinal) for ordinal in range(max(state.want, state.have)))
+    reported = [state.observed.sidecars.get(pod) for pod in pods]
+    return all(sidecar is not None and sidecar.cluster_id for sidecar in reported)
 
 
 def _recoverable_voters(state: ClusterState) -> list[str]:
@@ -147,7 +173,13 @@ def _recoverable_voters(state: ClusterState) -> list[str]:
 
 
 def _has_its_disk(state: ClusterState, pod: PodSeen) -> bool:
-    """Return whether the pod's disk is presumably intact; not if its node is unreachable."""
+    """Return whether the pod's disk is presumably intact; not if its node is unreachable.
+
+    The StatefulSet recreates a deleted claim at once, so the disk is compared with the status.
+    """
+    rows = (row for row in state.status.get("members", ()) if row["name"] == pod.name)
+    if any(row.get("diskUID") not in (None, state.disk_uid(pod.ordinal)) for row in rows):
+        return False
     claim = state.claim(pod.ordinal)
     node = pod.node or (claim.node if claim is not None else "")
     nodes = state.observed.nodes

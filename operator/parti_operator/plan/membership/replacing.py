@@ -128,7 +128,7 @@ def _discard_disk(state: ClusterState, ordinal: int) -> tuple[DeleteClaim | Dele
 
 def _belongs(state: ClusterState, claim: ClaimSeen) -> bool:
     """Return whether the claim may be deleted: it is not labelled with another cluster's ID."""
-    return claim.cluster_id in ("", state.cluster_id)
+    return state.owner_of(claim) in ("", state.cluster_id)
 
 
 def _may_return(state: ClusterState, member: MemberSeen | None) -> bool:

@@ -88,7 +88,7 @@ def _replicas_without_leader(state: ClusterState) -> int:
     known = [names.ordinal(str(row["name"])) + 1 for row in state.status.get("members", ())]
     if is_leaderless_for_long(state):
         stay = (claim for claim in state.observed.claims if not claim.deleting)
-        known += [claim.ordinal + 1 for claim in stay if claim.cluster_id == state.cluster_id]
+        known += [claim.ordinal + 1 for claim in stay if state.owner_of(claim) == state.cluster_id]
     return max([state.have, state.want, *known])
 
 

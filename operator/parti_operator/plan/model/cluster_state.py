@@ -68,14 +68,31 @@ class ClusterState:
     def claimed_cluster_ids(self) -> frozenset[str]:
         """The cluster IDs on the data claims, ignoring claims that are being deleted."""
         stay = (claim for claim in self.observed.claims if not claim.deleting)
-        return frozenset(claim.cluster_id for claim in stay if claim.cluster_id)
+        return frozenset(self.owner_of(claim) for claim in stay if claim.cluster_id)
+
+    def owner_of(self, claim: ClaimSeen) -> str:
+        """Return the ID of the cluster that a claim belongs to, or "" if it is unlabelled.
+
+        After a cluster has taken a fresh ID, its immutable claim template still labels new claims
+        with the previous one. Those claims belong to the cluster too.
+        """
+        seen = self.observed.stateful_set
+        if claim.cluster_id and seen is not None and claim.cluster_id == seen.claim_cluster_id:
+            return self._decided_cluster_id or claim.cluster_id
+        return claim.cluster_id
+
+    @cached_property
+    def _decided_cluster_id(self) -> str:
+        """The cluster ID if the status or a claim's label has fixed it, otherwise ""."""
+        labelled = any(claim.cluster_id == self.ref.uid for claim in self.observed.claims)
+        return self.recorded_cluster_id or (self.ref.uid if labelled else "")
 
     @cached_property
     def cluster_id(self) -> str:
         """The cluster's current or future ID.
 
         This is the PartiCluster's UID, unless an earlier PartiCluster of this name left its disks;
-        then that cluster continues under its own ID.
+        then that cluster continues under its own ID. Empty claims are relabelled first.
         """
         if self.recorded_cluster_id:
             return self.recorded_cluster_id
@@ -113,6 +130,13 @@ class ClusterState:
         """Whether the cluster has been bootstrapped, even if it is unreachable now."""
         return bool(self.recorded_cluster_id)
 
+    @cached_property
+    def is_copy(self) -> bool:
+        """Whether there is no leader, and all sidecars that have state report being copies."""
+        with_state = [each for each in self.observed.sidecars.values() if each.cluster_id]
+        copies = [each for each in with_state if each.state is SidecarState.COPY]
+        return self.view is None and bool(copies) and len(copies) == len(with_state)
+
     # --- pods
 
     @cached_property
@@ -136,6 +160,11 @@ class ClusterState:
 
     def claim(self, ordinal: int) -> ClaimSeen | None:
         return next((c for c in self.observed.claims if c.ordinal == ordinal), None)
+
+    def disk_uid(self, ordinal: int) -> str:
+        """Return the UID of the pod's claim, or of the pod if storage is ephemeral; "" if none."""
+        holder = self.pods.get(ordinal) if self.spec.storage.ephemeral else self.claim(ordinal)
+        return holder.uid if holder is not None else ""
 
     # --- members
 
@@ -183,6 +212,15 @@ class ClusterState:
     @cached_property
     def leader(self) -> MemberSeen | None:
         return self.members.get(self.view.leader) if self.view else None
+
+    @cached_property
+    def refusal_of_workers(self) -> str:
+        """A message if the workers fail to accept all the partitions that they own, else ""."""
+        owners = [member for member in self.members.values() if member.partitions_owned]
+        if not owners or any(m.partitions_refused < m.partitions_owned for m in owners):
+            return ""
+        error = next((f"{m.name}: {m.refusal}" for m in owners if m.refusal), "see their logs")
+        return f"the workers refuse all partitions: {error}"
 
     def is_alive(self, member: MemberSeen) -> bool:
         if not member.session:

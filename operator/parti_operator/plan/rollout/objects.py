@@ -35,6 +35,7 @@ def plan_children(
         state.rendered,
         replicas=replicas,
         claim_size=seen.claim_size if seen is not None else "",
+        claim_cluster_id=seen.claim_cluster_id if seen is not None else "",
         config_name=config_maps.config_name(state),
         shrinking=any(pod.ordinal >= replicas for pod in state.observed.pods),
         optional_kinds=state.observed.optional_kinds,
@@ -52,7 +53,8 @@ def plan_children(
             events.append(_event(key, live, child))
     needed = {ChildKey(child["kind"], child["metadata"]["name"]) for child in wanted}
     for key, live in state.observed.children.items():
-        if key not in needed and key.kind not in (config_maps.KIND, CRON_JOB_KIND):
+        is_owned = bool(live["metadata"].get("ownerReferences"))  # an unneeded orphan stays
+        if key not in needed and key.kind not in (config_maps.KIND, CRON_JOB_KIND) and is_owned:
             uid = str(live["metadata"]["uid"])
             actions.append(DeleteChild(str(live["apiVersion"]), key.kind, key.name, uid))
     return tuple(actions), tuple(event for event in events if event is not None)
@@ -109,7 +111,7 @@ def plan_unused_claims(state: ClusterState) -> tuple[DeleteClaim, ...]:
         if claim.ordinal >= beyond
         and claim.ordinal not in state.pods
         and claim.ordinal not in members
-        and claim.cluster_id == state.cluster_id
+        and state.owner_of(claim) == state.cluster_id
         and not claim.deleting
     )
 

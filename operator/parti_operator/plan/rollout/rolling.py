@@ -107,6 +107,8 @@ def _before_bootstrap(state: ClusterState) -> DeletePod | None:
     record = state.status.get("bootstrap")
     if record is not None and not record.get("claimUID"):
         return None
+    if any(sidecar.cluster_id for sidecar in state.observed.sidecars.values()):
+        return None  # adopted pods may be serving; the next pass knows their cluster
     for pod in state.desired_pods:
         may_go = record is None or state.sidecar(pod) is None or has_other_backup(state, pod)
         if may_go and is_outdated(state, pod) and not pod.deleting:
@@ -124,15 +126,15 @@ def _held(state: ClusterState, before: Mapping[str, Any] | None) -> Rolling:
 
 
 def _replace_broken_sidecar(state: ClusterState) -> DeletePod | None:
-    """Return the deletion of an outdated pod whose sidecar cannot start, keeping its disk.
+    """Return the deletion of an outdated pod that cannot start or is a copy, keeping its disk.
 
     Such a pod serves nothing, and the others may need it for a majority.
     """
     if state.spec.storage.ephemeral:
         return None
     for pod in state.desired_pods:
-        broken = sidecar_cannot_start(state, pod)
-        if broken and state.sidecar(pod) is None and is_outdated(state, pod) and not pod.deleting:
+        broken = sidecar_cannot_start(state, pod) and state.sidecar(pod) is None
+        if (broken or state.is_copy) and is_outdated(state, pod) and not pod.deleting:
             return DeletePod(pod.name, pod.uid)
     return None
 

@@ -20,6 +20,7 @@ from parti_operator.plan.status.findings import Findings
 
 MESSAGE_LENGTH_MAX = 4_096  # the CRD allows eight times as much, but that is unreadable
 _TRUE, _FALSE, _UNKNOWN = "True", "False", "Unknown"
+_PARTITIONS_REFUSED = "PartitionsRefused"
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +105,7 @@ def is_silence_short(state: ClusterState) -> bool:
 
     Traffic continues meanwhile, so the previous conditions are kept.
     """
-    if state.view is not None or not state.exists:
+    if state.view is not None or not state.exists or state.is_copy:
         return False
     row = _row(state.status, ConditionType.QUORUM_HEALTHY)
     if row is None:
@@ -149,6 +150,8 @@ def _why_not_ready(state: ClusterState, found: Findings) -> tuple[str, str]:
         return reason, f"{text}; {listed(failing)}" if failing else text
     if state.view.partitions.free:
         return "PartitionsUnowned", _why_unowned(state, state.view.partitions.free)
+    if state.refusal_of_workers:
+        return _PARTITIONS_REFUSED, state.refusal_of_workers
     return "", ""
 
 
@@ -227,6 +230,8 @@ def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]
         reasons.append(found.refused)
     if found.quorum.status == _FALSE:
         reasons.append((found.quorum.reason, found.quorum.message))
+    if state.refusal_of_workers:
+        reasons.append((_PARTITIONS_REFUSED, state.refusal_of_workers))
     if found.splitting.differs:
         reasons.append(("PartitionsDiffer", found.splitting.differs))
     reasons.extend(("MemberLost", text) for text in found.replacing.lost)

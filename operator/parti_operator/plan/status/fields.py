@@ -132,7 +132,19 @@ def _member(state: ClusterState, member: MemberSeen) -> dict[str, Any]:
     }
     if state.is_lost(member):
         row["lostSince"] = lost_since(state, member) or as_text(state.now_ms)
+    if disk := _disk_of(state, member):
+        row["diskUID"] = disk
     return row
+
+
+def _disk_of(state: ClusterState, member: MemberSeen) -> str:
+    """Return the UID of the disk on which the member last answered, or "" if it is unknown."""
+    sidecar = state.observed.sidecars.get(member.name)
+    if sidecar is not None and sidecar.member_id == member.member_id:
+        return state.disk_uid(state.ordinal(member))
+    rows = state.status.get("members", ())
+    same = (row for row in rows if row.get("memberID") == f"{member.member_id:016x}")
+    return next((str(row.get("diskUID", "")) for row in same), "")
 
 
 def _rebalance(state: ClusterState, moving: int) -> dict[str, Any]:
