@@ -315,7 +315,7 @@ def _member_seen(row: admin_pb2.Member, commit_index: int) -> MemberSeen:
         version=row.version,
         address=row.address,
         lag=max(0, commit_index - row.match_index),
-        partitions_refused=row.not_taken,
+        partitions_refused=row.owned_not_taken,
         refusal=row.trouble,
     )
 

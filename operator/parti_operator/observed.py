@@ -230,7 +230,7 @@ class MemberSeen:
     version: str
     address: str
     lag: int  # entries behind the leader's commit index
-    partitions_refused: int = 0  # partitions that its worker repeatedly failed to accept
+    partitions_refused: int = 0  # owned partitions that its worker repeatedly failed to accept
     refusal: str = ""  # the worker's error for one of them
 
 

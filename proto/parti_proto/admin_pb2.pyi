@@ -150,7 +150,7 @@ class Trouble(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., failures: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("member_id", "name", "address", "zone", "role", "leader", "session", "intent", "draining", "ready", "capacity", "partitions_owned", "match_index", "last_heard_ms", "version", "caught_up", "set_zone", "set_capacity", "not_taken", "trouble", "sender")
+    __slots__ = ("member_id", "name", "address", "zone", "role", "leader", "session", "intent", "draining", "ready", "capacity", "partitions_owned", "match_index", "last_heard_ms", "version", "caught_up", "set_zone", "set_capacity", "not_taken", "trouble", "owned_not_taken", "sender")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -171,6 +171,7 @@ class Member(_message.Message):
     SET_CAPACITY_FIELD_NUMBER: _ClassVar[int]
     NOT_TAKEN_FIELD_NUMBER: _ClassVar[int]
     TROUBLE_FIELD_NUMBER: _ClassVar[int]
+    OWNED_NOT_TAKEN_FIELD_NUMBER: _ClassVar[int]
     SENDER_FIELD_NUMBER: _ClassVar[int]
     member_id: int
     name: str
@@ -192,8 +193,9 @@ class Member(_message.Message):
     set_capacity: int
     not_taken: int
     trouble: str
+    owned_not_taken: int
     sender: bool
-    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., role: _Optional[str] = ..., leader: _Optional[bool] = ..., session: _Optional[int] = ..., intent: _Optional[_Union[Intent, str]] = ..., draining: _Optional[bool] = ..., ready: _Optional[bool] = ..., capacity: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., match_index: _Optional[int] = ..., last_heard_ms: _Optional[int] = ..., version: _Optional[str] = ..., caught_up: _Optional[bool] = ..., set_zone: _Optional[str] = ..., set_capacity: _Optional[int] = ..., not_taken: _Optional[int] = ..., trouble: _Optional[str] = ..., sender: _Optional[bool] = ...) -> None: ...
+    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., role: _Optional[str] = ..., leader: _Optional[bool] = ..., session: _Optional[int] = ..., intent: _Optional[_Union[Intent, str]] = ..., draining: _Optional[bool] = ..., ready: _Optional[bool] = ..., capacity: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., match_index: _Optional[int] = ..., last_heard_ms: _Optional[int] = ..., version: _Optional[str] = ..., caught_up: _Optional[bool] = ..., set_zone: _Optional[str] = ..., set_capacity: _Optional[int] = ..., not_taken: _Optional[int] = ..., trouble: _Optional[str] = ..., owned_not_taken: _Optional[int] = ..., sender: _Optional[bool] = ...) -> None: ...
 
 class ListMembersRequest(_message.Message):
     __slots__ = ("ask_members",)

@@ -156,6 +156,9 @@ def _fill_heard(row: admin_pb2.Member, host: Host, member: Member) -> None:
     row.ready = is_ready(member, MemberId(row.member_id))
     row.draining = heard.draining
     row.not_taken = len(heard.not_taken)
+    owners = member.table.owner
+    known = (each for each in heard.not_taken if each < len(owners))
+    row.owned_not_taken = sum(owners[each] == row.member_id for each in known)
 
 
 async def partitions_view(table: Table) -> admin_pb2.ListPartitionsReply:

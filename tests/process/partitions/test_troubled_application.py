@@ -47,9 +47,25 @@ async def test_partitions_leave_a_member_whose_application_cannot_load_them(
         assert f"The application of m2 could not take it: {FAILURE}." in text
         member = (await harness.members("m1"))["m2"]
         assert (member.not_taken, member.trouble) == (len(theirs), FAILURE)
+        assert member.owned_not_taken == 0
 
         (harness.notes / "m2.cannot-load").unlink()
         await harness.kill("m2", part=Part.WORKER)
         await asyncio.to_thread(harness.cluster.start_ended)
         await harness.wait_spread(2)
         harness.judge()
+
+
+async def test_the_leader_reports_when_the_workers_refuse_all_that_they_own(tmp_path: Path) -> None:
+    async with running_cluster(tmp_path, 2) as harness:
+        for name in ("m1", "m2"):
+            (harness.notes / f"{name}.cannot-load").write_text("fenced out")
+            await harness.kill(name, part=Part.WORKER)
+        await asyncio.to_thread(harness.cluster.start_ended)
+
+        async def all_refused() -> bool:
+            rows = (await harness.members("m1")).values()
+            owned = [row.partitions_owned for row in rows]
+            return any(owned) and owned == [row.owned_not_taken for row in rows]
+
+        await eventually(all_refused, "every owned partition is refused")

@@ -29,7 +29,7 @@ def label_claim(state: ClusterState, claim: ClaimSeen, cluster_id: str) -> Label
     own = (names.CLUSTER_LABEL, names.CLUSTER_ID_LABEL)
     labels = {key: value for key, value in storage.labels.items() if key not in own}
     annotations = dict(storage.annotations)
-    if labels or annotations:
+    if labels or annotations or names.SPEC_HASH_ANNOTATION in claim.annotations:
         annotations[names.SPEC_HASH_ANNOTATION] = digest([labels, annotations])
     if cluster_id:
         labels[names.CLUSTER_ID_LABEL] = cluster_id
