@@ -398,7 +398,9 @@ def test_the_status_shows_the_kubernetes_reason() -> None:
 
 
 def test_before_there_is_a_cluster_outdated_pods_are_deleted() -> None:
-    assert roll([2], view=False, status={"clusterID": ""}).replace == DeletePod("orders-2", "pod-2")
+    new = {"view": False, "status": {"clusterID": ""}}
+    assert roll([2], sidecars={}, **new).replace == DeletePod("orders-2", "pod-2")
+    assert roll([2], **new).replace is None, "adopted pods with state may be serving"
     begun = {"clusterID": "", "bootstrap": {"pod": "orders-0"}}
     assert roll([2], view=False, status=begun).replace is None
 

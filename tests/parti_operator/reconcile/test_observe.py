@@ -108,12 +108,20 @@ def test_only_a_live_read_finds_an_unlabelled_foreign_object() -> None:
     rig.play(main)
 
 
-def test_a_child_without_its_owner_reference_is_foreign() -> None:
+@pytest.mark.parametrize(
+    "metadata",
+    [
+        {"ownerReferences": [{"kind": "PartiCluster", "uid": "other", "controller": True}]},
+        {"ownerReferences": None, "labels": {"app.kubernetes.io/managed-by": "Helm"}},
+        {"ownerReferences": None, "annotations": None},
+    ],
+)
+def test_a_child_of_another_owner_or_author_is_foreign(metadata) -> None:
     rig = Rig()
 
     async def main() -> None:
         observer = _observer(rig, await _settled(rig))
-        rig.kube.edit(SERVICE, "shop", "orders", {"metadata": {"ownerReferences": None}})
+        rig.kube.edit(SERVICE, "shop", "orders", {"metadata": metadata})
         observation = await observer.observe(ORDERS)
         assert observation is not None
         assert observation.observed.foreign == (ChildKey("Service", "orders"),)
