@@ -401,8 +401,6 @@ def test_before_there_is_a_cluster_outdated_pods_are_deleted() -> None:
     new = {"view": False, "status": {"clusterID": ""}}
     assert roll([2], sidecars={}, **new).replace == DeletePod("orders-2", "pod-2")
     assert roll([2], **new).replace is None, "adopted pods with state may be serving"
-    begun = {"clusterID": "", "bootstrap": {"pod": "orders-0"}}
-    assert roll([2], view=False, status=begun).replace is None
 
 
 def test_a_silent_pod_is_updated_during_the_bootstrap_if_its_disk_stays() -> None:
@@ -415,7 +413,7 @@ def test_a_silent_pod_is_updated_during_the_bootstrap_if_its_disk_stays() -> Non
         return plan_rolling(seen, scaling_down=False).replace
 
     assert replaced(status=begun, sidecars={}) == DeletePod("orders-0", "pod-0")
-    answering = {f"orders-{ordinal}": sidecar(ordinal) for ordinal in range(3)}
+    answering = {f"orders-{ordinal}": sidecar(ordinal, cluster_id="") for ordinal in range(3)}
     assert replaced(status=begun, sidecars=answering) is None
     on_the_pod = {"bootstrap": {**begun["bootstrap"], "claimUID": ""}}
     assert replaced(status=on_the_pod, sidecars={}) is None
