@@ -185,5 +185,9 @@ def test_a_refused_schedule_is_reported_and_does_not_stop_a_roll():
         rig.change(template={"spec": {"containers": [{"name": "app", "image": "app:2"}]}})
         await rig.until(lambda: not before & pod_uids(rig), "rolled")
         assert "no such schedule" in str(rig.status()["conditions"])
+        await asyncio.sleep(120)
+        observations = rig.sidecars.observations
+        await asyncio.sleep(120)
+        assert rig.sidecars.observations - observations >= 10, "the passes have backed off"
 
     play(rig, script)
