@@ -130,6 +130,10 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
     "java": Packaged("default-jre-headless"),
     "kafka": Built("4.0.0", kafka_jars),
+    "h2spec": go_folder(
+        Path(__file__).with_name("h2spec_go"), "github.com/summerwind/h2spec/cmd/h2spec", "h2spec"
+    ),
+    "interop_go": go_folder(Path(__file__).with_name("interop_go")),
     "chromium": Packaged("chromium"),
     "collector": go_folder(Path(__file__).with_name("collector")),
 }

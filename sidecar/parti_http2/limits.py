@@ -10,6 +10,7 @@ TICK_MS: Final = 1_000
 
 # The keys of a connection's `limits_reached`.
 LIMIT_NAMES: Final = (
+    "connections",  # counted by the driver
     "streams",
     "header_list_bytes",
     "header_block_bytes",

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 import grpc.aio
 
 from parti_proto import app_pb2
-from parti_shard.errors import PartiError, Reason, refuse
+from parti_shard.errors import Failure, PartiError, Reason, refuse
 from parti_shard.ids import BY_KEY
 from parti_shard.limits import PROTOCOL_VERSION, RouterLimits
 from parti_sidecar.app_api.call_headers import headers_of
@@ -21,7 +21,7 @@ from parti_sidecar.app_api.table_messages import (
     target_partition,
 )
 from parti_sidecar.app_api.table_watch import TableWatch
-from parti_sidecar.app_api.unary_sends import SendRequest, UnarySends
+from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
 from parti_sidecar.host.host import NOT_READY, Host
 from parti_sidecar.rpc.deadlines import timeout_ms_of
 from parti_sidecar.rpc.meter import RpcMeter
@@ -65,27 +65,37 @@ class RouterService:
         self, request: app_pb2.SendRequest, context: grpc.aio.ServicerContext
     ) -> app_pb2.SendReply:
         """Route one message and wait for its answer."""
-        table = table_of(self._host)
-        partition = target_partition(request, table)
-        message = SendRequest(
-            partition=BY_KEY if request.key else partition,
-            key=request.key,
-            payload=request.payload,
-            timeout_ms=timeout_ms_of(context.time_remaining()),
-            headers=headers_of(request.headers, context, self._limits.headers_bytes_max),
-            idempotent=request.idempotent,
-        )
+        message, reply_to = self._accept(request, context)
         del request  # a second copy of the payload, which the router does not count
-        self._require_staying()
         self._sending += 1
         try:
-            outcome = await self._sends.send(message)
+            return reply_to(await self._sends.send(message))
         finally:
-            self._sending -= 1
-            self._check_left()
-        if message.key:  # a split may have moved the key meanwhile
-            partition = table.partition_of(message.key, outcome.epoch)
-        return app_pb2.SendReply(payload=outcome.payload, partition=partition, epoch=outcome.epoch)
+            self._send_ended()
+
+    def submit(
+        self,
+        request: app_pb2.SendRequest,
+        context: grpc.aio.ServicerContext,
+        on_done: Callable[[app_pb2.SendReply | Failure], None],
+    ) -> int:
+        """Route one message like `send`, and return its id for `cancel`. Raises PartiError."""
+        message, reply_to = self._accept(request, context)
+
+        def done(outcome: Outcome | Failure) -> None:
+            on_done(outcome if isinstance(outcome, Failure) else reply_to(outcome))
+            self._send_ended()
+
+        message_id = self._sends.submit(message, done)
+        self._sending += 1
+        return message_id
+
+    def cancel(self, message_id: int) -> bool:
+        """Drop a submitted message; return False if it has already been answered."""
+        pending = self._sends.cancel(message_id)
+        if pending:
+            self._send_ended()
+        return pending
 
     async def send_stream(self, context: grpc.aio.ServicerContext) -> None:
         """Route the messages of one client stream."""
@@ -145,6 +155,33 @@ class RouterService:
         finally:
             self._watchers -= 1
             watch.close()
+
+    def _accept(
+        self, request: app_pb2.SendRequest, context: grpc.aio.ServicerContext
+    ) -> tuple[SendRequest, Callable[[Outcome], app_pb2.SendReply]]:
+        """Return the message to route and a function that builds its reply. Raises PartiError."""
+        table = table_of(self._host)
+        partition, key = target_partition(request, table), request.key
+        message = SendRequest(
+            partition=BY_KEY if key else partition,
+            key=key,
+            payload=request.payload,
+            timeout_ms=timeout_ms_of(context.time_remaining()),
+            headers=headers_of(request.headers, context, self._limits.headers_bytes_max),
+            idempotent=request.idempotent,
+        )
+        self._require_staying()
+
+        def reply_to(outcome: Outcome) -> app_pb2.SendReply:
+            # A split may have moved the key meanwhile.
+            served = table.partition_of(key, outcome.epoch) if key else partition
+            return app_pb2.SendReply(payload=outcome.payload, partition=served, epoch=outcome.epoch)
+
+        return message, reply_to
+
+    def _send_ended(self) -> None:
+        self._sending -= 1
+        self._check_left()
 
     def _require_staying(self) -> None:
         if self._leaving:

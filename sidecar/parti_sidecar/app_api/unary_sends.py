@@ -79,6 +79,13 @@ class UnarySends:
         self._waiting[message_id] = on_done
         return message_id
 
+    def cancel(self, message_id: int) -> bool:
+        """Drop a submitted message without calling `on_done`; return whether it was pending."""
+        pending = message_id in self._waiting
+        if pending:
+            self._abandon(message_id)
+        return pending
+
     def give_up(self, failure: Failure) -> None:
         """Fail all pending messages with `failure`."""
         waiting, self._waiting = self._waiting, {}

@@ -95,6 +95,13 @@ class BusyRule(StrEnum):
     ALWAYS = "always"
 
 
+class AppServer(StrEnum):
+    """The gRPC server of the app API: the built-in one, or that of the grpcio library."""
+
+    BUILTIN = "builtin"
+    GRPCIO = "grpcio"
+
+
 class PageControls(StrEnum):
     """Whether the live page accepts commands. It needs no certificate, so it bypasses TLS roles."""
 
@@ -137,6 +144,11 @@ class SidecarConfig:
         SocketPath(),
         "additional unix socket for the app API; streams use PATH.streams",
         default="",
+    )
+    app_server: AppServer = _setting(
+        Choice(AppServer),
+        "gRPC server of the app API; builtin needs far less processor time",
+        default=AppServer.GRPCIO,
     )
     peer_address: str = _setting(
         BindAddress(), "peer API, for the other members", default="127.0.0.1:5101"

@@ -2,6 +2,7 @@
 
 Each has health and reflection services. The peer server also offers Admin, for calls that members
 forward to the leader. The app and peer servers each have a listener for frame streams beside them.
+The app API can run on the built-in server (`Http2Server`) instead of grpcio's.
 
 Shutdown order: `drain` reports NOT_SERVING but keeps serving. `stop` closes the ports, gives
 streams a grace period and waits for the handlers, because gRPC returns before they have cleaned up.
@@ -18,27 +19,33 @@ import grpc.aio
 import msgspec
 from google.protobuf.descriptor import ServiceDescriptor
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
-from grpc_reflection.v1alpha import reflection
+from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
 
 from parti_common.logs import event
 from parti_common.net.addresses import join_address, split_address
 from parti_common.net.credentials import Role
 from parti_common.net.grpc_transport import (
+    CONCURRENT_STREAMS_MAX,
     FROM_APPLICATIONS_BYTES_MAX,
+    KEEPALIVE_EVERY_MS,
+    KEEPALIVE_TIMEOUT_MS,
     BindError,
     UnixSocket,
     bind,
     make_server,
 )
+from parti_http2.limits import Limits
 from parti_proto import admin_pb2, app_pb2, kv_pb2, peer_pb2
 from parti_shard.limits import RouterLimits
 from parti_sidecar.admin_api.service import AdminService
 from parti_sidecar.admin_api.workers import list_workers
 from parti_sidecar.app_api.router_service import RouterService
+from parti_sidecar.app_api.send_shortcut import SEND_PATH, SendShortcut
 from parti_sidecar.app_api.stream_transports import Applications
 from parti_sidecar.app_api.unary_sends import UnarySends
 from parti_sidecar.app_api.worker_service import WorkerService
 from parti_sidecar.config.connections import Connections
+from parti_sidecar.config.settings import AppServer
 from parti_sidecar.host.host import Host
 from parti_sidecar.kv_api.service import KvService
 from parti_sidecar.peer_api.inbound_streams import Members
@@ -46,6 +53,7 @@ from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.peer_api.service import PeerService
 from parti_sidecar.rpc.access import CallerLookup
 from parti_sidecar.rpc.guard import RpcGuard
+from parti_sidecar.rpc.http2_server import Http2Server
 from parti_sidecar.rpc.large_requests import LargeRequests
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.socket_listener import StreamAcceptor, StreamListener
@@ -84,6 +92,7 @@ class ApiSettings(msgspec.Struct, frozen=True):
     connections: Connections = msgspec.field(default_factory=Connections)
     tls_listeners: TlsListeners | None = None  # None without certificates
     survey: Survey | None = None  # shared by the admin API and the live page
+    app_server: AppServer = AppServer.GRPCIO
 
 
 class ApiServers:
@@ -215,13 +224,7 @@ class ApiServers:
         applications = Applications(router, worker, kv, settings.limits.worker_silence_ms)
         streams = self._listener(applications, meter, limits.client_streams)
         server = await self._serve(
-            make_server(
-                silence_ms=settings.limits.worker_silence_ms,
-                receives_bytes_max=FROM_APPLICATIONS_BYTES_MAX,
-                connections_max=limits.client_calls,
-                fixed_windows=True,
-            ),
-            {ROUTER: router, WORKER: worker, KV: kv},
+            _app_server(settings, router, meter), {ROUTER: router, WORKER: worker, KV: kv}
         )
         bound = bind(server, addresses.app)
         address.port = await _beside(streams, bound)
@@ -281,12 +284,40 @@ class ApiServers:
         for name in ("", *names):
             await servicer.set(name, health_pb2.HealthCheckResponse.SERVING)
         health_pb2_grpc.add_HealthServicer_to_server(servicer, server)
-        reflection.enable_server_reflection(
-            [*names, health.SERVICE_NAME, reflection.SERVICE_NAME], server
+        # `enable_server_reflection` would install a synchronous servicer on the built-in server.
+        reflection_pb2_grpc.add_ServerReflectionServicer_to_server(
+            reflection.aio.ReflectionServicer(
+                [*names, health.SERVICE_NAME, reflection.SERVICE_NAME]
+            ),
+            server,
         )
         self._health.append(servicer)
         self._servers.append(server)
         return server
+
+
+def _app_server(settings: ApiSettings, router: RouterService, meter: RpcMeter) -> grpc.aio.Server:
+    """Return the selected server for the app API; both have the same limits and keepalive."""
+    silence_ms, connections_max = (
+        settings.limits.worker_silence_ms,
+        settings.connections.client_calls,
+    )
+    if settings.app_server is AppServer.GRPCIO:
+        return make_server(
+            silence_ms=silence_ms,
+            receives_bytes_max=FROM_APPLICATIONS_BYTES_MAX,
+            connections_max=connections_max,
+            fixed_windows=True,
+        )
+    limits = Limits(
+        streams_max=CONCURRENT_STREAMS_MAX,
+        message_bytes_max=FROM_APPLICATIONS_BYTES_MAX,
+        ping_after_ms=KEEPALIVE_EVERY_MS,
+        silence_ms_max=max(KEEPALIVE_EVERY_MS + KEEPALIVE_TIMEOUT_MS, silence_ms),
+    )
+    server = Http2Server(limits, meter.limits_reached, connections_max)
+    server.add_shortcut(SEND_PATH, SendShortcut(router, meter))
+    return server
 
 
 async def _beside(listener: StreamListener, address: str) -> int:

@@ -121,6 +121,7 @@ class Sidecar:
                 connections=self._connections,
                 tls_listeners=self._new_tls_listeners(),
                 survey=self._survey,
+                app_server=config.app_server,
             ),
             self._meters.rpc,
         )

@@ -52,6 +52,7 @@ class RpcMeter:
         self.seconds: dict[str, Durations] = defaultdict(Durations)
         self.messages: dict[tuple[str, str], int] = Counter()  # (rpc, "in" or "out")
         self.frames: dict[tuple[str, str], int] = Counter()
+        self.limits_reached: dict[str, int] = Counter()  # of the built-in gRPC server, by name
         self.bugs = 0  # handlers that raised an unexpected exception
 
     def begin(self, rpc: str) -> float:

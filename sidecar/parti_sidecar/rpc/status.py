@@ -111,14 +111,21 @@ async def abort(
     context: grpc.aio.ServicerContext, failure: Failure, code: grpc.StatusCode | None = None
 ) -> NoReturn:
     """Abort a call with the failure's status; `code` overrides the default gRPC code."""
+    await context.abort(*status_of(failure, code))
+    raise AssertionError("abort returned")
+
+
+def status_of(
+    failure: Failure, code: grpc.StatusCode | None = None
+) -> tuple[grpc.StatusCode, str, tuple[tuple[str, bytes], ...]]:
+    """Return the gRPC code, the status text and the trailing metadata of a failure."""
     text = _cut(failure.message or failure.reason.name)
     detail = detail_of(failure)
     detail.message = text
     code = code or CODES[failure.reason]
     status = status_pb2.Status(code=code.value[0], message=text)
     status.details.add().Pack(detail)
-    await context.abort(code, text, ((DETAILS_KEY, status.SerializeToString()),))
-    raise AssertionError("abort returned")
+    return code, text, ((DETAILS_KEY, status.SerializeToString()),)
 
 
 def failure_of(error: grpc.aio.AioRpcError) -> Failure:

@@ -21,6 +21,8 @@ from parti_sidecar.rpc.status import failure_from
 from tests.parti_sidecar.api_clients import LIMIT_S, Client, EchoWorker, ends_with, until
 from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost, Node
 
+pytestmark = pytest.mark.usefixtures("either_app_server")
+
 PARTITIONS = 8
 
 

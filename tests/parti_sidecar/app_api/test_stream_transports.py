@@ -303,7 +303,7 @@ async def test_a_client_that_is_done_gets_its_answers_until_their_deadline(
     message = app_pb2.SendFrame(id=[1], partition=[0], timeout_ms=[3_600_000])
     await _accepted(stream, _hello(SEND))
     await stream.send(_data(message), frame(DONE))
-    call = client.open("Router.SendStream")
+    call = client.open("Router.SendStream", timeout=None)
     assert (await call.read()).HasField("welcome")
     await call.write(message)
     await call.done_writing()

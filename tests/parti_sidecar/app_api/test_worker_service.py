@@ -18,6 +18,8 @@ from parti_sidecar.rpc import grpc_streams
 from tests.parti_sidecar.api_clients import Client, EchoWorker, ends_with, until
 from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster
 
+pytestmark = pytest.mark.usefixtures("either_app_server")
+
 
 @pytest.fixture
 async def cluster() -> AsyncIterator[FakeCluster]:

@@ -21,6 +21,8 @@ from tests.parti_sidecar.api_clients import Client
 from tests.parti_sidecar.driver_harness import drivers, until
 from tests.parti_sidecar.fake_host import ANY_PORTS
 
+pytestmark = pytest.mark.usefixtures("either_app_server")
+
 NO_CONDITION = 2**64 - 1
 
 

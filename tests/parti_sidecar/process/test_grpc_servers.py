@@ -20,11 +20,14 @@ from parti_proto import app_pb2, peer_pb2
 from parti_shard.errors import Executed, Reason
 from parti_sidecar.process import grpc_servers
 from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
+from parti_sidecar.rpc import http2_server
 from parti_sidecar.rpc.guard import snake_case
 from parti_sidecar.rpc.meter import BUCKET_BOUNDS_SECONDS, RpcMeter
 from parti_sidecar.rpc.status import INTERNAL_TEXT
 from tests.parti_sidecar.api_clients import Client, ends_with, until
 from tests.parti_sidecar.fake_host import ANY_PORTS, FakeCluster, Node
+
+pytestmark = pytest.mark.usefixtures("either_app_server")
 
 
 @pytest.fixture
@@ -88,6 +91,7 @@ async def test_only_the_peer_server_tolerates_late_ping_answers(
     options = [(name, quick.get(name, value)) for name, value in grpc_transport._SERVER]
     monkeypatch.setattr(grpc_transport, "_SERVER", options)
     monkeypatch.setattr(grpc_transport, "KEEPALIVE_TIMEOUT_MS", 200)
+    monkeypatch.setattr(http2_server, "TICK_MS", 20)  # each tick still counts as a second
     cluster = FakeCluster()
     await cluster.start()
     bound = cluster.nodes[0].bound

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import asdict
 
+from parti_http2.limits import LIMIT_NAMES
 from parti_sidecar.metrics.catalog.rows import (
     FAILURES,
     by_name,
@@ -26,6 +27,10 @@ def _rpc_errors(sources: Sources) -> list[Sample]:
     """Return the error counts, including zeros, of the RPCs that have been called."""
     called = ((rpc, reason.name) for rpc in sources.rpc.requests for reason in FAILURES)
     return by_pair({**dict.fromkeys(called, 0), **sources.rpc.errors})
+
+
+def _rpc_limits(sources: Sources) -> list[Sample]:
+    return by_name({**dict.fromkeys(LIMIT_NAMES, 0), **sources.rpc.limits_reached})
 
 
 def _rpc_seconds(sources: Sources) -> list[Sample]:
@@ -85,6 +90,12 @@ PROCESS = (
         of_process_by(lambda sources: by_pair(sources.rpc.messages)),
         "rpc",
         "direction",
+    ),
+    counter(
+        "parti_rpc_limits_total",
+        "Times that a client reached a limit of the built-in gRPC server.",
+        of_process_by(_rpc_limits),
+        "limit",
     ),
     counter(
         "parti_rpc_bugs_total",

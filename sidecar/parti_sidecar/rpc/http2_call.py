@@ -1,0 +1,274 @@
+"""One gRPC call on the built-in HTTP/2 server.
+
+A `Call` offers the methods of `grpc.aio.ServicerContext` that the handlers use, so the same
+handlers run on both servers. As with grpcio, a handler's task is cancelled when its client cancels
+or its deadline passes. A method with a `Shortcut` answers small requests without a task.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+from collections.abc import AsyncIterator, Callable, Iterable
+from typing import Any, NoReturn, Protocol
+
+import grpc
+import grpc.aio
+import msgspec
+
+from parti_common.logs import event
+from parti_common.net.grpc_transport import MESSAGE_BYTES_MAX
+from parti_http2 import statuses
+from parti_http2.errors import StatusError
+from parti_http2.messages import ByteBudget, Inbox, prefixed
+from parti_http2.requests import Request
+from parti_http2.server import ServerConnection
+from parti_http2.statuses import response_head, timeout_ns, trailers
+from parti_http2.stream import Stream
+from parti_sidecar.rpc.budget import SMALL_BYTES_MAX
+from parti_sidecar.rpc.status import INTERNAL_TEXT
+
+log = logging.getLogger(__name__)
+
+_HEAD = response_head(200)
+_OK = trailers(statuses.OK)
+
+# Handles a serialized request, and calls `reply` or `fail` at once or later.
+Shortcut = Callable[[bytes, "Call"], None]
+
+
+class Method(msgspec.Struct, frozen=True):
+    """The handlers of one path."""
+
+    handler: grpc.RpcMethodHandler
+    shortcut: Shortcut | None = None
+
+
+class Carrier(Protocol):
+    """The connection that carries a call."""
+
+    loop: asyncio.AbstractEventLoop
+    connection: ServerConnection
+    budget: ByteBudget
+    calls: dict[int, Call]  # by stream id
+    name: str
+
+    def flush_soon(self) -> None:
+        """Write the connection's output in the next loop iteration."""
+        ...
+
+    def track(self, task: asyncio.Task[None]) -> None:
+        """Keep a reference to a handler's task until it is done."""
+        ...
+
+
+class Call:
+    """A call from its request head until its status is queued or its stream is reset."""
+
+    def __init__(self, carrier: Carrier, stream: Stream, request: Request, method: Method) -> None:
+        """Raises StatusError if the request's timeout is malformed."""
+        self.on_cancel: Callable[[], object] | None = None  # set by a shortcut
+        self._carrier = carrier
+        self._connection = carrier.connection
+        self._stream = stream
+        self._request = request
+        self._handler = method.handler
+        self._shortcut = method.shortcut
+        self._inbox = Inbox(carrier.connection, carrier.budget, stream, request.encoding)
+        self._deadline_s: float | None = None
+        if request.timeout:
+            self._deadline_s = carrier.loop.time() + timeout_ns(request.timeout) / 1e9
+        self._started = self._head_sent = self._over = False
+        self._readable: asyncio.Future[None] | None = None
+        self._sent: asyncio.Future[None] | None = None
+
+    # -- called by the connection
+
+    def received(self, data: bytes, *, ended: bool) -> None:
+        """Handle request data, and start the handler as soon as it can run."""
+        inbox = self._inbox
+        inbox.feed(data, ended=ended)
+        if self._started:
+            _wake(self._readable)
+        elif self._stream.closed:
+            return  # cancelled within the same read; the event follows
+        elif (
+            self._shortcut is None
+            or inbox.next_size_bytes() > SMALL_BYTES_MAX
+            or inbox.next_is_compressed()
+        ):
+            self._start_task()
+        else:
+            self._try_shortcut(self._shortcut)
+
+    def data_sent(self) -> None:
+        """Resume the handler that waits in `write`."""
+        _wake(self._sent)
+
+    def cancel(self) -> None:
+        """Stop the handler, because the stream was reset or the server has sent a status."""
+        on_cancel = self.on_cancel
+        self._forget()
+        if on_cancel is not None:
+            on_cancel()
+
+    # -- called by shortcuts
+
+    def reply(self, message: bytes) -> None:
+        """Send the only message of the response, and the status OK."""
+        self._send(message)
+        self._finish(_OK)
+
+    def fail(self, status: int, text: str, binary: Iterable[tuple[str, bytes]] = ()) -> None:
+        """End the call with an error status."""
+        self._finish(trailers(status, text, binary))
+
+    # -- the methods of grpc.aio.ServicerContext
+
+    def peer(self) -> str:
+        """Return a name that identifies the call's connection."""
+        return self._carrier.name
+
+    def time_remaining(self) -> float | None:
+        """Return the seconds until the deadline, or None without a deadline."""
+        if self._deadline_s is None:
+            return None
+        return max(self._deadline_s - self._carrier.loop.time(), 0.0)
+
+    def invocation_metadata(self) -> list[tuple[str, str]]:
+        """Return the request's metadata; binary values stay in base64."""
+        fields = self._request.metadata
+        return [(field.name.decode(), field.value.decode("latin-1")) for field in fields]
+
+    async def read(self, *, required: bool = False) -> Any:
+        """Return the next request message, or EOF after the client's half-close."""
+        while True:
+            try:
+                message = self._inbox.next_message(required=required)
+            except StatusError as error:
+                self._interrupt(error.status, error.text)
+                raise asyncio.CancelledError from None
+            self._carrier.flush_soon()  # the window of this stream or another may have opened
+            if message is not None:
+                return self._handler.request_deserializer(message)
+            if self._over:
+                raise asyncio.CancelledError
+            if self._inbox.ended:
+                return grpc.aio.EOF
+            self._readable = self._carrier.loop.create_future()
+            await self._readable
+
+    async def write(self, message: object) -> None:
+        """Send a message, and wait until flow control and the socket have accepted it."""
+        data = self._handler.response_serializer(message)
+        del message
+        if len(data) > MESSAGE_BYTES_MAX:
+            text = f"sent message larger than max ({len(data)} vs. {MESSAGE_BYTES_MAX})"
+            self._interrupt(statuses.RESOURCE_EXHAUSTED, text)
+        self._send(data)
+        del data
+        while self._stream.unsent and not self._over:
+            self._sent = self._carrier.loop.create_future()
+            await self._sent
+        if self._over:
+            raise asyncio.CancelledError
+
+    async def abort(
+        self, code: grpc.StatusCode, details: str = "", binary: Iterable[tuple[str, bytes]] = ()
+    ) -> NoReturn:
+        """End the call with an error status, and raise AbortError to end the handler."""
+        self.fail(code.value[0], details, binary)
+        raise grpc.aio.AbortError
+
+    # -- running the handler
+
+    def _try_shortcut(self, shortcut: Shortcut) -> None:
+        try:
+            message = self._inbox.next_message(required=True)
+        except StatusError as error:
+            self.fail(error.status, error.text)
+            return
+        if message is not None:
+            self._started = True
+            shortcut(message, self)
+
+    def _start_task(self) -> None:
+        self._started = True
+        self._stream.awaits_data = False  # the handler may have to wait for memory first
+        # While a handler runs, it decides how long to wait for its reader: a watch has no limit.
+        self._stream.slow_reader_allowed = True
+        loop = self._carrier.loop
+        task = loop.create_task(self._run())
+        self._carrier.track(task)
+        self.on_cancel = task.cancel
+        if self._deadline_s is not None:
+            status = statuses.DEADLINE_EXCEEDED
+            timer = loop.call_at(self._deadline_s, self._interrupt, status, "Deadline Exceeded")
+            task.add_done_callback(lambda _: timer.cancel())
+
+    async def _run(self) -> None:
+        try:
+            await self._respond()
+            self._finish(_OK)
+        except grpc.aio.AbortError:
+            pass
+        except asyncio.CancelledError:
+            self.fail(statuses.UNAVAILABLE, "the server has cancelled the call")
+        except Exception as bug:  # noqa: BLE001  # logged with its traceback
+            path = self._request.path.decode()
+            event(log, "rpc handler failed", level=logging.ERROR, error=bug, rpc=path)
+            self.fail(statuses.UNKNOWN, INTERNAL_TEXT)
+
+    async def _respond(self) -> None:
+        handler = self._handler
+        if handler.request_streaming:
+            running = (handler.stream_unary or handler.stream_stream)(self._requests(), self)
+        else:
+            behaviour = handler.unary_unary or handler.unary_stream
+            running = behaviour(await self.read(required=True), self)
+        if inspect.isasyncgen(running):
+            async for message in running:
+                await self.write(message)
+        elif handler.response_streaming:
+            await running
+        else:
+            await self.write(await running)
+
+    async def _requests(self) -> AsyncIterator[Any]:
+        while (message := await self.read()) is not grpc.aio.EOF:
+            yield message
+
+    def _send(self, message: bytes) -> None:
+        if self._over:
+            return
+        if not self._head_sent:
+            self._head_sent = True
+            self._connection.send_headers(self._stream, _HEAD)
+        self._connection.send_data(self._stream, prefixed(message))
+        self._carrier.flush_soon()
+
+    def _finish(self, block: bytes) -> None:
+        if not self._over:
+            self._connection.end(self._stream, block if self._head_sent else _HEAD + block)
+            self._forget()
+
+    def _interrupt(self, status: int, text: str) -> None:
+        """End the call with a status of the server, and cancel its handler."""
+        on_cancel = self.on_cancel
+        self.fail(status, text)
+        if on_cancel is not None:
+            on_cancel()
+
+    def _forget(self) -> None:
+        self._over = True
+        self.on_cancel = None
+        self._carrier.calls.pop(self._stream.id, None)
+        self._inbox.close()
+        self._carrier.flush_soon()
+        _wake(self._sent)
+
+
+def _wake(waiter: asyncio.Future[None] | None) -> None:
+    if waiter is not None and not waiter.done():
+        waiter.set_result(None)

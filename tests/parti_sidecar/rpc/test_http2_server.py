@@ -1,0 +1,225 @@
+"""The built-in gRPC server, seen by an `h2` client that can freeze, stop reading or cancel."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import defaultdict
+
+import grpc
+import h2.connection
+import h2.events
+import pytest
+from grpc_health.v1 import health_pb2, health_pb2_grpc
+
+from parti_common.net.addresses import split_address
+from parti_http2 import errors
+from parti_http2.messages import prefixed
+from parti_proto import app_pb2
+from parti_shard.limits import RouterLimits
+from parti_sidecar.app_api import router_service
+from parti_sidecar.config.connections import Connections
+from parti_sidecar.config.settings import AppServer
+from parti_sidecar.process.grpc_servers import ApiSettings
+from parti_sidecar.rpc import http2_server
+from parti_sidecar.rpc.status import INTERNAL_TEXT
+from tests.parti_sidecar.api_clients import LIMIT_S, Client, EchoWorker, until
+from tests.parti_sidecar.fake_host import FakeCluster
+
+SEND = app_pb2.SendRequest(partition=0, payload=b"hello")
+
+
+class RawClient:
+    """Reads only within `until`, and opens no window."""
+
+    def __init__(self, reader, writer):
+        self.reader, self.writer = reader, writer
+        self.h2 = h2.connection.H2Connection()
+        self.h2.initiate_connection()
+        self.fields = defaultdict(dict)
+        self.resets = {}
+
+    def call(self, path, message=None, *more, kind="application/grpc", end=True):
+        stream_id = self.h2.get_next_available_stream_id()
+        head = [(":method", "POST"), (":scheme", "http"), (":authority", "a"), (":path", path)]
+        self.h2.send_headers(stream_id, [*head, ("content-type", kind), *more])
+        body = prefixed(message.SerializeToString()) if message is not None else b""
+        self.h2.send_data(stream_id, body, end_stream=end)
+        self.flush()
+        return stream_id
+
+    def flush(self):
+        self.writer.write(self.h2.data_to_send())
+
+    async def until(self, condition):
+        async with asyncio.timeout(LIMIT_S):
+            while not condition():
+                data = await self.reader.read(1 << 16)
+                assert data, "the server has closed the connection"
+                for event in self.h2.receive_data(data):
+                    if isinstance(event, h2.events.ResponseReceived | h2.events.TrailersReceived):
+                        self.fields[event.stream_id].update(event.headers)
+                    elif isinstance(event, h2.events.StreamReset):
+                        self.resets[event.stream_id] = event.error_code
+                self.flush()
+
+    async def field(self, stream_id, name=b"grpc-status"):
+        await self.until(lambda: name in self.fields[stream_id])
+        return self.fields[stream_id][name]
+
+
+class Rig:
+    """One member whose server gets ticks only from the test."""
+
+    def __init__(self, cluster, stack):
+        self.cluster, self.stack = cluster, stack
+        self.node = cluster.nodes[0]
+        self.server = self.node.servers._servers[-1]
+
+    async def raw(self):
+        reader, writer = await asyncio.open_connection(*split_address(self.node.bound.app))
+        self.stack.callback(writer.close)
+        return RawClient(reader, writer)
+
+    async def client(self):
+        return await self.stack.enter_async_context(Client(self.node.bound.app))
+
+    async def worker(self, *, answers=True):
+        worker = EchoWorker(await self.client(), answers=answers)
+        self.stack.push_async_callback(worker.stop)
+        await until(lambda: worker.welcome)
+        self.cluster.grant(0, self.node.host)
+        await until(lambda: worker.started)
+        return worker
+
+    def tick(self, count):
+        for _ in range(count):
+            for client in self.server._clients():
+                client.tick()
+
+
+@pytest.fixture
+async def start(monkeypatch):
+    monkeypatch.setattr(http2_server, "TICK_MS", 3_600_000)
+    async with contextlib.AsyncExitStack() as stack:
+
+        async def started(**settings):
+            cluster = FakeCluster()
+            await cluster.start(ApiSettings(app_server=AppServer.BUILTIN, **settings))
+            stack.push_async_callback(cluster.stop)
+            return Rig(cluster, stack)
+
+        yield started
+
+
+@pytest.mark.parametrize(("silence_ms", "seconds"), [(2_000, 7), (20_000, 20)])
+async def test_a_frozen_worker_is_given_up_after_its_silence(start, silence_ms, seconds):
+    rig = await start(limits=RouterLimits(worker_silence_ms=silence_ms))
+    raw, hello = await rig.raw(), app_pb2.Hello(protocol_version=1, credits=1, partition_credits=1)
+    attach = raw.call("/parti.v1.Worker/Attach", app_pb2.WorkerFrame(hello=hello), end=False)
+    await raw.field(attach, b":status")
+    await raw.field(raw.call("/none"))  # the server has read everything before this call
+    rig.tick(seconds)
+    assert rig.node.host.writers()
+    assert not rig.node.meter.limits_reached
+    rig.tick(1)
+    await until(lambda: not rig.node.host.writers(), "the worker's detachment")
+    assert rig.node.meter.limits_reached == {"silence": 1}
+
+
+async def test_an_unread_reply_is_dropped_after_ten_seconds_but_a_watch_is_kept(start):
+    rig = await start(limits=RouterLimits(worker_silence_ms=60_000))
+    await rig.worker()
+    raw = await rig.raw()
+    raw.h2.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: 0})
+    watch = raw.call("/parti.v1.Router/WatchTable", app_pb2.WatchTableRequest())
+    send = raw.call("/parti.v1.Router/Send", SEND)
+    await raw.until(lambda: len(raw.fields) == 2)
+    rig.tick(11)
+    await raw.until(lambda: raw.resets)
+    assert raw.resets == {send: errors.CANCEL}
+    assert (rig.node.meter.limits_reached, watch in raw.fields) == ({"stall": 1}, True)
+
+
+async def test_a_cancelled_send_does_not_delay_leaving(start):
+    rig = await start()
+    worker, raw = await rig.worker(answers=False), await rig.raw()
+    send = raw.call("/parti.v1.Router/Send", SEND)
+    await until(lambda: worker.delivered)
+    leaving = asyncio.ensure_future(rig.node.servers.leave_clients())
+    await raw.field(raw.call("/none"))
+    assert not leaving.done()
+    raw.h2.reset_stream(send, errors.CANCEL)
+    raw.flush()
+    await asyncio.wait_for(leaving, LIMIT_S)
+    assert rig.node.meter.errors == {("Router.Send", "CANCELLED"): 1}
+
+
+async def test_the_server_ends_a_call_at_its_deadline(start):
+    rig = await start()
+    raw = await rig.raw()
+    watch = raw.call("/parti.v1.Router/WatchTable", SEND, ("grpc-timeout", "50m"))
+    assert await raw.field(watch) == b"4"
+    await until(lambda: not rig.node.host._watchers, "the end of the handler")
+
+
+async def test_bad_requests_get_a_status_and_the_connection_continues(start):
+    raw = await (await start()).raw()
+    assert await raw.field(raw.call("/parti.v1.Router/Nothing")) == b"12"
+    assert await raw.field(raw.call("/parti.v1.Router/Send")) == b"13"
+    assert await raw.field(raw.call("/parti.v1.Router/Locate")) == b"13"
+    assert await raw.field(raw.call("/parti.v1.Router/Send", SEND, ("grpc-timeout", "1"))) == b"13"
+    assert await raw.field(raw.call("/", kind="text/plain"), b":status") == b"415"
+    huge = raw.call("/parti.v1.Router/Send", end=False)
+    raw.h2.send_data(huge, b"\0" + (65 << 20).to_bytes(4))
+    raw.flush()
+    assert await raw.field(huge) == b"8"
+    assert await raw.field(raw.call("/parti.v1.Router/Locate", SEND)) == b"0"
+
+
+@pytest.mark.parametrize("compression", list(grpc.Compression), ids=lambda each: each.name)
+@pytest.mark.parametrize("size_bytes", [1_000, 500_000])
+async def test_sends_of_any_size_and_compression_are_answered(start, compression, size_bytes):
+    rig = await start()
+    await rig.worker()
+    request = app_pb2.SendRequest(partition=0, payload=b"x" * size_bytes)
+    reply = await (await rig.client()).open("Router.Send", request, compression=compression)
+    assert reply.payload == request.payload
+    assert rig.node.meter.requests["Router.Send"] == 1
+
+
+async def test_a_bug_in_a_send_is_counted_and_its_text_is_not_sent(start, monkeypatch):
+    rig = await start()
+    monkeypatch.setattr(router_service, "table_of", None)
+    assert (await (await rig.client()).fails("Router.Send", SEND)).message == INTERNAL_TEXT
+    assert rig.node.meter.bugs == 1
+
+
+async def test_connections_beyond_the_limit_are_closed(start):
+    rig = await start(connections=Connections(client_calls=1))
+    first, second = await rig.raw(), await rig.raw()
+    assert await asyncio.wait_for(second.reader.read(), LIMIT_S) == b""
+    assert await first.field(first.call("/parti.v1.Router/Locate", SEND)) == b"0"
+    assert rig.node.meter.limits_reached == {"connections": 1}
+
+
+async def test_a_health_watch_reports_the_drain(start):
+    rig = await start()
+    stub = health_pb2_grpc.HealthStub((await rig.client()).channel)
+    watch = stub.Watch(health_pb2.HealthCheckRequest(), timeout=LIMIT_S)
+    assert (await watch.read()).status == health_pb2.HealthCheckResponse.SERVING
+    await rig.node.servers.drain()
+    assert (await watch.read()).status == health_pb2.HealthCheckResponse.NOT_SERVING
+
+
+async def test_a_stop_lets_a_running_send_finish(start):
+    rig = await start()
+    worker, client = await rig.worker(answers=False), await rig.client()
+    send = client.open("Router.Send", SEND)
+    await until(lambda: worker.delivered)
+    stopping = asyncio.ensure_future(rig.server.stop(60))
+    await until(lambda: not any(each.connection._accepting for each in rig.server._clients()))
+    await worker.answer_all()
+    assert (await send).payload == SEND.payload
+    await worker.stop()
+    await asyncio.wait_for(stopping, LIMIT_S)

@@ -1,0 +1,116 @@
+"""A real sidecar with the built-in gRPC server: interleaved large calls, and a drain under load."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from contextlib import contextmanager
+
+import grpc
+import grpc.aio
+import pytest
+
+import parti
+from parti_common.net.addresses import split_address
+from parti_http2 import frames
+from parti_http2.hpack import encode_fields
+from parti_http2.messages import prefixed
+from parti_proto import app_pb2, app_pb2_grpc
+from tests.parti_http2.echo import OPENING, REQUEST, data, frame
+from tests.parti_sidecar.test_main_serving import sidecar
+from tests.process.limits.test_refused_requests import peak_bytes
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
+
+CALLS = 1_024
+MEMORY_BYTES_MAX = 256 << 20
+CALLERS = 32
+
+
+@contextmanager
+def member(folder, *options):
+    with sidecar(folder / "m", "--bootstrap", "--app-server", "builtin", *options) as running:
+        running.until(lambda: running.get("/readyz")[0] == 200)
+        yield running
+
+
+async def send_interleaved(address, body):
+    """Send all calls at once, one frame of each in turn, as far as the server's windows allow."""
+    reader, writer = await asyncio.open_connection(*split_address(address))
+    fields = encode_fields((dict(REQUEST) | {b":path": b"/parti.v1.Router/Send"}).items())
+    sent = dict.fromkeys(range(1, 2 * CALLS, 2), 0)
+    allowed = dict.fromkeys(sent, frames.INITIAL_WINDOW_BYTES)
+    writer.write(
+        OPENING + b"".join(frame(frames.HEADERS, frames.END_HEADERS, each, fields) for each in sent)
+    )
+    sendable, answered = set(sent), 0
+    try:
+        while answered < CALLS:
+            while sendable:
+                for each in list(sendable):
+                    limit = min(allowed[each], len(body))
+                    end = min(sent[each] + frames.PAYLOAD_BYTES_MAX, limit)
+                    writer.write(data(each, body[sent[each] : end], int(end == len(body))))
+                    sent[each] = end
+                    if end == limit:
+                        sendable.remove(each)
+                    await writer.drain()
+            head = await reader.readexactly(frames.HEAD_BYTES)
+            payload = await reader.readexactly(frames.u32_at(head, 0) >> 8)
+            kind, stream_id = head[3], frames.u32_at(head, 5)
+            if kind == frames.WINDOW_UPDATE and sent.get(stream_id, len(body)) < len(body):
+                allowed[stream_id] += frames.u32_at(payload, 0)
+                sendable.add(stream_id)
+            elif kind == frames.PING:
+                writer.write(frame(frames.PING, frames.ACK, 0, payload))
+            answered += kind == frames.HEADERS
+    finally:
+        writer.close()
+    return sum(size_bytes == len(body) for size_bytes in sent.values())
+
+
+async def test_1024_interleaved_calls_of_1_mb_stay_within_the_recommended_memory(tmp_path):
+    """Without a worker, the messages are parked or refused."""
+    request = app_pb2.SendRequest(partition=0, payload=bytes(1_000_000))
+    with member(tmp_path, "--parked-age-ms-max", "2500") as running:
+        body = prefixed(request.SerializeToString())
+        assert await send_interleaved(running.addresses()["app"], body) == CALLS
+        assert peak_bytes(running.process.pid) < MEMORY_BYTES_MAX
+
+
+async def test_a_drain_under_load_answers_every_message_that_ran(tmp_path):
+    executed, answered, codes, loaded = set(), set(), set(), asyncio.Event()
+
+    async def handle(message):
+        executed.add(message.payload)
+        return message.payload
+
+    async def call_until_refused(send, caller):
+        for number in range(10**9):
+            payload = b"%d/%d" % (caller, number)
+            try:
+                reply = await send(app_pb2.SendRequest(key=payload, payload=payload), timeout=60)
+            except grpc.aio.AioRpcError as error:
+                codes.add(error.code())
+                return
+            answered.add(reply.payload)
+            if len(answered) > 10 * CALLERS:
+                loaded.set()
+
+    with member(tmp_path, "--partitions", "4") as running:
+        address = running.addresses()["app"]
+        worker = asyncio.create_task(parti.Worker(handle, address=address).run())
+        try:
+            async with grpc.aio.insecure_channel(address) as channel, asyncio.TaskGroup() as group:
+                for caller in range(CALLERS):
+                    group.create_task(
+                        call_until_refused(app_pb2_grpc.RouterStub(channel).Send, caller)
+                    )
+                await asyncio.wait_for(loaded.wait(), 60)
+                running.process.send_signal(signal.SIGTERM)
+            assert await asyncio.to_thread(running.exit_code) == 0
+        finally:
+            worker.cancel()
+            await asyncio.wait([worker])
+    assert executed == answered
+    assert codes == {grpc.StatusCode.UNAVAILABLE}
