@@ -147,7 +147,7 @@ class SidecarConfig:
     )
     app_server: AppServer = _setting(
         Choice(AppServer),
-        "gRPC server of the app API; builtin needs far less processor time",
+        "the app API's gRPC server; builtin needs far less processor time",
         default=AppServer.GRPCIO,
     )
     peer_address: str = _setting(
