@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import defaultdict
+from functools import partial
 
 import grpc
 import h2.connection
 import h2.events
+import h2.settings
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
@@ -17,7 +19,7 @@ from parti_http2 import errors
 from parti_http2.messages import prefixed
 from parti_proto import app_pb2
 from parti_shard.limits import RouterLimits
-from parti_sidecar.app_api import router_service
+from parti_sidecar.app_api import router_service, stream_transports
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.config.settings import AppServer
 from parti_sidecar.process.grpc_servers import ApiSettings
@@ -139,6 +141,21 @@ async def test_an_unread_reply_is_dropped_after_ten_seconds_but_a_watch_is_kept(
     await raw.until(lambda: raw.resets)
     assert raw.resets == {send: errors.CANCEL}
     assert (rig.node.meter.limits_reached, watch in raw.fields) == ({"stall": 1}, True)
+
+
+async def test_an_unread_stream_is_ended_and_then_reset(start, monkeypatch):
+    impatient = partial(stream_transports.StreamWriter, stall_ms=20)
+    monkeypatch.setattr(stream_transports, "StreamWriter", impatient)
+    rig = await start(limits=RouterLimits(worker_silence_ms=60_000))
+    raw = await rig.raw()
+    raw.h2.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: 0})
+    stream = raw.call("/parti.v1.Router/SendStream", end=False)
+    await until(lambda: rig.node.meter.errors, "the end of the handler")
+    assert rig.node.meter.errors == {("Router.SendStream", "CONNECTION_LOST"): 1}
+    assert not rig.node.host.writers()
+    rig.tick(11)
+    await raw.until(lambda: raw.resets)
+    assert raw.resets == {stream: errors.CANCEL}
 
 
 async def test_a_cancelled_send_does_not_delay_leaving(start):
