@@ -18,6 +18,16 @@ from tests.programs import program
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 WAIT_MS = 90_000
 ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+FIRST_RESULTS = {
+    "backup": "backup",
+    "Istio": "meshes",
+    "debugger": "getting-started",
+    "macOS": "getting-started",
+    "autoscaling": "faq",
+    "streaming": "faq",
+    "WebSocket": "faq",
+    "agent": "faq",
+}
 
 
 @pytest.fixture
@@ -44,6 +54,17 @@ async def page(site: Path) -> AsyncIterator[Page]:
         await browser.close()
 
 
+async def search(page: Page, word: str) -> None:
+    """Clear the search, wait until its results are gone, and type a word."""
+    box = page.get_by_placeholder("Search")
+    await box.click()
+    await box.clear()
+    await page.keyboard.press("End")
+    await expect(page.locator(".md-search-result__meta")).to_have_text("Type to start searching")
+    await page.keyboard.insert_text(word)
+    await page.keyboard.press("End")  # the search begins when a key is released
+
+
 @pytest.mark.external
 async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
     requests: list[str] = []
@@ -53,10 +74,11 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
 
     await page.goto("index.html")
     assert await page.locator("article img").first.evaluate("image => image.naturalWidth")
-    await page.get_by_placeholder("Search").click()
-    await expect(page.locator(".md-search-result__meta")).to_have_text("Type to start searching")
-    await page.keyboard.insert_text("unschedulable")
-    await page.keyboard.press("End")  # the search begins when a key is released
+    for word, name in FIRST_RESULTS.items():
+        await search(page, word)
+        first = page.locator(".md-search-result__link").first
+        await expect(first).to_have_attribute("href", re.compile(rf"/{name}\.html"))
+    await search(page, "unschedulable")
     await page.locator('.md-search-result a[href$="#a-pod-is-not-ready"]').click()
     await expect(page.locator("article h1")).to_contain_text("Troubleshooting")
 
