@@ -4,28 +4,39 @@ from __future__ import annotations
 
 from typing import Final
 
-NAME_BYTES_MAX: Final = 512  # of a kind or reminder; both must fit in an index entry with the key
+# Longest name of an entity kind or a reminder. Both names and the entity's key must fit in one
+# database index entry.
+NAME_BYTES_MAX: Final = 512
 STATE_BYTES_WARNING: Final = 64 << 10  # encoding a larger state blocks the event loop noticeably
-VALUE_BYTES_MAX: Final = 1 << 20  # of a state, an answer, a tell or a reminder
-EXACT_BYTES_MAX: Final = 8 << 20  # of a state together with the exact forms of its fields
-TURN_BYTES_MAX: Final = 16 << 20  # of all tells and reminders of one turn
+# Largest encoded size of an entity's state, an answer, a tell or a reminder.
+VALUE_BYTES_MAX: Final = 1 << 20
+# Largest size of a state plus the extra encodings that restore its fields' exact types.
+EXACT_BYTES_MAX: Final = 8 << 20
+# Largest total size of the tells and reminders that one turn may create.
+TURN_BYTES_MAX: Final = 16 << 20
 ROW_BYTES: Final = 256  # overhead that is counted for each row, in addition to its data
 
-# A shared call of depth d is admitted while fewer than PLACES * (d + 1) run. Callers therefore
-# cannot use up the slots that their callees need, and the last PLACES credits remain for turns.
+# A read-only (shared) call at nesting depth d is admitted while fewer than PLACES * (d + 1) such
+# calls run. Callers therefore cannot use up the slots that their callees need, and the worker keeps
+# room for PLACES messages that change state.
 PLACES: Final = 512
 DEPTH_MAX: Final = 6
 CREDITS: Final = PLACES * (DEPTH_MAX + 2)
-CALLS_PER_ENTITY_MAX: Final = 2_048  # half of the credits
-CALLS_PER_SLOW_ENTITY_MAX: Final = 64  # a quarter of the sidecar's window for a partition
+# One entity may occupy at most half of the messages that a worker accepts at once.
+CALLS_PER_ENTITY_MAX: Final = 2_048
+# A slow entity may occupy a quarter of the messages that a sidecar keeps in flight per partition.
+CALLS_PER_SLOW_ENTITY_MAX: Final = 64
 SLOW_ENTITY_WAIT_S: Final = 1.0  # an entity is slow when a call beyond that limit waits this long
-SHARED_PER_ENTITY_MAX: Final = 128  # running shared calls, and as many more for each depth
-AWAITED_CALL_S: Final = 5.0  # then a turn is assumed to wait for the call in its task
+# Most read-only calls running on one entity; each nesting level allows as many more.
+SHARED_PER_ENTITY_MAX: Final = 128
+# After this time, a turn is assumed to be waiting for an entity call made by one of its tasks.
+AWAITED_CALL_S: Final = 5.0
 BUSY_PAUSE_S: Final = 0.02  # before retrying a "busy" call; doubles each time, with jitter
 BUSY_PAUSE_S_MAX: Final = 1.0
 
 CLOCKS_APART_MS_MAX: Final = 30_000
-RECEIPT_MS_MIN: Final = 2 * CLOCKS_APART_MS_MAX  # receipt lifetime after a call's deadline
+# Shortest time that a call's answer is remembered for retries after the call's deadline.
+RECEIPT_MS_MIN: Final = 2 * CLOCKS_APART_MS_MAX
 RECEIPTS_BYTES_MAX: Final = 512 << 20
 AWAKE_BYTES_MAX: Final = 256 << 20
 YOUNG_OBJECTS: Final = 50_000  # allocations between two runs of the garbage collector
@@ -43,17 +54,24 @@ LOG_EVERY_S: Final = 5.0
 
 SPAN_S_MAX: Final = 1_000 * 365 * 86_400
 POLL_PAUSE_S: Final = 0.002
-POLL_OVERLAP_MS: Final = 1_000  # longer than a commit usually takes
+# Consecutive polls for due rows overlap by this time, which is longer than a usual commit.
+POLL_OVERLAP_MS: Final = 1_000
 DUE_ENTITIES_MAX: Final = 1_024  # entities that are running reminders and tells, per worker
-DUE_ENTITIES_PER_PARTITION_MAX: Final = 128  # each uses one message of the sidecar's window
-DUE_PER_ENTITY_MAX: Final = 256  # claimed rows; the rest stay in the store
-DUE_BYTES_MAX: Final = 64 << 20  # of claimed rows; above it, each entity claims one at a time
-BACKLOG_ROWS_MIN: Final = 8  # an entity with this many claimed rows is polled separately
+# Most entities of a partition that run reminders and tells at once; each occupies one message.
+DUE_ENTITIES_PER_PARTITION_MAX: Final = 128
+# Most reminders and tells of one entity that are queued in memory; the rest stay in the store.
+DUE_PER_ENTITY_MAX: Final = 256
+# Above this size of queued reminders and tells, each entity loads only one more at a time.
+DUE_BYTES_MAX: Final = 64 << 20
+# An entity with this many queued reminders and tells is polled with a query of its own.
+BACKLOG_ROWS_MIN: Final = 8
 DUE_MESSAGE_TIMEOUT_S: Final = 600.0
 DUE_RETRY_MS: Final = 1_000
 DUE_RETRY_DOUBLINGS: Final = 9
-CRASH_RETRY_MS: Final = 15_000  # after a turn that did not finish; jitter up to doubles it
-CRASH_RETRY_QUADRUPLINGS: Final = 5  # at most 4 to 9 hours
+# Delay before retrying a reminder or tell whose turn never finished; jitter may double it.
+CRASH_RETRY_MS: Final = 15_000
+# That retry delay is quadrupled at most this many times, which gives 4 to 9 hours.
+CRASH_RETRY_QUADRUPLINGS: Final = 5
 CRON_MISSED_MAX: Final = 1_000  # `missed_ticks` stops counting here
 HINTS_MAX: Final = 4_096  # messages in flight that notify other owners of new rows
 HINT_TIMEOUT_S: Final = 5.0

@@ -18,13 +18,17 @@ class Turn:
     title: str
     task: asyncio.Task[Any] | None
     missed_ticks: int = 0
-    running: bool = True  # tasks that the turn started may outlive it
-    awaited_call: bool = False  # it waited for a call to an entity, which was refused
-    blank: bytes | None = None  # the state after `delete_state`
+    # False once the turn has ended; tasks that it started may still be running then.
+    running: bool = True
+    # Whether the turn tried to await a call to an entity, which turns may not do.
+    awaited_call: bool = False
+    blank: bytes | None = None  # The encoded default state, set if the turn called `delete_state`.
     deleted: Sequence[Any] = ()  # the values of the fields before `delete_state`
     size_bytes: int = 0
-    reminders: dict[str, tuple[int, bytes] | None] = field(default_factory=dict)  # time, plan
-    tells: list[tuple[str, str, bytes]] = field(default_factory=list)  # kind, key, plan
+    # The reminders that the turn set, by name, as (due time, encoded call); None cancels one.
+    reminders: dict[str, tuple[int, bytes] | None] = field(default_factory=dict)
+    # The one-way calls that the turn sent, as (entity kind, entity key, encoded call).
+    tells: list[tuple[str, str, bytes]] = field(default_factory=list)
     _ended: asyncio.Event | None = None
 
     def end(self) -> None:
@@ -48,14 +52,15 @@ class SharedCall:
     key: str
     on_first_call: Callable[[], None]
     running: bool = True
-    call_counts: dict[tuple[str, str], int] = field(default_factory=dict)  # by method and key
+    # How many nested calls this call has made, by target method and entity key.
+    call_counts: dict[tuple[str, str], int] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
 class TaskOwner:
     """The entity to which new tasks belong."""
 
-    id: tuple[str, str]  # kind, key
+    id: tuple[str, str]  # the entity's kind and key
     entity: Any
     tasks: dict[asyncio.Task[Any], Any]  # unfinished tasks, with the object that started each
 

@@ -9,7 +9,8 @@ from msgspec import Raw
 
 from parti.entities._model.wire import Reader, pack, to_json, within_limit
 
-_DECLARED: Final[dict[str, dict[str, type[EntityError]]]] = {}  # by name, then by module
+# The application's `EntityError` subclasses, indexed by class name and then by module.
+_DECLARED: Final[dict[str, dict[str, type[EntityError]]]] = {}
 
 
 class EntityError(Exception):
@@ -34,7 +35,8 @@ class Answer(msgspec.Struct):
     unknown: str = ""  # why the outcome is unknown; the caller retries with the same id
     attributes: dict[str, Any] = {}  # the attributes of the error
     module: str = ""  # the module of the error's class, to distinguish classes of one name
-    exact: bytes = b""  # the exact form of the result, if it needs one
+    # An extra encoding of the result, set if ordinary decoding would not restore it exactly.
+    exact: bytes = b""
 
     def raised(self, called: type) -> EntityError:
         """Return the error to raise. Its constructor is not called, as its signature is unknown."""

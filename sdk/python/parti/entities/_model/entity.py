@@ -63,7 +63,8 @@ class Entity:
     __slots__ = ("__dict__", "_parti_key", "_parti_surroundings", "_parti_writable")
     _parti_key: str
     _parti_surroundings: Surroundings
-    _parti_writable: bool  # while a method or `__init__` runs on this object
+    # Whether fields may be assigned, which is so only while a method or `__init__` runs.
+    _parti_writable: bool
 
     version: ClassVar[int] = 1
 
@@ -190,7 +191,7 @@ class Entity:
         turn.blank = kind.state_of(self)
 
 
-# The descriptors of the slots, which are faster than `Entity.__setattr__`.
+# Setters that write the slots directly, which is faster than `Entity.__setattr__`.
 _set_key = vars(Entity)["_parti_key"].__set__
 _set_surroundings = vars(Entity)["_parti_surroundings"].__set__
 set_writable: Callable[[object, bool], None] = vars(Entity)["_parti_writable"].__set__
@@ -238,7 +239,8 @@ def _plan(
     name = "|".join((method.name, *(cron or ())))
     by_position, by_name, exact = method.write(args, kwargs)
     planned = Plan(name, at_ms, by_position, by_name, every_ms, exact=exact)
-    method.read(planned, packed=True)  # when it runs, there is no caller to receive an error
+    # Validate the arguments now: when the scheduled call runs, no caller can receive an error.
+    method.read(planned, packed=True)
     plan = within_limit(pack(planned), "call")
     turn.size_bytes += len(plan) + limits.ROW_BYTES
     if turn.size_bytes > limits.TURN_BYTES_MAX:

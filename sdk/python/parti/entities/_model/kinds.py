@@ -22,7 +22,7 @@ _RESERVED: Final = frozenset(
 
 
 class Kind:
-    """One subclass of `Entity`."""
+    """The metadata of one `Entity` subclass: its name, version, methods and state encoding."""
 
     def __init__(self, cls: Any) -> None:
         self.cls = cls
@@ -60,7 +60,8 @@ class Kind:
 
     def state_of(self, entity: object) -> bytes:
         """Return an entity's encoded state, and convert its fields to their annotated types."""
-        if [*vars(entity)] == self._names:  # it has only its fields
+        # fast path: the entity has no attribute besides its fields
+        if [*vars(entity)] == self._names:
             return self.state.encode(vars(entity))
         values = self.values_of(entity)
         state = self.state.encode(values)

@@ -55,7 +55,7 @@ class Declared:
 
 
 class Method:
-    """The signature and the codecs of one method of one kind."""
+    """The signature of an entity's method, with the codecs for its arguments and result."""
 
     def __init__(self, kind: str, name: str, function: Any) -> None:
         self.kind = kind
@@ -68,7 +68,8 @@ class Method:
         self._by_position: list[Codec] = []
         self._by_name: dict[str, Codec] = {}
         self._more_by_position = self._more_by_name = Codec(Any, f"an argument of {self.title}")
-        self._fitting_counts: set[int] = set()  # valid argument counts, as `bind` is slow
+        # Argument counts already checked against the signature, cached because `bind` is slow.
+        self._fitting_counts: set[int] = set()
         for parameter in list(self._signature.parameters.values())[1:]:
             title = f"the argument {parameter.name} of {self.title}"
             self._add(parameter, Codec(hints.get(parameter.name, Any), title))
@@ -98,7 +99,7 @@ class Method:
             try:
                 return [x.unpack(y) for x, y in zip(self._by_position, call.args, strict=False)], {}
             except msgspec.DecodeError:
-                pass  # it is raised again below, with the name of the argument
+                pass  # decoding is repeated below, so that the error names the argument
 
         def decode(name: int | str, data: Raw) -> Any:
             codec, exact = self._codec(name), call.exact.get(str(name), b"")

@@ -33,7 +33,7 @@ Send = Callable[..., Awaitable[Reply]]  # the signature of `Client.send`
 
 
 class Proxy:
-    """Calls one entity. With `block`, its methods return results instead of coroutines."""
+    """A client-side handle for calling one entity. With `block`, its methods are synchronous."""
 
     __slots__ = ("_block", "_call_id", "_key", "_kind", "_send", "_timeout_s")
 
@@ -151,7 +151,9 @@ async def _until_turn_ends(turn: activity.Turn, call: Call) -> None:
         warn_once(f"a task waits for the end of {turn.title}, which may be waiting for it; {text}")
         await turn.until_ended()
     if turn.awaited_call and activity.TASK_OWNER.get() is None:
-        raise RuntimeError(text)  # the other calls of a `gather` must not outlive its failure
+        # Raise when the turn ends, so that the other calls of a failed `gather` do not keep
+        # running.
+        raise RuntimeError(text)
 
 
 async def _pause(answer: Answer, pause_s: float, deadline: float) -> float:
@@ -173,7 +175,8 @@ def _derive(call: Call, key: str, outer: activity.SharedCall) -> None:
         outer.on_first_call()
     count = outer.call_counts[call.call, key] = outer.call_counts.get((call.call, key), 0) + 1
     call.depth = outer.call.depth + 1
-    call.until_ms = max(call.until_ms, outer.call.until_ms)  # a retry may come until then
+    # Extend the nested call's deadline to the outer call's, whose retry may repeat it until then.
+    call.until_ms = max(call.until_ms, outer.call.until_ms)
     if not call.id and outer.call.id != "":
         origin = pack((outer.call.call, outer.key, str(outer.call.id), count))
         call.id = hashlib.blake2b(origin, digest_size=16).hexdigest()

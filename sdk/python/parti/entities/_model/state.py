@@ -32,11 +32,14 @@ Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
 _EXACT_KEY: Final = "_parti"
 _EXACT_MARK: Final = pack(_EXACT_KEY)
 _MAP: Final = Reader(dict[str, Raw])
-_EXACT_FORMS: Final = Reader(dict[str, tuple[bytes, bytes]])  # digest, exact form
+# Decodes a map from field name to (digest of its ordinary encoding, type-exact encoding).
+_EXACT_FORMS: Final = Reader(dict[str, tuple[bytes, bytes]])
 
 
 class Forms(NamedTuple):
-    """The encoded value of one field."""
+    """The encodings of one entity field: `plain` is ordinary MessagePack, and `exact` is an extra
+    encoding that is set only if decoding `plain` would not restore the same value.
+    """
 
     plain: bytes
     exact: bytes = b""
@@ -53,13 +56,15 @@ class StateCodec:
         self._codecs = {field: Codec(hint, f"{name}.{field}") for field, hint in hints.items()}
         self._struct = Reader(msgspec.defstruct(name, list(hints.items())))
         self._is_ordinary = check_of(hints.values()) if self._struct.is_native else None
-        # Only records can run application code when they are decoded, and ordinary ones do not.
+        # Find out whether decoding the state can run application code, such as a validator or
+        # `__post_init__`. Only annotated classes such as dataclasses or pydantic models can have
+        # it.
         classes = (cls for hint in hints.values() for cls in mentioned(hint))
         has_records = any(records.fields(cls) is not None for cls in classes)
         self._has_hooks = has_records and self._is_ordinary is None
 
     def defaults(self) -> Values:
-        """Return new default values."""
+        """Return a dict with a freshly created default value for each field."""
         return {name: default() for name, default in self._defaults.items()}
 
     def encode(self, values: Values) -> bytes:
@@ -75,7 +80,7 @@ class StateCodec:
                     return within_limit(state, "state")
                 self._warn_of_aliases()
         except VALUE_ERRORS:
-            pass  # it is raised again below, with the name of the field
+            pass  # encoding is repeated field by field below, so that the error names the field
         conformer = Conformer()
         return _joined({name: self._forms(name, values, conformer) for name in self._codecs})
 
@@ -87,7 +92,7 @@ class StateCodec:
                 if not self._has_hooks or pack(values) == state:
                     return values
             except msgspec.DecodeError:
-                pass  # it is raised again below, with the name of the field
+                pass  # decoding is repeated field by field below, so that the error names the field
         return self._values(self._split(state))
 
     def matches(self, attributes: Values, state: bytes) -> bool:
@@ -99,7 +104,9 @@ class StateCodec:
             return False
 
     def changed(self, attributes: Values, state: bytes) -> bool:
-        """Return the opposite of `matches`, but trust equal plain forms, which is much faster."""
+        """Return whether an entity's fields differ from an encoded state. Faster than `matches`,
+        because fields with equal MessagePack encodings count as unchanged.
+        """
         with contextlib.suppress(*VALUE_ERRORS):
             if pack({name: attributes[name] for name in self._codecs}) == state:
                 return False
@@ -124,7 +131,9 @@ class StateCodec:
         return state, _joined(kept) if kept else b""
 
     def with_unknown(self, state: bytes, before: bytes, kept: bytes) -> tuple[bytes, bytes]:
-        """Return the data to save for a state that followed `before`, and the next `kept`."""
+        """Merge saved data that this code does not know back into a new state. Return the bytes to
+        save, and the unknown data to keep for the next save.
+        """
         forms, known, still_kept = self._split(state), self._split(before), {}
         for name, stored in self._split(kept).items():
             if name in forms:
@@ -132,12 +141,13 @@ class StateCodec:
             still_kept[name] = forms.setdefault(name, stored)
         return _joined(forms), _joined(still_kept)
 
-    # -- one field
+    # -- encoding and decoding of a single field
 
     def _forms(self, name: str, values: Values, conformer: Conformer) -> Forms:
         codec = self._codecs[name]
         try:
-            pack(values[name])  # refuses cycles and unsupported types before they are walked
+            # Encode first, to reject cycles and unsupported types before the value is traversed.
+            pack(values[name])
             conformer.converted = ""
             value = values[name] = conformer.conform(values[name], codec.hint)
             plain = pack(value)
@@ -185,7 +195,7 @@ class StateCodec:
             if stored.exact:
                 hidden = _unknown_paths(stored.exact, self._as_exact(name, known[name]))
         if paths or hidden:
-            # Keys of dicts are part of a path, so only its end is logged.
+            # The path of the unknown data may contain users' dict keys, so log only its last part.
             where = f"`{(paths or hidden)[0].rpartition('.')[2]}` in " if name in known else ""
             warn_once(
                 f"saved state has {where}{self._name}.{name}, which this code does not read; it is "
@@ -203,7 +213,9 @@ class StateCodec:
                 exact = (self._as_exact(name, known), self._as_exact(name, changed))
                 forms = forms._replace(exact=_merged(stored.exact, *exact))
             codec.unpack(forms.plain)
-            if same(_value(codec, forms), _value(codec, changed)):  # set items can be mismatched
+            # Verify the merged value, because unknown data may have been attached to the wrong set
+            # item.
+            if same(_value(codec, forms), _value(codec, changed)):
                 return forms
         raise TypeError(
             f"this change of {self._name}.{name} would lose saved data that this code does not "
@@ -256,7 +268,8 @@ def _upgraded_value(raw: Any, codec: Codec) -> Any:
     try:
         return build(raw, codec.hint, saved=True)
     except msgspec.ValidationError:
-        return codec.unpack(pack(raw))  # such as a dataclass of the former version
+        # Convert through MessagePack a value of another type, such as an older version's dataclass.
+        return codec.unpack(pack(raw))
 
 
 def _unknown_paths(stored: bytes, known: bytes) -> list[str]:

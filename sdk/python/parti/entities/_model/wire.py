@@ -16,22 +16,24 @@ from parti.entities._model.values.decoding import Reader as Reader  # noqa: PLC0
 from parti.entities._model.values.plain import pack as pack  # noqa: PLC0414
 from parti.entities._model.values.plain import to_json as to_json  # noqa: PLC0414
 
-# The exact forms of those arguments that need one, by position or name.
+# Type-preserving encodings of the arguments that need one, by argument position or name.
 ExactForms = dict[str, bytes]
 
 
 class Call(msgspec.Struct, omit_defaults=True):
     """The payload of a message to an entity; the message's key is the entity's."""
 
-    call: str  # Kind.method
+    call: str  # the method to call, as "Kind.method"
     args: list[Raw] = []
     kwargs: dict[str, Raw] = {}
     id: str | int = ""
     generated: bool = False  # the SDK chose the id, so it is not retried after the deadline
     until_ms: int = 0  # the deadline on the caller's wall clock
-    depth: int = 0  # how many shared calls wait for this one
-    due: str | None = None  # sent by a worker to itself: run the entity's claimed rows
-    bell_ms: int | None = None  # sent to another worker: a row that is due then was stored
+    depth: int = 0  # nesting depth: the number of read-only calls that wait for this one
+    # Set when a worker messages itself to run the entity's queued reminders and tells.
+    due: str | None = None
+    # Set to notify another worker that a reminder or tell with this due time was stored.
+    bell_ms: int | None = None
     exact: ExactForms = {}
 
 
@@ -91,7 +93,7 @@ def read_call(payload: bytes) -> Call:
 def entity_key(key: object) -> str:
     """Return the key as text; raise if it cannot be routed or stored in every database."""
     if type(key) is str and key.isascii() and 0 < len(key) <= KEY_BYTES_MAX and "\0" not in key:
-        return key  # the usual case, twice for each call
+        return key  # Fast path for the usual key, since this function runs twice for each call.
     text = as_text(key, "key of an entity")
     if b"\0" in checked_key(text):
         raise ValueError("the key of an entity cannot hold the character NUL")

@@ -15,7 +15,9 @@ from parti.entities._runtime.records import Cell
 
 
 class BusyError(Exception):
-    """A limit is reached. Unlike `GiveBack`, this frees the message's credit for others."""
+    """A call limit is reached, so the caller gets the answer "busy" and retries later. Unlike
+    `GiveBack`, this completes the message, so that the worker can accept another.
+    """
 
 
 async def acquire_turn(cell: Cell) -> None:
@@ -26,7 +28,8 @@ async def acquire_turn(cell: Cell) -> None:
     assert cell.lock is not None
     if cell.users > limits.CALLS_PER_ENTITY_MAX:
         raise BusyError(f"{limits.CALLS_PER_ENTITY_MAX} calls wait for this entity already")
-    waiting = cell.users - cell.shared_calls  # a shared call may be waiting for this very turn
+    # Do not count running read-only calls as waiting: one may be waiting for this turn.
+    waiting = cell.users - cell.shared_calls
     if waiting <= limits.CALLS_PER_SLOW_ENTITY_MAX:
         cell.slow = cell.slow and 2 * waiting > limits.CALLS_PER_SLOW_ENTITY_MAX
         await cell.lock.acquire()

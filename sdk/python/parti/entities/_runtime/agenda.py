@@ -22,9 +22,9 @@ from parti.entities.stores import Due, DueId, EntityFilter, EntityId, Page
 
 @dataclass(slots=True)
 class Cursor:
-    """The time from which to poll. Starting at 0 would rescan deleted rows every time."""
+    """The time from which to poll for due reminders and tells, so that polls skip deleted rows."""
 
-    next_ms: float = 0  # no unclaimed row is known to be earlier
+    next_ms: float = 0  # the earliest due time of a stored row that may not be queued yet
     polled_ms: int = 0  # when the last poll began
     full: bool = False  # the last poll left due rows in the store
 
@@ -32,7 +32,7 @@ class Cursor:
         self.next_ms = min(self.next_ms, max(0, at_ms))
 
     def resume_at(self, row: Due) -> None:
-        """Note that a poll had no room for this row or for later ones."""
+        """Make the next poll start at this row, which the last poll had no room to queue."""
         self.expect(row.at_ms)
         self.full = True
 
@@ -49,23 +49,24 @@ class Cursor:
 
 @dataclass(slots=True, eq=False)
 class Queue:
-    """The claimed rows of one entity, oldest first."""
+    """One entity's due reminders and tells that were loaded to be run, oldest first."""
 
     entity: EntityId
     rows: dict[str, Due] = field(default_factory=dict)  # by name
     counted: set[str] = field(default_factory=set)  # rows whose attempt is recorded in the store
-    size: int = 0  # includes rows that ran since `recount`, whose deletion may not be saved yet
+    # Number of rows, including those that ran since `recount` and may not be deleted yet.
+    size: int = 0
     size_bytes: int = 0
     running: bool = False  # the scheduler is sending messages to run the rows
 
     def recount(self) -> None:
-        """Stop counting the rows that have run."""
+        """Recompute the queue's size from the rows that have not run yet."""
         self.size = len(self.rows)
         self.size_bytes = sum(len(row.call) for row in self.rows.values())
 
 
 class Poll(NamedTuple):
-    """One query for due rows of a partition."""
+    """One query for a partition's due reminders and tells."""
 
     cursor: Cursor
     from_ms: int
@@ -74,30 +75,37 @@ class Poll(NamedTuple):
 
 
 class Room(NamedTuple):
-    """How much a partition may claim, given the load of its worker."""
+    """How many more due reminders and tells a partition may load, given its worker's load."""
 
     new_queues: int
     rows_per_queue: int
 
 
 class Agenda:
-    """The claimed rows of one partition, and when to poll for more."""
+    """A partition's due reminders and tells that are queued in memory, and when to poll for
+    more.
+    """
 
     def __init__(self) -> None:
         self.queues: dict[EntityId, Queue] = {}
         self._backlogs: dict[EntityId, Cursor] = {}
         self._cursor = Cursor()
-        self._changed: dict[DueId, int] = {}  # with the number of the last turn that changed it
+        # Rows that turns have changed, each with the number of the last turn that changed it.
+        self._changed: dict[DueId, int] = {}
         self._turns = self._saved_turns = 0
 
     def expect(self, at_ms: float) -> None:
-        """Note that the store may hold a row with this time."""
+        """Make sure that a poll happens at this due time, for which the store may hold a new
+        row.
+        """
         self._cursor.expect(at_ms)
         for cursor in self._backlogs.values():
             cursor.expect(at_ms)
 
     def changing(self, names: Iterable[DueId]) -> None:
-        """Unclaim the rows that a turn changes; `saved` follows for each such turn, in order."""
+        """Remove from the queues the reminders and tells that a turn changes. The caller must then
+        call `saved` once for each such turn, in order.
+        """
         self._turns += 1
         for name in names:
             if queue := self.queues.get(name[:2]):
@@ -123,7 +131,7 @@ class Agenda:
         return min((cursor.next_ms for _, cursor in self._with_room(room)), default=math.inf)
 
     def begin_polls(self, now_ms: int, room: Room) -> list[Poll]:
-        """Return the polls that are due; `claim` must follow for each page of each."""
+        """Return the store queries to run now. The caller must pass each result page to `claim`."""
         polls = []
         for entity, cursor in self._with_room(room):
             if cursor.next_ms > now_ms:
@@ -164,7 +172,7 @@ class Agenda:
         return [queue for queue in grown.values() if queue.rows and not queue.running]
 
     def _begin_backlogs(self, poll: Poll, room: Room, queues: Iterable[Queue]) -> None:
-        """Give each long queue its own cursor, which it keeps until it has run empty."""
+        """Poll each entity with many queued rows separately, until its queue is empty."""
         for queue in queues:
             if queue.size >= min(limits.BACKLOG_ROWS_MIN, room.rows_per_queue):
                 self._backlogs[queue.entity] = dataclasses.replace(poll.cursor)
@@ -178,7 +186,9 @@ class Agenda:
         return min(room.new_queues, limits.DUE_ENTITIES_PER_PARTITION_MAX - len(self.queues))
 
     def _with_room(self, room: Room) -> list[tuple[EntityId | None, Cursor]]:
-        """Return the cursors with enough room to justify a query; None marks the partition's."""
+        """Return the poll cursors whose queues have room for more rows; None stands for the whole
+        partition instead of one entity.
+        """
         found: list[tuple[EntityId | None, Cursor]] = [
             (entity, cursor)
             for entity, cursor in self._backlogs.items()

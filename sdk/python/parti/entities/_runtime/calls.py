@@ -58,7 +58,8 @@ class Calls:
     scheduler: Scheduler
     has_lease: Callable[[], bool]
     _shared_count: int = 0
-    _refused: dict[DueId, str] = field(default_factory=dict)  # why the store refused its turn
+    # For each reminder or tell whose result the store rejected, the reason for the rejection.
+    _refused: dict[DueId, str] = field(default_factory=dict)
 
     async def handle(self, message: Message) -> bytes:
         packed = wire.is_packed(message.payload)
@@ -88,7 +89,8 @@ class Calls:
         call, key = wire.read_call(message.payload), wire.entity_key(message.key)
         if call.due is not None or call.bell_ms is not None:
             return call, key, None
-        # A duplicate that waited in a frozen process may have outlived the original's receipt.
+        # Reject a call long past its deadline. It may be a duplicate that waited in a frozen
+        # process until the record of the first answer expired.
         if 0 < call.until_ms < time.time() * 1000 - limits.CLOCKS_APART_MS_MAX:
             raise ValueError("the call's deadline is long past: check the machines' clocks")
         kind, _, name = call.call.rpartition(".")
@@ -107,18 +109,23 @@ class Calls:
             raise ValueError(f"{of} has no method {name!r}, only {', '.join(kind.methods)}")
         return Target(kind, method, method.read(given, packed=packed))
 
-    # -- turns
+    # -- calls that change an entity's state (turns)
 
     async def _turn(
         self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
     ) -> bytes:
         name = b"" if call.id == "" else receipt_id(message.key, call)
-        # Hash now, as the turn may modify its arguments. Generated ids are never reused.
+        # Hash the arguments now, since the turn may modify them. The hash detects a reused call id,
+        # so it is not needed for ids that the SDK generated.
         digest = target.method.digest(target.arguments) if name and not call.generated else b""
         try:
-            await acquire_turn(cell)  # before loading, so that no later call overtakes this one
+            # Acquire the entity's lock before loading its state, so that no later call overtakes
+            # this one.
+            await acquire_turn(cell)
         except BusyError:
-            if first := cell.holding.receipts.answers.get(name):  # "busy" would deny that it ran
+            # If the call has already run, return its first answer; "busy" would claim that it had
+            # not.
+            if first := cell.holding.receipts.answers.get(name):
                 self._check_arguments(cell, call, name, digest)
                 return await self._repeated(cell, first, packed=packed)
             raise
@@ -199,7 +206,8 @@ class Calls:
 
     async def _due(self, message: Message, cell: Cell) -> bytes:
         runner = DueRunner(self.common, self.committer, self._run_due, message, cell)
-        # A refused row is still in the store and is claimed again at once; it is postponed then.
+        # A reminder or tell whose result the store rejected stays stored and is loaded again at
+        # once. Remember the reason, so that its next run postpones it.
         for row, why in await runner.run():
             if len(self._refused) >= limits.DUE_ENTITIES_MAX:
                 self._refused.clear()
@@ -280,7 +288,8 @@ class Calls:
         try:
             async with limit:
                 return await self.turns.shared(cell, state, *target, shared, packed=packed)
-        except (TimeoutError, asyncio.CancelledError):  # `within` explains the second
+        # A timeout may also surface as CancelledError before Python 3.13.
+        except (TimeoutError, asyncio.CancelledError):
             if not limit.expired():
                 raise
             return answer(packed=packed, unknown=f"a move or its deadline interrupted {call.call}")

@@ -20,7 +20,9 @@ from parti.entities.stores import StoreRefusedError, Write
 
 
 class Committer:
-    """Saves effects. Each belongs to a waiting message, so the worker's credits bound the queue."""
+    """Saves the writes of finished turns in batches. Each queued write belongs to an unanswered
+    message, so the worker's message limit bounds the queue.
+    """
 
     def __init__(
         self, common: Common, holdings: Holdings, on_saved: Callable[[Effect], None]
@@ -93,7 +95,9 @@ class Committer:
             except StoreUnavailableError as error:
                 if isinstance(error.__cause__, StoreRefusedError):
                     if otherwise is Outcome.UNKNOWN:
-                        break  # the first attempt may still arrive, so its tokens cannot be reused
+                        # Do not retry with the same fence tokens: the first attempt may still reach
+                        # the store.
+                        break
                     raise error.__cause__ from None
                 self.failure, otherwise = str(error), Outcome.UNKNOWN
                 await asyncio.sleep(limits.STORE_PAUSE_S)

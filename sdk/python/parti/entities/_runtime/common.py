@@ -24,16 +24,16 @@ R = TypeVar("R")
 class EntityCounts:
     """An entity worker's counters since its creation, and its current memory use."""
 
-    turns: int = 0  # that were saved
+    turns: int = 0  # turns that were saved
     commits: int = 0
-    repeats: int = 0  # calls that were answered from a receipt
+    repeats: int = 0  # retried calls that got the remembered first answer
     busy: int = 0  # calls that reached a limit and were answered "busy"
     due_failures: int = 0  # reminders and tells that raised or repeatedly did not finish
     store_failures: int = 0
     fenced: int = 0  # writes that the store rejected for a stale fence or revision
-    awake: int = 0  # entities in memory now
-    receipt_bytes: int = 0  # in memory now
-    reused_ids: int = 0  # repeats whose arguments differed from those of the first call
+    awake: int = 0  # entities that are in memory now
+    receipt_bytes: int = 0  # size of the remembered answers that are in memory now
+    reused_ids: int = 0  # calls that reused an id with different arguments
 
 
 class StoreUnavailableError(Exception):

@@ -22,7 +22,8 @@ class DatabaseCheck:
     def __init__(
         self, common: Common, address: Callable[[], str], cluster_id: Callable[[], str]
     ) -> None:
-        self.unconfirmed = False  # at the last check, the cluster did not name this database
+        # Whether the last check found that the cluster had not recorded this database's id.
+        self.unconfirmed = False
         self._common = common
         self._address = address
         self._cluster_id = cluster_id
@@ -33,7 +34,7 @@ class DatabaseCheck:
         With `record`, a cluster that has no record yet gets this database's id.
         """
         identify = getattr(self._common.store, "identity", None)
-        if identify is None:  # an application's own store need not have one
+        if identify is None:  # A store written by the application need not implement `identity`.
             return ""
         own = await identify(self._cluster_id())
         async with Client(self._address()) as client:
@@ -55,5 +56,5 @@ class DatabaseCheck:
         except PartiError as error:
             if error.reason is not Reason.STORE_FULL:
                 raise
-            # Entities do not otherwise depend on space in the key-value store.
+            # Only warn: entities must keep working when the cluster's key-value store is full.
             self._common.warn("identity", f"cannot record the database's id in {KEY}: {error}")

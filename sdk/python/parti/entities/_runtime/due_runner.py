@@ -31,7 +31,7 @@ RunRow = Callable[[Message, Cell, Due], Coroutine[Any, Any, Effect]]
 
 @dataclass
 class DueRunner:
-    """Handles one message of the scheduler."""
+    """Runs one entity's due reminders and tells when the scheduler's message for it arrives."""
 
     common: Common
     committer: Committer
@@ -84,7 +84,9 @@ class DueRunner:
         queue.counted.update(row.name for row in rows)
 
     async def _run_again(self, row: Due, plan: Plan) -> Effect:
-        """Run a row with unfinished attempts, after saving when to retry if this one is fatal."""
+        """Retry a reminder or tell whose earlier attempt never finished. Its next retry time is
+        saved first, in case this attempt kills the worker.
+        """
         doublings = 2 * min(plan.attempts - 1, limits.CRASH_RETRY_QUADRUPLINGS)
         delay_ms = round((limits.CRASH_RETRY_MS << doublings) * random.uniform(1, 2))  # noqa: S311
         if plan.attempts > 1:
@@ -101,11 +103,12 @@ class DueRunner:
         try:
             return await self.run_row(self.message, self.cell, _with_attempts(row, plan, 0))
         except GiveBack:
-            await self._save([row])  # it did not begin, so it keeps its place
+            # The turn never began, so restore the row's original due time and order.
+            await self._save([row])
             raise
 
     async def _save(self, rows: list[Due]) -> None:
-        """Overwrite claimed rows in the store; raise GiveBack if that fails."""
+        """Overwrite queued reminders and tells in the store; raise GiveBack if that fails."""
         size_bytes = sum(len(row.call) + limits.ROW_BYTES for row in rows)
         effect = Effect(self.cell, attempts=rows, size_bytes=size_bytes)
         if await self.committer.add(effect) is not Outcome.SAVED:

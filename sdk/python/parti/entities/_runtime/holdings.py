@@ -40,7 +40,7 @@ class Holdings:
         self._unavailable: dict[int, str] = {}
 
     def of(self, partition: int) -> Holding:
-        """Return a partition's holding; raise GiveBack while it is not held."""
+        """Return this worker's record of a partition; raise GiveBack while it does not hold it."""
         holding = self.held.get(partition)
         if holding is None:
             raise GiveBack(self._unavailable.get(partition, ""), after=limits.GIVE_BACK_S)
@@ -100,7 +100,9 @@ class Holdings:
         taken = await self._takes.ask(fence)
         if fence.token not in taken.tokens:
             raise FencedError(_refusal(fence, taken, self._cluster_id()))
-        if self._database.unconfirmed:  # only now is it certain that no other cluster owns it
+        # Record the database's id only now, when it is certain that no other cluster owns the
+        # database.
+        if self._database.unconfirmed:
             await self._check_database(record=True)
         now_ms = common.now_ms()
         rows = await common.ask(common.store.receipts(fence, now_ms))
@@ -109,7 +111,9 @@ class Holdings:
             for number, row in enumerate(rows, 1):
                 holding.receipts.restore(row, holding.holds, now_ms)
                 if number % limits.BATCH_ITEMS_MAX == 0:
-                    await asyncio.sleep(0)  # millions of receipts would block the event loop
+                    # Yield to the event loop, which loading millions of remembered answers would
+                    # block.
+                    await asyncio.sleep(0)
         except BaseException:
             holding.receipts.forget(math.inf)
             raise

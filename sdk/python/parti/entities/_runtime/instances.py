@@ -88,7 +88,7 @@ def unlock(cell: Cell, entity: Any) -> None:
 
 
 def lock(entity: Any) -> None:
-    """Undo `unlock`. This also frees a temporary object before its turn is saved."""
+    """Forbid assignments to the entity's fields again, and release an object that is not kept."""
     set_writable(entity, False)
     TASK_OWNER.set(None)
 
@@ -99,7 +99,7 @@ def private_attributes(entity: object) -> dict[str, Any]:
 
 
 def refers_to_removed(kind: Kind, entity: object, removed: Iterable[Any]) -> bool:
-    """Return whether a private attribute holds part of `removed` that the fields no longer hold."""
+    """Return whether a private attribute still refers to an object removed from the fields."""
     current = reachable(vars(entity)[name] for name in kind.fields)
     stale = {x for x, value in reachable(removed).items() if x not in current and is_mutable(value)}
     return not stale.isdisjoint(reachable(private_attributes(entity).values()))
@@ -124,7 +124,9 @@ def _initialize(cell: Cell, kind: Kind, entity: Any) -> None:
 
 
 def _restore_saved_fields(cell: Cell, kind: Kind, entity: Any, given: dict[str, Any]) -> None:
-    """Undo what `__init__` did to saved fields. It runs at each waking, and would reset them."""
+    """Restore the saved field values after `__init__`, which runs on every load of the entity and
+    would otherwise reset them.
+    """
     attributes = vars(entity)
     for name, saved in kind.state.decode(cell.state).items():
         changed = attributes[name]

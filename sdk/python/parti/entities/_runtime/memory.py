@@ -25,11 +25,14 @@ class Memory:
         self._idle_ms = idle_ms
         self._awake_max = awake_max
         self._loads = Batcher(common, common.store.load)
-        self._idle: OrderedDict[Cell, int] = OrderedDict()  # with the time each became idle
+        # Idle entities, oldest first, each with the time at which it became idle.
+        self._idle: OrderedDict[Cell, int] = OrderedDict()
         self._idle_bytes = 0
 
     def enter(self, holding: Holding, name: EntityId) -> Cell:
-        """Return an entity's cell, loaded or not, and keep it in memory until `leave`."""
+        """Return an entity's in-memory record, loaded or not, and prevent its eviction until
+        `leave`.
+        """
         cell = holding.cells.get(name)
         if cell is None:
             cell = holding.cells[name] = Cell(holding, name)
@@ -41,7 +44,9 @@ class Memory:
         return cell
 
     def leave(self, cell: Cell) -> None:
-        """End a use that `enter` began, and evict entities above the limits."""
+        """Release an entity that `enter` returned, and evict idle entities above the memory
+        limits.
+        """
         cell.users -= 1
         if cell.users:
             return
@@ -61,7 +66,7 @@ class Memory:
         except StoreUnavailableError as error:
             raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
         if cell.state:
-            return  # another call was faster, and turns may have run since
+            return  # Another call loaded the state first, and turns may have changed it since.
         cell.revision = revision_to_check(saved)
         track_tasks()
         if saved is None:
@@ -97,7 +102,8 @@ class Memory:
 
 async def warn_of_unserved_kinds(store: Store, served: Collection[str]) -> None:
     """Log each kind with saved state that no class serves, as after a class was renamed."""
-    list_kinds = getattr(store, "kinds", None)  # optional in an application's own store
+    # A store written by the application need not implement `kinds`.
+    list_kinds = getattr(store, "kinds", None)
     if list_kinds is None:
         return
     try:

@@ -35,7 +35,9 @@ def arguments_id(name: bytes) -> bytes:
 
 
 class Receipts:
-    """Answers by receipt id. Each is kept at least until its expiry."""
+    """The answers of recent calls, kept at least until they expire, so that retries get the
+    same.
+    """
 
     def __init__(self, counts: EntityCounts) -> None:
         self.answers: dict[bytes, bytes] = {}

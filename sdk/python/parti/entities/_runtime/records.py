@@ -24,7 +24,9 @@ class Holding:
     fence: Fence
     buckets: int
     receipts: Receipts
-    taken_ms: int  # rows that were due before this time may have begun at an earlier owner
+    # When this worker took the partition. Reminders and tells that were due earlier may have been
+    # started by a previous owner.
+    taken_ms: int
     agenda: Agenda = field(default_factory=Agenda)
     cells: dict[EntityId, Cell] = field(default_factory=dict)
     dropped: bool = False
@@ -39,22 +41,26 @@ class Cell:
 
     holding: Holding
     id: EntityId
-    state: bytes = b""  # after the last turn, saved or not; empty until it is loaded
+    # The encoded state after the last turn, whether saved or not; empty until it is loaded.
+    state: bytes = b""
     unknown: bytes = b""  # saved fields that this code does not have
     in_store: bool = False  # the store has, or is about to get, exactly this state
     is_new: bool = False  # it has no row in the store, or its row is about to be deleted
-    instance: Any = None  # only if it has attributes that are not saved
-    tasks: dict[asyncio.Task[Any], Any] | None = None  # with the object that started each
-    unsaved: Effect | None = None  # the latest effect, until it is saved
-    revision: bytes | None = None  # of the loaded state, until a commit checks it
+    # The entity's Python object, kept between turns only if it has unsaved attributes.
+    instance: Any = None
+    # The entity's background tasks, each with the object that started it.
+    tasks: dict[asyncio.Task[Any], Any] | None = None
+    unsaved: Effect | None = None  # the writes of the latest turn, until they are saved
+    # The stored revision of the loaded state, kept until a commit has verified it.
+    revision: bytes | None = None
     users: int = 0
-    shared_calls: int = 0  # that are running their method
+    shared_calls: int = 0  # number of read-only calls that are running
     slow: bool = False  # a call recently gave up waiting for the lock
-    lock: asyncio.Lock | None = None  # while it has users
+    lock: asyncio.Lock | None = None  # serializes turns; exists only while calls use the entity
 
 
 class Outcome(enum.Enum):
-    """The result of trying to save an effect."""
+    """The result of trying to save a turn's writes."""
 
     SAVED = enum.auto()
     NOT_SAVED = enum.auto()
@@ -64,13 +70,15 @@ class Outcome(enum.Enum):
 
 @dataclass(slots=True, eq=False)
 class Effect:
-    """All that one turn writes."""
+    """Everything that one turn writes to the store, saved atomically."""
 
     cell: Cell
     states: dict[EntityId, Saved | None] = field(default_factory=dict)
     due: dict[DueId, Due | None] = field(default_factory=dict)
-    attempts: list[Due] = field(default_factory=list)  # rows that are rewritten but stay claimed
-    revision: bytes | None = None  # of the loaded state, if this is the first effect based on it
+    # Reminders and tells whose attempt count is saved while they stay queued in memory.
+    attempts: list[Due] = field(default_factory=list)
+    # The stored revision of the loaded state, set on the first write that is based on it.
+    revision: bytes | None = None
     receipts: Sequence[Receipt] = ()
     size_bytes: int = 0
     why: str = ""  # the reason, if it was not saved

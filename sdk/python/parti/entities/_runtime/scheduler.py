@@ -34,7 +34,8 @@ class Scheduler:
         self._running: set[Queue] = set()
         self._sleeps_until_ms = math.inf
         self._hints_in_flight = 0
-        self._hints: dict[tuple[int, int], Due] = {}  # the earliest new row of other partitions
+        # The earliest new reminder or tell for each partition whose owner must be notified.
+        self._hints: dict[tuple[int, int], Due] = {}
 
     def expect(self, holding: Holding, at_ms: float) -> None:
         """Note that the store has a new row with this time for a partition of this worker."""
@@ -43,7 +44,9 @@ class Scheduler:
             self._wake.set()
 
     def rescan(self) -> None:
-        """Poll all partitions from the start, to find rows whose hint was lost."""
+        """Poll all partitions from the start, to find reminders and tells whose notification was
+        lost.
+        """
         for holding in self._held.values():
             holding.agenda.expect(0)
         self._wake.set()
@@ -91,7 +94,9 @@ class Scheduler:
                     await self._wake.wait()
 
     def _room(self) -> Room:
-        """Return the room of the whole worker; none for new queues until it justifies a query."""
+        """Return how many more due rows the worker may load. Further entities are admitted only
+        when enough fit to justify a query.
+        """
         free = limits.DUE_ENTITIES_MAX - len(self._running)
         claimed_bytes = sum(queue.size_bytes for queue in self._running)
         return Room(
@@ -120,7 +125,9 @@ class Scheduler:
                 self._common.spawn(self._drain(holding, queue))
 
     async def _read(self, windows: Sequence[FilteredWindow], now_ms: int) -> list[Page]:
-        """Return a filtered page for each window, also from a store that ignores filters."""
+        """Query the store for due rows, and apply each query's entity filter in case the store did
+        not.
+        """
         common, filtered = self._common, []
         pages = await common.ask(common.store.due(windows, now_ms))
         for window, first in zip(windows, pages, strict=True):
@@ -163,12 +170,15 @@ class Scheduler:
         self._hints_in_flight -= 1
 
     async def _send_call(self, key: str, call: Call, timeout_s: float) -> None:
-        with contextlib.suppress(PartiError):  # the rows are still in the store
+        # A failed send loses nothing, because the reminders and tells are still in the store.
+        with contextlib.suppress(PartiError):
             await self._send(key=key, payload=pack(call), idempotent=True, timeout=timeout_s)
 
 
 def _buckets(holding: Holding) -> range:
-    """Return the buckets with keys of a partition: one, unless the database was adopted."""
+    """Return the store's hash buckets that hold a partition's keys. There is only one, unless the
+    database was adopted from another cluster.
+    """
     step = math.gcd(holding.fence.modulus, holding.buckets)
     return range(holding.fence.partition % step, holding.buckets, step)
 

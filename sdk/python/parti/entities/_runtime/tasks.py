@@ -32,12 +32,14 @@ class _Factory:
     def create_task(self, loop: asyncio.AbstractEventLoop, work: Any, **more: Any) -> Any:
         context = more.get("context")
         owner = TASK_OWNER.get() if context is None else context.get(TASK_OWNER)
-        if owner is None and self._is_default:  # the worker starts such a task for most calls
+        # Fast path for tasks that belong to no entity; the worker starts one for most calls.
+        if owner is None and self._is_default:
             return asyncio.Task(work, loop=loop, **more)
         if owner is None:
             return self._create(loop, work, **more)
         if not _is_application_code(work, type(owner.entity)):
-            token = TASK_OWNER.set(None)  # the task copies the current context
+            # Clear the owning entity first, because the new task copies the current context.
+            token = TASK_OWNER.set(None)
             try:
                 return self._create(loop, work, **more)
             finally:

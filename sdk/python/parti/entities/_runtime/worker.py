@@ -81,7 +81,9 @@ class EntityWorker(Worker):
             scheduler,
             self._has_lease,
         )
-        self._clients: dict[int, Client] | None = {}  # by call depth; None once stopped
+        # The clients for nested entity calls, one per nesting depth; None once the worker has
+        # stopped.
+        self._clients: dict[int, Client] | None = {}
         self._kinds_checked = False
         self._bug: BaseException | None = None
         super().__init__(
@@ -123,7 +125,8 @@ class EntityWorker(Worker):
         try:
             await super()._serve()
         finally:
-            await self._ownership.wait_released(CLOSE_MS_MAX / 1000)  # handlers use the store
+            # Wait for running handlers before closing the store, which they still use.
+            await self._ownership.wait_released(CLOSE_MS_MAX / 1000)
             await self._common.close()
             clients, self._clients = self._clients or {}, None
             for client in clients.values():

@@ -33,11 +33,12 @@ class Fence(NamedTuple):
 
 
 class Taken(NamedTuple):
-    """The outcome of `Store.take`."""
+    """The result of claiming partitions in the database with `Store.take`."""
 
-    cluster_id: str  # of the cluster that owns the database
-    buckets: int  # the modulus of the first fence ever; it never changes
-    tokens: frozenset[int]  # of the fences that were set
+    cluster_id: str  # the id of the cluster that owns the database
+    # The number of hash buckets: the partition count at the database's first use. It never changes.
+    buckets: int
+    tokens: frozenset[int]  # the tokens of the partition fences that were set successfully
 
 
 class Saved(NamedTuple):
@@ -56,7 +57,8 @@ def revision_of(saved: Saved | None) -> bytes:
 
 
 class _Verbatim(Saved):
-    revision: bytes | None = None  # `_replace` does not copy it
+    # The revision of the stored state. A modified copy made with `_replace` does not have it.
+    revision: bytes | None = None
 
 
 def verbatim(version: int, data: bytes) -> Saved:
@@ -94,9 +96,11 @@ class Write:
     fence: Fence
     states: dict[EntityId, Saved | None] = field(default_factory=dict)
     due: dict[DueId, Due | None] = field(default_factory=dict)
-    receipts: bytes = b""  # one new row, unless empty
+    # The encoded answers to remember for retries, stored as one new row unless empty.
+    receipts: bytes = b""
     receipts_until_ms: int = 0
-    # `revision_of` each state that was loaded for this write, to be compared with the stored one.
+    # The revision of each state on which this write is based. The store rejects the write if a
+    # stored revision differs.
     revisions: dict[EntityId, bytes] = field(default_factory=dict)
 
 
@@ -132,7 +136,7 @@ def filter_of(window: Window) -> EntityFilter:
 
 
 class Page(NamedTuple):
-    """The due rows of a window."""
+    """The due reminders and tells that one query returned."""
 
     rows: list[Due]  # at most `rows_max`, ordered by time and name
     later_ms: int | None  # the time of the first row that is not due yet
@@ -174,7 +178,7 @@ class Store(Protocol):
         ...
 
     async def due(self, windows: Sequence[Window], now_ms: int) -> list[Page]:
-        """Return a page for each window."""
+        """Return the due reminders and tells for each query, as one page per query."""
         ...
 
     async def prune(self, before_ms: int) -> None:

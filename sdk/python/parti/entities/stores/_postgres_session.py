@@ -42,7 +42,7 @@ class Session:
 
     def __init__(self, connection: Any) -> None:
         self.connection = connection
-        self._schema = ""  # quoted
+        self._schema = ""  # the schema's name, quoted for SQL
         self._pooled = True
         self._prepared: dict[str, Any] = {}
 
@@ -53,7 +53,7 @@ class Session:
             return cls(await asyncpg.connect(url, **target.arguments | {"statement_cache_size": 0}))
         except OSError:
             raise  # a certificate error is also a ValueError
-        except ValueError:  # its text may quote part of the password
+        except ValueError:  # Hide the original error, whose text may quote part of the password.
             raise ValueError(UNREADABLE) from None
 
     async def open(self, search_path: str | None, cluster_id: str | None) -> None:

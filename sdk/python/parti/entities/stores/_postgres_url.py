@@ -29,7 +29,8 @@ _IGNORED: Final = re.compile(
     r"keepalives\w*|tcp_user_timeout|fallback_application_name|load_balance_hosts|sslcompression"
     r"|sslsni|pgbouncer|supa|connection_limit|pool_\w+|(prepared_)?statement_cache_size"
 )
-# Options that asyncpg lacks, with the values that describe what it does anyway.
+# URL options that asyncpg does not support, each with the values that match asyncpg's behavior and
+# can therefore be accepted.
 _ONLY_SUPPORTED: Final[dict[str, tuple[str, ...]]] = {
     "channel_binding": ("disable", "prefer"),
     "gssencmode": ("disable", "prefer"),
@@ -40,10 +41,10 @@ _ONLY_SUPPORTED: Final[dict[str, tuple[str, ...]]] = {
 
 
 class Target(NamedTuple):
-    """Where and how to connect."""
+    """The URLs and arguments with which to connect to PostgreSQL."""
 
-    urls: list[str]  # one for each host
-    arguments: dict[str, Any]  # for `asyncpg.connect`
+    urls: list[str]  # one URL for each host
+    arguments: dict[str, Any]  # keyword arguments for `asyncpg.connect`
     search_path: str | None
 
 
@@ -55,7 +56,7 @@ def parse_url(url: str, arguments: dict[str, Any]) -> Target:
     try:
         parts = urlsplit(url)
         pairs = parse_qsl(parts.query, strict_parsing=True)
-    except ValueError:  # its text may quote part of the password
+    except ValueError:  # Hide the original error, whose text may quote part of the password.
         raise ValueError(UNREADABLE) from None
     options = _supported_options(pairs)
     search_path = _pop_search_path(options)
@@ -87,7 +88,8 @@ def _supported_options(pairs: list[tuple[str, str]]) -> dict[str, str]:
                 _check_same_mode(value, dict(pairs)["sslmode"])
         if name in _ONLY_SUPPORTED:
             _check_supported(name, value)
-        elif name == "host" and name in options:  # SQLAlchemy repeats it for several hosts
+        # SQLAlchemy's URLs repeat the `host` option to list several hosts.
+        elif name == "host" and name in options:
             options[name] += f",{value}"
         elif not _IGNORED.fullmatch(name):
             options[name] = value
@@ -161,7 +163,8 @@ def _tls_arguments(options: dict[str, str]) -> dict[str, Any]:
 
 def _system_context(options: dict[str, str], mode: str) -> ssl.SSLContext:
     """Return a context that verifies the server against the system's root certificates."""
-    if mode not in {"", "verify-full"}:  # any holder of a public certificate would pass
+    # With system roots, a weaker mode would accept any server that has a public certificate.
+    if mode not in {"", "verify-full"}:
         raise ValueError(f"sslrootcert=system needs sslmode=verify-full, not sslmode={mode}")
     for name in ("sslcrl", "ssl_min_protocol_version", "ssl_max_protocol_version"):
         if name in options:

@@ -12,7 +12,8 @@ def store_at(url: str | os.PathLike[str]) -> Store:
     """Return the store for `postgresql://...`, `sqlite:///file.db` or the `Path` of such a file."""
     text = bare(url) if isinstance(url, str) else f"sqlite:///{os.fspath(url)}"
     scheme, _, rest = text.partition("://")
-    database = scheme.lower().partition("+")[0]  # SQLAlchemy's URLs name a driver
+    # Drop the driver name from SQLAlchemy's schemes, such as `postgresql+asyncpg`.
+    database = scheme.lower().partition("+")[0]
     if database in {"postgresql", "postgres"}:
         from parti.entities.stores.postgres import PostgresStore  # noqa: PLC0415 - an extra
 
@@ -20,7 +21,8 @@ def store_at(url: str | os.PathLike[str]) -> Store:
     if database == "sqlite":
         from parti.entities.stores.sqlite import SqliteStore  # noqa: PLC0415 - sqlite3 is optional
 
-        if isinstance(url, str) and "?" in rest:  # options would become part of the file name
+        # Reject URL options, which would otherwise become part of the file name.
+        if isinstance(url, str) and "?" in rest:
             raise ValueError("the URL of SQLite takes no options: remove ? and what follows")
         return SqliteStore(rest.removeprefix("/"))
     # The URL may contain a password, so the error does not quote it.

@@ -291,7 +291,7 @@ def _page(database: sqlite3.Connection, window: Window, now_ms: int) -> Page:
     entities = skipped if only is None else [only]
     names = {f"e{number}": text for number, text in enumerate(chain(*entities))}
     pairs = ",".join(f"(:e{number}, :e{number + 1})" for number in range(0, len(names), 2))
-    # The plus signs keep SQLite on the index by time.
+    # The unary plus signs stop SQLite from choosing the index by key over the index by due time.
     condition = pairs and f"AND (+kind, +key) {'IN' if only else 'NOT IN'} (VALUES {pairs})"
     rows = [Due(*row) for row in database.execute(_DUE.format(condition), until_now | names)]
     later = [Due(*row) for row in database.execute(_DUE.format(""), next_one)]

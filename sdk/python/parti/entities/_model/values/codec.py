@@ -40,7 +40,7 @@ def warn_once(text: str) -> None:
 
 
 class Codec(Reader):
-    """The codec of one field, parameter or result. `title` names it in errors."""
+    """Encodes and decodes one field, parameter or result. `title` names it in error messages."""
 
     def __init__(self, hint: Any, title: str) -> None:
         super().__init__(hint)
@@ -48,7 +48,9 @@ class Codec(Reader):
         self._is_ordinary = check_of([hint]) if self.is_native else None
 
     def exact_form(self, value: Any) -> bytes:
-        """Return the exact form of a value, after checking that it reads back the same."""
+        """Return a type-preserving encoding of a value, after checking that it decodes to the
+        same.
+        """
         data = pack(exact.Writer().write(value, mentioned(self.hint)))
         comparison = Comparison()
         if not comparison.same([value], [self.read_exact(data)]) or comparison.aliased:
@@ -59,7 +61,7 @@ class Codec(Reader):
         return data
 
     def read_exact(self, data: bytes, *, as_dicts: bool = False) -> Any:
-        """Decode an exact form."""
+        """Decode a value from the type-preserving encoding that `exact_form` returned."""
         return exact.read(unpack(data), mentioned(self.hint), as_dicts=as_dicts)
 
     def send(self, value: Any, *, checked: bool) -> tuple[bytes, bytes]:

@@ -26,7 +26,9 @@ _flat: Final = chain.from_iterable
 
 
 class Comparison:
-    """Compares values once. `fields_set` also compares which fields of pydantic models were set."""
+    """One deep comparison of values with their decoded copies. With `fields_set`, it also compares
+    which fields of pydantic models were set explicitly.
+    """
 
     __slots__ = ("_copies", "_fields_set", "_repeats", "aliased")
 

@@ -22,7 +22,7 @@ from parti.entities._model.values.plain import pack, unpack
 
 
 class Conformer:
-    """Converts values, and copies each mutable object that it meets for the second time."""
+    """Converts values to their annotated types, and copies mutable objects that occur twice."""
 
     def __init__(self, *, may_drop: bool = False) -> None:
         self.converted = ""  # describes a conversion whose result is not equal to the original
@@ -49,10 +49,12 @@ class Conformer:
     def _converted(self, value: Any, hint: Any) -> Any:
         plain = unpack(pack(value))
         if isinstance(value, list | tuple | set | frozenset | deque):
-            result = build(list(value), hint, saved=True)  # the items keep their types
+            # Convert only the container's type; its items keep their types.
+            result = build(list(value), hint, saved=True)
         else:
             result = build(plain, hint)
-        may_drop = self._may_drop or isinstance(result, set | frozenset)  # duplicates
+        # Converting to a set may drop duplicate items, which is not an error.
+        may_drop = self._may_drop or isinstance(result, set | frozenset)
         if not may_drop and (lost := unknown.paths(plain, unpack(pack(result)))):
             raise ValidationError(f"`{type(result).__name__}` has no place for `{lost[0]}`")
         if result != value:
@@ -105,5 +107,7 @@ def _matching(value: object, hint: Any) -> Option | None:
     """Return the member of the annotation of which the value is an instance, if there is one."""
     matches = [option for option in options(hint) if isinstance(value, option.cls)]
     if len(matches) > 1 and not all(records.fields(option.cls) for option in matches):
-        return Option(object, (), Any)  # as in `list[int] | list[str]`: convert nothing inside
+        # Several union members match, as in `list[int] | list[str]`, so leave the items
+        # unconverted.
+        return Option(object, (), Any)
     return matches[0] if matches else None

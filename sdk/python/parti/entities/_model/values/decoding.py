@@ -1,4 +1,4 @@
-"""Decoding of the plain form according to an annotation.
+"""Decoding of MessagePack and JSON values according to a type annotation.
 
 msgspec does nearly all of it. `build` covers the rest: annotations that msgspec does not support,
 such as `Counter` and unions of dataclasses, and saved records that their validators would change.
@@ -104,7 +104,8 @@ def _distance(raw: Any, option: Option) -> int:
 def _build_as(raw: Any, option: Option, *, saved: bool) -> Any:
     cls = option.cls
     if isinstance(raw, cls) and type(raw) not in SCALARS and type(raw) not in CONTAINERS:
-        return raw  # `upgrade` may return finished values
+        # The value needs no decoding: an entity's `upgrade` may return already constructed objects.
+        return raw
     if records.fields(cls) is not None:
         return _record(raw, option, saved=saved)
     if issubclass(cls, Mapping) and isinstance(raw, dict):
@@ -138,7 +139,7 @@ def _mapping(raw: dict[Any, Any], option: Option, *, saved: bool) -> Any:
 
 
 def _key(key: Any, hint: Any) -> Any:
-    """Decode a key of a mapping. In JSON, also numbers are strings there."""
+    """Decode a mapping's key to its annotated type. JSON stores even numeric keys as strings."""
     try:
         return build(key, hint)
     except ValidationError:
@@ -204,7 +205,8 @@ def _restore(record: Any, saved: dict[str, Any], hints: dict[str, Any]) -> None:
     declared, encoded = records.fields(type(record)) or {}, unpack(pack(record))
     for name, raw in saved.items():
         if isinstance(encoded, dict) and encoded.get(declared[name].key, records.MISSING) != raw:
-            # If it does not fit the annotation, a validator has migrated it: keep that result.
+            # If the saved value does not fit the field's annotation, a validator has migrated it,
+            # so keep the validator's result.
             with contextlib.suppress(ValidationError, TypeError, ValueError):
                 records.assign(record, name, _field(type(record), raw, hints[name]))
 

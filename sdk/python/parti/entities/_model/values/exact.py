@@ -48,14 +48,14 @@ class UnknownClassError(TypeError):
 
 
 class Writer:
-    """Writes the exact form of one value; raises TypeError for a type that it does not support."""
+    """Encodes one value together with its exact types; raises TypeError for an unsupported type."""
 
     def __init__(self) -> None:
         self._seen: dict[int, object] = {}
         self._undeclared = False
 
     def write(self, value: Any, scope: Scope) -> Any:
-        """Return the tree for a value."""
+        """Return a serializable tree that describes the value and the types of all its parts."""
         cls = type(value)
         if cls in SCALARS:
             return value
@@ -106,7 +106,9 @@ class Writer:
         return node
 
     def _factory(self, factory: Any, scope: Scope) -> Any:
-        """Return the name of a built-in factory, or a list with the constant that it returns."""
+        """Encode a defaultdict's factory: a built-in's name, or a list with the constant it
+        returns.
+        """
         if factory in _FACTORIES.values():
             return factory.__name__
         if getattr(factory, "__closure__", None) or not same(factory(), factory()):
@@ -124,7 +126,9 @@ class Writer:
             try:
                 node["x"] = node.get("x", {}) | {name: self.write(held[name], scope)}
             except TypeError:
-                node["h"] = True  # the caller checks that the hook does recreate it
+                # Mark the record so that decoding runs its post-init hook to recreate the omitted
+                # attributes. The caller verifies the result.
+                node["h"] = True
         self._undeclared = outer
         if records.is_model(cls):
             node["s"] = sorted(record.model_fields_set)
@@ -132,7 +136,9 @@ class Writer:
 
 
 def read(node: Any, scope: Scope, *, as_dicts: bool = False) -> Any:
-    """Return the value of a tree. With `as_dicts`, records of the annotated class become dicts."""
+    """Rebuild a value from the tree that `Writer.write` returned. With `as_dicts`, instances of the
+    annotated class become dicts.
+    """
     inner = functools.partial(read, scope=scope, as_dicts=as_dicts)
     if isinstance(node, list):
         return [*map(inner, node)]

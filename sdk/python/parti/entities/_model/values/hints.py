@@ -15,7 +15,7 @@ _WRAPPERS: Final = (typing.Annotated, typing.Final, typing.Required, typing.NotR
 
 
 class Option(NamedTuple):
-    """One member of a union, or the whole annotation if it is not a union."""
+    """One type that an annotation accepts: a member of a union, or else the whole annotation."""
 
     cls: Any  # `object` if every value is accepted
     args: tuple[Any, ...]

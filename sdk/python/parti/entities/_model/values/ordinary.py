@@ -21,11 +21,12 @@ from parti.entities._model.values import records
 from parti.entities._model.values.compare import SCALARS
 from parti.entities._model.values.hints import Option, options
 
-# Checks a column of values, and appends the mutable ones to the list, for the detection of aliases.
+# A function that checks whether all given values have the annotated type. It appends the mutable
+# ones to the list, so that the caller can detect objects that occur twice.
 Check = Callable[[Iterable[Any], list[Any]], bool]
 
 _LEAVES: Final = frozenset({*SCALARS, Decimal, UUID, date, timedelta})
-_DEPTH_MAX: Final = 8  # ends recursive annotations
+_DEPTH_MAX: Final = 8  # nesting limit, which stops the expansion of recursive annotations
 _CLOCK: Final = attrgetter("tzinfo", "fold")
 _flat: Final = chain.from_iterable
 

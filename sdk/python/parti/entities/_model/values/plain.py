@@ -1,4 +1,4 @@
-"""The plain form of values, as MessagePack and as JSON."""
+"""Ordinary encoding of values as MessagePack and as JSON, without extra type information."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import msgspec
 
 def to_builtin(value: Any) -> Any:
     """Convert a value that msgspec cannot encode; raise TypeError for unsupported types."""
-    if hasattr(value, "model_dump"):  # pydantic
+    if hasattr(value, "model_dump"):  # the value is a pydantic model
         return value.model_dump(mode="json", by_alias=True, round_trip=True)
     if isinstance(value, deque):
         return list(value)

@@ -16,10 +16,10 @@ EXTRA: Final = "__pydantic_extra__"
 
 
 class Field(NamedTuple):
-    """A declared field of a record."""
+    """A declared field of a dataclass, attrs class, msgspec struct or pydantic model."""
 
     hint: Any
-    key: str  # its name in the plain form
+    key: str  # the field's name in encoded data
 
 
 @per_class
@@ -112,7 +112,8 @@ def create(cls: Any, values: dict[str, Any]) -> Any:
 def run_post_init(record: Any) -> None:
     """Run the hook with which a record sets up attributes that are not fields."""
     if is_model(type(record)):
-        object.__setattr__(record, "__pydantic_private__", None)  # otherwise defaults are not set
+        # Reset pydantic's private attributes; otherwise its hook does not set their defaults.
+        object.__setattr__(record, "__pydantic_private__", None)
         record.model_post_init(None)
     for name in ("__post_init__", "__attrs_post_init__"):
         if hasattr(record, name):

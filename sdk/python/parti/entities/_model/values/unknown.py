@@ -38,7 +38,9 @@ def paths(stored: Any, known: Any) -> list[str]:
 
 
 def merged(stored: Any, known: Any, changed: Any) -> Any:
-    """Return `changed`, a modified `known`, with the unknown data of the parts that remain."""
+    """Return the modified value `changed`, plus the saved data that this code does not know and
+    whose enclosing parts still exist.
+    """
     if type(changed) is not type(known) or not paths(stored, known):
         return changed
     if isinstance(known, dict):
@@ -60,7 +62,9 @@ def merged(stored: Any, known: Any, changed: Any) -> Any:
 
 
 def _is_name(key: Any) -> bool:
-    """Return whether a key can name a field. Others differ only in form, as a frozenset does."""
+    """Return whether a dict key can be a field name. Other keys, such as frozensets, may be encoded
+    differently without being unknown data.
+    """
     return isinstance(key, str)
 
 
@@ -97,7 +101,8 @@ def _origins(stored: list[Any], known: list[Any], changed: list[Any]) -> list[in
     gone = [at for left in places.values() for at in left]
     if None not in origins or not any(paths(stored[at], known[at]) for at in gone):
         return origins
-    # Some items are gone and others are new: accept that only as an edit in place.
+    # Some list items were removed and others added. Treat them as edits of the same items only if
+    # they were edited in place.
     moved = any(origin not in (None, at) for at, origin in enumerate(origins))
     if moved or len(changed) < len(known) or not _edited_in_place(gone, known, changed):
         raise AmbiguousChangeError
@@ -105,7 +110,7 @@ def _origins(stored: list[Any], known: list[Any], changed: list[Any]) -> list[in
 
 
 def _edited_in_place(edited: list[int], known: list[Any], changed: list[Any]) -> bool:
-    """Return whether each edited item is more like its successor than like another new item."""
+    """Return whether each old list item resembles the new one at its index more than the others."""
     new = [*edited, *range(len(known), len(changed))]
     return all(
         _likeness(known[at], changed[at]) > _likeness(known[at], changed[other])
