@@ -58,7 +58,7 @@ class WriteCertificate(_Action):
 
     secret: str
     role: CertificateRole
-    signs: str  # digest of the signing CA's certificate, as in `SecretSeen`
+    signs: str  # The digest that identifies the CA that is to sign the new certificate.
     trusted: tuple[str, ...]  # digests of the CAs to put into ca.crt
     version: str  # resourceVersion of the observed Secret; "" if it must not exist
 
@@ -156,7 +156,8 @@ class SetIntent(_Action):
 
     member_id: int
     intent: Intent
-    expected_config_index: int = 0  # refused if the config index differs; 0: not checked
+    # The cluster rejects the change unless its configuration has this index; 0 skips the check.
+    expected_config_index: int = 0
 
     @property
     def destructive(self) -> bool:

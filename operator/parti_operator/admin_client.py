@@ -146,7 +146,9 @@ class GrpcSidecars:
                 address, "GetStatus", request, admin_pb2.Status, OBSERVE_TIMEOUT_MS, like=like
             )
         except SidecarError:
-            return None  # already counted; the observation continues without this sidecar
+            # The failure is already counted in the metrics; observe the cluster without this
+            # sidecar.
+            return None
 
     async def _view(self, address: str, status: admin_pb2.Status) -> ClusterView | None:
         request = admin_pb2.ListMembersRequest()

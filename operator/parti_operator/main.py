@@ -62,7 +62,7 @@ def _ensure_home() -> None:
     try:
         Path.home()
     except RuntimeError:
-        os.environ["HOME"] = "/"  # as container runtimes do
+        os.environ["HOME"] = "/"  # container runtimes use the same default
 
 
 async def _run(config: OperatorConfig, failpoints: Failpoints, environ: Mapping[str, str]) -> int:

@@ -75,8 +75,9 @@ class ClusterReading:
     ready_replicas: int
     partitions_unowned: int
     partitions_moving: int
-    last_success_s: float  # wall clock
-    last_backup_s: float | None = None  # wall clock; 0: never; None: the spec has no backups
+    last_success_s: float  # Unix time of the last successful reconciliation
+    # Unix time of the last backup; 0 if there has been none, None if the spec has no backups.
+    last_backup_s: float | None = None
     backup_due: bool | None = None
 
 
@@ -100,7 +101,7 @@ class Metrics:
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
         self.clusters: dict[ClusterKey, ClusterReading] = {}
-        self.catalog: list[Described] = []  # for docs/metrics.md
+        self.catalog: list[Described] = []  # descriptions of all metrics, for docs/metrics.md
         self._define_work()
         self._define_kubernetes()
         self._count_calls_from_zero()

@@ -22,7 +22,8 @@ FIELD_MANAGER: Final = "parti-operator"
 NAME_LENGTH_MAX: Final = 52
 
 CLUSTER_LABEL: Final = f"{GROUP}/cluster"
-# On claims, which may outlive their PartiCluster: the ID of the cluster whose data they hold.
+# The label on a volume claim with the ID of the cluster whose data it holds. A claim may outlive
+# its PartiCluster.
 CLUSTER_ID_LABEL: Final = f"{GROUP}/cluster-id"
 NAME_LABEL: Final = "app.kubernetes.io/name"
 INSTANCE_LABEL: Final = "app.kubernetes.io/instance"
@@ -37,8 +38,9 @@ CONFIG_HASH_ANNOTATION: Final = f"{GROUP}/config-hash"
 # On the StatefulSet: hashes of the spec fields that affect pods, and of the whole pod template.
 ASKED_HASH_ANNOTATION: Final = f"{GROUP}/asked-hash"
 TEMPLATE_HASH_ANNOTATION: Final = f"{GROUP}/template-hash"
-SIDECAR_IMAGE_ANNOTATION: Final = f"{GROUP}/sidecar-image"  # as requested, before admission
-# On the StatefulSet while the cluster holds a rollout slot for an operator upgrade.
+# The annotation with the sidecar image that the operator requested, before webhooks changed it.
+SIDECAR_IMAGE_ANNOTATION: Final = f"{GROUP}/sidecar-image"
+# The annotation that marks a StatefulSet while an operator upgrade may replace its pods.
 TURN_ANNOTATION: Final = f"{GROUP}/turn"
 # On the TLS mode ConfigMap: a copy of the mode that the operator wrote.
 TLS_MODE_ANNOTATION: Final = f"{GROUP}/tls-mode"
@@ -55,8 +57,10 @@ SEND_TO_ANNOTATION: Final = f"{GROUP}/send-to"
 MESH_ANNOTATION: Final = f"{GROUP}/mesh"
 MESHES: Final = ("istio", "linkerd")
 SENDER_LABEL: Final = f"{GROUP}/sender-of"
-BACKUP_LABEL: Final = f"{GROUP}/backup-of"  # on the Jobs and pods that save backups
-RESTORE_LABEL: Final = f"{GROUP}/restore"  # on a pod that mounts a backup: a hash of its location
+# The label on the Jobs and pods that save a cluster's backups.
+BACKUP_LABEL: Final = f"{GROUP}/backup-of"
+# The label on a pod that mounts a backup to restore; its value is a hash of the location.
+RESTORE_LABEL: Final = f"{GROUP}/restore"
 
 SIDECAR_CONTAINER: Final = "parti-sidecar"
 
@@ -77,7 +81,7 @@ DATA_VOLUME: Final = f"{VOLUME_PREFIX}data"
 CONFIG_VOLUME: Final = f"{VOLUME_PREFIX}config"
 TLS_VOLUME: Final = f"{VOLUME_PREFIX}tls"
 DATA_MOUNT: Final = "/var/lib/parti"
-# A subdirectory of the mount, because a new file system contains lost+found.
+# The sidecar stores its data in a subdirectory, because a new volume's root contains lost+found.
 DATA_DIRECTORY: Final = f"{DATA_MOUNT}/member"
 CONFIG_MOUNT: Final = "/etc/parti"
 CONFIG_FILE: Final = "sidecar.yaml"

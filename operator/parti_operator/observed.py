@@ -74,8 +74,9 @@ class StatefulSetSeen:
     resource_version: str
     replicas: int
     update_revision: str  # "" until the controller has processed the newest template
-    claim_size: str  # size in the immutable claim template; "" without one
-    claim_cluster_id: str = ""  # the cluster ID label in that template
+    # The storage size in the immutable volume claim template; "" if there is no template.
+    claim_size: str
+    claim_cluster_id: str = ""  # the cluster ID label in the volume claim template
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +86,7 @@ class PodProblem:
     reason: str  # Unschedulable, ImagePullBackOff, CrashLoopBackOff, ...
     message: str = ""
     container: str = ""  # "" if it concerns the whole pod
-    since: str = ""  # start time; set only for problems that may resolve themselves
+    since: str = ""  # When the problem began; set only for problems that may resolve themselves.
 
     def __str__(self) -> str:
         return ": ".join(part for part in (self.container, self.reason, self.message) if part)
@@ -120,7 +121,9 @@ class ClaimSeen:
     ordinal: int
     cluster_id: str  # from its label: the cluster whose data it holds; "" if unlabelled
     size: str  # the requested size
-    node: str = ""  # the selected-node annotation; in a live read, the node it is tied to
+    # The node in the claim's selected-node annotation, or after verification with the API server,
+    # the node to which its volume is tied.
+    node: str = ""
     volume: str = ""  # name of the PersistentVolume; "" until there is one
     bound: bool = True  # Kubernetes refuses to resize an unbound claim
     deleting: bool = False
@@ -160,13 +163,13 @@ class SecretSeen:
     name: str
     version: str = ""  # resourceVersion; "" if the Secret does not exist
     problem: str = ""  # why it is unusable; "" if it is usable
-    taken: bool = False  # it is not controlled by this PartiCluster
+    taken: bool = False  # a Secret of this name exists, but this PartiCluster does not control it
     readable: bool = True
     certificate: str = ""  # digest of tls.crt
     trusted: str = ""  # digest of ca.crt
     authorities: tuple[str, ...] = ()  # digests of the CAs in ca.crt
     issuer: str = ""  # digest of the CA that signed tls.crt; "" if none of them did
-    due: bool = False  # due for renewal
+    due: bool = False  # the certificate is due for renewal
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +182,8 @@ class TlsSeen:
     given: SecretSeen | None = None  # the user's Secret, from spec.tls.secretName
     mounted: str | None = None  # the Secret that members mount; "": none; None: unknown
     mounted_fault: SecretSeen | None = None  # the mounted Secret, if it is unusable
-    has_orphans: bool = False  # pods of a deleted StatefulSet still run and are not queried
+    # Whether pods of a deleted StatefulSet still run; their sidecars are not queried.
+    has_orphans: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,7 +193,8 @@ class SidecarTls:
     mode: str
     certificate: str  # digest of tls.crt
     trusted: str  # digest of ca.crt
-    outdated: bool = False  # it has outgoing connections from before the last reload
+    # Whether the sidecar has outgoing connections from before it last reloaded its TLS files.
+    outdated: bool = False
     plain: bool = False  # it has incoming plaintext connections
 
 
@@ -263,11 +268,14 @@ class ClusterView:
     incarnation: int
     term: int
     leader: int  # member ID
-    config_index: int  # changes with members, voters, intents, member facts, pins and policy
+    # A version of the cluster's configuration. It changes with members, voters, cordons, drains,
+    # zones, weights, pins and policy.
+    config_index: int
     policy: Policy
     members: tuple[MemberSeen, ...]
     partitions: PartitionCounts
-    waiting: tuple[MoveSeen, ...] = ()  # set while rebalancing is manual and nothing is moving
+    # The moves that await approval; set while rebalancing is manual and nothing is moving.
+    waiting: tuple[MoveSeen, ...] = ()
     level: int = 1  # the format level that members write, which limits the versions that can run
     # The TLS state of each sender that answered, by name; filled in only below mode `require`.
     # Senders are not in `members`, because the operator neither creates nor removes them.
@@ -282,8 +290,10 @@ class RolloutSlot:
     """
 
     granted: bool
-    waits_for: str = ""  # what blocks the slot, as text for the status
-    behind: int = 0  # number of clusters waiting for this slot to be released
+    # What this cluster's operator upgrade is waiting for, as text for the status.
+    waits_for: str = ""
+    # The number of clusters whose operator upgrade waits for this cluster's to finish.
+    behind: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -291,22 +301,24 @@ class Observed:
     """Everything that one observation found out about a cluster."""
 
     cluster: ClusterSpec
-    status: KubeObject  # of the PartiCluster; {} if it has none yet
-    annotations: Mapping[str, str]  # of the PartiCluster
+    status: KubeObject  # the PartiCluster's status; {} if it has none yet
+    annotations: Mapping[str, str]  # the PartiCluster's annotations
     deleting: bool
     live: bool
     stateful_set: StatefulSetSeen | None
-    pods: tuple[PodSeen, ...]  # controlled by that StatefulSet
+    pods: tuple[PodSeen, ...]  # the pods that the cluster's StatefulSet controls
     claims: tuple[ClaimSeen, ...]
-    children: Mapping[ChildKey, KubeObject]  # whole objects: its own, and orphans to adopt
+    # The complete child objects that the PartiCluster controls, and the orphans that it will adopt.
+    children: Mapping[ChildKey, KubeObject]
     foreign: tuple[ChildKey, ...]  # objects that have a child's name but another owner
-    optional_kinds: frozenset[str]  # those that are installed and permitted (PodMonitor, CronJob)
+    # The optional resource kinds (PodMonitor, CronJob) that are installed and permitted.
+    optional_kinds: frozenset[str]
     nodes: Mapping[str, NodeSeen] | None  # None if this operator may not read nodes
     sidecars: Mapping[str, SidecarSeen]  # by pod name
     view: ClusterView | None
     # Why the StatefulSet controller could not create a pod, by pod name.
     refused_pods: Mapping[str, PodProblem] = field(default_factory=dict)
-    labels: Mapping[str, str] = field(default_factory=dict)  # of the PartiCluster
+    labels: Mapping[str, str] = field(default_factory=dict)  # the PartiCluster's labels
     slot: RolloutSlot = RolloutSlot(granted=True)
     tls: TlsSeen | None = None  # None if this operator does not manage TLS
 

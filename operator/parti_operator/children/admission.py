@@ -24,7 +24,8 @@ _REPLICAS = "replicas"
 # records only the owner of the whole list.
 _ITEM_KEYS = ("name", "ip", "mountPath", "containerPort", "port", "topologyKey")
 
-Fields = Sequence[Mapping[str, Any]]  # field sets of other managers at a path; {}: the whole value
+# The fields that other server-side apply managers own at one path; {} means the whole value.
+Fields = Sequence[Mapping[str, Any]]
 
 
 def must_be_written(wanted: Mapping[str, Any], live: Mapping[str, Any]) -> bool:

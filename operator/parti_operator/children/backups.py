@@ -23,11 +23,12 @@ CRON_JOB_KIND = "CronJob"
 # Runs never overlap, so a pod that cannot start (a missing claim) must not block the next for ever.
 _DEADLINE_S = 1_800
 _RETRIES = 4  # with Kubernetes' back-off, this outlasts an election or the restart of a member
-# The command holds the whole backup in memory.
+# The backup job's resources. Its command holds the whole backup in memory.
 _RESOURCES = {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}}
 # Template fields that the job may need to pull the sidecar's image or to find a node.
 _INHERITED = ("imagePullSecrets", "serviceAccountName", "nodeSelector", "tolerations")
-# With a named mesh the admin port bypasses the proxies, and a proxy could keep the job running.
+# Annotations that keep service mesh proxies out of the backup job's pods. The admin port bypasses
+# the mesh anyway, and a proxy could keep the job running.
 _NO_PROXY = {
     "istio": {"annotations": {"sidecar.istio.io/inject": "false"}},
     "linkerd": {"annotations": {"linkerd.io/inject": "disabled"}},

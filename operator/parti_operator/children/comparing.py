@@ -54,7 +54,7 @@ _POINTERS = frozenset(
 _MAPS = frozenset(
     {"annotations", "data", "labels", "limits", "matchLabels", "nodeSelector", "requests"}
 )
-# Objects in which an additional key changes the meaning.
+# Kubernetes fields that must match exactly, because an additional key changes their meaning.
 _EXACT = frozenset(
     {
         "labelSelector",

@@ -36,7 +36,9 @@ _GRACE_MARGIN_S = 10  # time for the application and the sidecar to exit after t
 
 
 def config_map(cluster: ClusterSpec, name: str = "") -> dict[str, Any]:
-    """Build the ConfigMap with the sidecar's config file; `name` defaults to the first one's."""
+    """Build the ConfigMap with the sidecar's config file. `name` defaults to that of the cluster's
+    first ConfigMap, which has no hash suffix.
+    """
     first = names.config_map(cluster.ref.name)
     data = {"data": {names.CONFIG_FILE: config_text(cluster)}}
     return child(

@@ -38,7 +38,8 @@ def pod_template(
     template: dict[str, Any] = _without_nulls(cluster.template)
     template["metadata"] = _metadata(cluster, template.get("metadata", {}))
     pod = template["spec"]
-    if pauses:  # first, because this hook also does the work of an HTTP worker's hook
+    # Add the Service's preStop hook first, because it also does the work of an HTTP worker's hook.
+    if pauses:
         add_service_pause(cluster, pod)
     for container in pod["containers"]:
         _connect(cluster, container)

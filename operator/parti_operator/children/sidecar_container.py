@@ -18,9 +18,11 @@ from parti_operator.spec import ClusterSpec
 
 USER_ID = 65_532  # the image's user, also used as the volume's group
 _STARTUP_PERIOD_S = 1
-_STARTUP_FAILURES = 120  # reading a large log at startup takes time
+# Allow many failed startup probes, because reading a large Raft log takes time.
+_STARTUP_FAILURES = 120
 _LIVENESS_PERIOD_S = 10
-_LIVENESS_FAILURES = 6  # a restart costs more than waiting out a stall
+# Allow several failed liveness probes, because a restart costs more than a short stall.
+_LIVENESS_FAILURES = 6
 _READINESS_PERIOD_S = 2
 _READINESS_FAILURES = 2
 _PROBE_TIMEOUT_S = 5

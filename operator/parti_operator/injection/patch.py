@@ -117,7 +117,9 @@ def _annotations(pod: Mapping[str, Any], mesh: str) -> dict[str, str]:
 
 
 def _init_containers(given: list[Document], sidecar: Document) -> list[Document]:
-    """Insert the sender first, or after a mesh's native proxy, and connect those that follow it."""
+    """Return the init containers with the sender sidecar inserted first, or after a mesh's native
+    proxy. Containers after it get the variables with its addresses.
+    """
     proxies = (at for at, each in enumerate(given, 1) if each.get("name") in PROXY_CONTAINERS)
     at = next(proxies, 0)
     return [*given[:at], sidecar, *({**each, "env": _connected(each)} for each in given[at:])]

@@ -16,7 +16,8 @@ from parti_operator.kube.api import KubeError
 from parti_operator.kube.cache import Cache
 
 PATH: Final = "/inject"
-REFRESH_S: Final = 30.0  # re-applying the Helm chart may remove the CA bundle
+# Interval for restoring the webhook's CA bundle, which re-applying the Helm chart may remove.
+REFRESH_S: Final = 30.0
 RETRY_S: Final = 2.0
 REVIEW_BYTES_MAX: Final = 8 << 20  # the API server accepts objects of up to 3 MiB
 _SHUTDOWN_S: Final = 1.0

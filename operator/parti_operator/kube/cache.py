@@ -70,7 +70,9 @@ class Cache:
         self._changed = changed
         self._objects: dict[Kind, dict[_Ref, Object]] = {}
         self._children: dict[ClusterKey, dict[Kind, set[_Ref]]] = {}
-        self._touched: dict[Kind, dict[_Ref, int]] = {}  # changed during a listing
+        # The objects that changed while a list request was in flight, which its result must not
+        # undo.
+        self._touched: dict[Kind, dict[_Ref, int]] = {}
         self._listings: set[Listing] = set()
         self._changes = 0
 

@@ -227,10 +227,12 @@ def _refusal(error: ApiException) -> KubeError:
         reason = body.get("reason") or reason
         message = body.get("message") or message
     except (ValueError, AttributeError):
-        message = message[:200]  # not a Status object, so it came from a proxy
+        # The response is not a Kubernetes Status object, so it came from a proxy: truncate it.
+        message = message[:200]
     status = int(error.status or 0)
     if status == _INVALID and _ANOTHER_UID in message:
-        status, reason = _CONFLICT, "Conflict"  # treat it like the UID of a deleted object
+        # Report the error as a conflict, like a write that names the UID of a deleted object.
+        status, reason = _CONFLICT, "Conflict"
     elif message.startswith(_PERMANENT_500S):
         status, reason = _INVALID, "Invalid"
     wait_s = str((error.headers or {}).get("Retry-After", ""))

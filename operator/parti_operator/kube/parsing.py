@@ -45,7 +45,8 @@ _STARTING: Final = frozenset({"ContainerCreating", "PodInitializing"})
 # Pod conditions that turn False when the containers have to be created again.
 _OF_CREATION: Final = ("PodReadyToStartContainers", "Ready")
 _CRASHING: Final = "CrashLoopBackOff"
-# The kubelet alternates between these reasons on retries; report the second for both.
+# The kubelet alternates between ErrImagePull and ImagePullBackOff while it retries. Report both as
+# the latter, so that the status stays stable.
 _ALIASES: Final = {"ErrImagePull": "ImagePullBackOff"}
 
 

@@ -52,12 +52,12 @@ class Resync:
         *,
         kinds: Iterable[Kind],
         optional: Iterable[Kind],
-        namespaces: tuple[str, ...],  # empty: all
+        namespaces: tuple[str, ...],  # the namespaces to list; empty means all
         missed: Callable[[str, int], None],
     ) -> None:
         self.last_s: float | None = None  # time of the last resync, on the loop's clock
         self.known_optional: frozenset[str] = frozenset()
-        self.namespaces = namespaces  # without the skipped ones
+        self.namespaces = namespaces  # the namespaces to list, without those skipped as forbidden
         self._kube = kube
         self._cache = cache
         self._kinds = tuple(kinds)
@@ -67,7 +67,8 @@ class Resync:
         self._watch_events: dict[Kind, int] = {}
         self._silent: dict[Kind, int] = {}
         self._returned = asyncio.Event()
-        self._recovering_until_s = 0.0  # on the loop's clock
+        # Until this time on the event loop's clock, resync more often after an API server outage.
+        self._recovering_until_s = 0.0
 
     def api_returned(self) -> None:
         """Resync now, and more often for a while, because an API server outage has ended."""
@@ -160,7 +161,8 @@ class Resync:
                 raise
         finally:
             missed = self._cache.end_listing(listing, objects)
-        if missed and kind in self._watch_events:  # the first listing precedes the watch
+        # Changes count as missed only once the kind's watch runs; the first listing precedes it.
+        if missed and kind in self._watch_events:
             self._missed(kind.plural, missed)
         self._check_watch(kind, missed)
         return objects is not None

@@ -61,7 +61,8 @@ class _Connection(kopf.ConnectionInfo):
         wrap, host = context.wrap_bio, urlsplit(self.server).hostname or ""
 
         def wrap_named(*args: Any, **options: Any) -> ssl.SSLObject:
-            if options.get("server_hostname") == host.rstrip("."):  # not for the proxy
+            # Override the TLS server name only for the API server, not for a connection to a proxy.
+            if options.get("server_hostname") == host.rstrip("."):
                 options["server_hostname"] = self.server_name
             return wrap(*args, **options)
 
@@ -81,7 +82,7 @@ class Watches:
         cache: Cache,
         *,
         kinds: Iterable[Kind],
-        namespaces: tuple[str, ...],  # empty: all
+        namespaces: tuple[str, ...],  # the namespaces to watch; empty means all
         on_event: Callable[[str], None],
         environ: Mapping[str, str] = os.environ,
     ) -> None:

@@ -35,8 +35,10 @@ from parti_operator.pki.identities import Identity
 from parti_operator.pki.user_files import FILES, fault_of
 from parti_operator.spec import ClusterRef, read_ref, read_tls
 
-READ_AGAIN_MS: Final = 3_600_000  # hourly is enough: renewal is due weeks before expiry
-READ_GIVEN_AGAIN_MS: Final = 60_000  # a user's certificate may be valid for only an hour
+# Interval for rereading the operator's own Secrets; renewal is due weeks before expiry.
+READ_AGAIN_MS: Final = 3_600_000
+# Interval for rereading a user-supplied Secret, whose certificate may last only an hour.
+READ_GIVEN_AGAIN_MS: Final = 60_000
 
 
 @dataclass(slots=True)
@@ -188,7 +190,8 @@ class CertificateSecrets:
         now = now_utc(self._wall_ms() / 1000)
         if _is_taken(ref, secret):
             problem = fault_of(_user_files(secret), now)
-        if name in held.orphans:  # its certificate may name another namespace
+        # A restored Secret without an owner may hold a certificate for another namespace.
+        if name in held.orphans:
             problem = "it was issued for an earlier PartiCluster"
         return SecretSeen(
             name=name,

@@ -56,8 +56,9 @@ from parti_operator.plan.status.fields import status_of
 from parti_operator.plan.status.findings import Findings
 from parti_operator.plan.status.paused import held_back
 
-AGAIN_MS = 100  # a record was written, and its action comes in the next pass
-STEP_MS = 1_000  # a change is in progress
+# Requeue delay after recording a step in the status; the next pass then performs the step.
+AGAIN_MS = 100
+STEP_MS = 1_000  # requeue delay while a change is in progress
 UNSETTLED_MS = 5_000
 IDLE_MS = 60_000
 _NAMING_FIELDS = {
@@ -222,7 +223,9 @@ def _disruptions(found: Findings) -> tuple[Action, ...]:
 
 
 def _wanted(found: Findings) -> Mapping[int, Intent]:
-    """Merge the desired intents: replacement overrides scaling, which overrides the roll."""
+    """Merge the cordons, drains and removals that the plans want for each member: replacement
+    overrides scaling, which overrides the rolling update.
+    """
     return {**found.rolling.wanted, **found.scaling.wanted, **found.replacing.wanted}
 
 
@@ -250,7 +253,7 @@ def _until_live_is_needed(state: ClusterState, actions: tuple[Action, ...]) -> t
     return actions[:first]
 
 
-# --- rollout slots
+# --- the order of clusters in an operator upgrade
 
 
 def _rollout_state(state: ClusterState, found: Findings, status: Mapping[str, Any]) -> RolloutState:
@@ -272,7 +275,9 @@ def _rollout_state(state: ClusterState, found: Findings, status: Mapping[str, An
 
 
 def _held_rollout_state(state: ClusterState) -> RolloutState:
-    """Return the rollout state of a cluster on hold: a slot that it holds counts as stalled."""
+    """Return a held cluster's state in the operator upgrade; one that has begun counts as
+    stalled.
+    """
     begun = slot_marker(state) == BEGUN and not state.observed.deleting
     return RolloutState(begun=begun, stalled=begun)
 

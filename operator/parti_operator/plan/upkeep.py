@@ -48,5 +48,5 @@ def after_refusal(action: Action, observed: Observed, now_ms: int) -> tuple[SetI
     if action.destructive or not isinstance(action, ApplyChild | WriteCertificate):
         return ()
     if isinstance(action, ApplyChild) and action.child["kind"] == CRON_JOB_KIND:
-        return ()  # it is the last action, so it blocks nothing
+        return ()  # The rejected action is the plan's last, so it has blocked no other action.
     return plan_intents(ClusterState(observed, now_ms), {}, may_remove=False).actions

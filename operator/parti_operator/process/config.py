@@ -51,7 +51,7 @@ class OperatorConfig:
     concurrency: int
     resync_ms: int
     rolls_max: int  # clusters that an operator upgrade may roll at once
-    webhook_name: str  # of the MutatingWebhookConfiguration; empty: no webhook
+    webhook_name: str  # the MutatingWebhookConfiguration's name; empty disables the webhook
     webhook_port: int
     log_format: LogFormat
     log_level: LogLevel

@@ -26,7 +26,7 @@ class Vitals:
     """The inputs of the health checks, collected for each probe."""
 
     longest_pass_ms: int
-    since_resync_ms: int  # since startup, before the first resync
+    since_resync_ms: int  # time since the last full listing, or since startup before the first
     resync_ms: int
     dead_watches: int
     cache_filled: bool

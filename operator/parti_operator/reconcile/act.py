@@ -214,7 +214,8 @@ class Actor:
         written = await self._kube.merge(PARTI_CLUSTER, ref.namespace, ref.name, patch)
         planned_for = observation.resource["metadata"]
         if planned_for["resourceVersion"] == found["metadata"]["resourceVersion"]:
-            # Our own write changed the version, so let the status write expect the new one.
+            # Removing the annotation changed the resource version, so the status write must expect
+            # the new one.
             planned_for["resourceVersion"] = written["metadata"]["resourceVersion"]
 
     async def _send_to_pod(

@@ -22,10 +22,13 @@ from typing import Any
 
 from parti_operator.kube.cache import ClusterKey
 
-ANSWER_MS = 60_000  # long enough for the owner to restart
+# Time that another operator gets to answer a claim on its cluster; long enough for a restart.
+ANSWER_MS = 60_000
 AGAIN_MS = 300_000
 SOON_MS = 100
-MARKS_MAX = 3  # writes of our name per `AGAIN_MS`; a user's status edit may also remove it
+# Most times per `AGAIN_MS` that this operator writes its name into a cluster's status. More than
+# one is allowed, because a user's edit of the status may remove the name.
+MARKS_MAX = 3
 
 OPERATOR, CLAIMED_BY = "operator", "claimedBy"
 _UNKNOWN = "an older version"

@@ -23,7 +23,7 @@ _NOT_YET = RolloutSlot(granted=False)
 
 
 class Fleet:
-    """Tracks the rollout state of all clusters and grants slots. Use it from one event loop."""
+    """Decides which clusters an operator upgrade may roll now. Use it from one event loop."""
 
     def __init__(
         self, *, rolls_max: int, count: Callable[[], int], wake: Callable[[ClusterKey], None]
@@ -48,12 +48,14 @@ class Fleet:
             self._grant_slots()
 
     def report_failure(self, key: ClusterKey) -> None:
-        """Record that a pass failed, so that a never-observed cluster does not block all slots."""
+        """Record a failed pass, so that a cluster that cannot be observed does not block the
+        upgrade of all others.
+        """
         if key not in self._rollouts:
             self.update(key, NOT_IN_ROLLOUT)
 
     def forget(self, key: ClusterKey) -> None:
-        """Drop a deleted cluster and grant the slots that it may have been blocking."""
+        """Forget a deleted cluster, and start the upgrade of clusters that were waiting for it."""
         self._rollouts.pop(key, None)
         self._grant_slots()
 

@@ -37,7 +37,8 @@ from parti_operator.reconcile.pod_failures import RefusedPods
 from parti_operator.spec import ClusterSpec, parse, read_names, read_ref
 from parti_operator.spec.placeholder import placeholder
 
-# Older replies are not reused: a voter may have died since, which would make a disruption unsafe.
+# Sidecar status replies older than this are not reused: a voter may have died since, which would
+# make a disruption unsafe.
 ANSWERS_AGE_MS_MAX = 2_000
 
 

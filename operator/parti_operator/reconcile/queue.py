@@ -66,8 +66,10 @@ class WorkQueue(Generic[Key]):
         self._heap: list[tuple[float, int, Key]] = []
         self._sequence = 0
         self._running: dict[Key, float] = {}  # start time of each active run
-        self._again: dict[Key, float] = {}  # when an active key is due again
-        self._last_start_s: dict[Key, float] = {}  # oldest first; pruned once pacing has passed
+        self._again: dict[Key, float] = {}  # for each running key, when it must run again
+        # When each key's last run began, oldest first; dropped once it no longer delays the next
+        # run.
+        self._last_start_s: dict[Key, float] = {}
         self._failures: dict[Key, int] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._changed = asyncio.Event()

@@ -315,7 +315,8 @@ def _reading(resource: Object, status: Mapping[str, Any], success_s: float) -> C
         # A cluster that is not bootstrapped has no quorum to lose.
         quorum_healthy=conditions.get(ConditionType.QUORUM_HEALTHY, False)
         or not status.get("clusterID"),
-        # A cluster without the condition (never observed, or invalid) is not waiting for a slot.
+        # A cluster without the UpToDate condition (never observed, or invalid) counts as up to
+        # date.
         up_to_date=conditions.get(ConditionType.UP_TO_DATE, True),
         replicas=resource["spec"].get("replicas", 0),
         ready_replicas=status.get("readyReplicas", 0),

@@ -13,7 +13,7 @@ from typing import Any, Final
 from parti_operator.quantities import amount
 from parti_operator.spec.reading import Section
 
-# The same defaults as in the CRD.
+# The sidecar's default requests and limits, which must equal those in the CRD.
 DEFAULTS: Final[Mapping[str, Mapping[str, str]]] = {
     "requests": {"cpu": "100m", "memory": "128Mi"},
     "limits": {"memory": "512Mi"},

@@ -180,7 +180,7 @@ class Storage:
     when_deleted: Retention
     when_scaled: Retention
     ephemeral: bool
-    labels: Mapping[str, str] = field(default_factory=dict)  # of the claims
+    labels: Mapping[str, str] = field(default_factory=dict)  # labels for the volume claims
     annotations: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -232,13 +232,15 @@ class ClusterSpec:
     """The parsed and validated spec of one PartiCluster."""
 
     ref: ClusterRef
-    cluster_id: str  # the UID, unless an earlier PartiCluster of this name left its disks
+    # The PartiCluster's UID, or the ID on disks left by an earlier PartiCluster of this name.
+    cluster_id: str
     generation: int
     replicas: int
     partitions: int
     voters: int
     mode: Mode
-    available_for_ms: int  # 0 in mode Strict
+    # How long a member keeps serving after its lease has expired; 0 in mode Strict.
+    available_for_ms: int
     template: Mapping[str, Any]
     placement: Placement
     rebalance: Rebalance
@@ -262,7 +264,8 @@ class ClusterSpec:
     service_type: ServiceType = ServiceType.CLUSTER_IP
     service_ports: tuple[Mapping[str, Any], ...] = ()  # empty: use the containers' ports
     service_labels: Mapping[str, str] = field(default_factory=dict)
-    service_policies: Mapping[str, str] = field(default_factory=dict)  # by field of a Service
+    # Settings to copy to the application's Service, by the name of the Service's field.
+    service_policies: Mapping[str, str] = field(default_factory=dict)
     backup: Backup | None = None
     restore: Restore | None = None
 

@@ -72,7 +72,9 @@ def plan_bootstrap(state: ClusterState) -> Bootstrapping:
 
 
 def _prepare(state: ClusterState) -> Bootstrapping:
-    """Plan step 1 for empty disks: a fresh ID, then pods with that ID, then the record."""
+    """Plan the preparation of a cluster with empty disks: choose a fresh cluster ID, wait for pods
+    with that ID, then record in the status which pod will bootstrap.
+    """
     if state.cluster_id != state.ref.uid:
         kept = (c for c in state.observed.claims if c.cluster_id and not c.deleting)
         fresh = tuple(label_claim(state, claim, state.ref.uid) for claim in kept)
@@ -122,7 +124,7 @@ def _record(state: ClusterState) -> dict[str, str]:
 
 
 def _begin(state: ClusterState, record: Mapping[str, Any]) -> Bootstrapping:
-    """Plan Bootstrap if the recorded disk (the claim, else the pod) is still there, or refuse."""
+    """Plan the Bootstrap call if the disk recorded in the status still exists; otherwise refuse."""
     now = _record(state)
     disk = "claimUID" if record.get("claimUID") else "podUID"
     if record.get(disk) != now[disk]:

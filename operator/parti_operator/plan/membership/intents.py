@@ -22,7 +22,9 @@ _STRENGTH = (Intent.NONE, Intent.CORDON, Intent.DRAIN, Intent.REMOVE)
 
 @dataclass(frozen=True, slots=True)
 class IntentPlan:
-    """The records to write to the status, and the actions that are already recorded there."""
+    """The planned cordons, drains and removals of members: the records to write to the status, and
+    the actions whose records are already stored.
+    """
 
     records: tuple[IntentRecord, ...]
     actions: tuple[SetIntent, ...]
@@ -75,7 +77,9 @@ def _decide(
     ours = known is not None and _strength(member.intent) <= _strength(known.intent)
     before = known.before if known is not None else member.intent
     if member.intent is Intent.NONE:
-        before = Intent.NONE  # we never weaken an intent, so a user has cleared it
+        # The operator never weakens a cordon or drain, so a user has cleared it: restore nothing
+        # later.
+        before = Intent.NONE
     if wanted is Intent.NONE:
         return (known, before) if ours and member.intent is not before else (None, None)
     foreign_and_stronger = not ours and _strength(member.intent) > _strength(wanted)

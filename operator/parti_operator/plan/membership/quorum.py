@@ -31,14 +31,15 @@ from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.model.values import Event
 
 LOST_AFTER_MS = 30_000  # time without a leader; an election takes a second or two
-RESTORED_COPY = "RestoredCopy"  # a reason of the conditions
+# The condition reason for members that started from a copy of another member's disk.
+RESTORED_COPY = "RestoredCopy"
 
 
 @dataclass(frozen=True, slots=True)
 class Quorum:
     """The QuorumHealthy condition, and the next step of a forced quorum."""
 
-    status: str  # of the condition: True, False, Unknown
+    status: str  # the QuorumHealthy condition's status: True, False or Unknown
     reason: str
     message: str
     record: Mapping[str, Any] | None = None  # status.forcedQuorum
@@ -247,7 +248,8 @@ def _survivor(state: ClusterState) -> tuple[PodSeen, SidecarSeen] | None:
         for pod in state.observed.pods
         if (sidecar := state.sidecar(pod)) is not None
         and sidecar.cluster_id == state.cluster_id
-        and sidecar.state is not SidecarState.REMOVED  # it would reject the call
+        # a removed member would reject the call that forces a quorum
+        and sidecar.state is not SidecarState.REMOVED
     ]
     return max(answering, key=_log_rank, default=None)
 
@@ -271,7 +273,8 @@ def _continue_forcing(
         return _with(health, None, (), (event,))
     before = int(record["incarnation"])
     if sidecar.incarnation > before:
-        return _with(health, record)  # already forced; it is about to lead
+        # The quorum was already forced on this member, which is about to become the leader.
+        return _with(health, record)
     if not requested:
         return _with(health, None)
     return _with(health, record, (ForceNewQuorum(pod.name, pod.uid, state.cluster_id, before),))
@@ -302,6 +305,6 @@ def _with(
     actions: tuple[ForceNewQuorum | ClearAnnotation, ...] = (),
     events: tuple[Event, ...] | None = None,
 ) -> Quorum:
-    """Return `health` with this record and these actions, and with `events` if given."""
+    """Return a copy of the quorum plan with this `status.forcedQuorum`, actions and Events."""
     reported = health.events if events is None else events
     return replace(health, record=record, actions=actions, events=reported)

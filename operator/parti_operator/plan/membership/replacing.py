@@ -73,7 +73,7 @@ def lost_since(state: ClusterState, member: MemberSeen) -> str | None:
     return None
 
 
-# --- a new disk
+# --- replacing a member's disk
 
 
 def _why_replace(state: ClusterState, ordinal: int) -> str:
@@ -141,7 +141,7 @@ def _is_overdue(state: ClusterState, member: MemberSeen) -> bool:
     return since is not None and state.since_ms(since) >= state.spec.timeouts.failure_ms
 
 
-# --- nodes
+# --- pods on lost nodes
 
 
 def _force(state: ClusterState, pod: PodSeen) -> DeletePod | None:

@@ -44,7 +44,7 @@ _PROGRESS_KEYS = ("phase", "ordinals", "remaining")
 class Scaling:
     """The replica count, intents and status for the current step of scaling."""
 
-    replicas: int  # to set on the StatefulSet
+    replicas: int  # the replica count to set on the StatefulSet
     wanted: Mapping[int, Intent]
     transfer: TransferLeader | None = None
     status: Mapping[str, Any] | None = None
@@ -92,7 +92,7 @@ def _replicas_without_leader(state: ClusterState) -> int:
     return max([state.have, state.want, *known])
 
 
-# --- up
+# --- scaling up
 
 
 def _plan_up(state: ClusterState) -> Scaling:
@@ -140,7 +140,7 @@ def _events_end(state: ClusterState, before: Mapping[str, Any] | None) -> tuple[
     return (Event(EventReason.SCALED, f"there are {state.want} members"),)
 
 
-# --- down
+# --- scaling down
 
 
 def _plan_down(state: ClusterState) -> Scaling:

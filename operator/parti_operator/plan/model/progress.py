@@ -13,7 +13,8 @@ from typing import Any
 from parti_operator.plan.model.timestamps import as_text
 
 STALL_MS_MIN = 60_000
-_STALL_FACTOR = 3  # times the handover timeout, within which at least one partition should move
+# A drain counts as stalled after this many handover timeouts in which no partition has moved.
+_STALL_FACTOR = 3
 _HELD = "nothing is changed now: see the conditions Paused and Degraded"
 
 

@@ -1,4 +1,4 @@
-"""Read and write `status.intents`, the record of intents that the operator has set. Pure."""
+"""Read and write `status.intents`: the cordons, drains and removals set by the operator. Pure."""
 
 from __future__ import annotations
 
@@ -11,11 +11,13 @@ from parti_operator.observed import Intent
 
 @dataclass(frozen=True, slots=True)
 class IntentRecord:
-    """An intent that the operator has set, or is about to set, on a member."""
+    """A cordon, drain or removal that the operator has requested, or is about to, for a member."""
 
     member_id: int
-    intent: Intent  # the strongest intent that the operator has requested
-    before: Intent  # the intent to restore afterwards
+    # The furthest step that the operator has requested for the member: cordon, drain or removal.
+    intent: Intent
+    # The member's earlier cordon or drain setting, to restore when the operator has finished.
+    before: Intent
 
     def as_status(self) -> dict[str, str]:
         return {

@@ -24,10 +24,11 @@ class RolloutState:
     begun: bool = False
     canary: bool = False
     ready: bool = True
-    stalled: bool = False  # it holds a slot and makes no progress
+    stalled: bool = False  # the operator upgrade has begun on this cluster and makes no progress
 
 
-NOT_IN_ROLLOUT = RolloutState()  # the cluster needs no slot, or cannot be changed
+# The state of a cluster that needs no operator upgrade, or that cannot be changed now.
+NOT_IN_ROLLOUT = RolloutState()
 
 
 def next_slots(rollouts: Mapping[Cluster, RolloutState], rolls_max: int) -> list[Cluster]:

@@ -19,7 +19,8 @@ from parti_operator import names
 from parti_operator.observed import Intent, MemberSeen, PodSeen, Role
 from parti_operator.plan.model.cluster_state import ClusterState
 
-_LOAD_SHARE = 4  # updated pods take on at most a quarter more than their own share
+# While a batch is drained, updated pods take on at most a quarter more than their own share.
+_LOAD_SHARE = 4
 
 
 def recorded_ordinals(status: Mapping[str, Any]) -> tuple[int, ...]:

@@ -43,7 +43,8 @@ def plan_unread(state: ClusterState) -> tuple[DeleteChild, ...]:
     """Return the deletions of ConfigMaps that neither a pod nor the template uses."""
     read = {pod.config_hash for pod in state.observed.pods} | {_hash_of(_template(state))}
     kept = {config_name(state), *(names.config_map(state.ref.name, each) for each in ("", *read))}
-    kept.add(names.tls_mode(state.ref.name))  # pods of any earlier template may mount it
+    # Keep the TLS mode's ConfigMap, which pods of any earlier template may mount.
+    kept.add(names.tls_mode(state.ref.name))
     unread = [
         live
         for key, live in state.observed.children.items()

@@ -43,7 +43,7 @@ class Encryption:
     mode: str = ""  # the TLS mode to write; "" without a Secret
     pods_stay: bool = False  # keep the pod template until all members dial in plaintext
     certificates: tuple[WriteCertificate, ...] = ()
-    reason: str = "NotOffered"  # of the Encrypted condition
+    reason: str = "NotOffered"  # the reason to report in the Encrypted condition
     message: str = ""
     complete: bool = False
     waits: bool = False  # members have yet to load the mode or certificates last written
@@ -287,7 +287,8 @@ def _goal(state: ClusterState, tls: TlsSeen, secret: str) -> str:
     """
     given = tls.given
     is_closed = given is not None and given.name == secret and not given.readable
-    is_required = state.exists and _written(state) == TlsMode.REQUIRE  # a 403 may be temporary
+    # Keep requiring TLS if it was required: a loss of access to Secrets (403) may be temporary.
+    is_required = state.exists and _written(state) == TlsMode.REQUIRE
     return TlsMode.PREFER if is_closed and not is_required else TlsMode.REQUIRE
 
 

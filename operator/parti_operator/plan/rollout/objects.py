@@ -53,7 +53,9 @@ def plan_children(
             events.append(_event(key, live, child))
     needed = {ChildKey(child["kind"], child["metadata"]["name"]) for child in wanted}
     for key, live in state.observed.children.items():
-        is_owned = bool(live["metadata"].get("ownerReferences"))  # an unneeded orphan stays
+        # An object that is no longer needed is deleted only if it has an owner; orphans are left
+        # alone.
+        is_owned = bool(live["metadata"].get("ownerReferences"))
         if key not in needed and key.kind not in (config_maps.KIND, CRON_JOB_KIND) and is_owned:
             uid = str(live["metadata"]["uid"])
             actions.append(DeleteChild(str(live["apiVersion"]), key.kind, key.name, uid))

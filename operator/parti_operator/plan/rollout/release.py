@@ -35,7 +35,8 @@ from parti_operator.spec import ClusterSpec
 from parti_operator.spec.sidecar_resources import exceeds_limits, filled
 
 BEGUN: Final = "begun"
-BEGUN_UNREADY: Final = "begun-ill"  # the cluster was not ready when it got its slot
+# The annotation value for a cluster that was already unready when its operator upgrade began.
+BEGUN_UNREADY: Final = "begun-ill"
 _MARKS = (
     names.ASKED_HASH_ANNOTATION,
     names.TEMPLATE_HASH_ANNOTATION,
@@ -48,8 +49,9 @@ class Release:
     """The pod template that a cluster should have now, and its state in the operator upgrade."""
 
     template: Mapping[str, Any]
-    waits: bool = False  # it is waiting for a rollout slot
-    slot: str = ""  # the slot marker to write; "" if it holds no slot
+    waits: bool = False  # the operator upgrade waits until other clusters have finished theirs
+    # The annotation value that marks an operator upgrade in progress on this cluster; "" if none.
+    slot: str = ""
     marks: Mapping[str, str] | None = None  # annotations of a template that is kept for now
 
     @property
@@ -134,13 +136,17 @@ def _templates(state: ClusterState, cluster: ClusterSpec, secret: str) -> list[d
 
 
 def slot_marker(state: ClusterState) -> str:
-    """Return the rollout slot marker on the StatefulSet, or "" if there is none."""
+    """Return the StatefulSet's annotation that marks an operator upgrade in progress, or ""."""
     live = _stateful_set(state)
     return "" if live is None else _annotations(live).get(names.TURN_ANNOTATION, "")
 
 
 def _new_slot_marker(state: ClusterState) -> str:
-    """Return the marker for a new slot. A canary must become ready even if it is unready now."""
+    """Return the annotation value that marks the start of this cluster's operator upgrade.
+
+    It records whether the cluster must be ready before its upgrade counts as finished. A canary
+    must become ready even if it is unready now.
+    """
     is_canary = is_set(state.observed.labels, names.CANARY_LABEL)
     return BEGUN if is_canary or holds(state.status, ConditionType.READY) else BEGUN_UNREADY
 
@@ -193,7 +199,9 @@ def _with_former_image(cluster: ClusterSpec, image: str) -> ClusterSpec | None:
 
 
 def _is_over(state: ClusterState, slot: str) -> bool:
-    """Return whether the slot can end: all pods are updated, and ready if they were before."""
+    """Return whether the cluster's operator upgrade is finished: all pods are updated, and ready if
+    they were before.
+    """
     stateful_set = state.observed.stateful_set
     if stateful_set is None or not stateful_set.update_revision:
         return False

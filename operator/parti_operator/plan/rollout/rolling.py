@@ -46,7 +46,9 @@ WAITING = "Waiting"
 DRAINING = "Draining"
 TRANSFERRING = "TransferringLeadership"
 RESTARTING = "Restarting"
-RESTART_GRACE_MS = 30_000  # the kubelet waits 10 s before a second restart, 20 s before a third
+# Time allowed for a container to restart; the kubelet waits 10 s before a second restart and 20 s
+# before a third.
+RESTART_GRACE_MS = 30_000
 _PROGRESS_KEYS = ("phase", "revision", "pod", "pods", "updated", "remaining")
 
 
@@ -214,7 +216,8 @@ def _step_of_serving(state: ClusterState, queue: list[PodSeen], current: tuple[i
     begun = pod.ordinal in current
     blocker = _first_unhealthy(state, except_for=pod)
     going: tuple[int, ...] = (pod.ordinal,)
-    if not _is_app_unhealthy(state, pod):  # unhealthy pods sort first, so the queue has none
+    # Unhealthy pods sort first, so if this pod is healthy, all pods in the queue are.
+    if not _is_app_unhealthy(state, pod):
         # A batch that is draining takes no more pods, or its drain might never finish.
         others = [p for p in queue if not begun or p.ordinal in current]
         going = next_batch(state, others, _updated(state))
@@ -393,7 +396,8 @@ def _replacement(state: ClusterState, step: _Step, *, skip: bool) -> EvictPod | 
             if not forced and _may_be_restarting(state, pod):
                 continue
             if state.spec.max_unavailable == 0:
-                return DeletePod(pod.name, pod.uid)  # a budget of 0 rejects every eviction
+                # Delete the pod directly, because a disruption budget of 0 rejects every eviction.
+                return DeletePod(pod.name, pod.uid)
             return EvictPod(pod.name, pod.uid)
     return None
 
@@ -413,7 +417,9 @@ def _may_be_restarting(state: ClusterState, pod: PodSeen) -> bool:
 def _wanted(
     state: ClusterState, outdated: list[PodSeen], step: _Step, members: list[MemberSeen]
 ) -> dict[int, Intent]:
-    """Return the intents: drain the step's pods; cordon outdated ones if an updated one is free."""
+    """Return which members to drain (those being replaced) and which to cordon (the other outdated
+    ones, if an updated member can take partitions).
+    """
     wanted: dict[int, Intent] = {}
     if step.phase != WAITING or step.ordinals:
         old = [state.member_at(pod.ordinal) for pod in outdated]

@@ -65,7 +65,8 @@ def _capacity(state: ClusterState, member: MemberSeen, ordinal: int) -> int:
     node = nodes.get(pod.node) if nodes is not None else None
     text = pod.labels.get(label) or (node.labels.get(label) if node is not None else None)
     if text is None and node is None and nodes is not None:
-        return member.capacity  # its new pod is not scheduled yet
+        # Keep the member's current capacity while its new pod is not scheduled.
+        return member.capacity
     if text is None or not text.isascii() or not text.isdigit():
         return CAPACITY_DEFAULT
     return min(max(1, int(text)), _CAPACITY_MAX)

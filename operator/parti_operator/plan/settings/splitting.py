@@ -28,7 +28,8 @@ _LEVEL_MIN: Final = 2
 class Splitting:
     """The status and next action of a split."""
 
-    status: Mapping[str, Any] | None = None  # of a pending or running split
+    # The status entry of a pending or running partition split; None if there is none.
+    status: Mapping[str, Any] | None = None
     actions: tuple[RaiseLevel | Split, ...] = ()
     events: tuple[Event, ...] = ()
     differs: str = ""  # why the cluster cannot reach the spec's partition count

@@ -18,7 +18,8 @@ from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods, lis
 from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.status.findings import Findings
 
-MESSAGE_LENGTH_MAX = 4_096  # the CRD allows eight times as much, but that is unreadable
+# Longest condition message. The CRD allows eight times as much, which would be unreadable.
+MESSAGE_LENGTH_MAX = 4_096
 _TRUE, _FALSE, _UNKNOWN = "True", "False", "Unknown"
 _PARTITIONS_REFUSED = "PartitionsRefused"
 
@@ -293,7 +294,7 @@ def _up_to_date(state: ClusterState, found: Findings) -> Condition:
 
 
 def _turn_waits_for(state: ClusterState, found: Findings) -> str:
-    """Return what blocks the rollout slot. A paused or refused cluster requests none."""
+    """Return what delays this cluster's operator upgrade, which may be a pause or a conflict."""
     if state.spec.paused:
         return "held up by spec.paused"
     return f"held up by {found.refused[0]}" if found.refused else state.observed.slot.waits_for

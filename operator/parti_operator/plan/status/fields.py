@@ -112,7 +112,9 @@ def _without_leader(state: ClusterState) -> list[dict[str, Any]]:
 
 
 def _members(state: ClusterState) -> list[dict[str, Any]]:
-    """Return one status row per pod name; of two members, the one on the pod's current disk."""
+    """Return one status row per pod. If two members share a pod's name, use the one on its current
+    disk.
+    """
     ordinals = sorted({state.ordinal(member) for member in state.members.values()} - {-1})
     found = (state.member_at(o) or state.newest_named(o) for o in ordinals)
     return [_member(state, member) for member in found if member is not None]
