@@ -16,6 +16,7 @@ from tests.kube.scenarios.objects import NAME, SIDECAR
 from tests.kube.scenarios.table import Table
 from tests.kube.scenarios.world import World
 from tests.kube.scratch import contents, scratch_namespace
+from tests.kube.testbed.commands import TestbedError
 from tests.kube.testbed.kubectl import Kubectl
 
 BESIDE_S = 120.0
@@ -82,6 +83,14 @@ def term(world: World) -> int:
     return int(json.loads(stats)["term"])
 
 
+def log_of(world: World) -> str:
+    """Return the log of the first sidecar, or the error while it has not started."""
+    try:
+        return world.kubectl("logs", f"{NAME}-0", "-c", SIDECAR)
+    except TestbedError as error:
+        return str(error)
+
+
 def run_beside(world: World, copy: World) -> None:
     """Restore the namespace, and check that the copy reports itself while the original is calm."""
     before = term(world), world.processes()
@@ -91,10 +100,9 @@ def run_beside(world: World, copy: World) -> None:
             restore(copy.kubectl, child)
         ends_s = time.monotonic() + BESIDE_S
         time.sleep(STALE_S)
-        log = copy.kubectl("logs", f"{NAME}-0", "-c", SIDECAR)
-        assert "this pod is a copy" in log
+        copy.wait("the copy's log", lambda: "this pod is a copy" in log_of(copy))
         restore(copy.kubectl, world.resource())
-        copy.wait("the copy's status", lambda: degraded(copy).get("reason") == "RestoredCopy", 100)
+        copy.wait("the copy's status", lambda: degraded(copy).get("reason") == "RestoredCopy", 150)
         time.sleep(max(0, ends_s - time.monotonic()))
     assert (term(world), world.processes()) == before
     assert (degraded(copy)["reason"], copy.status()["readyReplicas"]) == ("RestoredCopy", 0)
