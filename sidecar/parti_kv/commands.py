@@ -20,8 +20,8 @@ from parti_kv.packing import U64_MAX
 from parti_kv.txn import Txn
 from parti_kv.values import NO_SESSION, SessionId
 
-ANY_REVISION: Final = U64_MAX  # no condition
-IF_FREE: Final = 0  # acquire without waiting
+ANY_REVISION: Final = U64_MAX  # As the expected revision, makes a write unconditional.
+IF_FREE: Final = 0  # Requests a lock only if it is free, without queueing.
 
 
 class Op(IntEnum):
@@ -50,7 +50,8 @@ class Writes:
     seqs: Sequence[int]  # unique sequence numbers in the session; unused without a session
     session: SessionId = NO_SESSION
     acknowledged_below: int = 0  # the client has received the results of all lower seqs
-    txns: dict[int, Txn] = field(default_factory=dict)  # by position
+    # The batch's transactions, by their position in the batch.
+    txns: dict[int, Txn] = field(default_factory=dict)
     origin: int = 0
     request: int = 0
 

@@ -20,9 +20,11 @@ from parti_kv.limits import (
 from parti_kv.values import NO_REVISION, Change, Revision
 
 _revision_of = itemgetter(0)
-_FREE_FRACTION = 64  # when a limit is reached, 1/64 of it is freed
-_COMPACT_AT = 4_096  # remove dropped slots once they exceed this and half of the list
-_DROPPED = (NO_REVISION, b"", None)  # placeholder that lets the value be garbage-collected
+_FREE_FRACTION = 64  # When the history reaches a limit, its oldest 1/64 is dropped.
+# Placeholders of dropped changes are removed once they exceed this number and half the list.
+_COMPACT_AT = 4_096
+# Replaces a dropped change, so that its value can be garbage-collected.
+_DROPPED = (NO_REVISION, b"", None)
 
 
 class History:

@@ -81,7 +81,7 @@ class Locks:
         self._changed.update(dict.fromkeys(names))
 
     def check_invariants(self) -> None:
-        """Assert what must hold between commands."""
+        """Assert that the lock queues are consistent; valid between commands."""
         size_bytes = 0
         for name, queue in self.queues.items():
             assert 0 < len(queue) <= LOCK_TICKETS_MAX, (name, len(queue))

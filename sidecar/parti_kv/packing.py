@@ -17,7 +17,7 @@ BLOB_LENGTH = Struct("<I")
 
 
 def pack_column(code: str, values: Sequence[int]) -> bytes:
-    """Pack numbers of one struct code."""
+    """Return the numbers packed as an array of the given `struct` type code."""
     return pack(f"<{len(values)}{code}", *values)
 
 

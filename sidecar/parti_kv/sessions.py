@@ -21,9 +21,12 @@ class Session:
     id: SessionId
     nonce: int
     ttl_ms: int
-    kept_from: int = 0  # results of lower seqs were acknowledged and dropped
-    answers: dict[int, Answer] = field(default_factory=dict)  # by seq
-    locks: dict[bytes, None] = field(default_factory=dict)  # held or waited for, in order
+    # The results of writes with lower sequence numbers were acknowledged and dropped.
+    kept_from: int = 0
+    # The stored results of writes, by sequence number.
+    answers: dict[int, Answer] = field(default_factory=dict)
+    # The locks that the session holds or waits for, in order.
+    locks: dict[bytes, None] = field(default_factory=dict)
 
 
 class Sessions:
@@ -100,7 +103,7 @@ class Sessions:
         self.size_bytes += len(answer[2])
 
     def check_invariants(self) -> None:
-        """Assert what must hold between commands."""
+        """Assert that the session records are consistent; valid between commands."""
         kept = size_bytes = 0
         for session_id, session in self.open.items():
             assert session.id == session_id <= self.last_id, session

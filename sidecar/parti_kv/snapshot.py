@@ -23,7 +23,7 @@ from parti_kv.sessions import Session
 from parti_kv.values import NO_REVISION, NO_SESSION, Record, Revision, SessionId, Ticket
 
 _BEGIN, _RECORDS, _SESSION, _LOCK, _END = range(1, 6)
-_RECORDS_MAX: Final = 1_024  # of one part
+_RECORDS_MAX: Final = 1_024  # the most records in one part of a snapshot
 _GROUP_BYTES_MIN: Final = 32 << 10
 _GROUP_PARTS_MAX: Final = 64
 

@@ -37,7 +37,7 @@ class Relation(IntEnum):
 
 
 class TxnOp(IntEnum):
-    """What an action does."""
+    """The kind of operation in a transaction's branch."""
 
     GET = 0
     PUT = 1
@@ -55,7 +55,7 @@ class Compare(NamedTuple):
 
 
 class Action(NamedTuple):
-    """One operation of a branch."""
+    """One operation in a branch of a transaction."""
 
     op: TxnOp
     key: bytes

@@ -23,15 +23,15 @@ class Status(IntEnum):
     OK = 0
     ABSENT = 1  # there was nothing to delete or release
     COMPARE_FAILED = 2  # returns the key's current revision, 0 if it is absent
-    WAITING = 3  # queued for the lock; the returned revision is the future token
+    WAITING = 3  # The session is queued for the lock; the returned revision is its future token.
     HELD = 4  # another session holds the lock; the revision is the holder's token
-    SESSION_OVER = 16  # closed, expired or never opened
+    SESSION_OVER = 16  # the session is closed, expired or was never opened
     FORGOTTEN = 17  # the session has already acknowledged this write's result
     WINDOW_FULL = 18  # too many unacknowledged writes, of the session or of all
     STORE_FULL = 19
     SESSIONS_FULL = 20
     LOCKS_FULL = 21  # too many locks, or too many waiters for this one
-    ANSWER_TOO_LARGE = 22  # of a transaction that reads too much
+    ANSWER_TOO_LARGE = 22  # the result of a transaction exceeds the size limit
 
     @property
     def refused(self) -> bool:
@@ -43,8 +43,8 @@ class Record(NamedTuple):
     """A key's value and its revisions."""
 
     value: bytes
-    created: Revision  # when the key was last created
-    revision: Revision  # of the last change
+    created: Revision  # the revision at which the key was last created
+    revision: Revision  # the revision of the key's last change
 
 
 class Change(NamedTuple):

@@ -51,12 +51,14 @@ class RouterLimits(msgspec.Struct, frozen=True):
     # Origin: unanswered messages of one client stream, and of one partition at its owner.
     client_in_flight_max: int = 4_096
     client_in_flight_bytes_max: int = 64 << 20
-    answers_unread_max: int = 65_536  # per stream; a sender that exceeds it is disconnected
+    # A client with more unread answers than this on a stream is disconnected.
+    answers_unread_max: int = 65_536
     # Origin: buffer space for unread answers, per stream and in total.
     answers_bytes_per_client: int = 64 << 20
     answers_bytes_max: int = 64 << 20
     first_window: int = 64  # messages that a client may have in flight before its first answer
-    first_answer_ms: int = 500  # if the first answer takes longer, that window grows
+    # If the first answer takes longer than this, the client may exceed `first_window`.
+    first_answer_ms: int = 500
     # Per stream, at the origin and the owner. Further answers are replaced by an error.
     answers_unread_bytes_max: int = 64 << 20
     partition_window: int = 256
@@ -66,7 +68,8 @@ class RouterLimits(msgspec.Struct, frozen=True):
     intake_bytes_max: int = 64 << 20
     refusal_retry_ms: int = 100  # delay after an owner's refusal if the table has not changed
     worker_grace_ms: int = 5_000
-    worker_silence_ms: int = 5_000  # longer than pauses of a garbage collector
+    # A worker may be silent for this long, which exceeds the pauses of a garbage collector.
+    worker_silence_ms: int = 5_000
     handover_ms: int = 10_000  # the epoch is cancelled if the worker takes longer to release it
     # Backoff before reassigning a partition that the worker failed to start; doubles each time.
     backoff_ms_first: int = 100
@@ -82,7 +85,8 @@ class CoordinatorTimes(msgspec.Struct, frozen=True):
     coalesce_quiet_ms: int = 200
     coalesce_max_ms: int = 2_000
     partition_cooldown_ms: int = 10_000
-    move_deadline_ms: int = 15_000  # above `handover_ms`; then the owner's session is ended
+    # If a move takes longer than this, the old owner's session is ended. Exceeds `handover_ms`.
+    move_deadline_ms: int = 15_000
     moves_in_flight_max: int = 16
     voter_replace_after_ms: int = 30_000
     commands_per_entry_max: int = 4_096

@@ -14,7 +14,8 @@ from parti_shard.packing import TEXT_BYTES_MAX
 
 _MARK: Final = " (sender)"
 SENDER_NAME_BYTES_MAX: Final = TEXT_BYTES_MAX - len(_MARK)
-SENDERS_MAX: Final = 256  # the leader replicates the log to each of them
+# Limits the send-only members, because the leader replicates the log to each of them.
+SENDERS_MAX: Final = 256
 
 
 def sender_name(name: str) -> str:

@@ -44,9 +44,9 @@ from parti_shard.protocol.member_frames import KvFrame
 from parti_shard.state_machine.cluster_machine import ClusterMachine
 
 RETRY_MS = 500  # an unanswered write is sent to the leader again after this time
-PENDING_MAX = 4_096  # separate limit for pending writes, reads and keep-alives
+PENDING_MAX = 4_096  # Pending writes, reads and keep-alives are each limited to this number.
 PENDING_BYTES_MAX = 64 << 20
-KEEP_TIMEOUT_MS = 1_000  # clients retry keep-alives themselves
+KEEP_TIMEOUT_MS = 1_000  # A keep-alive fails after this time; the client then retries it.
 TIMEOUT_MS = 10_000  # default if the caller gives no timeout
 TIMEOUT_MS_MAX = 60_000
 
@@ -107,7 +107,7 @@ class _Write:
     command: bytes
     deadline_ms: int
     retryable: bool
-    open_attempt: bool = False  # an attempt with an unknown outcome exists
+    open_attempt: bool = False  # True if an attempt to send this write has an unknown outcome.
     retry_at_ms: int = 0
     sent: int = 0
 
@@ -155,7 +155,8 @@ class KvAccess:
         self._writes: dict[int, _Write] = {}
         self._writes_bytes = 0
         self._reads: dict[int, _Read] = {}
-        self._confirmed: list[tuple[LogIndex, int]] = []  # heap: reads whose index is known
+        # A heap of the reads whose read index the leader has confirmed.
+        self._confirmed: list[tuple[LogIndex, int]] = []
         self._keeps: dict[int, _Keep] = {}
         self._term = 0  # the term in which this member leads; 0 if it does not
         self._leader = NO_MEMBER
@@ -238,7 +239,8 @@ class KvAccess:
 
     def _keep(self, sender: MemberId, frame: KvKeep, now_ms: int) -> None:
         unknown_yet = max(frame.sessions, default=0) > self.store.sessions.last_id
-        if not self._term or unknown_yet:  # a follower may have applied more than this leader
+        # Refuse an unknown session id too: a follower may have applied more than this leader.
+        if not self._term or unknown_yet:
             self._send(sender, KvKept(frame.request, Reason.NO_LEADER))
             return
         alive = self.keeper.keep_alive(frame.sessions, now_ms)
@@ -264,7 +266,7 @@ class KvAccess:
     def dropped(self, tag: KvCommandTag, failure: Failure, now_ms: int) -> None:
         """Handle a proposal that was dropped or whose outcome is unknown."""
         if isinstance(tag, KvOwnTag):
-            return  # `_lead` proposes it again if it is still needed
+            return  # `_lead` proposes the leader's own command again if it is still needed.
         if isinstance(tag, KvRemoteTag):
             if failure.executed is Executed.NO:
                 self._send(tag.member, KvRefused(tag.request, failure.reason))
@@ -404,7 +406,8 @@ class KvAccess:
         write = self._forget(number)
         if write is None:
             return
-        again = write.retryable and write.sent > 1  # otherwise all earlier attempts were refused
+        # Only a retryable write that was sent repeatedly may have been applied before.
+        again = write.retryable and write.sent > 1
         if again and max(answers.statuses, default=0) >= Status.SESSION_OVER:
             # This refusal is not final. An earlier attempt may have been applied and its result
             # lost to a snapshot, or a later attempt may find room.
@@ -423,7 +426,7 @@ class KvAccess:
         if reason in _TRANSIENT:
             write.retry_at_ms = now_ms  # retry at the next tick or leader change
         elif write.retryable and write.sent > 1:
-            pass  # an earlier attempt may still be in the log
+            pass  # Keep the write pending: an earlier attempt may still be in the log.
         else:
             self._forget(number)
             failure = Failure(reason, Executed.NO, "the leader refuses the write")

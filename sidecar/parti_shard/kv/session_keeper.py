@@ -16,8 +16,8 @@ from parti_kv.store import KvStore
 from parti_kv.values import SessionId
 from parti_shard.leases.lease import keeper_term_ms
 
-SCAN_EVERY_MS = 250  # maximum delay of an expiry
-EXPIRIES_MAX = 256  # proposed per scan
+SCAN_EVERY_MS = 250  # Interval of the scan for expired sessions.
+EXPIRIES_MAX = 256  # The most session expiries that one scan proposes.
 PROPOSE_AGAIN_MS = 2_000
 
 

@@ -33,11 +33,12 @@ class Kind(IntEnum):
 
 @dataclass(slots=True)
 class KvStats:
-    """Counters since the start."""
+    """Counters of this member's key-value requests since the process started."""
 
     repeated: int = 0  # batches proposed again because no answer came
     handed_over: int = 0  # batches forwarded to a remote leader
-    answered: Counter[tuple[int, int]] = field(default_factory=Counter)  # by kind and status
+    # The number of answered operations, by operation kind and status.
+    answered: Counter[tuple[int, int]] = field(default_factory=Counter)
     failed: Counter[tuple[int, Reason, Executed]] = field(default_factory=Counter)
 
     def answer(self, kinds: Sequence[int], statuses: Sequence[int]) -> None:

@@ -52,7 +52,8 @@ class RoundTag(msgspec.Struct, frozen=True):
     context: bytes
 
 
-OwnTag = BatchTag | RemoteTag | VotersTag  # `Leadership` handles the outcomes of these
+# The tags of the proposals whose outcomes `Leadership` handles.
+OwnTag = BatchTag | RemoteTag | VotersTag
 
 
 def check_received(sender: MemberId, frame: Renew | Propose) -> None:

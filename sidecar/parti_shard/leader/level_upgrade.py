@@ -20,7 +20,8 @@ from parti_shard.state_machine.commands import Command, Raise
 from parti_shard.state_machine.table import Table
 
 CHECK_EVERY_MS = 200
-PROPOSAL_DEADLINE_MS = 5_000  # a raise that is not applied by then is proposed again
+# A level upgrade that is not applied within this time is proposed again.
+PROPOSAL_DEADLINE_MS = 5_000
 ANNOUNCEMENTS_MAX = (
     4_096  # bounds the announcements kept from members that are not in the table yet
 )
@@ -37,7 +38,7 @@ class LevelUpgrade:
     """Tracks the wait for the next level on every member, and proposes the raise on the leader."""
 
     def __init__(self, me: MemberId, table: Table, newest_level: int, after_ms: int) -> None:
-        self.newest_level = newest_level  # the newest that this version supports
+        self.newest_level = newest_level  # The newest format level that this version supports.
         self._table = table
         self._after_ms = after_ms
         self._supported = {me: newest_level}
@@ -110,6 +111,7 @@ class LevelUpgrade:
             return f"runs an older program: run {program_for(self.next_level)} there"
         if not self._table.members[member].session:
             if is_sender(self._table.members[member].name):
-                return ""  # senders are short-lived and hold no data
+                # Send-only members never block an upgrade: they are short-lived and hold no data.
+                return ""
             return "is away: start it, or remove it from the cluster"
         return "" if member in self._supported else "has not announced its level yet"

@@ -20,7 +20,8 @@ class LoadMeter:
         self._began_ms = 0
         self._counts: list[int] = []
         self._averages: list[float] = []
-        self._weight = 0.0  # the decayed number of windows so far
+        # The number of measuring windows so far, with older windows counting less.
+        self._weight = 0.0
         self.loads: list[int] = []
         self.measured = False  # true after one full window; until then the loads are meaningless
 

@@ -28,7 +28,7 @@ class Proposals:
     def __init__(self) -> None:
         self._partitions: dict[PartitionId, tuple[Command, int]] = {}
         self._sessions: dict[SessionId, int] = {}
-        self._moving = 0  # pending revokes that have a target
+        self._moving = 0  # The number of pending revokes that name a next owner.
         self.timeouts = 0
 
     def clear(self) -> None:

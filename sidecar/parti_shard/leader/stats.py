@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class CoordinatorStats:
-    """Counts since the process began."""
+    """Counters of the leader's ownership decisions since the process started."""
 
     expired: int = 0
     orphans_placed: int = 0

@@ -42,8 +42,8 @@ class Candidate(msgspec.Struct, frozen=True):
     zone: str
     intent: Intent
     match: LogIndex  # its replicated log index; 0 if it is in no configuration
-    heard_ms_ago: int  # since it was last active
-    live: bool  # recently active
+    heard_ms_ago: int  # Time since the leader last saw this member active.
+    live: bool  # True if the member was active recently.
     session_open: bool
     owns_partitions: bool
     sender: bool = False

@@ -33,7 +33,7 @@ from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.table import Table
 
 CHECK_EVERY_MS = 200
-LIVE_FOR_MS = 1_500  # after it was last seen active
+LIVE_FOR_MS = 1_500  # A member counts as live for this long after it was last seen active.
 CHANGE_DEADLINE_MS = 10_000  # a change that is neither applied nor dropped by then is forgotten
 
 
@@ -50,9 +50,12 @@ class Voters:
         self._table = table
         self._replica = replica
         self._active_at_ms: dict[MemberId, int] = {}
-        self._matched: dict[MemberId, int] = {}  # this and `_committed` are from the previous check
+        # Each member's replicated log index at the previous check; `_committed` is the commit index
+        # at that check.
+        self._matched: dict[MemberId, int] = {}
         self._committed = 0
-        self._snapshots: dict[MemberId, int] = {}  # first snapshot sent since the log last advanced
+        # For each member, the first snapshot sent to it since its log last advanced.
+        self._snapshots: dict[MemberId, int] = {}
         self._checked_at_ms = 0
         self._changing_until_ms = 0
         self.actions = 0

@@ -32,9 +32,11 @@ from parti_shard.ids import NO_SESSION, LogIndex, MemberId, SessionId
 from parti_shard.limits import CLOCK_RATE_ERROR, LeaseTimes
 from parti_shard.protocol.member_frames import RenewAck, RenewRefusal
 
-RENEWALS_IN_FLIGHT_MAX = 16  # per holder; older ones are dropped
+# The most unanswered lease renewals that a member tracks; older ones are dropped.
+RENEWALS_IN_FLIGHT_MAX = 16
 ROUNDS_IN_FLIGHT_MAX = 4
-WAITING_MAX = 4_096  # renewals that wait for a round, at most one per session
+# The most lease renewals that wait for a quorum check, at most one per session.
+WAITING_MAX = 4_096
 DEAF_TTLS = 5  # a session that receives no acknowledgement for this many TTLs is stopped
 _RATE_PERCENT = round(CLOCK_RATE_ERROR * 100)
 _CONTEXT = Struct("<cQ")
@@ -74,7 +76,8 @@ class LeaseHolder:
         self._next_seq = 1
         self._sent_last_ms: int | None = None
         self._sent_at_ms: dict[int, int] = {}
-        self._answered: dict[int, LogIndex] = {}  # seq -> read index not applied yet
+        # The read index of each acknowledged renewal, by sequence number, until it is applied.
+        self._answered: dict[int, LogIndex] = {}
 
     def use(self, times: LeaseTimes) -> None:
         """Set the cluster's lease times. They may change only while no session is open."""
@@ -161,7 +164,7 @@ class _Kept:
 
 @dataclass(slots=True)
 class _Round:
-    """Renewals that share one read round, by session."""
+    """Lease renewals, by session, that one quorum check (a Raft read) confirms together."""
 
     began_at_ms: int
     renewals: dict[SessionId, int]
@@ -169,7 +172,7 @@ class _Round:
 
 @dataclass(slots=True)
 class KeeperStats:
-    """Counts since the process began."""
+    """Counters of the leader's lease handling since the process started."""
 
     rounds: int = 0
     rounds_lost: int = 0
@@ -189,7 +192,9 @@ class LeaseKeeper:
         self._kept: dict[SessionId, _Kept] = {}
         self._waiting: dict[SessionId, int] = {}  # session -> seq of its newest renewal
         self._rounds: dict[bytes, _Round] = {}
-        self._deaf: set[MemberId] = set()  # stopped for missing acks; none confirmed since
+        # Members whose session was stopped because they received no acknowledgements, and that have
+        # confirmed none since.
+        self._deaf: set[MemberId] = set()
         self._rounds_begun = 0  # never reset, so that round contexts are unique
         self.stats = KeeperStats()
 

@@ -41,7 +41,7 @@ class Profile(msgspec.Struct, frozen=True):
     capacity: int = 1
     router_only: bool = False
     version: str = ""
-    level: int = NEWEST_LEVEL  # the newest that this version supports
+    level: int = NEWEST_LEVEL  # The newest format level that this version supports.
 
 
 class OwnSession:
@@ -57,13 +57,15 @@ class OwnSession:
         self._profile = profile
         self._removal_grace_ms = removal_grace_ms
         self._grace_until_ms: int | None = None  # end of the grace period of a removal
-        self._nonce = nonce  # of the requested or open session; incremented for the next one
+        # Identifies the requested or open session; incremented for the next session.
+        self._nonce = nonce
         self._closing = False
         self._ask_again_ms = 0
         self._requests = 0
         self._released: dict[PartitionId, Epoch] = {}
         self._reported = (False, False)  # worker ready and draining, as last reported
-        self._renew_from_ms: int | None = None  # time of a renewal ahead of the regular interval
+        # When to renew the lease ahead of the regular interval; None if no early renewal is due.
+        self._renew_from_ms: int | None = None
 
     @property
     def session(self) -> SessionId:

@@ -50,7 +50,7 @@ class Effects:
     events: list[Event] = field(default_factory=list)
     members_gone: list[MemberId] = field(default_factory=list)
     removed: bool = False  # this member was removed from the cluster
-    level: int = FIRST_LEVEL  # the highest level of any data in `jobs`
+    level: int = FIRST_LEVEL  # The highest format level of any data that `jobs` writes to disk.
 
     def frame(self, member: MemberId) -> PeerFrame:
         """Return the frame for `member`, creating it if needed."""

@@ -308,7 +308,7 @@ class Member:
         """
         leader = self.replica.leader
         if leader == self.me and not self.is_leader:
-            return NO_MEMBER  # it would refuse its own renewal
+            return NO_MEMBER  # A leader that is not ready yet would refuse its own lease renewal.
         if leader != NO_MEMBER or self.session.holder.is_live(now_ms):
             return leader
         others = [member for member in self.table.members if member != self.me]
@@ -364,7 +364,8 @@ class Member:
                 effects.level = max(effects.level, level_of_snapshot(job.snapshot.data))
         for message in turn.messages:
             if message.sender != self.me:
-                continue  # another member's read request; that member retries at the new leader
+                # Do not relay another member's read request; it retries at the new leader.
+                continue
             if message.type is MessageType.SNAP:
                 effects.snapshots.append(message)
             else:
@@ -387,7 +388,8 @@ class Member:
             if isinstance(tag, OwnTag):
                 own = True
                 self.leadership.applied(tag, value)
-            elif not isinstance(tag, KvCommandTag):  # `ClusterMachine` collects the results
+            # `ClusterMachine` collects the results of key-value commands.
+            elif not isinstance(tag, KvCommandTag):
                 self._effects.applied.append((tag, value))
         for tag, why in turn.dropped:
             own |= self._fail(tag, Failure(_DROPS[why], Executed.NO, why.value), now_ms)
@@ -472,12 +474,14 @@ class Member:
             self._event("member removed", id=_hex(member))
             self._effects.members_gone.append(member)
         if self.table.partitions and self.me not in members:
-            self._effects.removed = True  # also if the member starts with such a table
+            # The table does not list this member, possibly already at start-up.
+            self._effects.removed = True
         self._members_seen = members
         if self.table.level != self._level_seen:
             self._level_seen = self.table.level
             self._event("cluster is at another level", level=self.table.level)
-            self.replica.write_commit_index(always=True)  # persist the new level first
+            # Persist the commit index, so that a restart knows the new format level.
+            self.replica.write_commit_index(always=True)
 
     def _event(self, sentence: str, /, **details: object) -> None:
         self._effects.events.append(Event(sentence, details))

@@ -21,7 +21,8 @@ def checked_message(sender: MemberId, me: MemberId, data: bytes) -> Message:
         raise MalformedFrameError(
             f"a message {message.sender:016x}->{message.to:016x} came from {sender:016x}"
         )
-    if message.type is MessageType.PROP:  # its commands would bypass validation
+    # Refuse Raft proposals from peers: their commands would bypass validation.
+    if message.type is MessageType.PROP:
         raise MalformedFrameError("members do not forward proposals of Raft")
     return message
 

@@ -42,7 +42,8 @@ class Router:
         self._owner = Owner(self._core, self._gate, self._intake)
         self._origin = Origin(self._core)
         self.worker_follows_splits = False  # as announced by the last worker that attached
-        self.worker_item_sets: frozenset[str] | None = None  # of the newest worker; None: unknown
+        # The item sets that the newest worker serves; None if unknown.
+        self.worker_item_sets: frozenset[str] | None = None
         self.observers: list[Observer] = []
 
     def take_dirty(self) -> list[Destination]:
@@ -141,7 +142,7 @@ class Router:
         self._intake.open_stream(stream, origin)
         self._owner.wake_for_messages()
 
-    # like `close_client`
+    # `now_ms` is unused; it keeps the signature the same as that of `close_client`.
     def close_inbound(self, stream: StreamId, now_ms: int) -> None:  # noqa: ARG002
         self._intake.close_stream(stream)
         for observer in self.observers:
@@ -227,7 +228,7 @@ class Router:
         self._run_local(now_ms)
 
     def stop_admitting(self, now_ms: int) -> None:
-        """Close the gate permanently for all partitions."""
+        """Permanently stop admitting messages to the worker, for all partitions."""
         self._owner.stop_admitting(now_ms)
         self._run_local(now_ms)
 

@@ -80,7 +80,8 @@ def _check_lane(lane: Lane, unsettled: int, core: Core) -> None:
     sequence = [message.seq for message in lane.parked]
     assert sequence == sorted(sequence), f"lane {lane.partition} is parked out of order"
     most = limits.parked_messages_per_partition + limits.partition_window
-    assert len(sequence) <= most * len(core.table.splits.counts)  # each ancestor adds its own
+    # After a split, a queue may also hold a full queue from each partition it was split from.
+    assert len(sequence) <= most * len(core.table.splits.counts)
     shut = bool(lane.parked) or lane.held or lane.probing
     assert lane.link is None or not shut, f"lane {lane.partition} overtakes"
     if lane.link is not None:

@@ -16,7 +16,11 @@ class MemberSettings(msgspec.Struct, frozen=True):
     profile: Profile
     router: RouterLimits = msgspec.field(default_factory=RouterLimits)
     replica: ReplicaLimits = msgspec.field(default_factory=ReplicaLimits)
-    available_for_ms: int = 0  # admit this long after the lease ends; above 0 gives up G1
-    removal_grace_ms: int = 0  # how long a member being removed continues as an origin
+    # How long messages are still admitted after the lease ends. A value above 0 gives up the
+    # single-owner guarantee (G1).
+    available_for_ms: int = 0
+    # How long a member that is being removed still routes its clients' messages.
+    removal_grace_ms: int = 0
     store_bytes_max: int = STORE_BYTES_MAX  # the store's size limit, applied when this member leads
-    level_after_ms: int = LEVEL_AFTER_MS  # how long all must support a level before it is used
+    # How long all members must support a new format level before the cluster uses it.
+    level_after_ms: int = LEVEL_AFTER_MS

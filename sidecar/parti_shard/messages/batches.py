@@ -70,19 +70,20 @@ class WorkerInput:
     results: WorkerResults | None = None
     released: list[tuple[int, int]] = field(default_factory=list)
     closing: bool = False
-    errors: dict[int, str] = field(default_factory=dict)  # partition -> why it failed to start
+    # The error of each partition that the worker failed to start.
+    errors: dict[int, str] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
 class WorkerOutput:
     """One frame to a worker. Its fields are processed in declaration order."""
 
-    lease_until_ms: int = 0  # on the lease clock; 0: unchanged
-    taken_ms: int = 0  # when this frame was created, on the same clock
+    lease_until_ms: int = 0  # The end of the lease, on the lease clock; 0 if unchanged.
+    taken_ms: int = 0  # When this frame was created, on the lease clock.
     assign: list[tuple[int, int]] = field(default_factory=list)
     deliver: ForwardBatch | None = None
     cancel: list[tuple[int, int]] = field(default_factory=list)
-    # with the ms left to finish
+    # The partitions that the worker must release: (partition, epoch, ms left to finish).
     revoke: list[tuple[int, int, int]] = field(default_factory=list)
     closed: str = ""
     closed_reason: Reason = Reason.OK

@@ -68,37 +68,37 @@ LIMITS: Final = (
 
 @dataclass(slots=True)
 class RouterStats:
-    """Counters since the start, except the four gauges."""
+    """Message counters since the process started, and four gauges of queued messages."""
 
-    # Origin.
+    # Counted at the origin, the sidecar that accepts a message from a client.
     accepted: int = 0  # messages from clients
     succeeded: int = 0
     failed: dict[Reason, int] = field(default_factory=dict)  # failures returned to clients
-    abandoned: int = 0  # their client went away
+    abandoned: int = 0  # messages whose client disconnected
     forwarded: int = 0  # sent to another member
     sent_locally: int = 0
     parked: int = 0
-    put_back: int = 0  # refused by an owner or not sent, and parked again
+    put_back: int = 0  # messages queued again because an owner refused them or they were not sent
     sent_again: int = 0  # idempotent messages retried after an unknown outcome
     results_late: int = 0  # results for messages that timed out or were abandoned
-    parked_messages: int = 0  # gauge
-    parked_bytes: int = 0  # gauge
-    # Owner.
+    parked_messages: int = 0  # gauge: messages waiting for an available owner
+    parked_bytes: int = 0  # gauge: the size of the messages waiting for an available owner
+    # Counted at the owner of the message's partition.
     arrived: int = 0
     admitted: int = 0
     admitted_overtime: int = 0  # admitted after the lease ended, in available mode
     pings: int = 0
     refused: dict[Reason, int] = field(default_factory=dict)
-    answers_dropped: int = 0  # the origin's stream was gone
-    frames_superseded: int = 0  # from a stream that its origin has replaced
+    answers_dropped: int = 0  # answers dropped because the stream to the origin had closed
+    frames_superseded: int = 0  # frames received on a stream that its origin has since replaced
     worker_results_late: int = 0  # results for cancelled epochs
     worker_frames_stale: int = 0  # start or release reports for an epoch that has ended
     workers_attached: int = 0
     workers_lost: int = 0
     handovers_cut_off: int = 0
     given_back: int = 0  # assignments that the worker released without a revoke
-    intake_messages: int = 0  # gauge
-    intake_bytes: int = 0  # gauge
+    intake_messages: int = 0  # gauge: messages waiting for delivery to the worker
+    intake_bytes: int = 0  # gauge: the size of the messages waiting for delivery to the worker
     # How often each limit was hit, by name.
     limits_hit: dict[str, int] = field(default_factory=dict)
 

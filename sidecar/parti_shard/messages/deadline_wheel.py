@@ -10,7 +10,7 @@ from typing import Final, Generic, TypeVar
 
 from parti_shard.messages.arrival import Arrival
 
-BUCKET_SHIFT: Final = 6  # buckets of 64 ms
+BUCKET_SHIFT: Final = 6  # Deadlines are grouped into buckets of 2**6 = 64 ms.
 
 Item = TypeVar("Item", bound=Arrival)
 
@@ -22,7 +22,7 @@ class DeadlineWheel(Generic[Item]):
 
     def __init__(self) -> None:
         self._buckets: dict[int, dict[Item, None]] = {}
-        self._swept = 0  # no bucket below this one exists
+        self._swept = 0  # All deadline buckets below this number have been processed and removed.
 
     def bucket(self, deadline_ms: int) -> dict[Item, None]:
         index = deadline_ms >> BUCKET_SHIFT

@@ -86,7 +86,7 @@ class Dispatch:
             return None
         epoch = table.epoch[partition]
         if lane.unsettled:
-            # G4: what was sent under another epoch must be settled first.
+            # To keep the order (G4), messages sent under another epoch must be answered first.
             return link if lane.epoch == epoch and lane.via is link else None
         if lane.epoch != epoch:
             lane.epoch = epoch

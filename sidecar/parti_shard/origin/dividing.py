@@ -51,7 +51,8 @@ class Dividing:
         del self.lanes[parent.partition]
         parent.modulus = self._core.table.splits.modulus(parent.partition)
         messages = [parking.pop(parent, now_ms) for _ in range(len(parent.parked))]
-        for message in reversed(messages):  # so most go to the front, which is cheap
+        # In reverse order most messages are inserted at a queue's front, which is cheap.
+        for message in reversed(messages):
             self._ingress.reroute(message)
             parking.put_back(message.lane, message, now_ms)
         waiting = (*self.lanes.values(), *parking.lanes)

@@ -25,11 +25,13 @@ from parti_shard.messages.arrival import Arrival
 from parti_shard.messages.outboxes import CLIENT, PEER, Destination, ResultOutbox
 
 # The states of a message at its origin.
-PARKED: Final = 0  # in its lane's parked queue
-QUEUED: Final = 1  # in its link's queue, not yet taken by the writer: not executed
-SENT: Final = 2  # taken, unanswered: may have been executed
+PARKED: Final = 0  # The message waits in its partition's queue for an available owner.
+QUEUED: Final = 1  # The message is queued for the link to the owner, and so is not yet executed.
+SENT: Final = 2  # The message was sent and is unanswered, so it may have been executed.
 WAITING: Final = 4  # held back because its client has no room for more answers
-DONE: Final = 3  # completed or abandoned; if it was sent, its lane counts it until the result
+# The message is completed or abandoned. If it was sent, its partition's lane still counts it until
+# the result arrives.
+DONE: Final = 3
 
 
 class Outgoing(Arrival):
@@ -63,7 +65,9 @@ class Outgoing(Arrival):
         self.client_id = client_id
         self.lane = lane
         self.seq = seq
-        self.parked_ms = 0  # while parked: since when; otherwise: minus the time spent parked
+        # While the message waits for an owner, this is the start of the wait, moved back by earlier
+        # waits. Otherwise it is the total waiting time, negated.
+        self.parked_ms = 0
         self.idempotent = False
         self.uncertain = False  # an earlier attempt may have run
         self.state = QUEUED
@@ -82,7 +86,8 @@ class Outgoing(Arrival):
 
     def for_another_attempt(self) -> Outgoing:
         """Replace this record with a copy for a retry: a local worker may still hold this one."""
-        parts = self.key, self.payload, self.headers  # `copy` cannot make a compiled class
+        # Copied field by field, because `copy` cannot create an instance of a compiled class.
+        parts = self.key, self.payload, self.headers
         again = Outgoing(
             self.client, self.client_id, self.lane, self.seq, *parts, self.deadline_ms, self.timer
         )
@@ -139,11 +144,13 @@ class OwnerLink:
     def __init__(self, member: MemberId) -> None:
         self.member = member
         self.destination = Destination(PEER, member)
-        self.session: SessionId | None = None  # the owner's, as last read from the table
+        # The session of the partition's owner, as last read from the table.
+        self.session: SessionId | None = None
         self.queue: deque[Outgoing] = deque()
         self.unanswered: dict[int, Outgoing] = {}
         self.last_id = 0
-        self.restarts: set[Outgoing] = set()  # queued probes that retry a refused epoch
+        # Queued messages that test whether an owner accepts an epoch that it refused earlier.
+        self.restarts: set[Outgoing] = set()
 
     def forget_unqueued(self) -> None:
         """Remove the messages that are no longer QUEUED from the queue."""

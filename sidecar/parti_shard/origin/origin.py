@@ -64,7 +64,8 @@ _HELD_BACK_TOO_LONG: Final = Failure(
     Executed.NO,
     "waited until its deadline because its client has not read earlier answers",
 )
-_GIVEN_UP: Final = {SENT: _NOT_ANSWERED_IN_TIME, WAITING: _HELD_BACK_TOO_LONG}  # by state
+# The failure for a message whose deadline has passed, by the message's state.
+_GIVEN_UP: Final = {SENT: _NOT_ANSWERED_IN_TIME, WAITING: _HELD_BACK_TOO_LONG}
 
 
 class Origin:

@@ -24,7 +24,7 @@ class Pace:
 
     def __init__(self, core: Core) -> None:
         self._core = core
-        self._unread_bytes = 0  # of all clients, at the last tick
+        self._unread_bytes = 0  # The size of all clients' unread answers at the last tick.
         self.held: dict[ClientStream, int] = {}
 
     def room(self, client: ClientStream) -> int:

@@ -56,7 +56,8 @@ class Ingress:
         key_max, payload_max = limits.key_bytes_max, limits.payload_bytes_max
         headers_max, all_headers, headers = limits.headers_bytes_max, batch.headers, b""
         room = limits.client_in_flight_max - len(in_flight)
-        all_bytes = limits.client_in_flight_bytes_max - client.outbox.size_bytes  # answers not read
+        # Answers that the client has not read count against its byte limit.
+        all_bytes = limits.client_in_flight_bytes_max - client.outbox.size_bytes
         room_bytes = all_bytes - client.in_flight_bytes
         seq, deadline_ms, timed_ms = self._seq, 0, 0
         timer: dict[Outgoing, None] | None = None

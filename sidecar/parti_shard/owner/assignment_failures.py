@@ -19,7 +19,7 @@ import msgspec
 from parti_shard.ids import PartitionId
 from parti_shard.limits import RouterLimits
 
-REPORTED_MAX = 4_096  # partitions reported per renewal
+REPORTED_MAX = 4_096  # The most failed partitions that one lease renewal reports to the leader.
 ERROR_CHARACTERS_MAX = 1_000
 LOST_WHILE_LOADING = "the worker exited or froze while it loaded the partition"
 
@@ -40,8 +40,10 @@ class AssignmentFailures:
         self._known: dict[
             PartitionId, AssignmentFailure
         ] = {}  # ordered by the time of the last failure
-        self._deaths: dict[PartitionId, int] = {}  # consecutive workers lost while loading it
-        self._failures: dict[PartitionId, int] = {}  # consecutive, of the newest worker only
+        # For each partition, how many workers in a row were lost while loading it.
+        self._deaths: dict[PartitionId, int] = {}
+        # For each partition, how often in a row the newest worker failed to start it.
+        self._failures: dict[PartitionId, int] = {}
 
     def not_taken(self, partition: PartitionId, error: str, now_ms: int) -> None:
         """Record that the worker released the partition without starting it."""

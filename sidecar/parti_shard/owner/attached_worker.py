@@ -48,12 +48,15 @@ class Worker:
         self.delivered: dict[int, Arrival] = {}
         self.last_delivery = 0
         self.lease_sent_ms = 0
-        self.assign: dict[PartitionId, Epoch] = {}  # not sent yet
+        # Assignments that are not yet sent to the worker.
+        self.assign: dict[PartitionId, Epoch] = {}
         self.cancel: list[tuple[int, int]] = []
         # cancelled epochs whose messages may still be running
         self.cut: set[tuple[int, int]] = set()
-        self.revoke: dict[PartitionId, Epoch] = {}  # not sent yet
-        self.revoking: dict[PartitionId, Holding] = {}  # until released or past the deadline
+        # Revocations that are not yet sent to the worker.
+        self.revoke: dict[PartitionId, Epoch] = {}
+        # Partitions being revoked, until the worker releases them or the deadline passes.
+        self.revoking: dict[PartitionId, Holding] = {}
         self.closing = False
         self.closed = ""
         self.closed_reason = Reason.OK

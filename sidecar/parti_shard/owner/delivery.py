@@ -64,7 +64,7 @@ class Delivery:
             if holding.stage is not Stage.STARTED:
                 continue
             if not gate.admits(holding.partition, holding.epoch, now_ms):
-                continue  # `Owner._review` will refuse its waiting messages
+                continue  # Skip the partition; `Owner._review` will refuse its waiting messages.
             visit_ends = len(items) + QUANTUM
             room = min(QUANTUM, limits.frame_items_max - len(items))
             room_bytes -= self._admit_from(holding, worker, room, room_bytes, items, now_ms)
@@ -120,7 +120,8 @@ class Delivery:
             {position: item.headers for position, item in enumerate(items) if item.headers},
         )
         for item in items:
-            if type(item) is Arrival:  # a remote message is never resent from here
+            # Free the payload of a message from another member: only that member resends it.
+            if type(item) is Arrival:
                 item.payload = b""
         return batch
 

@@ -27,7 +27,8 @@ class Gate:
         self._core = core
         self.session = NO_SESSION
         self.live_until_ms = 0
-        self.overtime_from_ms = 0  # available mode: admissions from then on count as overtime
+        # In available mode, messages admitted from this time on count as admitted without a lease.
+        self.overtime_from_ms = 0
         self.stopped = False
 
     def live(self, now_ms: int) -> bool:

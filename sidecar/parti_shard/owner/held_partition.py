@@ -44,7 +44,7 @@ TRANSITIONS: Final = {
     Stage.STARTED: {Stage.REVOKING, Stage.LOST, Stage.OVER},
     Stage.REVOKING: {Stage.OVER},
     Stage.LOST: {Stage.OVER},
-    # GRANTED begins the next epoch. OVER again: the release is reported once more.
+    # From OVER, GRANTED begins the next epoch, and OVER reports the release once more.
     Stage.OVER: {Stage.GRANTED, Stage.OVER},
 }
 WITH_WORKER: Final = frozenset({Stage.ASSIGNED, Stage.STARTED, Stage.REVOKING})
@@ -73,12 +73,13 @@ class Holding:
         self.epoch = NO_EPOCH
         self.accepts = NO_EPOCH
         self.queue: deque[Arrival] = deque()
-        self.ready = False  # in the ring of partitions with something to deliver
-        self.in_worker = 0  # delivered under this epoch and not answered
+        # True while the partition is queued among those with messages to deliver.
+        self.ready = False
+        self.in_worker = 0  # The number of messages delivered in this epoch and not yet answered.
         self.revoke_by_ms = 0
         self.backoff_ms = 0  # the last backoff after a failed start; 0 after a successful one
         self.backoff_until_ms = 0
-        self.load = 0  # admitted since the last report
+        self.load = 0  # The number of messages admitted since the last load report.
 
     def begin(self, epoch: Epoch) -> None:
         assert epoch > self.epoch, "epochs rise"

@@ -42,7 +42,8 @@ class Intake:
         self.streams: dict[StreamId, InboundStream] = {}
         self.holdings: dict[int, Holding] = {}
         self.ring: deque[Holding] = deque()
-        self.partition_credits = 0  # of the attached worker
+        # How many messages per partition the attached worker accepts at a time.
+        self.partition_credits = 0
         self.wheel: DeadlineWheel[Arrival] = DeadlineWheel()
 
     # -- streams

@@ -32,11 +32,14 @@ class Owner:
         self._gate = gate
         self._intake = intake
         self._delivery = Delivery(core, gate, intake)
-        self.workers: dict[WorkerId, Worker] = {}  # the current one, and those awaiting `closed`
+        # The current worker, and former workers whose streams have not closed yet.
+        self.workers: dict[WorkerId, Worker] = {}
         self.current: Worker | None = None
-        self.grace_until_ms: int | None = None  # a lost worker may reattach until then
+        # Until this time, a worker that disconnected may attach again.
+        self.grace_until_ms: int | None = None
         self.assignment_failures = AssignmentFailures(core.limits)
-        self._backing_off: dict[PartitionId, Holding] = {}  # in backoff after a failed start
+        # Partitions that the worker failed to start and that wait for a retry.
+        self._backing_off: dict[PartitionId, Holding] = {}
         self.released: list[tuple[PartitionId, Epoch]] = []
 
     @property
@@ -73,7 +76,8 @@ class Owner:
 
     def _owned(self, holding: Holding, now_ms: int) -> None:
         if holding.stage is Stage.OVER:
-            self._release(holding, now_ms)  # the leader may have missed it
+            # Report the release again, because the leader may have missed it.
+            self._release(holding, now_ms)
         elif holding.stage is Stage.GRANTED and now_ms < holding.backoff_until_ms:
             self._backing_off[holding.partition] = holding
         elif holding.stage is Stage.GRANTED and self.current is not None:
@@ -94,7 +98,8 @@ class Owner:
         holding.move_to(Stage.REVOKING)
         handover_ms = self._core.limits.handover_ms
         deadline_ms = self._core.table.policy.move_deadline_ms
-        if handover_ms >= deadline_ms:  # the leader would end the session first
+        # Shorten the handover, or the leader would end this member's session before it is over.
+        if handover_ms >= deadline_ms:
             handover_ms = deadline_ms * 2 // 3
         holding.revoke_by_ms = now_ms + handover_ms
         worker.revoke[holding.partition] = holding.epoch
@@ -165,7 +170,8 @@ class Owner:
         self._core.stats.workers_attached += 1
         self._backing_off.clear()
         for holding in self._intake.holdings.values():
-            holding.backoff_until_ms = 0  # another process may be able to take it
+            # Retry at once: the new worker process may be able to start the partition.
+            holding.backoff_until_ms = 0
             self._offer_again(holding, self.current)
         self._wake_worker()
 
@@ -193,7 +199,8 @@ class Owner:
         self._delivery.lose(worker)
         for holding in list(worker.held.values()):
             if worker.take_back(holding):
-                pass  # never sent to this worker, so the next one may have the epoch
+                # This worker never received the assignment, so the next worker may use the epoch.
+                pass
             elif holding.stage is Stage.REVOKING:
                 self._release(holding, now_ms)
             else:

@@ -19,7 +19,8 @@ from parti_shard.ids import MemberId
 class Slots(msgspec.Struct, frozen=True):
     """A placement to be completed; lists are parallel, one element per partition."""
 
-    chosen: list[MemberId]  # fixed in advance (pins); 0 if still to be placed
+    # The member that each partition is pinned to; 0 if it is still to be placed.
+    chosen: list[MemberId]
     current: list[MemberId]
     last: list[MemberId]
     capacity: dict[MemberId, int]

@@ -24,7 +24,7 @@ from parti_shard.placement.balanced import Slots
 HOT_PERCENT = 115
 COLD_PERCENT = 75
 FILLED_PERCENT = 95
-BUDGET_PERCENT = 9  # of all partitions, moved by one plan
+BUDGET_PERCENT = 9  # One plan moves at most this percentage of all partitions.
 IDLE_SHARE = 10  # an idle partition weighs the mean load divided by this
 IDLE_MESSAGES = 10
 _SCALE = 1_000
@@ -90,12 +90,13 @@ def _even_out(
         return carried[member] * _SCALE // fair[member], member
 
     filling = {member for member in carried if carried[member] * 100 < fair[member] * COLD_PERCENT}
-    stuck: set[MemberId] = set()  # none of its partitions fits on the lightest member
+    # Members none of whose partitions fits on the least loaded member.
+    stuck: set[MemberId] = set()
     budget = max(len(placed) * BUDGET_PERCENT // 100, 1)
     while budget and len(stuck) < len(carried):
         hot, cold = max(carried.keys() - stuck, key=fullness), min(carried, key=fullness)
         fills = cold in filling and carried[cold] * 100 < fair[cold] * FILLED_PERCENT
-        if fills:  # at most the weight that makes both equally full
+        if fills:  # Move at most the weight that makes both members equally full.
             excess = carried[hot] * fair[cold] - carried[cold] * fair[hot]
             gap = excess // (fair[hot] + fair[cold])
         elif carried[hot] * 100 > fair[hot] * HOT_PERCENT:

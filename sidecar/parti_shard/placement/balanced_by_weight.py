@@ -16,7 +16,7 @@ from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.placement.balanced import Slots, balance
 
 UNEVEN_PERCENT = 105  # nothing moves from members within this percentage of the lightest
-MOVES_MAX = 2_048  # per plan, because planning blocks the leader's loop; the next plan continues
+MOVES_MAX = 2_048  # The most moves in one plan, because planning blocks the leader's event loop.
 
 _Pieces = dict[MemberId, list[tuple[int, int]]]  # the weight and the slot of each partition
 

@@ -16,10 +16,13 @@ class Standing(IntEnum):
     """Whether a member may receive and keep partitions."""
 
     RECEIVES = 0  # may be given partitions
-    UNHEARD = 1  # keeps what it has until it reports to this leader, or its session ends
-    CORDONED = 2  # keeps what it has; receives only what no other member can own
-    KEEPS = 3  # keeps what it has and receives nothing
-    SHEDS = 4  # its partitions are moved away
+    # The member has not reported to this leader yet. It keeps its partitions until it does, or
+    # until its session ends.
+    UNHEARD = 1
+    # The member keeps its partitions and receives only those that no other member can own.
+    CORDONED = 2
+    KEEPS = 3  # The member keeps its partitions and receives no more.
+    SHEDS = 4  # The member's partitions are moved away.
 
     @property
     def keeps(self) -> bool:
@@ -34,8 +37,10 @@ class Report(msgspec.Struct, frozen=True):
     draining: bool
     applied_index: LogIndex
     at_ms: int
-    deaf: bool = False  # its renewals arrive, but it has long had no lease
-    not_taken: frozenset[PartitionId] = frozenset()  # its worker repeatedly failed to start these
+    # True if the member's renewals reach the leader, but it has long had no lease.
+    deaf: bool = False
+    # The partitions that the member's worker repeatedly failed to start.
+    not_taken: frozenset[PartitionId] = frozenset()
 
 
 def judge(record: MemberRecord, report: Report | None, *, stopped: bool) -> tuple[Standing, str]:

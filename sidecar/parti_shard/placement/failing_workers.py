@@ -48,15 +48,16 @@ class FailingEverywhere:
 
     def __init__(self) -> None:
         self.partitions: frozenset[PartitionId] = frozenset()
-        self._since_ms: dict[PartitionId, int] = {}  # since when it is at its current member
+        # Since when each failing partition has been on its current member.
+        self._since_ms: dict[PartitionId, int] = {}
 
     def follow(self, partitions: frozenset[PartitionId], now_ms: int) -> None:
-        """Set the partitions that currently fail everywhere."""
+        """Set the partitions that the workers of all members currently fail to start."""
         self.partitions = partitions
         self._since_ms = {p: self._since_ms.get(p, now_ms) for p in partitions}
 
     def clear(self) -> None:
-        """Forget all partitions."""
+        """Forget all partitions that were recorded as failing."""
         self.follow(frozenset(), 0)
 
     def successor(

@@ -15,7 +15,8 @@ from xxhash import xxh3_64_intdigest
 from parti_shard.ids import MemberId, PartitionId
 
 POINTS_PER_MEMBER = 150
-POINTS_PER_MEMBER_MAX = 1_500  # of a member far above the mean capacity
+# Limits the ring points of a member whose capacity is far above the mean.
+POINTS_PER_MEMBER_MAX = 1_500
 OVERLOAD_PERCENT = 125
 
 _POINT = Struct("<cQI")

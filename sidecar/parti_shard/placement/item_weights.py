@@ -14,7 +14,8 @@ from parti_kv.store import KvStore
 from parti_kv.values import NO_REVISION
 from parti_shard.keys import partition_of
 
-# As in `parti_common.formats.items`, which pure code may not import; a test compares them.
+# Copied from `parti_common.formats.items`, which this package may not import. A test checks that
+# the copies match.
 PREFIX: Final = b"parti/items/"
 WEIGHT_MAX: Final = 1_000_000
 STEP_KEYS: Final = 1_000
@@ -32,7 +33,7 @@ class ItemWeights:
 
     def __init__(self, store: KvStore) -> None:
         self._store = store
-        # kept because a deletion does not carry the old weight
+        # Each item's weight by key, kept because a deletion does not carry the old weight.
         self._weights: dict[bytes, int] = {}
         self._sums: list[int] = []
         self._followed = NO_REVISION
@@ -41,7 +42,7 @@ class ItemWeights:
 
     @property
     def sums(self) -> list[int] | None:
-        """The weight of each partition; None without items."""
+        """The total item weight of each partition; None if there are no items."""
         return self._sums if self._weights else None
 
     def clear(self) -> None:

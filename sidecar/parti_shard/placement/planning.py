@@ -36,11 +36,13 @@ class PlanInputs(msgspec.Struct, frozen=True):
     """What a plan depends on besides the table."""
 
     standings: dict[MemberId, Standing]
-    ended: AbstractSet[SessionId] = frozenset()  # about to expire; their partitions count as free
-    released: AbstractSet[PartitionId] = frozenset()  # by owners that cannot own them again
-    cooling: frozenset[PartitionId] = frozenset()  # moved recently
+    # Sessions that are about to expire; their partitions count as unowned.
+    ended: AbstractSet[SessionId] = frozenset()
+    # Partitions released by owners that cannot own them again.
+    released: AbstractSet[PartitionId] = frozenset()
+    cooling: frozenset[PartitionId] = frozenset()  # Partitions that moved recently.
     load: list[int] | None = None
-    weights: list[int] | None = None  # of named items
+    weights: list[int] | None = None  # The total weight of the named items in each partition.
 
 
 def make_plan(table: Table, given: PlanInputs) -> Plan:
@@ -114,7 +116,8 @@ def _weights(
     table: Table, sums: list[int] | None, partitions: list[PartitionId]
 ) -> list[int] | None:
     """Return each partition's item weight, counting unborn children towards their parent."""
-    if sums is None or len(sums) != table.partitions:  # a split has just begun
+    # The weights are unknown, or predate a split that has just begun.
+    if sums is None or len(sums) != table.partitions:
         return None
     carried = list(sums)
     for child, parent in table.splits.unborn.items():

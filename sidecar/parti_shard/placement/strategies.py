@@ -25,13 +25,17 @@ class Problem(msgspec.Struct, frozen=True):
     """The input of placement. All lists are parallel, with one element per partition."""
 
     partitions: list[PartitionId]  # the ones to be placed, ascending
-    current: list[MemberId]  # the owner, 0: none
-    last: list[MemberId]  # the previous owner, preferred in a tie
-    capacity: dict[MemberId, int]  # the members that may own partitions, each at least 1
+    current: list[MemberId]  # Each partition's current owner; 0 if it has none.
+    last: list[MemberId]  # Each partition's previous owner, which is preferred in a tie.
+    # The capacity, at least 1, of each member that may own partitions.
+    capacity: dict[MemberId, int]
     pins: dict[PartitionId, MemberId] = msgspec.field(default_factory=dict)
-    load: list[int] | None = None  # messages per time; None: all partitions weigh the same
-    reluctant: frozenset[PartitionId] = frozenset()  # moved recently, so others move first
-    weights: list[int] | None = None  # the sums of named items; None: there are none
+    # Each partition's message rate; None if all partitions weigh the same.
+    load: list[int] | None = None
+    # Partitions that moved recently, so that others are moved first.
+    reluctant: frozenset[PartitionId] = frozenset()
+    # The total weight of each partition's named items; None without items.
+    weights: list[int] | None = None
 
 
 def place(strategy: Strategy, problem: Problem) -> list[MemberId]:

@@ -11,8 +11,9 @@ from parti_kv.values import SessionId
 from parti_shard.errors import MalformedFrameError, Reason
 from parti_shard.packing import Reader, known_at, read_enum, read_flag
 
-COMMAND_BYTES_MAX = BATCH_BYTES_MAX + (64 << 10)  # a whole batch with its columns
-KEEP_SESSIONS_MAX = 4_096  # of one frame
+# The largest encoded command: a full batch of writes plus its metadata.
+COMMAND_BYTES_MAX = BATCH_BYTES_MAX + (64 << 10)
+KEEP_SESSIONS_MAX = 4_096  # The most sessions that one keep-alive frame may list.
 
 _REQUEST = Struct("<QI")
 _REFUSED = Struct("<QB")

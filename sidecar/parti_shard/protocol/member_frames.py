@@ -46,7 +46,8 @@ class Renew(msgspec.Struct, frozen=True):
     applied_index: LogIndex
     worker_ready: bool
     draining: bool
-    released: tuple[tuple[PartitionId, Epoch], ...] = ()  # epochs that admit nothing more
+    # The (partition, epoch) pairs for which the member admits no more messages.
+    released: tuple[tuple[PartitionId, Epoch], ...] = ()
     # Messages per partition since the last report. A count of 0 marks a partition that the worker
     # failed to start: the format of version 0.1 has no other field for that.
     load: tuple[tuple[PartitionId, int], ...] = ()
@@ -55,9 +56,12 @@ class Renew(msgspec.Struct, frozen=True):
 class RenewRefusal(LeveledEnum):
     """Why the leader refuses a renewal."""
 
-    NOT_LEADER = 1  # or it has not yet applied an entry of its own term
-    UNKNOWN_SESSION = 2  # final only once the member's own table shows that the session ended
-    SESSION_STOPPED = 3  # it is about to expire; open another one
+    # The receiver is not the leader, or has not yet applied an entry of its own term.
+    NOT_LEADER = 1
+    # The leader does not know the session. The member treats this as final only once its own table
+    # shows that the session ended.
+    UNKNOWN_SESSION = 2
+    SESSION_STOPPED = 3  # The session is about to expire, so the member must open another.
     OVERLOADED = 4
     UNKNOWN_MEMBER = 5  # the member was removed; this is its only notification
 

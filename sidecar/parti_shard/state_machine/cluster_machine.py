@@ -23,8 +23,10 @@ from parti_shard.state_machine.table import Table
 from parti_shard.state_machine.table_codec import level_of_state
 from parti_shard.state_machine.table_machine import TableMachine
 
-SNAPSHOT_MARK = 0x50  # differs from every format byte of a table
-_HEAD = Struct("<BQ")  # mark, length of the table
+# The first byte of a snapshot that holds both the table and the store. A snapshot of the table
+# alone never starts with this byte, so the two can be distinguished.
+SNAPSHOT_MARK = 0x50
+_HEAD = Struct("<BQ")  # The snapshot header: `SNAPSHOT_MARK` and the length of the encoded table.
 
 
 class ClusterMachine:

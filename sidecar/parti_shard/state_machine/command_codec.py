@@ -285,7 +285,8 @@ _ENCODERS: dict[type[Command], tuple[int, Callable[[Any, int], bytes]]] = {
     Require: (1, lambda command, _: _REQUIRE_FIELDS.pack(_REQUIRE, command.config_index)),
     Pin: (1, lambda command, _: _PIN_FIELDS.pack(_PIN, command.partition, command.member)),
     SetPolicy: (1, lambda command, _: bytes((_POLICY,)) + encode_policy(command.policy)),
-    Raise: (1, _encode_raise),  # written at the old level; see `Raise`
+    # The command that raises the format level is itself encoded in the old format.
+    Raise: (1, _encode_raise),
     Split: (2, lambda command, _: _SPLIT_FIELDS.pack(_SPLIT, command.partitions)),
 }
 

@@ -22,23 +22,24 @@ class Intent(LeveledEnum):
     """What an administrator has requested for a member. Each value includes the previous ones."""
 
     NONE = 0
-    CORDON = 1  # receives no more partitions
-    DRAIN = 2  # hands all its partitions over
-    REMOVE = 3  # drained, then removed from the cluster; opens no more sessions
+    CORDON = 1  # The member receives no more partitions.
+    DRAIN = 2  # The member hands all its partitions over.
+    REMOVE = 3  # The member is drained and then removed; it opens no more sessions.
 
 
 class Cause(LeveledEnum):
     """Why a partition changed owner. Users see its `label`."""
 
-    ORPHAN = 1  # it had no owner
+    ORPHAN = 1  # the partition had no owner
     EXPIRED = 2  # its owner's session expired
-    CLOSED = 3  # its owner was started again
+    CLOSED = 3  # the partition's owner was restarted
     REBALANCE = 4
     DRAIN = 5  # its owner is drained, by intent or because it shuts down
     NO_WORKER = 6  # its owner has no worker
     MANUAL = 7  # pinned by an administrator
     WORKER_REPLACED = 8  # same owner, but another worker process needs another epoch
-    SPLIT = 9, 2  # same owner, but some of its keys go to its children
+    # The partition keeps its owner, but a split moves some of its keys to new partitions.
+    SPLIT = 9, 2
 
     @property
     def label(self) -> str:
@@ -49,7 +50,8 @@ class OpenSession(msgspec.Struct, frozen=True):
     """Open a session for a member, which must have stopped using its previous one."""
 
     member: MemberId
-    previous_session: SessionId  # the member's latest one; this command ends it if it is open
+    # The member's latest session, which this command ends if it is still open.
+    previous_session: SessionId
     nonce: int  # repeating the nonce returns the same session
     name: str
     address: str
@@ -57,7 +59,8 @@ class OpenSession(msgspec.Struct, frozen=True):
     capacity: int = 1
     router_only: bool = False
     version: str = ""
-    level: int = FIRST_LEVEL  # the newest that the member supports; encoded from level 2
+    # The newest format level that the member supports; encoded from level 2 on.
+    level: int = FIRST_LEVEL
 
 
 class CloseSession(msgspec.Struct, frozen=True):
@@ -188,18 +191,22 @@ class Rejection(LeveledEnum):
     NONE = 0
     BAD_PARTITION = 1
     UNKNOWN_MEMBER = 2
-    UNKNOWN_SESSION = 3  # never opened, or over
-    WRONG_SESSION = 4  # the outcome's value is the correct session
+    UNKNOWN_SESSION = 3  # the session was never opened, or has ended
+    # The command names the wrong session; the outcome's value is the correct one.
+    WRONG_SESSION = 4
     WRONG_EPOCH = 5
     WRONG_PHASE = 6
     SESSION_OVER = 7  # the session that this request opened has ended already
-    MEMBER_LEAVING = 8  # intent REMOVE: opens no more sessions
+    MEMBER_LEAVING = 8  # the member is being removed, so it may not open a session
     SESSION_OPEN = 9  # a member with an open session cannot be removed
     BAD_POLICY = 10
     BAD_CAPACITY = 11
-    CONFIG_CHANGED = 12  # since the required index; the value is the index of the change
+    # The Raft configuration changed after the required index; the outcome's value is the index of
+    # the change.
+    CONFIG_CHANGED = 12
     OWNS_PARTITIONS = 13  # a session must hand over its partitions before it closes
-    WRONG_LEVEL = 14, 2  # not the next level, or the member does not support the cluster's
+    # The requested level is not the next one, or the member does not support the cluster's level.
+    WRONG_LEVEL = 14, 2
     SPLIT_UNDER_WAY = 15, 2
     NOT_A_MULTIPLE = 16, 2
 
@@ -229,15 +236,15 @@ class MemberRecord(msgspec.Struct, frozen=True):
 
     name: str
     address: str
-    said_zone: str = ""  # announced by the member
+    said_zone: str = ""  # the zone that the member itself announced
     said_capacity: int = 1
     set_zone: str = ""  # set by `DescribeMember`; empty if not overridden
-    set_capacity: int = 0  # likewise; 0 if not overridden
+    set_capacity: int = 0  # the capacity set by `DescribeMember`; 0 if not overridden
     router_only: bool = False
     version: str = ""
-    session: SessionId = NO_SESSION  # the open one
-    last_session: SessionId = NO_SESSION  # the latest one, open or over
-    nonce: int = 0  # of the request that opened the latest one
+    session: SessionId = NO_SESSION  # the member's open session, if any
+    last_session: SessionId = NO_SESSION  # the member's latest session, open or ended
+    nonce: int = 0  # the nonce of the request that opened the latest session
     intent: Intent = Intent.NONE
     joined_index: int = 0
 

@@ -20,8 +20,11 @@ from parti_shard.ids import MemberId
 from parti_shard.state_machine.cluster_machine import ClusterMachine
 from parti_shard.state_machine.table import Table
 
-EPOCHS_SKIPPED = 1 << 32  # more than the lost majority can have granted for one partition
-_SKIPPED_MIN = 1 << 20  # a second of the clock
+# A forced quorum advances all epochs by this number, which is more than the lost majority can have
+# granted for one partition.
+EPOCHS_SKIPPED = 1 << 32
+# The smallest advance of the epochs: about one second of the microsecond clock.
+_SKIPPED_MIN = 1 << 20
 
 
 class CannotSurviveError(Exception):

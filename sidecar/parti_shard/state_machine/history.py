@@ -12,7 +12,7 @@ from typing import NamedTuple
 from parti_shard.ids import Epoch, LogIndex, MemberId
 from parti_shard.state_machine.commands import Cause
 
-CHANGES_KEPT = 4  # per partition: enough for its last grant and what ended it
+CHANGES_KEPT = 4  # History entries kept per partition: enough for its last grant and what ended it.
 
 
 class Change(IntEnum):

@@ -33,7 +33,8 @@ class Policy(msgspec.Struct, frozen=True):
     """Tunables of placement, moves and the voter controller."""
 
     strategy: Strategy = Strategy.BALANCED
-    rebalance: bool = True  # False: only orphans, drains and manual moves
+    # If False, partitions move only when unowned, drained or moved manually.
+    rebalance: bool = True
     moves_in_flight_max: int = _TIMES.moves_in_flight_max
     partition_cooldown_ms: int = _TIMES.partition_cooldown_ms
     coalesce_quiet_ms: int = _TIMES.coalesce_quiet_ms

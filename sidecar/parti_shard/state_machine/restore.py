@@ -36,10 +36,12 @@ def restore_into(table: Table, saved: memoryview, now_unix_us: int) -> bytes:
     table.policy = _merged_policy(old.policy, table.policy)
     table.skip_epochs(now_unix_us)
     store.revision = Revision(now_unix_us)
-    store.last_session = SessionId(now_unix_us)  # an old client must not share a new one's session
+    # Start session ids at the clock, so that no client from before the restore holds the id of a
+    # new session.
+    store.last_session = SessionId(now_unix_us)
     store.sessions, store.locks = [], {}
-    del store_data  # as large as the store
-    snapshot = BytesIO()  # grows in place, and is not copied at the end
+    del store_data  # free the encoded copy, which is as large as the store
+    snapshot = BytesIO()  # A BytesIO grows in place, so the finished snapshot needs no extra copy.
     snapshot.write(snapshot_head(table.snapshot()))
     snapshot.writelines(encode_state(store))
     return snapshot.getvalue()

@@ -38,9 +38,12 @@ class Splits:
 
     def __init__(self, partitions: int) -> None:
         self.counts = [partitions]
-        self.born: dict[PartitionId, Epoch] = {}  # the first epoch of each child
-        self.pending: set[PartitionId] = set()  # parents that are not divided yet
-        self.unborn: dict[int, PartitionId] = {}  # child of a pending parent -> that parent
+        # The first epoch of each partition that a split created.
+        self.born: dict[PartitionId, Epoch] = {}
+        self.pending: set[PartitionId] = set()  # Partitions that a split has yet to divide.
+        # Maps each new partition that is not split off yet to the partition that still holds its
+        # keys.
+        self.unborn: dict[int, PartitionId] = {}
 
     def begin(self, partitions: int) -> None:
         """Start a split: mark every partition as a pending parent, with unborn children."""

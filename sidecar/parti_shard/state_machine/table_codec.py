@@ -21,7 +21,7 @@ from parti_shard.state_machine.history import CHANGES_KEPT, Change, PartitionCha
 from parti_shard.state_machine.splits import Splits, split_problem
 from parti_shard.state_machine.table_state import Phase, TableState
 
-_FORMAT_OF_LEVEL_1 = 2  # each later level adds one, so the format byte gives the level
+_FORMAT_OF_LEVEL_1 = 2  # The format byte of a table at level 1; each later level adds one.
 
 # format, applied index, config index, next session, partitions, members, lease TTL
 _HEADER = Struct("<BQQQIII")

@@ -81,7 +81,7 @@ class TableState:
         self.history: list[tuple[PartitionChange, ...]] = [()] * partitions
         self.pins: dict[PartitionId, MemberId] = {}
         self.members: dict[MemberId, MemberRecord] = {}
-        self.sessions: dict[SessionId, MemberId] = {}  # the open ones
+        self.sessions: dict[SessionId, MemberId] = {}  # the member of each open session
         self.next_session = SessionId(1)
 
     def partition_of(self, key: bytes, epoch: int = NO_EPOCH) -> PartitionId:
