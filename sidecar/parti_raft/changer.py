@@ -20,10 +20,10 @@ Changed = tuple[Configuration, ProgressMap]
 
 
 class Changer:
-    """One change on top of a tracker's configuration."""
+    """Computes one membership change from a tracker's current configuration."""
 
     def __init__(self, tracker: Tracker, last_index: int) -> None:
-        """New members are first probed at `last_index`."""
+        """Start from the tracker's configuration; new members are first probed at `last_index`."""
         self._tracker = tracker
         self._last_index = last_index
         configuration = tracker.configuration

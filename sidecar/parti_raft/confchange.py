@@ -45,7 +45,7 @@ class SingleChange(msgspec.Struct, frozen=True):
 
 
 class ConfChangeV2(msgspec.Struct, frozen=True):
-    """Several changes that take effect together."""
+    """Several membership changes that take effect together."""
 
     transition: Transition = Transition.AUTO
     changes: tuple[SingleChange, ...] = ()
@@ -68,14 +68,14 @@ class ConfChangeV2(msgspec.Struct, frozen=True):
 
 
 class ConfChangeV1(msgspec.Struct, frozen=True):
-    """The change of one member."""
+    """A membership change that affects a single member."""
 
     type: ChangeType
     member: MemberId
     context: bytes = b""
 
     def as_v2(self) -> ConfChangeV2:
-        """The same change in the newer form."""
+        """Return the same change as a `ConfChangeV2`."""
         return ConfChangeV2(changes=(SingleChange(self.type, self.member),), context=self.context)
 
 
@@ -92,7 +92,7 @@ def as_v2(change: ConfChange) -> ConfChangeV2:
 
 
 def encode_conf_change(change: ConfChange) -> tuple[EntryType, bytes]:
-    """The entry type and data that carry a change."""
+    """Return the log entry type and data that encode a membership change."""
     if isinstance(change, ConfChangeV1):
         data = _CHANGE.pack(change.type, change.member) + change.context
         return EntryType.CONF_CHANGE, data

@@ -13,14 +13,15 @@ from parti_raft.types import APPEND_THREAD, APPLY_THREAD, NO_MEMBER, MemberId
 RandomTimeout = Callable[[int, int], int]
 
 LOCAL_TARGETS = frozenset({APPEND_THREAD, APPLY_THREAD})
-RESERVED_IDS = LOCAL_TARGETS | {NO_MEMBER}  # no member has them
+RESERVED_IDS = LOCAL_TARGETS | {NO_MEMBER}  # ids that no member may have
 
 
 class ReadOnlyOption(Enum):
     """How a linearizable read is confirmed."""
 
-    SAFE = "safe"  # by a round of heartbeats
-    LEASE_BASED = "lease-based"  # by the check-quorum lease; relies on clock rates
+    SAFE = "safe"  # a round of heartbeats confirms the leadership for each read
+    # Reads trust the leader's check-quorum lease, which relies on bounded clock drift.
+    LEASE_BASED = "lease-based"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -49,7 +50,7 @@ class Config:
 
     @property
     def max_applying_size(self) -> int:
-        """The limit on entries being applied."""
+        """The size limit for committed entries that are being applied at one time."""
         if self.max_committed_size_per_ready is None:
             return self.max_size_per_msg
         return self.max_committed_size_per_ready

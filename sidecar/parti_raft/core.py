@@ -89,7 +89,7 @@ class Core:
         self.role = Role.FOLLOWER
         self.leader = NO_MEMBER
         self.transferee = NO_MEMBER
-        # Not before this index is applied may another configuration change be proposed.
+        # Another configuration change may be proposed only after this index is applied.
         self.pending_conf_index = 0
         self.uncommitted_bytes = 0
         self.election_elapsed = 0

@@ -45,12 +45,12 @@ class RaftLog:
     # Reading.
 
     def first_index(self) -> int:
-        """The first entry that is not compacted away."""
+        """Return the index of the first entry that has not been compacted."""
         snapshot = self.unstable.snapshot
         return self._storage.first_index() if snapshot is None else snapshot.index + 1
 
     def last_index(self) -> LogIndex:
-        """The last entry."""
+        """Return the index of the last log entry."""
         unstable = self.unstable
         return LogIndex(unstable.offset + len(unstable.entries) - 1)
 

@@ -30,7 +30,7 @@ class Inflights:
     __slots__ = ("_max_bytes", "_max_messages", "_size_bytes", "_window")
 
     def __init__(self, max_messages: int, max_bytes: int) -> None:
-        """Start empty."""
+        """Create an empty window of unacknowledged append messages."""
         self._max_messages = max_messages
         self._max_bytes = max_bytes
         self._size_bytes = 0
@@ -57,7 +57,7 @@ class Inflights:
             self._size_bytes -= window.popleft()[1]
 
     def reset(self) -> None:
-        """Forget all messages."""
+        """Forget all unacknowledged append messages."""
         self._window.clear()
         self._size_bytes = 0
 

@@ -12,7 +12,7 @@ from enum import Enum
 
 from parti_raft.types import MemberId
 
-# What an empty set of voters has committed: everything.
+# The commit index of an empty set of voters, which never limits a joint quorum.
 INFINITE_INDEX = (1 << 64) - 1
 
 AckedIndex = Callable[[MemberId], int | None]

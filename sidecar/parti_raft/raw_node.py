@@ -98,7 +98,7 @@ class RawNode:
     """One member's Raft core as its driver sees it."""
 
     def __init__(self, config: Config, storage: LogStorage) -> None:
-        """Continue from what the storage holds."""
+        """Create the node from the Raft state in the storage."""
         self._core = Core(config, storage)
         self._async = config.async_storage_writes
         self._previous_hard_state = self._core.hard_state()
@@ -296,7 +296,7 @@ class RawNode:
 
     @property
     def id(self) -> MemberId:
-        """This member."""
+        """This member's id."""
         return self._core.id
 
     @property
@@ -331,17 +331,17 @@ class RawNode:
 
     @property
     def commit_index(self) -> LogIndex:
-        """The last committed entry that is known here."""
+        """The index of the last entry that this member knows to be committed."""
         return LogIndex(self._core.log.committed)
 
     @property
     def applied_index(self) -> LogIndex:
-        """The last entry that was reported as applied."""
+        """The index of the last entry that was reported as applied."""
         return LogIndex(self._core.log.applied)
 
     @property
     def last_index(self) -> LogIndex:
-        """The last entry of the log."""
+        """The index of the last log entry."""
         return self._core.log.last_index()
 
     def entry_type(self, index: LogIndex) -> EntryType:

@@ -25,7 +25,7 @@ class UnconfirmedRead(msgspec.Struct, frozen=True):
 
 
 class ReadOnly:
-    """Unconfirmed reads of one term of leadership."""
+    """The linearizable reads that wait for a quorum's confirmation in the leader's term."""
 
     __slots__ = ("_acks", "_confirmed", "_unconfirmed")
 

@@ -31,12 +31,12 @@ def encoded_size(entry: Entry) -> int:
 
 
 def entries_encoded_size(entries: Sequence[Entry]) -> int:
-    """Bytes of several entries on the wire."""
+    """Return the total encoded size of the entries, in bytes."""
     return sum([encoded_size(entry) for entry in entries])
 
 
 def payloads_size(entries: Sequence[Entry]) -> int:
-    """Bytes of data of several entries."""
+    """Return the total size of the entries' data, in bytes."""
     return sum([len(entry.data) for entry in entries])
 
 

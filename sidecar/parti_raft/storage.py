@@ -23,7 +23,7 @@ class LogStorage(Protocol):
     """Read access to the stable log."""
 
     def initial_state(self) -> tuple[HardState, ConfState]:
-        """What a restarted member begins with."""
+        """Return the hard state and configuration with which a member restarts."""
         ...
 
     def entries(self, low: int, high: int, max_bytes: int) -> tuple[Entry, ...]:
@@ -42,7 +42,7 @@ class LogStorage(Protocol):
         ...
 
     def last_index(self) -> LogIndex:
-        """The last entry, or the snapshot's index."""
+        """Return the index of the last entry, or of the snapshot if there is none."""
         ...
 
     def snapshot(self) -> Snapshot:
@@ -72,11 +72,11 @@ class MemoryLog:
         return self._hard_state, self._snapshot.conf_state
 
     def first_index(self) -> LogIndex:
-        """The first entry that is not compacted away."""
+        """Return the index of the first entry that has not been compacted."""
         return LogIndex(self._base_index + 1)
 
     def last_index(self) -> LogIndex:
-        """The last entry, or the base of the log."""
+        """Return the index of the last entry, or the compaction index if there is none."""
         return LogIndex(self._base_index + len(self._entries))
 
     def entries(self, low: int, high: int, max_bytes: int) -> tuple[Entry, ...]:

@@ -37,11 +37,11 @@ class Configuration(msgspec.Struct, frozen=True):
 
     @property
     def all_voters(self) -> frozenset[MemberId]:
-        """Voters of either half."""
+        """The voters of both the incoming and the outgoing configuration."""
         return self.voters | self.voters_outgoing
 
     def conf_state(self) -> ConfState:
-        """The same as plain sorted tuples, for snapshots."""
+        """Return this configuration as a `ConfState` of sorted tuples, for snapshots."""
         return ConfState(
             voters=tuple(sorted(self.voters)),
             voters_outgoing=tuple(sorted(self.voters_outgoing)),
@@ -76,7 +76,7 @@ class Tracker:
         self.progress = {member: progress[member] for member in sorted(progress)}
 
     def new_inflights(self) -> Inflights:
-        """An empty window with the configured limits."""
+        """Return an empty window for unacknowledged appends, with the configured limits."""
         return Inflights(self.max_inflight_messages, self.max_inflight_bytes)
 
     @property
@@ -111,7 +111,7 @@ class Tracker:
         self.votes.setdefault(member, granted)
 
     def tally_votes(self) -> VoteResult:
-        """The state of the election."""
+        """Count the votes received so far and return the state of the election."""
         return self._result(self.votes)
 
     def _result(self, votes: Mapping[MemberId, bool]) -> VoteResult:

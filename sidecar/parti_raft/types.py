@@ -25,7 +25,7 @@ APPLY_THREAD = MemberId((1 << 64) - 2)
 
 
 class EntryType(IntEnum):
-    """What an entry's data is."""
+    """The kind of data that a log entry holds."""
 
     NORMAL = 0
     CONF_CHANGE = 1

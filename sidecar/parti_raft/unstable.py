@@ -17,7 +17,7 @@ from parti_raft.types import Entry, Snapshot, Term
 
 
 class Unstable:
-    """Entries and snapshot between Raft and the storage."""
+    """The log entries and snapshot that are not yet written to stable storage."""
 
     __slots__ = ("entries", "in_progress", "offset", "snapshot", "snapshot_in_progress")
 
@@ -45,7 +45,7 @@ class Unstable:
 
     @property
     def has_next_entries(self) -> bool:
-        """Some entries were not handed to the storage yet."""
+        """Return whether any entries have not been handed to the storage yet."""
         return self.in_progress < self.offset + len(self.entries)
 
     def next_snapshot(self) -> Snapshot | None:

@@ -60,7 +60,7 @@ def main() -> None:
     """Entry point of the console script."""
     try:
         code = start(sys.argv[1:], os.environ)
-    except KeyboardInterrupt:  # before the event loop took over the signals
+    except KeyboardInterrupt:  # Ctrl-C arrived before the event loop installed its signal handlers
         code = 128 + signal.SIGINT
     sys.exit(code)
 
@@ -130,7 +130,8 @@ def _run_on_disk(config: SidecarConfig, force_new_quorum: str) -> int:
 
 
 def _close(storage: Storage) -> None:
-    with suppress(StorageError):  # already closed, or the failure was already reported
+    # The storage is already closed, or its failure was already reported.
+    with suppress(StorageError):
         storage.close()
 
 

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 FORMAT: Final = 1
-SAVE_S_MAX: Final = 600  # the longest transfer of one backup
+SAVE_S_MAX: Final = 600  # the time limit for transferring one backup
 
 _BEGIN: Final = b"parti backup\r\n\0"
 _END: Final = b"\0end of backup\n"
@@ -36,14 +36,14 @@ class Summary(msgspec.Struct, frozen=True):
 
     cluster_id: str
     taken_unix_ms: int
-    version: str  # of the sidecar that wrote the file
+    version: str  # the version of the sidecar that wrote the file
     level: int
     partitions: int
-    keys: int  # includes items and feed positions
+    keys: int  # the number of keys, including items and feed positions
     items: int
     feed_positions: int
-    store_bytes: int  # counted as for `kv_bytes_max`
-    revision: int  # no lock token is higher
+    store_bytes: int  # the store's size, as it counts against `kv_bytes_max`
+    revision: int  # the store's revision; no lock token is higher
     highest_epoch: int
     policy: dict[str, Any]
 
@@ -110,7 +110,8 @@ def read_backup(path: Path) -> tuple[Path, Backup]:
                 raise BackupError(f"the directory {path} has no file named parti-TIME.backup")
             path = found[-1]
         with path.open("rb") as file:
-            foreign = not _BEGIN.startswith(file.peek()[: len(_BEGIN)])  # it may be huge
+            # Check the first bytes before reading on: a file that is not a backup may be huge.
+            foreign = not _BEGIN.startswith(file.peek()[: len(_BEGIN)])
             data = file.read(len(_BEGIN) if foreign else -1)
     except OSError as error:
         raise BackupError(f"cannot read {path}: {error.strerror}") from error

@@ -31,10 +31,10 @@ class Slot(NamedTuple):
 
 
 class Checkpoint(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The value of a slot's key, as JSON."""
+    """A feed's reading position, stored as JSON under the key of one feed slot."""
 
-    epoch: int  # 0 if no owner has started to read
-    position: str = ""  # all records up to it are done; empty if none is
+    epoch: int  # the epoch of the reading owner; 0 if no owner has started to read
+    position: str = ""  # All records up to this position are processed; empty if none is.
     handled: str = ""  # the position in the application's database at this commit, if any
     ahead: tuple[str, ...] = ()  # positions of later records that are also done
     source_partitions: int = 0

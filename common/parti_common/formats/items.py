@@ -16,8 +16,9 @@ PREFIX: Final = b"parti/items/"
 DECLARED_PREFIX: Final = b"parti/declared-items/"  # marks the items of a PartiCluster's spec
 NAME_BYTES_MAX: Final = 512
 WEIGHT_MAX: Final = 1_000_000
-VALUE_BYTES_MAX: Final = 12 << 10  # so that a whole batch fits into one transaction
-BATCH_ITEMS: Final = 128  # the actions of one transaction
+# Limits an item's value, so that a whole batch of items fits into one transaction.
+VALUE_BYTES_MAX: Final = 12 << 10
+BATCH_ITEMS: Final = 128  # items per batch, equal to the most operations in one transaction
 DECLARED_MAX: Final = 1_000
 
 _SET: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")

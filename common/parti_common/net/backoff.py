@@ -5,7 +5,8 @@ from __future__ import annotations
 import random
 from typing import Final, NamedTuple
 
-_DOUBLINGS_MAX: Final = 16  # beyond every limit; keeps the shifted number small
+# Caps the doublings of the pause: enough to reach any maximum, without huge numbers.
+_DOUBLINGS_MAX: Final = 16
 
 
 class Schedule(NamedTuple):

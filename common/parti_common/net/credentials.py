@@ -122,7 +122,7 @@ def chain_of(connection: ssl.SSLObject) -> frozenset[bytes]:
     """Return the digests of the peer's verified certificate chain."""
     if hasattr(connection, "get_verified_chain"):  # from Python 3.13 on
         return frozenset(map(_digest, connection.get_verified_chain()))
-    # before Python 3.13
+    # Before Python 3.13, only the private SSL object exposes the verified chain.
     inner: Any = connection._sslobj  # type: ignore[attr-defined]  # noqa: SLF001
     der = 2  # `_ssl.ENCODING_DER`
     return frozenset(_digest(each.public_bytes(der)) for each in inner.get_verified_chain() or ())
@@ -215,7 +215,8 @@ def _handshake(
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
     for context in (server, client):
         context.verify_flags |= ssl.VerifyFlags(_NO_CHECK_TIME)
-    client.check_hostname = False  # the name is not known yet: it is read from the result
+    # The expected DNS name is not known yet: it is read from this handshake's certificate.
+    client.check_hostname = False
     if not serves:
         client.verify_mode = ssl.CERT_NONE
     try:

@@ -47,7 +47,8 @@ class DialledStream:
         self._hello = hello
         self._bytes_max = bytes_max
         self._stream: FrameStream | None = None
-        self._is_open = False  # separate from the futures, which their waiters may cancel
+        # Tracked separately from the futures, because their waiters may cancel them.
+        self._is_open = False
         self._accepted: asyncio.Future[None] = loop.create_future()
         self._over: asyncio.Future[None] = loop.create_future()
 
@@ -107,4 +108,5 @@ class DialledStream:
         for waiting in (self._accepted, self._over):
             if not waiting.done():
                 waiting.set_exception(error)
-                waiting.exception()  # mark as retrieved: at most one of them is awaited
+                # Mark the exception as retrieved, because at most one of the futures is awaited.
+                waiting.exception()

@@ -28,7 +28,7 @@ from parti_common.streams.sockets import tune
 from parti_proto import errors_pb2
 
 CHECK_EVERY_MS = 1_000
-PING_AFTER_MS = 5_000  # of silence
+PING_AFTER_MS = 5_000  # a ping is sent after this much silence from the peer
 WRITE_STALL_MS = 10_000  # fail if the peer reads nothing for this long
 LINGER_MS = 1_000  # time for the END frame to arrive and the peer to close
 
@@ -71,7 +71,8 @@ class FrameStream(asyncio.Protocol):
         self._ping_after_ms = PING_AFTER_MS
         self._silence_ms_max = PING_AFTER_MS + side.answer_ms
         self._splitter = FrameSplitter(bytes_max)
-        self._frames: Iterator[tuple[FrameKind, bytes]] = iter(())  # received, not yet dispatched
+        # Frames that were received and are not yet dispatched.
+        self._frames: Iterator[tuple[FrameKind, bytes]] = iter(())
         self._held = False  # dispatching is suspended by `hold`
         self._reading_paused = False
         self._transport: asyncio.Transport | None = None
@@ -79,8 +80,8 @@ class FrameStream(asyncio.Protocol):
         # the next liveness check, or the final abort
         self._timer: asyncio.TimerHandle | None = None
         self._paused = False
-        self._pumped = False  # frames were already pulled in this loop iteration
-        self._woken = False  # `wake` was called after that
+        self._pumped = False  # outgoing frames were already fetched in this loop iteration
+        self._woken = False  # `wake` was called after outgoing frames were fetched
         self._heard = False  # bytes arrived since the last liveness check
         self._silent_ms = 0
         self._stalled_ms = 0

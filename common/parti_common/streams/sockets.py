@@ -7,8 +7,9 @@ import socket
 import ssl
 from collections.abc import Callable
 
-UNWRITTEN_BYTES_HIGH = 256 << 10  # above this write buffer size, a stream pulls no frames
-UNWRITTEN_BYTES_LOW = 64 << 10  # below this, it resumes
+# Above this write buffer size, a stream stops fetching frames to send.
+UNWRITTEN_BYTES_HIGH = 256 << 10
+UNWRITTEN_BYTES_LOW = 64 << 10  # Below this write buffer size, a stream resumes sending.
 
 Make = Callable[[], asyncio.Protocol]
 

@@ -17,9 +17,11 @@ from parti_common.text.user_input import bare, trimmed
 from parti_common.text.yaml_records import is_yaml, read_yaml_records
 
 _SEPARATORS: Final = "\t;,|"
-_PREAMBLE: Final = re.compile(r'\A(?:"?sep=."?|#TYPE .*)$', re.MULTILINE)  # Excel, PowerShell
+# Matches the extra first line that Excel or PowerShell writes into a CSV file.
+_PREAMBLE: Final = re.compile(r'\A(?:"?sep=."?|#TYPE .*)$', re.MULTILINE)
 _QUOTED_CELL: Final = re.compile(r'"((?:[^"]|"")+)"')
-_MARKDOWN_RULE: Final = re.compile(r"(?::?-{3,}:?)?")  # a cell of the row below the header
+# Matches a cell of the separator row below a Markdown table's header.
+_MARKDOWN_RULE: Final = re.compile(r"(?::?-{3,}:?)?")
 _SUM_LABELS: Final = frozenset({"total", "grand total", "sum"})
 # One such line shows that the text is markup rather than a list of names.
 _MARKUP: Final = {

@@ -25,7 +25,8 @@ _TYPESET_FLAG: Final = re.compile("[\u2010-\u2015\u2212]+[a-z]")
 _INDENT: Final = re.compile(r"^(?:[^\S\n]|-(?=[^\S\n]))+", re.MULTILINE)
 _AFTER_NAME: Final = re.compile(r"^( *(?:- +)*[\w-]+)[^\S\n]*:[^\S\n]+", re.MULTILINE)
 _ODD_SPACE: Final = re.compile(r"[^\S\n ]")
-_INVISIBLE: Final = "\ufeff\u200b"  # editors and web pages leave these at the ends
+# Invisible characters that editors and web pages leave around pasted text.
+_INVISIBLE: Final = "\ufeff\u200b"
 
 
 def trimmed(text: str) -> str:

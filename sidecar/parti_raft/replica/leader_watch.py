@@ -17,7 +17,8 @@ class LeaderWatch:
 
     def __init__(self, raw: RawNode, heartbeat_ticks: int) -> None:
         self._raw = raw
-        self._silent_ticks = heartbeat_ticks + 1  # so that at least one heartbeat was missed
+        # The leader counts as silent after this many ticks, when at least one heartbeat was missed.
+        self._silent_ticks = heartbeat_ticks + 1
         self._ticks = 0
         self._unreached_at = -1  # the tick when a message to the leader was last known to be lost
 

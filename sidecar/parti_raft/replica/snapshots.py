@@ -21,11 +21,12 @@ from parti_raft.types import ConfState, LogIndex, Snapshot
 
 @dataclass(slots=True)
 class _Taking:
-    head: Snapshot  # without its data
+    head: Snapshot  # the snapshot's metadata, without its data
     chunks: Iterator[bytes]
     compacts: bool
-    asked: bool = False  # by a member that lags
-    data: BytesIO = field(default_factory=BytesIO)  # grows in place, and is not copied at the end
+    asked: bool = False  # True if a lagging member needs this snapshot
+    # A BytesIO grows in place, so the finished snapshot needs no extra copy.
+    data: BytesIO = field(default_factory=BytesIO)
 
 
 class SnapshotTaker:

@@ -54,25 +54,29 @@ class ReplicaLimits(msgspec.Struct, frozen=True):
     election_ticks: int = 10
     heartbeat_ticks: int = 2
     command_bytes_max: int = 4 << 20
-    entry_bytes_max: int = 256 << 10  # one larger command gets an entry of its own
+    # The size limit of a log entry; a single larger command gets an entry of its own.
+    entry_bytes_max: int = 256 << 10
     entry_commands_max: int = 4_096
-    entries_in_flight_max: int = 3  # proposed by this leader and not yet applied
+    # The most entries that this leader has proposed and not yet applied.
+    entries_in_flight_max: int = 3
     waiting_commands_max: int = 65_536
     waiting_bytes_max: int = 32 << 20
     reads_waiting_max: int = 65_536
-    read_ticks_max: int = 20  # a read round without an answer is given up
+    read_ticks_max: int = 20  # An unanswered read index request is abandoned after this many ticks.
     message_bytes_max: int = 1 << 20
     messages_in_flight_max: int = 256
     bytes_in_flight_max: int = 16 << 20
     uncommitted_bytes_max: int = 64 << 20
     snapshot_every_entries: int = 10_000
     snapshot_every_bytes: int = 16 << 20
-    snapshot_chunks_per_slice: int = 8  # encoded per tick: a few ms at most
-    snapshot_offered_ticks: int = 40  # how long one is kept for members that lag
-    keep_entries: int = 2_000  # kept after compaction for members that lag slightly
-    keep_bytes: int = 16 << 20  # limit on the size of those entries
-    lagging_entries: int = 20_000  # kept if an active member still needs them
-    lagging_bytes: int = 64 << 20  # limit on the size of those entries
+    # Snapshot chunks encoded per tick, which takes a few milliseconds at most.
+    snapshot_chunks_per_slice: int = 8
+    snapshot_offered_ticks: int = 40  # How long a finished snapshot is kept for lagging members.
+    keep_entries: int = 2_000  # Log entries kept after compaction for members that lag slightly.
+    keep_bytes: int = 16 << 20  # size limit for the entries of `keep_entries`
+    # Log entries kept after compaction if an active member still needs them.
+    lagging_entries: int = 20_000
+    lagging_bytes: int = 64 << 20  # size limit for the entries of `lagging_entries`
 
 
 @dataclass(slots=True, eq=False)

@@ -21,7 +21,7 @@ def on_propose(_core: Core, _message: Message) -> None:
 
 
 def on_vote_response(core: Core, message: Message) -> None:
-    """Count an answer; act when the outcome is certain."""
+    """Count a vote response, and act once the election is won or lost."""
     if learn_commit(core, message):
         # A configuration change is committed, so the voters differ: abandon this election.
         core.become_follower(core.term, NO_MEMBER)

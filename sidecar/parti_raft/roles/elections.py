@@ -34,7 +34,8 @@ class Campaign(Enum):
 
     PRE_ELECTION = "pre-election"
     ELECTION = "election"
-    TRANSFER = "transfer"  # without pre-vote: the leader steps down on purpose
+    # An election for a leadership transfer skips the pre-vote: the leader asked for it.
+    TRANSFER = "transfer"
 
 
 def start_election(core: Core) -> None:

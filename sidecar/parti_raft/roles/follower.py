@@ -46,7 +46,7 @@ def _heard_of_leader(core: Core, message: Message) -> None:
 
 
 def on_append(core: Core, message: Message) -> None:
-    """Take entries from the leader of this term."""
+    """Handle log entries sent by the leader of this term."""
     _check_contiguous(message)
     _heard_of_leader(core, message)
     take_entries(core, message)
@@ -59,7 +59,7 @@ def on_heartbeat(core: Core, message: Message) -> None:
 
 
 def on_snapshot(core: Core, message: Message) -> None:
-    """Take a snapshot from the leader of this term."""
+    """Handle a snapshot sent by the leader of this term."""
     _heard_of_leader(core, message)
     take_snapshot(core, message)
 
@@ -123,7 +123,7 @@ def _restore(core: Core, snapshot: Snapshot) -> bool:
     if core.id not in state.voters + state.learners + state.voters_outgoing:
         return False
     if log.matches(snapshot.index, snapshot.term):
-        # The log holds all of it: keep the entries, they are committed.
+        # The log already has the snapshot's entries, so keep them and mark them committed.
         log.commit_to(snapshot.index)
         return False
     log.restore(snapshot)

@@ -67,7 +67,8 @@ def _on_earlier_term(core: Core, message: Message) -> None:
         # A candidate of an earlier term with an outdated log must not stay stuck in it.
         elections.answer(core, message, core.term, reject=True)
     elif kind is MessageType.STORAGE_APPEND_RESP and message.snapshot is not None:
-        # Entries may have been replaced since, a snapshot cannot: it is committed.
+        # A snapshot written in an earlier term is still valid: unlike entries, it is always
+        # committed.
         _snapshot_installed(core, message.snapshot)
 
 
@@ -144,7 +145,7 @@ def _tick_leader(core: Core) -> None:
         core.election_elapsed = 0
         if core.config.check_quorum:
             leader.check_quorum(core)
-        # A transfer that took so long has failed: serve again.
+        # The leadership transfer has timed out, so abort it and accept proposals again.
         core.transferee = NO_MEMBER
     if core.role is Role.LEADER and core.heartbeat_elapsed >= core.config.heartbeat_tick:
         core.heartbeat_elapsed = 0

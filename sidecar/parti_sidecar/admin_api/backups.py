@@ -25,7 +25,8 @@ from parti_sidecar.host.host import Host
 from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.rpc.grpc_streams import StreamWriter
 
-RUNNING_MAX = 2  # each backup keeps the values alive that are overwritten while it runs
+# Limits concurrent backups: each keeps in memory the values overwritten while it runs.
+RUNNING_MAX = 2
 READ_TIMEOUT_MS = 5_000
 CHUNK_BYTES_MAX = 256 << 10
 
@@ -88,4 +89,5 @@ def summarize(table: Table, store: KvStore, now_unix_ms: int) -> Summary:
 
 
 def _count(store: KvStore, prefix: bytes) -> int:
-    return store.count(prefix, prefix + b"\xff")  # names are UTF-8, which has no such byte
+    # UTF-8 names never contain 0xff, so this range covers all keys with the prefix.
+    return store.count(prefix, prefix + b"\xff")

@@ -25,7 +25,7 @@ async def confirm_ready(
         async with calls:
             row.ready = not await _denies_worker(host, MemberId(row.member_id))
 
-    # The caller gets the list in time, even if a member is frozen.
+    # Limit the wait, so that the caller gets the member list in time even if a member is frozen.
     allowed_s = ASK_TIMEOUT_S if remaining_s is None else min(ASK_TIMEOUT_S, remaining_s / 2)
     with suppress(TimeoutError):
         async with asyncio.timeout(allowed_s):

@@ -32,7 +32,7 @@ def status_of(host: Host, version: str) -> admin_pb2.Status:
     own = host.membership
     status = admin_pb2.Status(version=version, state=own.state, protocol_version=PROTOCOL_VERSION)
     status.newest_level = host.newest_level
-    if own.cluster_id:  # also set for a removed member
+    if own.cluster_id:  # A removed member also has a cluster id, and reports its identity.
         status.cluster_id = own.cluster_id
         status.incarnation = own.incarnation
         status.member_id = host.me
@@ -43,7 +43,8 @@ def status_of(host: Host, version: str) -> admin_pb2.Status:
         _fill_partitions(status, member)
         _fill_traffic(status, member, host.now_ms())
         fill_assign_failures(status, member)
-    elif status.state == "copy":  # the survivor of a forced quorum is chosen by these
+    # Report the stored term and commit index, by which the survivor of a forced quorum is chosen.
+    elif status.state == "copy":
         status.term, status.commit_index = own.stored_progress
     return status
 

@@ -66,7 +66,7 @@ from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.traffic.survey import Survey
 
 PING_TIMEOUT_MS = 5_000
-PREPARE_TIMEOUT_MS = 60_000  # for callers without a deadline
+PREPARE_TIMEOUT_MS = 60_000  # The timeout of a preparation if the caller sets no deadline.
 PREPARE_MARGIN_MS = 200
 PREFIX = "/parti.v1.Admin/"
 # Failures of a forwarded query after which this member answers from its own table.
@@ -106,7 +106,9 @@ class AdminService:
         self, request: admin_pb2.ListMembersRequest, context: grpc.aio.ServicerContext
     ) -> admin_pb2.ListMembersReply:
         view = await self._members_from_leader(context)
-        if request.ask_members:  # ask from here: it spares the leader, which may also be of 0.1
+        # This member asks the others itself: that spares the leader, which may also run version
+        # 0.1.
+        if request.ask_members:
             await confirm_ready(self._host, view, context.time_remaining())
         return view
 
@@ -168,7 +170,8 @@ class AdminService:
         member = self._host.member
         wanted = request.cluster_id
         if not wanted and member is not None:
-            wanted = member.table.cluster_id  # a repeated call keeps the random id of the first
+            # A repeated call without an id keeps the random cluster id of the first call.
+            wanted = member.table.cluster_id
         cluster_id = await self._host.membership.bootstrap(
             cluster_id_from(wanted), partitions, policy, lease_ttl_from(request.lease_ttl_ms)
         )

@@ -66,7 +66,8 @@ class RouterService:
     ) -> app_pb2.SendReply:
         """Route one message and wait for its answer."""
         message, reply_to = self._accept(request, context)
-        del request  # a second copy of the payload, which the router does not count
+        # Free the request: it holds a second copy of the payload, which no limit counts.
+        del request
         self._sending += 1
         try:
             return reply_to(await self._sends.send(message))

@@ -25,7 +25,7 @@ _RPC = "Router.Send"
 
 
 class SendShortcut:
-    """The `Shortcut` of `Router.Send`."""
+    """Handles `Router.Send` calls on the built-in gRPC server directly, through callbacks."""
 
     def __init__(self, router: RouterService, meter: RpcMeter) -> None:
         self._router = router

@@ -77,7 +77,7 @@ class AppStream(Protocol):
 
 
 class GrpcWire:
-    """A `Wire` over a gRPC call."""
+    """Carries the frames of an application stream over a gRPC call."""
 
     def __init__(self, context: grpc.aio.ServicerContext) -> None:
         self._context = context
@@ -130,7 +130,9 @@ class GrpcWire:
 
 
 class SocketWire:
-    """A `Wire` over a socket; also the listener's `InboundStream`."""
+    """Carries the frames of an application stream over a socket, as the listener's
+    `InboundStream`.
+    """
 
     def __init__(self, stream: FrameStream, frames: type[Message]) -> None:
         self._frames = frames
@@ -208,7 +210,7 @@ class OpensStreams(Protocol):
 
 
 class AttachesWorkers(Protocol):
-    """The service for workers."""
+    """The interface of the service that opens workers' streams."""
 
     def open_stream(self, first: app_pb2.WorkerFrame, wire: Wire) -> AppStream:
         """Open a stream from the worker's first frame. Raises PartiError if it is refused."""
@@ -225,7 +227,7 @@ class _Kind(msgspec.Struct, frozen=True):
 
 
 class Applications:
-    """The `StreamAcceptor` for applications on this machine."""
+    """Accepts the socket streams that applications on this machine open."""
 
     unnamed = UNNAMED
     side = TO_APPLICATIONS

@@ -17,7 +17,8 @@ from parti_shard.state_machine.splits import Splits
 from parti_shard.state_machine.table import Table
 from parti_sidecar.host.host import NOT_READY, Host
 
-SLICE_PARTITIONS = 1_024  # a slice blocks the loop for a few milliseconds
+# Partitions encoded in one step, which blocks the event loop for a few milliseconds.
+SLICE_PARTITIONS = 1_024
 
 
 def table_of(host: Host) -> Table:
@@ -54,7 +55,7 @@ def partition_state(table: Table, partition: PartitionId) -> app_pb2.PartitionSt
         partition=partition,
         owner=table.owner[partition],
         epoch=table.epoch[partition],
-        # the enums have the same values
+        # The table's enum and the protobuf enum have the same values.
         phase=int(table.phase[partition]),  # type: ignore[arg-type]
         target=table.target[partition],
         unborn=partition in table.splits.unborn,

@@ -24,11 +24,11 @@ from parti_sidecar.rpc.frame_codec import waiting_for
 class SendRequest(msgspec.Struct, frozen=True):
     """One message to send."""
 
-    partition: int  # or BY_KEY
+    partition: int  # the target partition, or BY_KEY to derive it from the key
     key: bytes
     payload: bytes
-    timeout_ms: int  # 0: the router's default
-    headers: bytes = b""  # serialized
+    timeout_ms: int  # 0 selects the router's default timeout
+    headers: bytes = b""  # the message's headers as a serialized protobuf
     idempotent: bool = False
     ping: bool = False
 

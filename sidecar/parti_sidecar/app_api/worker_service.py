@@ -31,7 +31,8 @@ NAME_CHARACTERS_MAX = 256
 
 _log = logging.getLogger(__name__)
 
-ITEM_SETS_BYTES_MAX = 64 << 10  # every status carries the list; a longer one counts as unknown
+# Limits a worker's list of item sets, which every status carries. A longer list counts as unknown.
+ITEM_SETS_BYTES_MAX = 64 << 10
 
 
 class WorkerService:
@@ -65,7 +66,7 @@ class WorkerService:
 
 
 class AttachedWorker:
-    """The `AppStream` of one attached worker."""
+    """The stream between the router and one attached worker."""
 
     executes = False  # a worker sends results, not requests
 

@@ -125,7 +125,7 @@ class Text(msgspec.Struct, frozen=True):
         return value
 
 
-LABEL = Text(253)  # names and zones
+LABEL = Text(253)  # the value type of member names and zones
 CAPACITY = Number(1, 1000)
 
 

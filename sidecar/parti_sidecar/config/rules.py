@@ -18,7 +18,8 @@ from parti_common.net.addresses import split_address
 from parti_shard.senders import SENDER_NAME_BYTES_MAX
 from parti_sidecar.config.settings import Mode, Role, SidecarConfig
 
-TICKS_PER_LEASE_MIN = 4  # renewals are sent on ticks, and two may be lost
+# A lease lasts at least this many ticks: renewals are sent on ticks, and two may be lost.
+TICKS_PER_LEASE_MIN = 4
 HEARTBEATS_PER_ELECTION_MIN = 3  # two heartbeats may be lost before an election
 
 Check = Callable[[SidecarConfig], str | None]
@@ -93,7 +94,7 @@ def _overlap(one: str, other: str) -> bool:
 def _is_wildcard(host: str) -> bool:
     try:
         return ipaddress.ip_address(host).is_unspecified
-    except ValueError:  # a host name
+    except ValueError:  # the host is a name, not an IP address
         return False
 
 

@@ -60,8 +60,10 @@ _COUNT_MAX = 1 << 20
 _BYTES_MAX = 1 << 32
 # A message of this size still fits into one gRPC frame.
 PAYLOAD_BYTES_LIMIT = 2 << 20
-MOVE_DEADLINE_MARGIN_MS = 5_000  # for the release to reach the leader after the handover
-WORKER_SILENCE_MS_MIN = 2_000  # silence is checked once per second
+# Extra time after a handover for the partition's release to reach the leader.
+MOVE_DEADLINE_MARGIN_MS = 5_000
+# The lowest allowed silence timeout, because a worker's silence is checked once per second.
+WORKER_SILENCE_MS_MIN = 2_000
 
 
 class Role(StrEnum):

@@ -53,7 +53,8 @@ class Arguments(msgspec.Struct, frozen=True):
     flags: dict[str, object]  # raw values by setting name
     config_path: str
     print_config: bool
-    force_new_quorum: str = ""  # a cluster id: become its only voter on this start
+    # If set, this member becomes the only voter of the cluster with this id at start-up.
+    force_new_quorum: str = ""
     warnings: tuple[str, ...] = ()
 
 

@@ -36,7 +36,7 @@ def read_settings(text: str) -> dict[str, FileValue]:
     loader = _loader(with_plain_spaces(text))
     try:
         node = loader.get_single_node()
-        if node is None or node.tag == _NULL:  # only comments, perhaps below `---`
+        if node is None or node.tag == _NULL:  # the file holds only comments, perhaps below `---`
             return {}
         if not isinstance(node, yaml.MappingNode):
             raise SettingsFileError("must hold settings as `name: value`")

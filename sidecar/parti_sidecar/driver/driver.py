@@ -127,7 +127,7 @@ class Driver:
         try:
             if self._engine is not None:
                 self._engine.stop()
-                # keep the loop free for a second signal
+                # Close in a thread, so that the event loop can still handle a second signal.
                 await asyncio.to_thread(self._engine.close)
         finally:
             if links is not None:
@@ -323,7 +323,7 @@ class Driver:
     # --- engine turns
 
     def touch(self) -> None:
-        """Schedule an engine turn."""
+        """Schedule a run of the engine, which processes the member's pending input."""
         if self._engine is not None:
             self._engine.touch()
 

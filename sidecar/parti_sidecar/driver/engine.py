@@ -146,12 +146,12 @@ class Engine:
         )
 
     def start(self) -> None:
-        """Start the tick timer and schedule the first turn."""
+        """Start the tick timer and schedule the first processing of pending input."""
         self._timer = self._loop.call_later(self._tick_s, self._tick)
         self.touch()
 
     def stop(self) -> None:
-        """Stop ticks and turns."""
+        """Stop the tick timer and the processing of input."""
         self._ended = True
         if self._timer is not None:
             self._timer.cancel()

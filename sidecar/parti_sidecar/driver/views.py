@@ -38,7 +38,8 @@ def _row(member: Member, each: MemberId, record: MemberRecord) -> MemberRow:
         state = record.intent.name.lower()
     elif not record.session:
         state = "no session"
-    elif member.last_report(each) is None:  # only the leader knows about its worker
+    # Only the leader knows whether another member has a worker.
+    elif member.last_report(each) is None:
         state = "has a session"
     else:
         state = "ready" if is_ready(member, each) else "no worker"

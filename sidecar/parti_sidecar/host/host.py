@@ -124,7 +124,7 @@ class Host(Protocol):
 
     @property
     def router(self) -> Router | None:
-        """The member's router; None as long as `member` is."""
+        """The member's router; None while `member` is None."""
 
     @property
     def me(self) -> MemberId:

@@ -17,7 +17,8 @@ def raft_role(member: Member) -> str:
 def member_state(member: Member) -> str:
     """Return "joining", "draining" or "ready"."""
     record = member.table.members.get(member.me)
-    if record is None or not member.session.session:  # a session of an earlier run does not count
+    # A session left from an earlier run of the process does not make the member ready.
+    if record is None or not member.session.session:
         return "joining"
     return "draining" if member.draining or record.intent >= Intent.DRAIN else "ready"
 

@@ -24,7 +24,8 @@ from parti_sidecar.http_api.sending import EITHER_TARGET, TIMEOUT_MS_MAX
 
 LINES_MAX = 4_096  # equals the router's limit of unanswered messages for all HTTP clients
 ANSWER_BYTES_MAX = 32 << 20  # limit of replies buffered for incomplete batches, in total
-_BODY_HEADERS = ("content-type", "content-encoding")  # not passed on to the messages
+# These headers describe the HTTP body, so they are not copied to the messages.
+_BODY_HEADERS = ("content-type", "content-encoding")
 _JSON = app_pb2.Headers(values={"content-type": "application/json"}).SerializeToString()
 
 

@@ -27,7 +27,8 @@ from parti_sidecar.http_api.exchange import (
 from parti_sidecar.http_api.local_callers import is_loopback, is_relayed
 from parti_sidecar.http_api.request_reader import HEAD_BYTES_MAX, RequestReader
 
-REQUEST_TIMEOUT_S = 10.0  # also how long a new connection may stay silent
+# The time to receive a request, and how long a new connection may stay silent.
+REQUEST_TIMEOUT_S = 10.0
 ANSWER_TIMEOUT_S = 10.0
 UNANSWERED_BYTES_MAX = 64 << 20  # limit of buffered request bytes per client group
 UNREAD_BODIES_MAX = 64  # limit of a group's unread responses, in multiples of the largest body
@@ -42,7 +43,7 @@ _NO_ROOM = Failure(
 class State(IntEnum):
     """The position of a connection in its cycle of requests and responses."""
 
-    NEW = auto()  # not admitted, or refused
+    NEW = auto()  # the connection is not admitted yet, or was refused
     READY = auto()  # can dispatch the next request
     HANDLING = auto()  # a handler has a request
     HANDLING_LAST = auto()  # a handler has the last request that will be served
@@ -53,7 +54,7 @@ class Input(IntEnum):
     """The state of the receiving half of a connection."""
 
     OPEN = auto()
-    PAUSED = auto()  # until the requests already received are answered
+    PAUSED = auto()  # reading is paused until the requests already received are answered
     EOF = auto()
 
 
@@ -74,7 +75,8 @@ class Callers:
 
     connections_max: int
     idle_s: float
-    connections: dict[Connection, None] = field(default_factory=dict)  # the oldest first
+    # the open connections, oldest first
+    connections: dict[Connection, None] = field(default_factory=dict)
     unanswered_bytes: int = 0
     # unread response bytes, oldest first
     unread: dict[Connection, int] = field(default_factory=dict)
@@ -108,10 +110,10 @@ class Connection(asyncio.Protocol):
         self._server = server
         self._now = asyncio.get_running_loop().time
         self.deadline = self._now() + REQUEST_TIMEOUT_S
-        self.route = OTHER_ROUTE  # of the request that is being answered
+        self.route = OTHER_ROUTE  # the route of the request that is being answered
         self._state = State.NEW
         self._input = Input.OPEN
-        self._method = ""  # of the request that is being answered
+        self._method = ""  # the HTTP method of the request that is being answered
         self._advancing = False  # guards `_advance` against re-entry
         self._counted_bytes = 0
         self._blocked: asyncio.Event | None = None  # present while writing is paused
@@ -197,7 +199,7 @@ class Connection(asyncio.Protocol):
         if self._state in _HANDLING:
             self.deadline = math.inf
         else:
-            # deferred: the transport is still writing
+            # Continue in the next loop iteration, because the transport is still writing.
             asyncio.get_running_loop().call_soon(self._answered)
 
     def connection_lost(self, _error: Exception | None) -> None:

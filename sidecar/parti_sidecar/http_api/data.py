@@ -112,7 +112,8 @@ class DataPaths:
             except PartiError as error:
                 answered(failure_response(error.failure))
             except Exception:
-                self._unanswered -= 1  # the server responds with 500
+                # Stop counting the request as unanswered; the server responds to it with 500.
+                self._unanswered -= 1
                 raise
 
         return Direct(take)

@@ -69,7 +69,8 @@ class DrainHook:
                 async with asyncio.timeout(BEGIN_S):
                     await self._member.drain_begun()
                 state = "running"
-                await self._member.hand_over_partitions()  # already running, so this only waits
+                # The handover is already running, so this call only waits for its end.
+                await self._member.hand_over_partitions()
                 state = "ended"
         except TimeoutError:
             pass

@@ -31,9 +31,11 @@ _FORWARDED = _STANDARD | {_ENCODING}
 _BYTES_MAX = RouterLimits().headers_bytes_max
 _PRINTABLE = f"{string.punctuation} "
 _UNESCAPED = _PRINTABLE.replace("%", "")
-_NOT_PORTABLE = re.compile(r"%([0-9a-f]{2})|[_.~]")  # in a percent-encoded name
-_OUTER_SPACE = re.compile(r"^ | $")  # HTTP would strip it
-_CACHED = 32  # most messages of an application have the same few headers
+# Matches the escapes and special characters in a percent-encoded header name.
+_NOT_PORTABLE = re.compile(r"%([0-9a-f]{2})|[_.~]")
+# Matches a leading or trailing space, which HTTP would strip from a header value.
+_OUTER_SPACE = re.compile(r"^ | $")
+_CACHED = 32  # A small cache suffices: most messages of an application have the same few headers.
 
 
 def from_http(headers: Mapping[str, str]) -> bytes:
@@ -58,7 +60,8 @@ def _serialized(forwarded: tuple[tuple[str, str], ...]) -> bytes:
             )
         elif name != _ENCODING or name not in headers.values:
             headers.values[name] = _text(raw)
-    for name in _DISPENSABLE:  # added implicitly by libraries, so drop them instead of failing
+    # HTTP libraries add these headers implicitly, so drop them instead of failing the request.
+    for name in _DISPENSABLE:
         if name in headers.values and headers.ByteSize() > _BYTES_MAX:
             del headers.values[name]
     return headers.SerializeToString()

@@ -7,7 +7,8 @@ from urllib.parse import unquote_plus
 from parti_shard.errors import Reason, refuse
 
 TIMEOUT_MS = 10_000  # the default for `timeout_ms`
-_SINGLE = frozenset({"key", "partition", "value", "message"})  # must not repeat with another value
+# These query parameters must not be repeated with a different value.
+_SINGLE = frozenset({"key", "partition", "value", "message"})
 
 Query = dict[str, str]
 
@@ -47,6 +48,7 @@ def timeout_ms(query: Query, longest_ms: int) -> int:
 
 
 def number(text: str, name: str) -> int:
-    if not (text.isascii() and text.isdigit() and len(text) <= 19):  # fits 64 bits
+    # a number of at most 19 digits fits into 64 bits
+    if not (text.isascii() and text.isdigit() and len(text) <= 19):
         refuse(Reason.INVALID_ARGUMENT, f"{name} must be a number")
     return int(text)

@@ -11,7 +11,7 @@ import re
 from functools import lru_cache
 from http import HTTPStatus
 
-CHUNKED = -1  # returned instead of a body length
+CHUNKED = -1  # returned instead of a body length if the body is chunked
 
 _TOKEN = r"[\w!#$%&'*+.^`|~-]++"  # noqa: S105 - an HTTP token, not a secret
 _FIRST_LINE = re.compile(rf"({_TOKEN}) ([!-~]++) HTTP/(\d\.\d)\r?", re.ASCII)
@@ -19,7 +19,8 @@ _UNENCODED_URL = re.compile(rf"{_TOKEN} /[ -~\x80-\xff]* HTTP/\d\.\d\r?", re.ASC
 _FIELD = re.compile(rf"({_TOKEN}):([\x01-\t\x0e-\xff]*+)\r?", re.ASCII)
 _FOLD = re.compile(r"\r?\n[ \t]+")
 _LENGTH_DIGITS_MAX = 20
-_CACHED_LINES = 128  # a client repeats most of its lines in every request
+# Header lines are cached, because a client repeats most of them in every request.
+_CACHED_LINES = 128
 _CACHED_BYTES_MAX = 2_048  # longer heads bypass the cache
 # Repeated lines of these fields are joined. For any other field, the last line wins.
 _LISTS = frozenset(
@@ -42,7 +43,8 @@ def parse_head(text: str) -> Head:
     first, _, lines = text.partition("\n")
     match = _FIRST_LINE.fullmatch(first)
     if match is None:
-        if _UNENCODED_URL.fullmatch(first):  # curl does not encode the query
+        # The URL is not percent-encoded, as happens with a query typed into curl.
+        if _UNENCODED_URL.fullmatch(first):
             raise MalformedError(advice="percent-encode spaces and non-ASCII characters in the URL")
         raise MalformedError
     method, target, version = match.groups()

@@ -29,7 +29,8 @@ from parti_sidecar.http_api.request_head import (
 )
 
 HEAD_BYTES_MAX = 16 << 10  # limit for an incomplete head, chunk size line or trailer block
-_EMPTY_LINE = re.compile(rb"\n\r?\n")  # scripts end their lines with LF alone
+# Matches the end of a request head, also from scripts that end lines with LF alone.
+_EMPTY_LINE = re.compile(rb"\n\r?\n")
 _ABSOLUTE_FORM = re.compile(r"https?://([^/?#@]+)(?:/|(?=\?)|$)(.*)", re.IGNORECASE)
 _CHUNK_SIZE = re.compile(rb"([0-9A-Fa-f]{1,20})(?:;.*|[ \t]*)")
 
@@ -42,17 +43,18 @@ class RequestReader:
     """
 
     def __init__(self, peer: str, body_bytes_max: int, *, relayed: bool = False) -> None:
-        self.requests: deque[tuple[HttpRequest, bool]] = deque()  # each with its keep-alive flag
+        # The complete requests, each with its keep-alive flag.
+        self.requests: deque[tuple[HttpRequest, bool]] = deque()
         self.refusal: HttpResponse | None = None
         self.awaits_continue = False
-        self.body = bytearray()  # of the incomplete request
+        self.body = bytearray()  # the body received so far of the incomplete request
         self._peer = peer
         self._relayed = relayed
         self._body_bytes_max = body_bytes_max
         self._unread = b""
         self._head: Head | None = None
         self._chunked = False
-        self._missing_bytes = 0  # of the body, or of its current chunk
+        self._missing_bytes = 0  # bytes still expected of the body, or of its current chunk
         # Unbound, because a bound method would form a reference cycle and GC runs rarely.
         self._step: Callable[[RequestReader, bytes, int], int] = RequestReader._read_head
 
@@ -78,7 +80,9 @@ class RequestReader:
             return _skip_empty_line(data, at)
         empty_line = _EMPTY_LINE.search(data, at)
         if empty_line is None:
-            if data[at] <= ord(" "):  # such as a TLS handshake, in which no empty line will come
+            # The data is not HTTP. It may be a TLS handshake, for which waiting for the end of a
+            # head is useless.
+            if data[at] <= ord(" "):
                 raise MalformedError
             return at
         last, end = empty_line.span()
@@ -117,10 +121,12 @@ class RequestReader:
         self._missing_bytes = int(size[1], 16)
         if self._missing_bytes == 0:
             self._step = RequestReader._read_trailers
-            return end + 1  # the LF stays, so that an empty line right after it is found
+            # Leave the line feed unread, so that an empty line right after it is found.
+            return end + 1
         start, stop = end + 2, end + 2 + self._missing_bytes
         fits = len(self.body) + self._missing_bytes <= self._body_bytes_max
-        if fits and data.startswith(b"\r\n", stop):  # most chunks arrive whole
+        # fast path: the whole chunk has already arrived
+        if fits and data.startswith(b"\r\n", stop):
             self.body += data[start:stop]
             return stop + 2
         self._step = RequestReader._read_body
@@ -153,7 +159,8 @@ class RequestReader:
     def _add(self, head: Head, body: bytes) -> None:
         method, target, version, fields = head
         if target[0] != "/" and (absolute := _ABSOLUTE_FORM.fullmatch(target)):
-            fields["host"], target = absolute[1], f"/{absolute[2]}"  # RFC 9112, section 3.2.2
+            # The host in an absolute URL overrides the Host header (RFC 9112, section 3.2.2).
+            fields["host"], target = absolute[1], f"/{absolute[2]}"
         path, _, query = target.partition("?")
         options = fields.get("connection", "keep-alive")
         more = version >= "1.1" and (options == "keep-alive" or "close" not in members(options))

@@ -22,7 +22,8 @@ from parti_sidecar.http_api.exchange import (
 )
 from parti_sidecar.http_api.message_headers import from_http
 
-TIMEOUT_MS_MAX = 300_000  # a request holds its slot until then, even if the client has left
+# The longest timeout: a request counts against the limits until then, even if its client has left.
+TIMEOUT_MS_MAX = 300_000
 EITHER_TARGET = "give either key or partition"
 
 

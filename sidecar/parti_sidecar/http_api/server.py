@@ -35,7 +35,7 @@ from parti_sidecar.http_api.exchange import (
     plain_response,
 )
 
-CONNECTIONS_MAX = 64  # from other machines
+CONNECTIONS_MAX = 64  # the most HTTP connections from other machines
 LOCAL_CONNECTIONS_MAX = 2_048
 # Longer than most clients keep idle connections, so closing one rarely races with a request.
 LOCAL_IDLE_S = 300.0
@@ -61,7 +61,8 @@ class HttpServer:
     def __init__(
         self, local_connections_max: int = LOCAL_CONNECTIONS_MAX, payload_bytes_max: int = 0
     ) -> None:
-        self.answers: Counter[tuple[str, int]] = Counter()  # by route and status
+        # the number of responses, by route and status
+        self.answers: Counter[tuple[str, int]] = Counter()
         self.connections_refused = 0
         self.body_bytes_max = max(BODY_BYTES_MAX, payload_bytes_max)
         self.local = Callers(local_connections_max, LOCAL_IDLE_S)

@@ -19,7 +19,8 @@ from parti_sidecar.http_api.queries import Query, as_bytes, flag, number, requir
 from parti_sidecar.kv_api.calls import KvCalls, Write, Written, checked_key
 
 KV_PATH = "/v1/kv/"
-_TIMEOUT_MS_MAX = 25_000  # below the server's handler timeout
+# The longest timeout of a store request; below the HTTP server's handler timeout.
+_TIMEOUT_MS_MAX = 25_000
 _UNREACHABLE = ANY_REVISION - 1  # no key is ever at this revision
 _ACTIONS = {Op.PUT: TxnOp.PUT, Op.DELETE: TxnOp.DELETE}
 
@@ -81,7 +82,8 @@ def _condition(request: HttpRequest) -> int:
     """Return the revision that the request's conditional headers require of the key."""
     unless = request.headers.get("if-none-match")
     given = request.headers.get("if-match")
-    if unless == "*":  # both conditions must hold, and only revision 0 means absent
+    # `If-None-Match: *` requires an absent key (revision 0), so any other If-Match must fail.
+    if unless == "*":
         return NO_REVISION if (given or "").strip('"') in ("", "0") else _UNREACHABLE
     if unless is not None:
         refuse(Reason.INVALID_ARGUMENT, "If-None-Match must be *")

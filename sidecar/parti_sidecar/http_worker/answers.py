@@ -13,14 +13,15 @@ from parti_shard.owner.delivery import ERROR_TEXT_MAX
 from parti_sidecar.config.settings import BusyRule
 
 ERROR_BYTES_MAX = 4 * ERROR_TEXT_MAX  # UTF-8 needs up to 4 bytes per character
-PROMPT_MS = 100  # shorter than the usual limits of timeout middleware
+# A response within this time is too quick to come from the worker's timeout middleware.
+PROMPT_MS = 100
 
 
 class Verdict(StrEnum):
     """The outcome of a request to the worker. The values are metric labels."""
 
     OK = "ok"
-    BUSY = "busy"  # not executed: retry
+    BUSY = "busy"  # the worker did not execute the request, so it can be retried
     FAILED = "failed"
     TOO_LARGE = "too_large"
     LOST = "lost"  # the connection broke, or a proxy or middleware gave up waiting
@@ -63,7 +64,7 @@ _FAILURES = {
     Verdict.LOST: (Reason.WORKER_LOST, Executed.UNKNOWN),
     Verdict.TIMED_OUT: (Reason.WORKER_LOST, Executed.UNKNOWN),
 }
-_RETRY_AFTER_S_MAX = 3_600  # no message has a longer deadline
+_RETRY_AFTER_S_MAX = 3_600  # Caps the Retry-After header, because no message has a longer deadline.
 
 
 def verdict_of(status: int) -> Verdict:

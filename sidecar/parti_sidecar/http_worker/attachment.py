@@ -19,7 +19,8 @@ from parti_sidecar.http_worker.pool import Pool
 from parti_sidecar.http_worker.schedule import Call, Schedule, credits_for
 
 TICK_S = 0.05
-FINISH_MS = 5_000  # a stopping server closes its listener first, then finishes its requests
+# Time for a stopping worker to finish its requests after it has closed its listener.
+FINISH_MS = 5_000
 
 _log = logging.getLogger(__name__)
 

@@ -24,7 +24,7 @@ from parti_sidecar.http_worker.connection import Connection, dial
 PROBE_S_MIN, PROBE_S_MAX = 1.0, 5.0  # bounds of the probe interval and timeout
 FAILURES_MAX = 3
 POLL_S = 0.1
-REPROBE_S = 0.5  # slower, because a responding server logs every probe
+REPROBE_S = 0.5  # A worker that responds is probed less often, because it logs every probe.
 
 _HUNG_UP = no_answer(Verdict.LOST, "it closed the connection")
 _log = logging.getLogger(__name__)

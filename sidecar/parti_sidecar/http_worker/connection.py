@@ -45,7 +45,7 @@ class Connection(asyncio.Protocol):
         self, on_answer: Callable[[Connection, Answer | None], None], bytes_max: int
     ) -> None:
         self.is_open = False
-        self.since_ms = 0  # for the pool: when it became idle or busy
+        self.since_ms = 0  # when the connection became idle or busy; read by the pool
         self._on_answer = on_answer
         self._bytes_max = bytes_max
         self._asked = False
@@ -82,7 +82,8 @@ class Connection(asyncio.Protocol):
         self.is_open = True
 
     def data_received(self, data: bytes) -> None:
-        if not self._asked:  # such as a 408 before the server closes an idle connection
+        # Data arrived without a request, such as a 408 before the server closes an idle connection.
+        if not self._asked:
             self._end(_BROKEN)
             return
         self._head_bytes += len(data)
@@ -116,14 +117,15 @@ class Connection(asyncio.Protocol):
         elif hasattr(socket, "TCP_QUICKACK"):
             # Acknowledge at once. Servers that write head and body separately hold the body back
             # (Nagle) until the head is acknowledged, which the kernel would delay by 40 ms.
-            with suppress(OSError):  # fails on a unix socket
+            with suppress(OSError):  # setting a TCP option fails on a unix socket
                 held = self._transport.get_extra_info("socket")
                 held.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
 
     # -- called by the parser
 
     def on_message_begin(self) -> None:
-        if self._answer is not None:  # it must not be matched to the next request
+        # Reject a second response, so that it is not matched to the next request.
+        if self._answer is not None:
             raise ValueError("a second answer")
 
     def on_header(self, name: bytes, value: bytes) -> None:

@@ -17,7 +17,8 @@ from parti_sidecar.config.worker_url import worker_endpoint
 from parti_sidecar.http_worker.answers import Answer, Verdict, no_answer
 from parti_sidecar.http_worker.connection import NOT_LISTENING, Connection, dial
 
-IDLE_MS = 500  # below 1 s, the shortest keep-alive timeout that servers use
+# Idle connections are closed after this time, before the server's keep-alive timeout (1 s or more).
+IDLE_MS = 500
 DIALS_MAX = 4
 DIAL_TIMEOUT_S = 5.0
 DIAL_AGAIN_S = 0.05
@@ -34,8 +35,9 @@ class Pool(Generic[Tag]):
         self.refused = False  # the worker refused a connection
         self.in_doubt = False  # a request or a connect timed out, or a connect failed
         self.answered_ms = 0
-        self.busy: dict[Connection, Tag] = {}  # the oldest first
-        self._idle: list[Connection] = []  # the oldest first
+        # the connections with a request in progress, oldest first
+        self.busy: dict[Connection, Tag] = {}
+        self._idle: list[Connection] = []  # the idle connections, oldest first
         self._ended: list[tuple[Tag, Answer]] = []
         self._dials: set[asyncio.Task[None]] = set()
         self._hangups = 0  # idle connections that the worker closed since the last sweep
@@ -128,6 +130,7 @@ class Pool(Generic[Tag]):
             if connection.is_open:
                 self._idle.append(connection)
         else:
-            while self._idle:  # the worker may be exiting; a new connect will show it
+            # Close the idle connections: the worker may be exiting, which a new connect will show.
+            while self._idle:
                 self._idle.pop().close()
         self._wake()

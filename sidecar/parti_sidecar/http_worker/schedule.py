@@ -292,7 +292,8 @@ class Schedule:
     def _release_if_done(self, owned: OwnedPartition, now_ms: int) -> None:
         if owned.calls:
             return
-        if owned.owes_delete:  # also after a timeout, so that acknowledged work is saved
+        # Send the worker its DELETE even after a timeout, so that it saves acknowledged work.
+        if owned.owes_delete:
             owned.owes_delete = False
             self._notify(DELETE, owned, now_ms)
             return

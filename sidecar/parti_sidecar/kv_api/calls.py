@@ -26,7 +26,7 @@ from parti_sidecar.host.store_host import StoreAccess, StoreHost, StoreMember
 
 
 class Write(msgspec.Struct, frozen=True):
-    """One write; see `parti_kv.commands.Writes`."""
+    """One write to the key-value store, with the fields of `parti_kv.commands.Writes`."""
 
     op: Op
     key: bytes
@@ -48,7 +48,7 @@ class Written(NamedTuple):
 
     status: Status
     revision: int
-    result: bytes | TxnResult  # of a transaction
+    result: bytes | TxnResult  # the result of the transaction, if the write is one
 
 
 class KvCalls:

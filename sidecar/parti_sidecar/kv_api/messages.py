@@ -32,7 +32,8 @@ from parti_sidecar.rpc.status import detail_of
 
 T = TypeVar("T")
 
-ANSWERED_BYTES_MAX = VALUE_BYTES_MAX  # of values in one frame, for reads and for writes each
+# The most value bytes in one answer frame, counted separately for reads and writes.
+ANSWERED_BYTES_MAX = VALUE_BYTES_MAX
 
 _ABSENT = Record(b"", NO_REVISION, NO_REVISION)
 _TARGETS = {"value": Target.VALUE, "revision": Target.REVISION, "created": Target.CREATED}

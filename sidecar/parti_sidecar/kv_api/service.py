@@ -39,7 +39,7 @@ from parti_sidecar.rpc.meter import RpcMeter
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-WATCHERS_MAX = 256  # watches and waits for locks
+WATCHERS_MAX = 256  # the most watches and lock waits together
 WATCH_CHANGES_MAX = 1_024  # history entries scanned for one reply
 WATCH_PROGRESS_S = 10.0  # interval of progress reports to a watch without changes
 # Budgets for replies that clients have not read yet. gRPC keeps three copies of each.
@@ -187,13 +187,15 @@ class KvService:
                 read = partial(_changes_after, store, before, request.prefix)
                 (changes, reached), share = await self._watches.when_it_fits(context, read)
                 caught_up = reached == before
-                if caught_up:  # a lock takes a revision without adding to the history
+                # Skip to the store's revision: acquiring a lock uses one without adding to the
+                # history.
+                if caught_up:
                     reached = max(reached, store.revision)
                 progress_due = self._stopping or now_s() - reported_at_s >= WATCH_PROGRESS_S
                 if changes or (reached > reported and progress_due):
                     await self._watches.write(context, watch_reply(changes, reached), share)
                     reported, reported_at_s = reached, now_s()
-                del changes  # the history may drop them while this watch waits
+                del changes  # Free the changes, which the history may drop while this watch waits.
                 if caught_up:
                     await _within(changed.wait(), WATCH_PROGRESS_S)
 
@@ -217,7 +219,8 @@ class KvService:
             refuse(
                 Reason.COMPACTED, f"the store was replaced since revision {request.after}{_REWOUND}"
             )
-        if request.after > store.revision:  # this member may only be lagging
+        # The requested revision is unknown here, but this member may only be lagging.
+        if request.after > store.revision:
             store = await self._calls.read(TIMEOUT_MS)
         if request.after > store.revision:
             text = f"revision {request.after} is ahead of the store, which is at {store.revision}"
@@ -235,7 +238,9 @@ class KvService:
         held = written.status is Status.OK
         if written.status is Status.WAITING:
             timeout_ms = _timeout_ms(context) or TIMEOUT_MS
-            if len(self._watchers) < WATCHERS_MAX:  # otherwise it stays queued and can ask again
+            # At the watcher limit, reply without waiting; the client stays queued and can ask
+            # again.
+            if len(self._watchers) < WATCHERS_MAX:
                 held = await _within(self._until_held(request.name, session), timeout_ms / 1000)
         return kv_pb2.KvLockReply(held=held, token=written.revision)
 

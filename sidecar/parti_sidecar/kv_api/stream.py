@@ -31,7 +31,7 @@ READS_MAX = 4_096  # unanswered reads per stream; reported to the client
 
 
 class KvStream:
-    """One open stream (an `AppStream`)."""
+    """One client's stream of key-value reads and writes."""
 
     executes = True
 
@@ -56,7 +56,8 @@ class KvStream:
         self._meter.frame_in(KV_STREAM, len(frame.seq) + len(frame.read_id))
         if len(frame.read_id) != len(frame.read_key) or len(frame.read_id) > READS_MAX:
             text = f"{len(frame.read_key)} keys for {len(frame.read_id)} reads"
-            raise MalformedFrameError(text)  # before any of its writes start
+            # Reject the whole frame before any of its writes start.
+            raise MalformedFrameError(text)
         now_ms = self._host.now_ms()
         if frame.seq or frame.acknowledged_below:
             self._begin_writes(frame, now_ms)

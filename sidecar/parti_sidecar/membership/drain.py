@@ -23,7 +23,8 @@ from parti_sidecar.host.outcomes import Outcomes
 from parti_sidecar.membership.leader_transfer import TransferHost, transfer_leader
 
 HAND_OVER_AGAIN_S = 0.5
-STRANDED_MS = 3_000  # counted from lease expiry; longer than an election takes
+# How long a draining member waits after its lease expires; longer than an election takes.
+STRANDED_MS = 3_000
 
 _log = logging.getLogger(__name__)
 

@@ -54,7 +54,7 @@ class Order(msgspec.Struct, frozen=True):
 
 
 def write_order(data_dir: Path, order: Order) -> None:
-    """Write the order file atomically and durably."""
+    """Write the file that orders a forced quorum, atomically and durably."""
     path = data_dir / ORDER_NAME
     draft = path.with_suffix(".tmp")
     with os_errors("writing the order"):
@@ -64,7 +64,7 @@ def write_order(data_dir: Path, order: Order) -> None:
 
 
 def read_order(data_dir: Path) -> Order | None:
-    """Return the pending order, or None."""
+    """Return the pending order to force a new quorum, or None."""
     try:
         text = (data_dir / ORDER_NAME).read_text(encoding="utf-8")
     except FileNotFoundError:
@@ -73,7 +73,7 @@ def read_order(data_dir: Path) -> Order | None:
 
 
 def remove_order(data_dir: Path) -> None:
-    """Delete the order file durably."""
+    """Durably delete the file that orders a forced quorum."""
     with os_errors("removing the order"):
         (data_dir / ORDER_NAME).unlink(missing_ok=True)
         sync_dir(data_dir)
@@ -99,7 +99,7 @@ def execute_order(storage: Storage, stored: StoredState, order: Order) -> None:
     if identity.cluster_id != order.cluster_id or identity.removed:
         raise OrderRefusedError(f"the order is for another member, of {order.cluster_id}")
     if identity.incarnation > order.incarnation:
-        return  # a stale order
+        return  # the order to force a quorum is outdated, so ignore it
     now_unix_us = time.time_ns() // 1000
     try:
         hard_state, snapshot = survivor(identity.member_id, resumed(storage, stored), now_unix_us)

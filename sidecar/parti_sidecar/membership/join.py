@@ -41,7 +41,8 @@ from parti_sidecar.rpc.status import failure_of
 
 CONNECT_TIMEOUT_S = 1.0
 ASK_TIMEOUT_S = 5.0
-ROUND_AGAIN_FIRST_MS = 100  # doubles with each round
+# The first pause between rounds of join requests; it doubles with each round.
+ROUND_AGAIN_FIRST_MS = 100
 ROUND_AGAIN_LAST_MS = 1_500
 _PERMANENT = frozenset({Reason.WRONG_CLUSTER, Reason.PROTOCOL_VERSION, Reason.INVALID_ARGUMENT})
 # These refusals prove that the peer is not in a cluster that this member could join.
@@ -50,7 +51,7 @@ _NO_ADDRESS = Failure(Reason.CONNECTION_LOST, Executed.NO, "this name cannot be 
 
 _log = logging.getLogger(__name__)
 
-Refusals = dict[str, Failure]  # by address
+Refusals = dict[str, Failure]  # each peer's refusal of a join request, by address
 Answer = Admission | Refusals  # a round's result: the first admission, or all refusals
 
 
@@ -94,7 +95,7 @@ class Joiner:
                     if isinstance(answer, Admission):
                         return answer
                 _raise_if_permanent(answer)
-                # jitter
+                # Randomize the pause, so that members do not retry at the same time.
                 await asyncio.sleep(wait_ms * random.uniform(0.8, 1.2) / 1000)  # noqa: S311
                 wait_ms = min(2 * wait_ms, ROUND_AGAIN_LAST_MS)
         finally:
@@ -163,7 +164,8 @@ class Joiner:
         found = await self._resolver.resolve([mine, *self._names])
         own = {mine, *found[mine]}
         resolved = [address for name in self._names for address in found[name]]
-        if not resolved:  # if others resolve, an unresolved name is just a future member
+        # Only if no peer name resolves: otherwise an unresolved name is a future member.
+        if not resolved:
             for name in self._names:
                 self._report(name, _NO_ADDRESS)
         return [address for address in dict.fromkeys(resolved) if address not in own]

@@ -49,7 +49,8 @@ from parti_sidecar.storage.base import Identity, Storage, StorageError, StoredSt
 
 Result = TypeVar("Result")
 
-REFUSAL_SHOWN_MS = 30_000  # longer than the pause between two attempts of a refused link
+# How long a peer's refusal is reported; longer than the pause between connection attempts.
+REFUSAL_SHOWN_MS = 30_000
 
 _log = logging.getLogger(__name__)
 
@@ -90,7 +91,8 @@ class LocalMembership:
         self._admissions: Admissions | None = None
         self._leaving: Leaving | None = None
         self._preparing: asyncio.Task[str] | None = None
-        self._idle_copy = ""  # why this process stays idle as a copy
+        # Why this process stays idle, if its data directory is a copy of another member's.
+        self._idle_copy = ""
         self._refusal = "", 0  # a peer's last refusal of this process as a copy, and its time
 
     @property
@@ -190,7 +192,8 @@ class LocalMembership:
             member = self._host.member
             known = member.table.partitions if member is not None else 0
             if member is not None and partitions in member.table.splits.counts:
-                known = partitions  # the cluster has been split since
+                # Accept an earlier partition count: the cluster has been split since its bootstrap.
+                known = partitions
             initial_state.check_same(self.cluster_id, known, cluster_id, partitions)
             return cluster_id
         founder = NewMember(self.me, config.name, self._advertised, config.zone)
@@ -215,7 +218,7 @@ class LocalMembership:
         restored = initial_state.joined(self._stored)
         admission = await joiner.admission()
         if admission is None:
-            return  # the member bootstraps instead
+            return  # this member creates a cluster instead of joining one
         for member, address in admission.peers.items():
             self._host.hint(member, address)
         event(_log, "joined", cluster=admission.cluster_id)

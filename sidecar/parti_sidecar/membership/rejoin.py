@@ -15,7 +15,7 @@ from parti_sidecar.membership.forced_quorum import quorum_seen
 from parti_sidecar.membership.join import Joiner
 from parti_sidecar.peer_api.duplicate_identity import is_refusal_of_copy
 
-ALONE_S = 3.0  # interval between checks; longer than an election takes
+ALONE_S = 3.0  # Interval between checks for a missing leader; longer than an election takes.
 
 
 class RejoinHost(Protocol):

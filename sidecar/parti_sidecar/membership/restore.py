@@ -14,7 +14,8 @@ from parti_shard.state_machine.restore import restore_into
 from parti_shard.state_machine.table import Table
 from parti_sidecar.config.settings import SidecarConfig
 
-CLOCK_BEHIND_MS_MAX = 60_000  # tolerated between the saving and the restoring machine
+# How far the restoring machine's clock may be behind that of the machine that saved the backup.
+CLOCK_BEHIND_MS_MAX = 60_000
 
 _log = logging.getLogger(__name__)
 

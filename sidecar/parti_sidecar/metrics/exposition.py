@@ -64,8 +64,8 @@ class StoreReading(msgspec.Struct, frozen=True):
     sessions_expired: int  # expired by this member as the leader
     locks: int
     watchers: int
-    operations: Mapping[tuple[str, str], int]  # by kind and outcome
-    refused: Mapping[str, int]  # by reason
+    operations: Mapping[tuple[str, str], int]  # store operations, by kind and outcome
+    refused: Mapping[str, int]  # refused store requests, by reason
     batches_repeated: int
     batches_handed_over: int
 
@@ -76,7 +76,7 @@ class MemberReading(msgspec.Struct, frozen=True):
     router: RouterStats
     table: TableMeter
     store: StoreReading
-    now_ms: int  # of the lease clock
+    now_ms: int  # the current time of the lease clock
     raft_role: str
     term: int
     is_leader: bool
@@ -90,14 +90,18 @@ class MemberReading(msgspec.Struct, frozen=True):
     partitions_free: int
     partitions_revoking: int
     members: int
-    level: int  # of the cluster
-    newest_level: int  # that this version supports
+    level: int  # the cluster's format level
+    newest_level: int  # the newest format level that this version supports
     partitions_unsplit: int = 0
     member_loads: Sequence[float] = ()  # partitions per eligible owner; leader only
-    feeds: Mapping[str, Sequence[Checkpoint]] = msgspec.field(default_factory=dict)  # owned ones
-    items: Mapping[str, int] = msgspec.field(default_factory=dict)  # of the cluster, by set
-    items_unserved: Mapping[str, int] = msgspec.field(default_factory=dict)  # of this member
-    commands_rejected: Mapping[str, int] = msgspec.field(default_factory=dict)  # by reason
+    # The checkpoints of the feed slots that this member owns, by feed.
+    feeds: Mapping[str, Sequence[Checkpoint]] = msgspec.field(default_factory=dict)
+    # The number of items in the cluster, by item set.
+    items: Mapping[str, int] = msgspec.field(default_factory=dict)
+    # The number of items that this member owns but does not serve.
+    items_unserved: Mapping[str, int] = msgspec.field(default_factory=dict)
+    # The number of rejected commands, by reason.
+    commands_rejected: Mapping[str, int] = msgspec.field(default_factory=dict)
 
 
 class HttpCounts(Protocol):
@@ -125,14 +129,14 @@ class Sources(msgspec.Struct, frozen=True):
 
 
 class Readings(msgspec.Struct, frozen=True):
-    """One scrape's view of the sources."""
+    """The values that one metrics scrape reads from the sidecar's components."""
 
     sources: Sources
     member: MemberReading | None
 
 
 class MetricDefinition(msgspec.Struct, frozen=True):
-    """One row of the catalog."""
+    """The definition of one metric in the catalog of all metrics."""
 
     name: str
     kind: MetricKind

@@ -15,7 +15,8 @@ from parti_common.formats.checkpoints import (
 from parti_kv.limits import RANGE_ITEMS_MAX
 from parti_kv.store import KvStore
 
-PAGES_MAX = 64  # bounded because a scrape blocks the event loop
+# Limits the pages of checkpoints that a scrape reads, because it blocks the event loop.
+PAGES_MAX = 64
 
 
 def owned_checkpoints(store: KvStore, owns: Callable[[int], bool]) -> dict[str, list[Checkpoint]]:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from parti_common.formats.items import PREFIX
 from parti_kv.store import KvStore
 
-SETS_MAX = 100  # each is a series
+SETS_MAX = 100  # Limits the reported item sets, because each one is a Prometheus time series.
 OTHER_SETS = "(other)"
 UNSERVED_SCAN_MAX = 10_000
 
@@ -20,7 +20,7 @@ def items_by_set(store: KvStore) -> dict[str, int]:
             break
         after = first[0].key
         name, slash, _ = after.removeprefix(PREFIX).partition(b"/")
-        if slash:  # any client can write below the prefix
+        if slash:  # Ignore keys that name no set: any client can write below the items' prefix.
             prefix = PREFIX + name + slash
             counts[name.decode(errors="backslashreplace")] = _count_below(store, prefix)
             after = max(after, prefix + b"\xff")  # skip past this set: no UTF-8 name has 0xff

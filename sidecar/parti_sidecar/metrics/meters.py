@@ -75,7 +75,8 @@ class Meters:
     disk: DiskMeter = field(default_factory=DiskMeter)
     loop: LoopLagProbe = field(default_factory=LoopLagProbe)
     tls_listeners: ListenerStats = field(default_factory=ListenerStats)
-    worker_requests: Counter[str] = field(default_factory=Counter)  # over HTTP, by outcome
+    # HTTP requests to the worker, by outcome.
+    worker_requests: Counter[str] = field(default_factory=Counter)
     spans: SpanCounts = field(default_factory=SpanCounts)
 
 
@@ -103,7 +104,8 @@ class TableMeter:
         self.lag = SecondsHistogram(LAG_BOUNDS_S)
         self._me = me
         self._lease_ms = 0.0
-        self._seen: dict[PartitionId, Epoch] = {}  # latest epoch received here, in this run
+        # The latest epoch of each partition that this member has received since it started.
+        self._seen: dict[PartitionId, Epoch] = {}
         self._unowned: set[PartitionId] = set()
         self._unowned_ms = 0
         self._counted_to_ms = 0

@@ -17,7 +17,9 @@ class AddressBook:
 
     def __init__(self, recorded: Callable[[MemberId], str]) -> None:
         self._recorded = recorded
-        self._seen: dict[MemberId, tuple[str, str]] = {}  # (observed, recorded at that time)
+        # For each member: its observed address, and the address that the table recorded at that
+        # time.
+        self._seen: dict[MemberId, tuple[str, str]] = {}
 
     def see(self, member: MemberId, address: str) -> None:
         """Record an observed address of a member."""

@@ -27,7 +27,8 @@ class Route:
     """Diagnostics of the last dial attempt; `tried` is the last address that was dialled."""
 
     tried: str = ""
-    blocked: str = ""  # the stream address, if the peer API answered but that port did not
+    # The member's stream address, if its peer API answered but its stream port did not.
+    blocked: str = ""
 
 
 async def run_stream(

@@ -22,7 +22,8 @@ from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.dialling import ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer, this_run
 
-ASK_TIMEOUT_S = 1.0  # the longest delay for a restarted member
+# Timeout for asking a member's previous process; a restarted member is delayed at most this long.
+ASK_TIMEOUT_S = 1.0
 RESERVED_S = 60.0  # the id stays reserved this long after the original last answered
 DUPLICATES_MAX = 1_024  # the oldest records are dropped beyond this
 _SECOND_PROCESS = "this is a second process with its identity"  # peers look for these words
@@ -49,7 +50,8 @@ class DuplicateDetector:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._known: dict[MemberId, _Duplicate] = {}
-        self._accepted: dict[MemberId, int] = {}  # the last accepted run of each member
+        # The run id, which identifies a process, that was last accepted for each member.
+        self._accepted: dict[MemberId, int] = {}
 
     async def refuse(self, member: MemberId, address: str, run: int) -> None:
         """Raise PartiError if a process other than `run` is alive as this member."""

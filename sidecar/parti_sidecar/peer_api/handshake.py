@@ -34,7 +34,7 @@ class LocalPeer(msgspec.Struct, frozen=True):
     me: MemberId
     address: str  # where its peer API listens
     incarnation: int = 0
-    level: int = NEWEST_LEVEL  # the newest that this version supports
+    level: int = NEWEST_LEVEL  # the newest format level that this version supports
 
     def handshake(self, to: MemberId) -> peer_pb2.Handshake:
         """Build the handshake for a stream to member `to`."""

@@ -19,9 +19,11 @@ from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.member_calls import call_member
 from parti_sidecar.rpc.access import CALLER_KEY, HOP_KEY, CallerLookup, named
 
-CALL_TIMEOUT_MS = 10_000  # for callers without a deadline
-DEADLINE_MARGIN_MS = 50  # time for the reply to travel back
-RETRY_AFTER_MS = 200  # a fraction of an election's duration
+CALL_TIMEOUT_MS = 10_000  # The timeout of a call to the leader if the caller sets no deadline.
+# Subtracted from a forwarded call's deadline, so that the reply can travel back.
+DEADLINE_MARGIN_MS = 50
+# The pause before retrying a call to the leader; a fraction of an election's duration.
+RETRY_AFTER_MS = 200
 
 Reply = TypeVar("Reply", bound=Message)
 

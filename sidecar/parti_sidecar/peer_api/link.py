@@ -35,7 +35,9 @@ REFUSED_FIRST_MS = 500
 REFUSED_LAST_MS = 10_000
 UNREACHABLE_AFTER_MS = 5_000  # warn only after this long, which a normal restart stays below
 STEADY_AFTER_MS = 2_000  # a link that lasted this long resets the backoff
-HOLD_FIRST_S = 0.1  # doubles with each attempt, until the slowest handler fits
+# How long sending first pauses for outstanding answers before a redial. It doubles with each
+# attempt, until the slowest handler can finish.
+HOLD_FIRST_S = 0.1
 HOLD_POLL_S = 0.002
 
 _WRONG_PEER = frozenset(
@@ -61,7 +63,7 @@ class LinkStats:
     opened: int = 0
     failed: int = 0  # attempts and links that ended with a failure
     refused: int = 0  # failures in which the peer refused the handshake
-    messages_dropped: int = 0  # a queue was full or its link broke
+    messages_dropped: int = 0  # messages dropped because a queue was full or its link broke
     snapshots_sent: int = 0
     snapshots_failed: int = 0
 
@@ -87,7 +89,8 @@ class MemberLink(ABC):
         self._warned = False
         self._route = Route()
         self._failing_since: float | None = None
-        self._dialled_with: Credentials | None = None  # used to dial the current stream
+        # The TLS credentials with which the current stream was dialled.
+        self._dialled_with: Credentials | None = None
         self._replaced = False  # this side ended the stream in order to redial
         self.holding = False  # sending is paused, so that outstanding answers can arrive
         self._hurried = asyncio.Event()

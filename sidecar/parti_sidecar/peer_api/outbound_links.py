@@ -57,7 +57,7 @@ class MemberLinks(Links, Protocol):
 
 
 class PeerLinks:
-    """The `MemberLinks` over real connections."""
+    """The outgoing links to other members, over real network connections."""
 
     def __init__(self, host: Host, router: Router, local: LocalPeer) -> None:
         self.stats = LinkStats()
@@ -125,7 +125,8 @@ class PeerLinks:
     def renew(self) -> None:
         """Redial the outdated streams, staggered to spread the cost of the handshakes."""
         links = [*self._frames.values(), *self._forwards.values()]
-        random.shuffle(links)  # all members renew at the same time
+        # Redial in random order, because all members renew their links at the same time.
+        random.shuffle(links)
         for position, link in enumerate(links):
             link.renew(position * RENEW_EVERY_S)
 

@@ -39,7 +39,7 @@ class FramesLink(MemberLink):
         super().__init__(host, member, stats, local)
 
     def send(self, raft: list[bytes], session: list[bytes]) -> None:
-        """Queue messages."""
+        """Queue messages for sending to this link's member."""
         for queue, messages in ((self._raft, raft), (self._session, session)):
             for message in messages:
                 self._queue(queue, message)

@@ -97,9 +97,11 @@ class PeerService:
     ) -> peer_pb2.JoinReply:
         """Admit a new member, or forward the request to the leader."""
         member = self._host.member
-        if member is not None:  # without one, `admit` refuses and says why
+        # If this sidecar is in no cluster yet, `admit` refuses the request with the reason.
+        if member is not None:
             _check_applicant(request)
-            cluster_id = member.table.cluster_id  # not known before the first snapshot
+            # The cluster id is empty until this member has received its first snapshot.
+            cluster_id = member.table.cluster_id
             if cluster_id and request.cluster_id not in ("", cluster_id):
                 refuse(Reason.WRONG_CLUSTER, f"this is cluster {cluster_id}")
             if not self._leader_calls.leads_here(context):
@@ -171,7 +173,8 @@ class PeerService:
             await asyncio.wait({working})
         finally:
             await stop_tasks((working,))
-            if self._newest.get(sender) is working:  # a newer one may have come and gone
+            # A newer stream of the same member may have replaced or removed this entry.
+            if self._newest.get(sender) is working:
                 del self._newest[sender]
         if working.cancelled():
             text = "a newer stream of the same member took the place of this one"

@@ -79,7 +79,8 @@ class ApiAddresses(msgspec.Struct, frozen=True):
     peer_streams: str
     admin: str
     app_socket: str = ""  # path of a unix socket; empty: none
-    usual_peer_streams: str = ""  # preferred to `peer_streams` if its port is free
+    # The address for members' streams that is preferred to `peer_streams` if its port is free.
+    usual_peer_streams: str = ""
 
 
 class ApiSettings(msgspec.Struct, frozen=True):
@@ -187,7 +188,8 @@ class ApiServers:
         stream_port = settings.advertise_stream_port or split_address(streams)[1]
         peer = PeerService(host, meter, calls, stream_port)
         peer_server = await self._serve(
-            # `patient` for snapshots; `sheds` because all members dial a new leader at once.
+            # The peer server tolerates slow pings during snapshots (`patient`), and sheds load
+            # (`sheds`) because all members dial a new leader at once.
             make_server(patient=True, sheds=True, connections_max=limits.peer_calls),
             {PEER: peer, ADMIN: admin},
             who,

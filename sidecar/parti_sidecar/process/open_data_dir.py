@@ -54,7 +54,8 @@ def open_storage(config: SidecarConfig, force_new_quorum: str = "") -> tuple[Sto
             try:
                 execute_order(storage, stored, order)
             except OrderRefusedError:
-                remove_order(config.data_dir)  # otherwise every later start would fail on it
+                # Delete the refused forced-quorum order, or every later start would fail on it.
+                remove_order(config.data_dir)
                 raise
             record_namespace(config)
             remove_order(config.data_dir)

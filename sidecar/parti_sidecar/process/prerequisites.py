@@ -8,12 +8,13 @@ from importlib.util import find_spec
 
 from parti_common.extras import extra_missing, missing_packages, why_not_imported
 
-SQLITE_MIN = (3, 37, 0)  # the first with STRICT tables
+SQLITE_MIN = (3, 37, 0)  # the first SQLite version with STRICT tables
 
 
 def unmet_prerequisite() -> str:
     """Return the reason why the sidecar cannot run here, or "" if it can."""
-    if find_spec("prometheus_client") is None:  # only the first scrape would notice
+    # Check at start-up; otherwise the missing package would fail only the first scrape.
+    if find_spec("prometheus_client") is None:
         return extra_missing("sidecar", missing_packages("sidecar") or ["prometheus-client"])
     if sqlite3.sqlite_version_info >= SQLITE_MIN:
         return _slow_checksums()
@@ -27,7 +28,8 @@ def unmet_prerequisite() -> str:
 def _slow_checksums() -> str:
     """Return an error text if google-crc32c is missing or lacks its C extension, as on Alpine."""
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", RuntimeWarning)  # replaced by the message below
+        # Suppress the library's warning, because this function returns its own message.
+        warnings.simplefilter("ignore", RuntimeWarning)
         try:
             import google_crc32c  # noqa: PLC0415
         except ImportError as error:

@@ -30,8 +30,8 @@ ROLES: Final[Mapping[str, Role]] = {
     "Admin.Plan": Role.READER,
     "Admin.Ping": Role.READER,
     "Admin.GetLevel": Role.READER,
-    "Admin.GetTraffic": Role.READER,  # ADMIN if it asks for keys
-    "Admin.SetIntent": Role.ADMIN,  # OPERATOR to remove a member
+    "Admin.GetTraffic": Role.READER,  # The ADMIN role is required if the request asks for keys.
+    "Admin.SetIntent": Role.ADMIN,  # The OPERATOR role is required to remove a member.
     "Admin.Backup": Role.ADMIN,
     "Admin.Move": Role.ADMIN,
     "Admin.TransferLeader": Role.ADMIN,

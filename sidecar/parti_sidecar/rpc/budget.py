@@ -26,7 +26,8 @@ class _Connection:
     peer: str
     moved_at_s: float
     holders: set[Share] = field(default_factory=set)
-    waiting: dict[Share, asyncio.Future[None]] = field(default_factory=dict)  # oldest first
+    # The messages that wait for memory, oldest first.
+    waiting: dict[Share, asyncio.Future[None]] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
@@ -45,7 +46,8 @@ class Budget:
         self._what = what
         self._held_bytes = 0
         self._connections: dict[str, _Connection] = {}
-        self._queued: dict[_Connection, None] = {}  # those with waiting calls
+        # the connections that have calls waiting for memory
+        self._queued: dict[_Connection, None] = {}
 
     async def take(self, context: grpc.aio.ServicerContext, size_bytes: int) -> Share:
         """Wait for room and return the share. Raises PartiError (not executed): call it first."""

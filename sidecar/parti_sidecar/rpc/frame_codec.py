@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 
 class _HeadersArrays(Protocol):
-    """The frames that carry headers sparsely."""
+    """The frame types that list headers only for the messages that have any."""
 
     @property
     def headers_at(self) -> Sequence[int]: ...
@@ -151,7 +151,7 @@ def sidecar_frame(output: WorkerOutput) -> app_pb2.SidecarFrame:
     frame = app_pb2.SidecarFrame()
     if output.closed or output.closed_reason:
         frame.closed = output.closed
-        # the enums have the same values
+        # The internal enum and the protobuf enum have the same values.
         frame.closed_reason = int(output.closed_reason)  # type: ignore[assignment]
     if output.lease_until_ms:
         frame.lease.until_boottime_ms = output.lease_until_ms

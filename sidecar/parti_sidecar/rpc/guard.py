@@ -102,7 +102,7 @@ class RpcGuard:
             assert task is not None
             self._running.add(task)
             started = self.meter.begin(rpc)
-            # look up while the connection is open
+            # Identify the caller now, while its connection is still open.
             caller = who(context) if who is not None else None
             outcome = "CANCELLED"
             try:
@@ -134,7 +134,7 @@ class RpcGuard:
 async def _read_and_handle(
     read: Reader, inner: Handler, context: grpc.aio.ServicerContext
 ) -> object:
-    # no local reference, so the handler can free it
+    # Keep no local reference to the request, so that the handler can free it.
     return await inner(await read(context), context)
 
 
@@ -150,7 +150,7 @@ async def _refuse(
         await abort(context, failure, code)
     except Exception as error:
         task = asyncio.current_task()
-        if task is not None:  # a coroutine that is being closed has none
+        if task is not None:  # There is no current task while a coroutine is being closed.
             task.add_done_callback(partial(_drop_tracebacks, error))
         raise
 

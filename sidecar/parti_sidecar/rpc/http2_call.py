@@ -68,7 +68,8 @@ class Call:
 
     def __init__(self, carrier: Carrier, stream: Stream, request: Request, method: Method) -> None:
         """Raises StatusError if the request's timeout is malformed."""
-        self.on_cancel: Callable[[], object] | None = None  # set by a shortcut
+        # Called if the call is cancelled; set by a callback-based handler (`Shortcut`).
+        self.on_cancel: Callable[[], object] | None = None
         self._carrier = carrier
         self._connection = carrier.connection
         self._stream = stream
@@ -92,7 +93,8 @@ class Call:
         if self._started:
             _wake(self._readable)
         elif self._stream.closed:
-            return  # cancelled within the same read; the event follows
+            # The client cancelled the call in the same socket read; that event is handled next.
+            return
         elif (
             self._shortcut is None
             or inbox.next_size_bytes() > SMALL_BYTES_MAX
@@ -149,7 +151,8 @@ class Call:
             except StatusError as error:
                 self._interrupt(error.status, error.text)
                 raise asyncio.CancelledError from None
-            self._carrier.flush_soon()  # the window of this stream or another may have opened
+            # Reading may have opened the flow-control window of this stream or another.
+            self._carrier.flush_soon()
             if message is not None:
                 return self._handler.request_deserializer(message)
             if self._over:

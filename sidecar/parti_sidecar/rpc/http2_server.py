@@ -130,7 +130,8 @@ class Http2Server:
         if path.is_socket():
             path.unlink()
         listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self._sockets[listening] = set()  # `stop` closes it, also if binding fails
+        # Register the socket first, so that `stop` closes it even if binding fails.
+        self._sockets[listening] = set()
         listening.bind(str(path))
         self._socket_paths.append(path)
 
@@ -168,7 +169,8 @@ class _Client(asyncio.Protocol):
         self._server = server
         self._clients = clients
         self._transport: asyncio.Transport
-        self._not_grpc: set[int] = set()  # streams that are answered when their request ends
+        # Streams with a request that is not gRPC; they are answered when the request ends.
+        self._not_grpc: set[int] = set()
         self._flush_scheduled = self._paused = self._closing = False
         self._closing_ms = 0
 

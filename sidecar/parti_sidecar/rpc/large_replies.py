@@ -17,7 +17,7 @@ ReadReply = Callable[[], tuple[Found, int]]  # returns a reply's content and siz
 
 
 class LargeReplies:
-    """The replies that share one budget."""
+    """Limits the memory of large replies with one shared byte budget."""
 
     def __init__(self, bytes_max: int, what: str) -> None:
         self._budget = Budget(bytes_max, what)

@@ -58,7 +58,7 @@ async def _read(budget: Budget, context: grpc.aio.ServicerContext) -> tuple[Mess
     size_bytes = 0
     try:
         request = await read_frame(context)
-        if request is None:  # usually a cancelled call
+        if request is None:  # no request arrived, usually because the call was cancelled
             refuse(Reason.CONNECTION_LOST, "the call ended before its request")
         size_bytes = request.ByteSize()
     finally:

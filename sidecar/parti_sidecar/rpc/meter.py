@@ -52,7 +52,8 @@ class RpcMeter:
         self.seconds: dict[str, Durations] = defaultdict(Durations)
         self.messages: dict[tuple[str, str], int] = Counter()  # (rpc, "in" or "out")
         self.frames: dict[tuple[str, str], int] = Counter()
-        self.limits_reached: dict[str, int] = Counter()  # of the built-in gRPC server, by name
+        # How often the built-in gRPC server reached each limit, by name.
+        self.limits_reached: dict[str, int] = Counter()
         self.bugs = 0  # handlers that raised an unexpected exception
 
     def begin(self, rpc: str) -> float:

@@ -21,7 +21,8 @@ from parti_shard.ids import Epoch, LogIndex, MemberId
 from parti_shard.levels import FIRST_LEVEL
 from parti_shard.packing import known_at
 
-STATUS_TEXT_BYTES_MAX = 512  # the text is sent three times, once percent-encoded
+# Limits an error's text, which a gRPC status carries three times, once percent-encoded.
+STATUS_TEXT_BYTES_MAX = 512
 INTERNAL_TEXT = "internal error; see the sidecar's log"
 
 _Code = grpc.StatusCode

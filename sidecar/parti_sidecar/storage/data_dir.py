@@ -22,8 +22,10 @@ from parti_sidecar.storage.snapshots import SnapshotFiles
 from parti_sidecar.storage.witness import WITNESS_NAME, create_witness
 
 _CREATING_NAME = "creating.db"
-_MEMBER_FILES = (DATABASE_NAME, WITNESS_NAME, "snapshot")  # name prefixes
-_NOT_OURS = frozenset({LOCK_NAME, "lost+found"})  # the latter is in the root of ext volumes
+# The name prefixes of the files that hold a member's state.
+_MEMBER_FILES = (DATABASE_NAME, WITNESS_NAME, "snapshot")
+# Entries that hold no member state; ext file systems have "lost+found" in their root.
+_NOT_OURS = frozenset({LOCK_NAME, "lost+found"})
 
 
 def ensure_member(data_dir: Path, new_member_id: MemberId, step_hook: StepHook) -> None:

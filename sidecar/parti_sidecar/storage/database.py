@@ -97,7 +97,8 @@ class Database:
                 f"{path.absolute().as_uri()}?mode=rw",  # an absent file is not created
                 uri=True,
                 isolation_level=None,
-                check_same_thread=False,  # opened by the starting thread, then the writer's
+                # The starting thread opens the connection, and the writer thread then uses it.
+                check_same_thread=False,
             )
         try:
             self._configure()
@@ -185,7 +186,7 @@ class Database:
         """Copy the write-ahead log into the database, so that it starts over."""
         self._step_hook("checkpoint")
         busy = self.execute("PRAGMA wal_checkpoint(PASSIVE)")[0][0]
-        if busy:  # reported in the row, not as an error
+        if busy:  # SQLite reports a blocked checkpoint in the result row, not as an error.
             raise WriteFailed(f"{self._path}: checkpoint refused, a read is unfinished")
         self._step_hook("checkpointed")
 

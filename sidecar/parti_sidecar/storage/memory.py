@@ -69,7 +69,8 @@ class _Transaction(msgspec.Struct, frozen=True):
 @dataclass(slots=True)
 class _Image:
     records: dict[int, bytes] = field(default_factory=dict)
-    rows: dict[LogIndex, Row] = field(default_factory=dict)  # by first index, ascending
+    # The stored rows of log entries, by first index, ascending.
+    rows: dict[LogIndex, Row] = field(default_factory=dict)
 
     def apply(self, transaction: _Transaction) -> None:
         self.records.update(transaction.records)
@@ -103,7 +104,8 @@ class MemoryDisk:
         self.user: MemoryStorage | None = None
         self.files: dict[str, bytes] = {}
         self.witness: bytes | None = None
-        self.decayed = False  # a bit was flipped, the only legitimate cause of corruption
+        # True once a test has flipped a stored bit, the only legitimate cause of corruption.
+        self.decayed = False
         self._base = _Image()
         self._wal: list[_Transaction] = []
         self._synced = 0

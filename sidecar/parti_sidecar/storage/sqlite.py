@@ -58,7 +58,9 @@ from parti_sidecar.storage.snapshots import SnapshotFiles
 from parti_sidecar.storage.steps import Step, changes_identity, plan_step
 from parti_sidecar.storage.witness import WITNESS_NAME, Witness
 
-_PAGES_PER_COMMIT = 3  # the records' leaf, the entries' leaf, now and then an inner page
+# Estimated pages written per commit: one leaf each for records and entries, and sometimes an inner
+# page.
+_PAGES_PER_COMMIT = 3
 _PAGE_OVERHEAD_BYTES = 24  # frame header in the write-ahead log
 _OVERFLOW_LINK_BYTES = 4
 
@@ -108,7 +110,7 @@ class SqliteStorage:
             raise
         self._snapshots = SnapshotFiles(self._data_dir, self._step_hook)
         self._loaded = False
-        self._dead_rows = True  # a crash may have left some
+        self._dead_rows = True  # A crash may have left obsolete log rows that still need deleting.
         self._wal_bytes = 0
         self._wal_bytes_max = min(WAL_BYTES_MAX, self._volume()[0] // WAL_PART) or WAL_BYTES_MAX
         self._witness_lag_commits = 0

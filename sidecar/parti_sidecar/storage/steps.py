@@ -92,7 +92,8 @@ def _plan_snapshot(
         )
     position = LogPosition(snapshot.index, snapshot.term)
     hard = state.hard_state
-    if hard.commit < snapshot.index:  # what a snapshot holds is committed
+    # Everything in a snapshot is committed, so raise the commit index to it.
+    if hard.commit < snapshot.index:
         hard = replace(hard, commit=snapshot.index)
     state = replace(state, snapshot=position, hard_state=hard)
     if snapshot.index <= state.last_index and (

@@ -67,5 +67,6 @@ class Witness:
 def _decode(slot: bytes) -> Claim | None:
     try:
         return decode_claim(slot)
-    except CorruptState:  # never written, or torn: the other slot counts
+    # This slot was never written, or only partly, so the file's other slot is used.
+    except CorruptState:
         return None

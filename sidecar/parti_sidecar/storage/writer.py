@@ -70,8 +70,10 @@ class StorageWriter(Generic[Token]):
         self._on_durable = on_durable
         self._on_failure = on_failure
         self._on_commit = on_commit
-        self._queue: SimpleQueue[_Queued[Token] | None] = SimpleQueue()  # None: close
-        self._held: _Queued[Token] | None = None  # dequeued, but not mergeable into the last group
+        # The batches to write; None makes the writer thread stop.
+        self._queue: SimpleQueue[_Queued[Token] | None] = SimpleQueue()
+        # A dequeued batch that could not join the last group commit and starts the next.
+        self._held: _Queued[Token] | None = None
         self._closing = False
         self._failure: Exception | None = None
         # Each counter is written by one thread only; the difference is what is queued.

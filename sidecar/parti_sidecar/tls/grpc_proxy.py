@@ -33,7 +33,8 @@ class GrpcProxy:
         # Socket paths are limited to 107 bytes; this one is short wherever the directory is.
         self._directory = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
         self.path = f"/proc/self/fd/{self._directory}/{name}"
-        Path(self.path).unlink(missing_ok=True)  # left behind by a killed process
+        # remove a socket file left behind by a killed process
+        Path(self.path).unlink(missing_ok=True)
         self._callers = callers
         self._numbers = itertools.count(1)
 
@@ -59,7 +60,8 @@ class _Relay(asyncio.Protocol):
     def __init__(self) -> None:
         self.transport: asyncio.Transport | None = None
         self.other: _Relay | None = None
-        self._early: list[bytes] = []  # received before the other half is connected
+        # Data received before the other side of the relay is connected.
+        self._early: list[bytes] = []
         self._late: asyncio.TimerHandle | None = None
 
     def join(self, other: _Relay) -> None:
@@ -129,7 +131,8 @@ class _ClientRelay(_Relay):
         loop = asyncio.get_running_loop()
         inner = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         inside = _Relay()
-        inside.join(self)  # the server sends first
+        # Join both sides before connecting, because the gRPC server sends data first.
+        inside.join(self)
         assert self.transport is not None
         self.transport.pause_reading()
         try:

@@ -24,7 +24,8 @@ from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.tls.stats import ListenerStats
 
 TLS_HANDSHAKE: Final = b"\x16"  # the first byte of a TLS connection, and of no other protocol here
-HANDSHAKE_S: Final = 5.0  # timeout for the first byte, the handshake queue and the handshake, each
+# The timeout for each of three steps: the first byte, the handshake queue and the handshake.
+HANDSHAKE_S: Final = 5.0
 UNAUTHENTICATED_MAX: Final = 1_024  # connections that have not completed a handshake
 ACCEPT_AGAIN_S: Final = 1.0  # pause after running out of file descriptors
 

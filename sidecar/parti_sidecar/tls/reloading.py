@@ -81,7 +81,8 @@ class Tls:
             return
         try:
             credentials, mode = load_credentials(self.directory), _mode(self.directory)
-        except CredentialsError as error:  # perhaps half written; the next poll retries
+        # The certificate files may be half written; the next poll retries.
+        except CredentialsError as error:
             if str(error) != self._complaint:
                 self._complaint = str(error)
                 self.reloads_failed += 1
@@ -130,7 +131,7 @@ def _file_stamps(directory: Path) -> tuple[tuple[str, int, int, int], ...]:
     for path in sorted(directory.iterdir()) if directory.is_dir() else ():
         try:
             status = path.stat()
-        except OSError:  # it is being replaced
+        except OSError:  # the file is being replaced
             continue
         found.append((path.name, status.st_ino, status.st_size, status.st_mtime_ns))
     return tuple(found)

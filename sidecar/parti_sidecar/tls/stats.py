@@ -14,7 +14,7 @@ class ListenerStats:
     """Counters shared by all TLS listeners of a process."""
 
     def __init__(self) -> None:
-        self.admitted: Counter[str] = Counter()  # "tls" or "plain"
-        self.refused: Counter[str] = Counter()  # by reason
+        self.admitted: Counter[str] = Counter()  # accepted connections, by "tls" or "plain"
+        self.refused: Counter[str] = Counter()  # refused connections, by reason
         # returns the number of plaintext member connections
         self.count_plain: Callable[[], int] = int

@@ -67,7 +67,8 @@ class Exporter:
         self._path = url.path
         self._hint = "; 4317 is for gRPC, and HTTP is usually on 4318" if url.port == 4317 else ""
         self._headers = {**headers_from(os.environ), "content-type": b"application/json"}
-        self._retry_after_s = 0.0  # from the latest response; it also delays the next batch
+        # The Retry-After delay of the latest response; it also delays the next batch.
+        self._retry_after_s = 0.0
         self._resource = resource
         self._counts = counts
         self._queue: deque[Span] = deque()
@@ -93,7 +94,7 @@ class Exporter:
 
     def _run(self) -> None:
         queue = self._queue
-        # this order sees spans added just before `close`
+        # Check the flag before the queue, so that spans added just before `close` are exported.
         while not self._closing.is_set() or queue:
             if len(queue) < BATCH_MAX and not self._closing.is_set():
                 self._due.wait(EVERY_S)

@@ -53,7 +53,8 @@ class _Open:
     headers: bytes  # the message's headers with this span as the parent
     began_ns: int  # monotonic, so a wall clock adjustment cannot change the duration
     deadline_ms: int
-    message: Outgoing | None = None  # set only at the origin
+    # The traced message; set only in the sidecar that accepted it from the client.
+    message: Outgoing | None = None
 
 
 class Tracer:
@@ -132,7 +133,8 @@ class Tracer:
         span, message = opened.span, opened.message
         span.end_unix_ns = span.start_unix_ns + time.monotonic_ns() - opened.began_ns
         if message is not None:
-            until_ms = self._now_ms() if message.parked_ms > 0 else 0  # it ended while parked
+            # A positive `parked_ms` means that the message was still waiting for an owner.
+            until_ms = self._now_ms() if message.parked_ms > 0 else 0
             span.attributes["parti.partition"] = message.partition
             span.attributes["parti.parked_ms"] = until_ms - message.parked_ms
         if failure is not None:
@@ -154,7 +156,7 @@ def _child(kind: str, serialized: bytes) -> tuple[Span, bytes] | None:
     try:
         headers = app_pb2.Headers.FromString(serialized)
     except DecodeError:
-        return None  # the worker will refuse it
+        return None  # Do not trace a message with malformed headers; the worker will refuse it.
     values = headers.values
     names = {name.lower(): name for name in values}
     name = names.get(trace_context.TRACEPARENT)

@@ -52,8 +52,9 @@ class Sampler:
         self._random = random
         self._period = Period(clock_s())
         self._weight = 1
-        self._skip = 0  # messages before the next sample
-        self._timed: dict[int, dict[int, tuple[float, int]]] = {}  # start and weight, by stream
+        self._skip = 0  # the number of messages to skip before the next sample
+        # The start time and weight of each sampled message in progress, by stream.
+        self._timed: dict[int, dict[int, tuple[float, int]]] = {}
 
     def roll(self) -> Period:
         """Return the finished period and start the next, adapting the sample weight to the rate."""

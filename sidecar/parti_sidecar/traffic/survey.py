@@ -20,7 +20,8 @@ from parti_sidecar.traffic.figures import of_members
 from parti_sidecar.traffic.meter import TrafficMeter
 
 CALLS_PER_S: Final = 16
-MEMBERS_MAX: Final = 256  # the next round must start before the members stop sampling
+# Limits the members polled, so that the next round starts before they stop sampling.
+MEMBERS_MAX: Final = 256
 FRESH_S: Final = 0.5
 _METHOD: Final = "/parti.v1.Admin/GetTraffic"
 
@@ -73,7 +74,8 @@ class Survey:
             if entry.partition < table.partitions:  # another member's table may be ahead
                 entry.owner = member_name(table, table.owner[entry.partition])
         for member in members:
-            if member.HasField("traffic"):  # all members' lists would not fit into one reply
+            # Do not return each member's own lists: together they would not fit into one reply.
+            if member.HasField("traffic"):
                 member.traffic.ClearField("top_partitions")
                 member.traffic.ClearField("top_keys")
         return admin_pb2.GetTrafficReply(members=members, total=total)

@@ -73,7 +73,8 @@ def parts(
     """Render the dynamic fragments, keyed by element id."""
     total = traffic.total
     reported = {f"{each.member_id:016x}": each for each in traffic.members}
-    members = sorted(page.members, key=lambda each: (len(each.name), each.name))  # m2, then m10
+    # Sort by length first, so that "m2" comes before "m10".
+    members = sorted(page.members, key=lambda each: (len(each.name), each.name))
     partitions = [
         (each.partition, each.owner or UNKNOWN, *_sending(each, total))
         for each in total.top_partitions[:TOP_SHOWN]

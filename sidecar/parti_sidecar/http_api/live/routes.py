@@ -68,7 +68,8 @@ class LivePage:
         loop, sent = asyncio.get_running_loop(), None
         self._viewers += 1
         try:
-            while self._viewers <= VIEWERS_MAX:  # several may be admitted in one loop iteration
+            # Check the viewer limit again: several viewers may be admitted in one loop iteration.
+            while self._viewers <= VIEWERS_MAX:
                 async with self._building:
                     now_s = loop.time()
                     if self._event is sent or now_s >= self._due_s:
