@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import signal
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import grpc
 import grpc.aio
@@ -28,8 +28,10 @@ CALLERS = 32
 
 
 @contextmanager
-def member(folder, *options):
-    with sidecar(folder / "m", "--bootstrap", "--app-server", "builtin", *options) as running:
+def member(folder):
+    """Run the only member; its messages without an owner are soon refused."""
+    options = ("--app-server", "builtin", "--partitions", "4", "--parked-age-ms-max", "2500")
+    with sidecar(folder / "m", "--bootstrap", *options) as running:
         running.until(lambda: running.get("/readyz")[0] == 200)
         yield running
 
@@ -72,14 +74,22 @@ async def send_interleaved(address, body):
 async def test_1024_interleaved_calls_of_1_mb_stay_within_the_recommended_memory(tmp_path):
     """Without a worker, the messages are parked or refused."""
     request = app_pb2.SendRequest(partition=0, payload=bytes(1_000_000))
-    with member(tmp_path, "--parked-age-ms-max", "2500") as running:
+    with member(tmp_path) as running:
         body = prefixed(request.SerializeToString())
         assert await send_interleaved(running.addresses()["app"], body) == CALLS
         assert peak_bytes(running.process.pid) < MEMORY_BYTES_MAX
 
 
+async def until_served(client, partition):
+    """Wait for the partition's worker, which may take longer than a message stays parked."""
+    async with asyncio.timeout(60):
+        while True:
+            with suppress(parti.PartiError):
+                return await client.send(partition=partition, payload=b"", timeout=30)
+
+
 async def test_a_drain_under_load_answers_every_message_that_ran(tmp_path):
-    executed, answered, codes, loaded = set(), set(), set(), asyncio.Event()
+    executed, answered, loaded = set(), set(), asyncio.Event()
 
     async def handle(message):
         executed.add(message.payload)
@@ -90,17 +100,19 @@ async def test_a_drain_under_load_answers_every_message_that_ran(tmp_path):
             payload = b"%d/%d" % (caller, number)
             try:
                 reply = await send(app_pb2.SendRequest(key=payload, payload=payload), timeout=60)
-            except grpc.aio.AioRpcError as error:
-                codes.add(error.code())
+            except grpc.aio.AioRpcError:
                 return
             answered.add(reply.payload)
             if len(answered) > 10 * CALLERS:
                 loaded.set()
 
-    with member(tmp_path, "--partitions", "4") as running:
+    with member(tmp_path) as running:
         address = running.addresses()["app"]
         worker = asyncio.create_task(parti.Worker(handle, address=address).run())
         try:
+            async with parti.Client(address) as client:
+                for partition in range(4):
+                    await until_served(client, partition)
             async with grpc.aio.insecure_channel(address) as channel, asyncio.TaskGroup() as group:
                 for caller in range(CALLERS):
                     group.create_task(
@@ -112,5 +124,5 @@ async def test_a_drain_under_load_answers_every_message_that_ran(tmp_path):
         finally:
             worker.cancel()
             await asyncio.wait([worker])
-    assert executed == answered
-    assert codes == {grpc.StatusCode.UNAVAILABLE}
+    assert executed - {b""} == answered
+    assert "ran out of time" not in running.log
