@@ -45,7 +45,9 @@ class TxnOp(IntEnum):
 
 
 class Compare(NamedTuple):
-    """One condition; the operand is `value` for VALUE, else `number`."""
+    """One condition of a transaction. It compares with `value` for VALUE, and otherwise with
+    `number`.
+    """
 
     key: bytes
     target: Target

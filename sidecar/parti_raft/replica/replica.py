@@ -459,7 +459,7 @@ class Replica:
             return None
         snapshot, compacts = taken
         if compacts:
-            members = self.raw.status().progress.values()  # only a leader knows any
+            members = self.raw.status().progress.values()  # empty unless this member leads
             held = [max(m.match_index, m.pending_snapshot) for m in members if m.recent_active]
             compact_to = self._log.compactable_to(snapshot.index, self.limits, held)
             self._submit(PersistJob(snapshot=snapshot, compact_to=compact_to))

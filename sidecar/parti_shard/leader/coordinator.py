@@ -358,7 +358,7 @@ class Coordinator:
                 commands.append(self._grant(move.partition, move.target, Cause.EXPIRED))
                 room -= cost(self._table, (move.partition,))
                 if room <= 0:
-                    break  # the expiry frees the rest, which are then granted as orphans
+                    break  # the expiry frees the other partitions, which are granted later
         self.stats.expired += len(over)
         self._log_event(now_ms, f"expires sessions {over} with {len(commands) - len(over)} grants")
         return commands
@@ -395,7 +395,7 @@ class Coordinator:
             del self._released[partition]
             return None
         if self._proposals.of(partition) is not None:
-            return None  # even a revoke: the owner may have applied it before this leader
+            return None  # wait for the pending command; the owner may already have applied it
         self.stats.releases_answered += 1
         revoking = table.phase[partition] == Phase.REVOKING
         successor = table.target[partition] if revoking else table.owner[partition]
@@ -492,5 +492,5 @@ class Coordinator:
 
 
 def _standing_fields(report: Report) -> Report:
-    """Return the report without the fields that do not affect standings."""
+    """Return a member's report without the fields that do not affect placement."""
     return replace(report, applied_index=LogIndex(0), at_ms=0)

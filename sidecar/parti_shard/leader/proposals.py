@@ -16,7 +16,8 @@ from parti_shard.state_machine.commands import Command, ExpireSession, Grant, Re
 from parti_shard.state_machine.table_state import TableState
 
 PROPOSAL_DEADLINE_MS = 5_000
-# Bounded because a member applies an entry in one loop iteration and renews no lease meanwhile.
+# Limits the grants in one log entry, because a member applies an entry in one loop iteration and
+# renews no lease meanwhile.
 GRANTS_AT_ONCE = 2_048
 
 
@@ -118,7 +119,7 @@ def entries(commands: list[Command]) -> Iterable[list[Command]]:
 
 
 def cost(table: TableState, partitions: Collection[PartitionId]) -> int:
-    """Count these partitions and the unborn children that are granted with them."""
+    """Count these partitions plus the new partitions that a pending split grants with them."""
     if not table.splits.pending:
         return len(partitions)
     children = table.partitions // table.splits.counts[-2] - 1

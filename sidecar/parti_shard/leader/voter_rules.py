@@ -79,7 +79,7 @@ class Demote(msgspec.Struct, frozen=True):
 
 
 class Replace(msgspec.Struct, frozen=True):
-    """One joint change: the learner votes, the voter becomes a learner."""
+    """Promote a learner and demote a voter in one joint configuration change."""
 
     voter: MemberId
     learner: MemberId

@@ -212,7 +212,7 @@ class LeaseKeeper:
             self._kept[session] = _Kept(member, received_at_ms=now_ms)
 
     def lost_leadership(self) -> None:
-        """Clear all state: it must not be used in another term."""
+        """Clear all lease state when leadership is lost: it is valid only within one term."""
         self._leading = False
         self._kept.clear()
         self._waiting.clear()

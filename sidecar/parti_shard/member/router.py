@@ -223,7 +223,9 @@ class Router:
     def set_lease(
         self, session: SessionId, live_until_ms: int, now_ms: int, *, overtime_from_ms: int = 0
     ) -> None:
-        """Set the session (0: none) and lease. Admissions from `overtime_from_ms` are overtime."""
+        """Set the session (0: none) and lease. Messages admitted from `overtime_from_ms` on count
+        as admitted without a lease.
+        """
         self._owner.set_lease(session, live_until_ms, now_ms, overtime_from_ms)
         self._run_local(now_ms)
 
@@ -253,7 +255,9 @@ class Router:
 
     @property
     def worker_attached(self) -> bool:
-        """Unlike `worker_ready`, false while partitions wait for a lost worker to return."""
+        """Whether a worker is attached now; unlike `worker_ready`, false while a lost worker may
+        still return.
+        """
         return self._owner.worker_ready and self._owner.current is not None
 
     def assignment_failures(self) -> dict[PartitionId, AssignmentFailure]:

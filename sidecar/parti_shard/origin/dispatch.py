@@ -292,7 +292,9 @@ class Dispatch:
         self.refresh_all({message.lane: None for message in late}, now_ms)
 
     def _number(self, link: OwnerLink, messages: list[Outgoing]) -> list[int]:
-        """Assign consecutive ids, skipping one before each message that restarts its lane."""
+        """Give messages consecutive ids, skipping one before each message that retries a partition
+        after a refusal.
+        """
         first = link.last_id + 1
         ids = list(range(first, first + len(messages)))
         if link.restarts:

@@ -45,7 +45,9 @@ class Dividing:
         return None
 
     def divide(self, parent: Lane, now_ms: int) -> list[Lane]:
-        """Redistribute a settled lane's parked messages; return the lanes that waited for it."""
+        """After a split, move a partition's waiting messages to the queues of their new partitions.
+        Return the lanes that waited for this one.
+        """
         assert not parent.unsettled, f"lane {parent.partition} is not settled"
         parking, before = self._parking, parent.modulus
         del self.lanes[parent.partition]

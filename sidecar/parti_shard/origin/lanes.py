@@ -184,7 +184,8 @@ class Lane:
         self.link: OwnerLink | None = None
         self.window = window
         self.unsettled = 0
-        # The route of the unsettled messages or, if there are none, of the last ones.
+        # The epoch and link of the unanswered messages or, if there are none, of the last ones
+        # sent.
         self.epoch: Epoch = NO_EPOCH
         self.session: SessionId = NO_SESSION
         self.via: OwnerLink | None = None

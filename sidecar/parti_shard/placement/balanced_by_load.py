@@ -84,7 +84,9 @@ def _even_out(
     fair: dict[MemberId, int],
     movable: dict[MemberId, list[tuple[int, int]]],
 ) -> None:
-    """Move partitions from the heaviest to the lightest member until both bands hold."""
+    """Move partitions from the most to the least loaded member until no member is far above its
+    fair share and none that is being filled is far below it.
+    """
 
     def fullness(member: MemberId) -> tuple[int, MemberId]:
         return carried[member] * _SCALE // fair[member], member

@@ -26,7 +26,9 @@ _PARTITION = Struct("<cI")
 def place_on_ring(
     partitions: list[PartitionId], chosen: list[MemberId], members: list[MemberId]
 ) -> list[MemberId]:
-    """Return the ring's owner of each partition that is not chosen already."""
+    """Return an owner for each partition: its pinned member, or else its member on the hash
+    ring.
+    """
     hashes, owners = _ring(dict.fromkeys(members, POINTS_PER_MEMBER))
     return [
         pinned or owners[_first(hashes, partition)]

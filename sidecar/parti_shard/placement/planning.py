@@ -115,7 +115,9 @@ def _problem(table: Table, given: PlanInputs) -> Problem:
 def _weights(
     table: Table, sums: list[int] | None, partitions: list[PartitionId]
 ) -> list[int] | None:
-    """Return each partition's item weight, counting unborn children towards their parent."""
+    """Return each partition's item weight. A partition that a split has not divided yet also
+    carries the weight of its future partitions.
+    """
     # The weights are unknown, or predate a split that has just begun.
     if sums is None or len(sums) != table.partitions:
         return None

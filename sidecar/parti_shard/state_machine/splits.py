@@ -46,7 +46,9 @@ class Splits:
         self.unborn: dict[int, PartitionId] = {}
 
     def begin(self, partitions: int) -> None:
-        """Start a split: mark every partition as a pending parent, with unborn children."""
+        """Start a split: mark every partition as not yet divided, and record the new partitions
+        that will come from it.
+        """
         before = self.counts[-1]
         assert not self.pending, "one split at a time"
         assert not split_problem(before, partitions), (before, partitions)
@@ -74,7 +76,9 @@ class Splits:
         return self.counts[-2 if partition in self.pending else -1]
 
     def counts_of(self, partition: PartitionId) -> list[int]:
-        """Return each modulus that this partition's keys have had, the present one last."""
+        """Return each partition count by which this partition's keys have been hashed, the current
+        one last.
+        """
         return self.counts[:-1] if partition in self.pending else self.counts[:]
 
     def ancestors(self, partition: PartitionId) -> list[Ancestor]:

@@ -32,7 +32,7 @@ class Phase(IntEnum):
     REVOKING = 2
 
 
-# Read for every message: a global costs less than an attribute of the class.
+# `Phase.OWNED` as a global, which is faster to read for every message than a class attribute.
 OWNED: Final = Phase.OWNED
 REVOKING: Final = Phase.REVOKING
 
@@ -94,7 +94,7 @@ class TableState:
         return partition
 
     def count_free(self) -> int:
-        """Count the partitions that lack an owner; unborn ones need none."""
+        """Count the partitions without an owner, except those that a split has yet to create."""
         return self.phase.count(Phase.FREE) - len(self.splits.unborn)
 
     def last_owner(self, partition: PartitionId) -> MemberId:

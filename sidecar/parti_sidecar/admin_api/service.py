@@ -66,7 +66,8 @@ from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.traffic.survey import Survey
 
 PING_TIMEOUT_MS = 5_000
-PREPARE_TIMEOUT_MS = 60_000  # The timeout of a preparation if the caller sets no deadline.
+# How long a member may take to hand over before a shutdown, if the caller sets no deadline.
+PREPARE_TIMEOUT_MS = 60_000
 PREPARE_MARGIN_MS = 200
 PREFIX = "/parti.v1.Admin/"
 # Failures of a forwarded query after which this member answers from its own table.

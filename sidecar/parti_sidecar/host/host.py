@@ -145,10 +145,10 @@ class Host(Protocol):
         """The watchers of the key-value store."""
 
     def touch(self) -> None:
-        """Schedule an engine turn, to process requests that were given to the member."""
+        """Schedule the processing of the requests that were given to the member."""
 
     def settle(self) -> None:
-        """Execute the effects of what was fed since the last call."""
+        """Carry out the effects of the input that the router received since the last call."""
 
     def fail(self, error: BaseException) -> None:
         """Stop the process because of a fatal error."""

@@ -23,7 +23,8 @@ from parti_sidecar.host.outcomes import Outcomes
 from parti_sidecar.membership.leader_transfer import TransferHost, transfer_leader
 
 HAND_OVER_AGAIN_S = 0.5
-# How long a draining member waits after its lease expires; longer than an election takes.
+# A draining member gives up after it has had no leader and no lease for this long, which is longer
+# than an election takes.
 STRANDED_MS = 3_000
 
 _log = logging.getLogger(__name__)
@@ -46,7 +47,9 @@ class Leaving:
         self._alone_since_ms: int | None = None
 
     async def prepare(self) -> str:
-        """Hand over partitions and leadership until done or stranded; describe what remains."""
+        """Hand over partitions and leadership until done or until the quorum is lost; describe what
+        remains.
+        """
         await self.hand_over_partitions()
         while not self._member.drained and not self._is_stranded():
             if not await self._hand_over_leadership():

@@ -80,7 +80,9 @@ def remove_order(data_dir: Path) -> None:
 
 
 def next_order(identity: Identity, cluster_id: str) -> Order:
-    """Return the order for the next incarnation of this member. Raises OrderRefusedError."""
+    """Return the order that makes this member the only voter at its next start. Raises
+    OrderRefusedError.
+    """
     if not identity.cluster_id:
         raise OrderRefusedError("the data directory holds no cluster state")
     if identity.cluster_id != cluster_id:

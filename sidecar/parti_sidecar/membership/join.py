@@ -139,7 +139,9 @@ class Joiner:
                 refuse(Reason.NOT_READY, f"{name} is still being looked up")
 
     async def _request_admission(self) -> Answer:
-        """Run one round, unless already admitted: the cluster then counts on this member."""
+        """Ask the peers for admission once, unless this member is already admitted and so must
+        join.
+        """
         if self._admission is not None:
             return self._admission
         answer = await self._ask_all()
@@ -164,7 +166,7 @@ class Joiner:
         found = await self._resolver.resolve([mine, *self._names])
         own = {mine, *found[mine]}
         resolved = [address for name in self._names for address in found[name]]
-        # Only if no peer name resolves: otherwise an unresolved name is a future member.
+        # Report unresolved names only if none resolves; otherwise they are future members.
         if not resolved:
             for name in self._names:
                 self._report(name, _NO_ADDRESS)

@@ -17,7 +17,8 @@ from parti_sidecar.tls.listener import UNAUTHENTICATED_MAX
 
 FILES_WANTED = 65_536
 MACOS_OPEN_MAX = 10_240
-# Disk, logs, the loop, gRPC's threads, the HTTP port, and links to about 20 other members.
+# File descriptors reserved for the disk, logs, the event loop, gRPC's threads, the HTTP port, and
+# links to about 20 other members.
 FILES_RESERVED = 256
 # A call through the TLS proxy uses the caller's connection and both ends of the inner one.
 FILES_PER_PROXIED_CALL = 3

@@ -8,7 +8,8 @@ from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.rpc.status import INTERNAL_TEXT, detail_of, failure_from
 
-# Longer than for members, because an application's handlers may block the loop that answers pings.
+# How long an application may take to answer a ping. It is longer than for members, because an
+# application's handlers may block its event loop.
 APP_ANSWER_MS = 10_000
 
 

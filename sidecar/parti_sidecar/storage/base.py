@@ -124,7 +124,7 @@ class Storage(Protocol):
         ...
 
     def write(self, batch: WriteBatch) -> None:
-        """Write one step; returns when it would survive a power cut."""
+        """Write one batch, and return once it would survive a power cut."""
         ...
 
     def maintain(self, *, idle: bool) -> None:
@@ -189,7 +189,7 @@ class FormatTooNew(StorageError):
 
 
 class DiskFull(StorageError):
-    """There is no room for the step; nothing of it was written."""
+    """The disk has no room for the batch; nothing of it was written."""
 
 
 class WriteFailed(StorageError):

@@ -160,7 +160,7 @@ class Database:
         self.execute("INSERT OR REPLACE INTO records VALUES (?, ?)", (int(kind), body))
 
     def live_rows(self, floor: LogIndex) -> list[Row]:
-        """Return the rows that hold entries above the floor, in order."""
+        """Return the rows that hold log entries above the compaction index, in order."""
         return [_row(found) for found in self.execute(_LIVE_ROWS, (floor + 1,))]
 
     def row_holding(self, index: LogIndex) -> Row | None:

@@ -17,7 +17,9 @@ LOCK_NAME = "lock"
 
 
 class DataDirLock:
-    """Held from construction to `close`; creates the directory (0700) if need be."""
+    """An exclusive lock on the data directory, held until `close`. Creates the directory (0700) if
+    needed.
+    """
 
     def __init__(self, data_dir: Path) -> None:
         data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)

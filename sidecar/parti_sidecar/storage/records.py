@@ -36,7 +36,7 @@ _CLAIM = struct.Struct("<QQI")
 
 
 class RecordKind(IntEnum):
-    """The numbers are part of the format and never reused."""
+    """The kinds of stored records. The numbers are part of the disk format and never reused."""
 
     IDENTITY = 1
     LOG_STATE = 2

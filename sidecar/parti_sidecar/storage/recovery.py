@@ -128,5 +128,7 @@ def _takes_back(state: LogState, witnessed: LogState) -> bool:
 
 
 def claim_of(identity: Identity, state: LogState, sequence: int) -> Claim:
-    """Build the witness claim for `state`, which must already be durable."""
+    """Build the witness file's record of `state`, by which lost writes are detected later. The
+    state must already be durable.
+    """
     return Claim(sequence, identity.member_id, cluster_checksum(identity.cluster_id), state)

@@ -76,7 +76,8 @@ class StorageWriter(Generic[Token]):
         self._held: _Queued[Token] | None = None
         self._closing = False
         self._failure: Exception | None = None
-        # Each counter is written by one thread only; the difference is what is queued.
+        # Submitted and finished work have separate counters, so that each is written by one thread
+        # only; their difference is the queued work.
         self._submitted_batches = self._submitted_bytes = 0
         self._settled_batches = self._settled_bytes = 0
         self._thread = threading.Thread(target=self._run, name="parti-storage", daemon=True)
@@ -91,7 +92,9 @@ class StorageWriter(Generic[Token]):
         return self._submitted_bytes - self._settled_bytes
 
     def submit(self, batch: WriteBatch, token: Token) -> None:
-        """Queue the batch; its token comes back through `on_durable`, or never."""
+        """Queue the batch. `on_durable` receives its token once it is on disk, or never if writing
+        fails.
+        """
         if self._failure is not None:  # `on_failure` may not have reached the caller yet
             cause = f"{type(self._failure).__name__}: {self._failure}"
             raise WriteFailed(f"the storage writer has ended: {cause}") from self._failure
