@@ -230,7 +230,9 @@ class Client:
                     link.offer(item)
                 except PartiError as error:
                     batch.settle(index, error)
-                except (TypeError, ValueError) as error:  # earlier messages were already sent
+                # Report an invalid message as its outcome instead of raising, since earlier ones
+                # were sent.
+                except (TypeError, ValueError) as error:
                     batch.settle(index, NotExecuted(str(error), Reason.INVALID_ARGUMENT))
             return await batch.wait()
         finally:
@@ -263,7 +265,8 @@ class Client:
             failure = transport.error_from_status(error)
             if isinstance(failure, NotExecuted):
                 raise failure from None
-            raise NotExecuted(failure.message, failure.reason) from None  # a read has no effect
+            # A failed lookup changes nothing, so it counts as not executed.
+            raise NotExecuted(failure.message, failure.reason) from None
         return location(reply.partition, reply.owner_name, reply.table_index)
 
     async def watch_table(self) -> AsyncGenerator[TableChange, None]:

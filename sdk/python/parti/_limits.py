@@ -8,7 +8,8 @@ from __future__ import annotations
 from typing import Final
 
 PROTOCOL_VERSION: Final = 1
-WAIT_MS_MAX: Final = (1 << 32) - 1  # used for infinity, which overflows in gRPC and threading
+# Stands in for an infinite wait, because infinity overflows in gRPC and threading.
+WAIT_MS_MAX: Final = (1 << 32) - 1
 
 # Client: limits on messages between `send` and their outcome.
 UNSETTLED_ITEMS_MAX: Final = 65_536
@@ -19,13 +20,14 @@ FRAME_ITEMS_SPLIT: Final = 32  # up to this many messages are never split across
 KEY_BYTES_MAX: Final = 1 << 10
 HEADERS_BYTES_MAX: Final = 4 << 10
 TIMEOUT_MS_MAX: Final = 3_600_000
-BULK_SHARE: Final = 7 / 8  # of the two UNSETTLED limits for `send_many`; the rest is for `send`
+# `send_many` may use this fraction of the limits on pending messages; the rest is for `send`.
+BULK_SHARE: Final = 7 / 8
 SEND_MANY_WINDOW: Final = 8_192  # messages of one send_many that are unsettled at once
 
 # The key-value store.
 KV_VALUE_BYTES_MAX: Final = 1 << 20
-KV_COMPARES_MAX: Final = 64  # of a transaction
-KV_ACTIONS_MAX: Final = 128  # of a branch
+KV_COMPARES_MAX: Final = 64  # most comparisons in one transaction
+KV_ACTIONS_MAX: Final = 128  # most actions in one branch of a transaction
 KV_TXN_BYTES_MAX: Final = 1_920 << 10  # a frame holds 2 MiB; the rest is for other operations
 KV_WINDOW: Final = 1_024  # unacknowledged writes per session, until the sidecar reports its limit
 KV_SESSION_TTL_MS: Final = 30_000
@@ -36,7 +38,8 @@ KV_KEEP_AGAIN_MS: Final = 200  # retry delay after an unanswered keep-alive
 KV_REST_MS: Final = 200  # idle time after which the last answers are acknowledged
 KV_SWEEP_MS: Final = 50  # interval at which timed-out operations are failed
 LOCK_TTL_MS: Final = 10_000
-CLOCK_RATE_ERROR_PERCENT: Final = 2  # the client treats a lock as lost this much earlier
+# Allowed clock drift: the client treats a lock as lost this much before its session expires.
+CLOCK_RATE_ERROR_PERCENT: Final = 2
 
 # Extra wait after a deadline for the sidecar's answer, which can report whether the message ran.
 ANSWER_GRACE_MS: Final = 50
@@ -54,13 +57,16 @@ GRPC_MESSAGE_BYTES_MAX: Final = 16 << 20
 ITEM_READ_BATCH: Final = 256  # items of a partition that are read, and then started, together
 ITEM_READS_MAX: Final = 4  # concurrent batches per set
 ITEM_LIST_MS: Final = 5_000  # longest wait for a set's names before the worker attaches anyway
-ITEM_PAUSE_MS: Final = 100  # after a failure: doubled each time, jittered
+# Delay before restarting a failed item; it doubles with each failure and is jittered.
+ITEM_PAUSE_MS: Final = 100
 ITEM_PAUSE_MS_MAX: Final = 30_000
-ITEM_LEASE_READ_MS: Final = 2  # time to read a lease that arrived while the loop was busy
-ITEM_END_MS: Final = 5_000  # a coroutine that has not ended by then is cancelled again
+# Time allowed for receiving a lease renewal that arrived while the event loop was busy.
+ITEM_LEASE_READ_MS: Final = 2
+# An item's coroutine that still runs this long after its cancellation is cancelled again.
+ITEM_END_MS: Final = 5_000
 
 # Worker.
-# the largest value that fits a Hello; the sidecar's limit is lower
+# The most credits that a worker's Hello message can hold; the sidecar's own limit is lower.
 CREDITS_MAX: Final = (1 << 32) - 1
 WORKER_SLICE_MS: Final = 5  # handlers that never suspend yield to the loop after this time
 CALLBACKS_MAX: Final = 64  # on_assigned / on_revoked that run at once

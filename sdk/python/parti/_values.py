@@ -75,7 +75,8 @@ class Message:
     headers: Mapping[str, str] = field(default_factory=dict)
     deadline_ms: int = 0
     id: int = 0
-    chain: str = field(default="", repr=False, compare=False)  # lanes awaiting the reply
+    # The partitions and keys whose handlers wait for this message's reply, for deadlock detection.
+    chain: str = field(default="", repr=False, compare=False)
     _end: EpochEnd = field(default_factory=EpochEnd, repr=False, compare=False)
 
     @property
@@ -131,11 +132,11 @@ class Location:
     """A partition's current owner, epoch and phase."""
 
     partition: int
-    owner: int  # member id, 0: none
+    owner: int  # the owning member's id; 0 if there is none
     owner_name: str
     epoch: int
     phase: Phase
-    target: int  # member it is being moved to, 0: none
+    target: int  # the id of the member that it is moving to; 0 if it is not moving
     table_index: int
 
 

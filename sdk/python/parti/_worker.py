@@ -160,7 +160,9 @@ class Worker:
         while (older := assignment.predecessor) and older.partition == partition:
             if older.released:
                 break
-            assignment = older  # only the oldest epoch runs; the newer ones wait for it
+            # Use the partition's oldest unreleased epoch: only that one runs, and newer ones wait
+            # for it.
+            assignment = older
         return assignment.lineage
 
     @property
@@ -295,7 +297,8 @@ class Worker:
             try:
                 await self._stay_attached()
             finally:
-                if ownership.partition_tasks:  # they need their contexts until they finish
+                # Wait for feeds and items to finish before closing the connections that they use.
+                if ownership.partition_tasks:
                     await ownership.wait_released(limits.CLOSE_MS_MAX / 1000)
 
     async def _stay_attached(self) -> None:
@@ -370,7 +373,8 @@ def checked_credits(given: object) -> int:
 
 def check_can_run_forever() -> None:
     """Raise RuntimeError, naming the alternative, if `run_forever` cannot work in this thread."""
-    if running_loop() is not None:  # as in every cell of a notebook
+    # An event loop is already running, as it is in every cell of a notebook.
+    if running_loop() is not None:
         raise RuntimeError(
             "an event loop runs here already: use `await worker.run()`, or `async with worker:`"
         )

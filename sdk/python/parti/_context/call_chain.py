@@ -40,10 +40,12 @@ def with_chain(headers: bytes, bytes_max: int) -> bytes:
 
 
 class Waiting(Protocol):
-    """A lane or an assignment, which is blocked while a handler or callback runs."""
+    """A message queue or a whole partition that is blocked while its handler or callback runs."""
 
     def chain(self) -> str:
-        """Return the chain that ends with this lane or partition."""
+        """Return the header that lists everything waiting for the running handler, including this
+        queue or partition. It is used to detect deadlocks.
+        """
         ...
 
 
@@ -78,7 +80,9 @@ class Callers:
 
 
 class ThreadCaller:
-    """Holds the chain of a plain function. Create it in the thread that runs the function."""
+    """Holds the deadlock-detection header for a synchronous handler. Create it in the thread that
+    runs the handler.
+    """
 
     def __init__(self, chain: str) -> None:
         self._chain = chain

@@ -43,7 +43,7 @@ def register(ownership: Ownership, set_name: str, function: ItemFunction) -> Non
 class Each:
     """The `PartitionTask` of one set. All partitions share its names, reads and lease timer."""
 
-    _kv: Kv  # set by `opened`
+    _kv: Kv  # the key-value store's client, set by `opened`
 
     def __init__(self, job: Job) -> None:
         self.job = job
@@ -51,7 +51,8 @@ class Each:
         self._names = Names(self._prefix, self._changed)
         self._shares: dict[Place, Share] = {}
         self._reading = asyncio.Semaphore(limits.ITEM_READS_MAX)
-        self._runners: Runners | None = None  # of the newest attachment
+        # The handler tasks and lease of the worker's newest connection to its sidecar.
+        self._runners: Runners | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
     @contextlib.asynccontextmanager
@@ -80,7 +81,9 @@ class Each:
             del self._shares[place]
 
     def _attached(self, runners: Runners) -> None:
-        if self._runners is not None:  # after a forced quorum the store's revisions may repeat
+        # The worker has reconnected. Reload the names, because the store's revisions may repeat
+        # after a forced quorum.
+        if self._runners is not None:
             self._cancel_tasks()
             self._spawn(self._names.follow(self._kv))
         self._runners = runners

@@ -20,7 +20,8 @@ from parti._transport import calls as transport
 
 logger = logging.getLogger("parti.items")
 
-# (partition count, partition). During a split a worker holds partitions of two counts.
+# Identifies a partition as (partition count, partition number), because during a split a worker
+# holds partitions of two different counts.
 Place = tuple[int, int]
 
 
@@ -35,7 +36,9 @@ class Names:
         self._by_count: dict[int, defaultdict[int, set[bytes]]] = {}
 
     def at(self, place: Place, in_use: Collection[Place]) -> set[bytes]:
-        """Return the names in a place, and report later changes for its partition count."""
+        """Return the item names in a partition, and report later changes under its partition
+        count.
+        """
         count, partition = place
         if count not in self._by_count:
             for unused in self._by_count.keys() - {used for used, _ in in_use}:

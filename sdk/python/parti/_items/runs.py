@@ -88,7 +88,9 @@ class Run:
             self.task.add_done_callback(self._ended)
 
     def _cancel(self) -> None:
-        if self.stopped:  # a library swallowed the cancellation, and the handover is waiting
+        # The task was cancelled before but still runs: a library swallowed the cancellation, and
+        # the partition's handover is waiting.
+        if self.stopped:
             logger.warning("%s has not ended and is cancelled again", self.task.get_name())
         self.task.cancel()
         self._again = self.task.get_loop().call_later(limits.ITEM_END_MS / 1000, self._cancel)

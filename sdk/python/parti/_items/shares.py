@@ -79,7 +79,9 @@ class Share:
             run.task.add_done_callback(functools.partial(self._ended, name, run))
 
     def _ended(self, name: bytes, run: Run, task: asyncio.Task[None]) -> None:
-        """Recheck a cancelled item. One that returned stays in `_runs`, so it does not restart."""
+        """Read a cancelled item from the store again, so that it may restart. An item whose
+        function returned is not restarted.
+        """
         if (run.stopped or task.cancelled()) and self._runs.get(name) is run and run.task is task:
             if run.stopped:
                 del self._runs[name]

@@ -76,7 +76,8 @@ class Kv:
         self._link: KvLink | None = None
         self._closed = False
         self._writes = Writes()
-        self._old: list[Writes] = []  # of expired sessions that still have writes in flight
+        # The write queues of expired sessions that still have writes in flight.
+        self._old: list[Writes] = []
         self._session: Session | None = None
         self._keeper: asyncio.Task[None] | None = None
         self.watch_starts = WatchStarts()
@@ -177,12 +178,14 @@ class Kv:
 
     async def _current_revision(self) -> int:
         """Return the store's revision from a linearizable read, retrying like the watch itself."""
-        request = kv_pb2.KvGetRequest(key=b"\0")  # any key will do
+        # Read an arbitrary key, since only the store's revision in the reply is needed.
+        request = kv_pb2.KvGetRequest(key=b"\0")
         while True:
             try:
                 reply = await self.call("Get", request, kv_pb2.KvGetReply, math.inf)
             except NotExecuted as error:
-                if error.reason is not Reason.DEADLINE_EXCEEDED:  # the sidecar's own deadline
+                # Retry if the sidecar's own deadline expired; raise any other error.
+                if error.reason is not Reason.DEADLINE_EXCEEDED:
                     raise
             else:
                 return int(reply.store_revision)
@@ -267,7 +270,7 @@ class Kv:
 
     def open_link(self) -> KvLink:
         """Return the stream to the store, opening it on first use."""
-        if self._closed:  # the application may still hold this object
+        if self._closed:  # The application may still hold this object after closing the client.
             raise NotExecuted("the client is closed", Reason.DRAINING)
         if self._link is None:
             check_loop(self._sidecar.loop)

@@ -33,7 +33,8 @@ logger = logging.getLogger("parti.kv")
 
 _ACQUIRE = int(kv_pb2.KV_OP_ACQUIRE)
 _IF_FREE = 0
-ONE_TRY_S = 1.0  # even a free lock takes two commits
+# Time allowed for one attempt to acquire a lock; even a free lock takes two Raft commits.
+ONE_TRY_S = 1.0
 
 
 class LockLost(PartiError):  # noqa: N818 - the name states the fact callers branch on
@@ -101,7 +102,7 @@ class Lock:
         try:
             if block is not None:
                 await block.__aexit__(kind, error, trace)
-        except TimeoutError:  # the block ended with the cancellation that the loss caused
+        except TimeoutError:  # The lock was lost, which cancelled the `async with` block.
             must_raise = True
         finally:
             await self.release()
@@ -151,7 +152,9 @@ class Lock:
             await asyncio.wait({taking}, timeout=timeout_s)
             held = taking.done() and not taking.cancelled() and taking.result() and self.held
         finally:
-            if self._taking is taking:  # otherwise `release` ran, and a new `acquire` may have
+            # Clean up only this attempt: `release` may have ended it, and another `acquire` may
+            # have begun.
+            if self._taking is taking:
                 if held:
                     self._taking = None
                 else:

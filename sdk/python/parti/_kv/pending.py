@@ -37,7 +37,7 @@ _REASONS: Final = {
     int(kv_pb2.KV_STATUS_ANSWER_TOO_LARGE): Reason.PAYLOAD_TOO_LARGE,
 }
 
-# Status, revision, result of a transaction.
+# The store's answer to a write: (status, revision, encoded result of a transaction).
 Answer = tuple[int, int, bytes]
 
 
@@ -84,11 +84,13 @@ class Writes:
         self.over = False  # the store has reported that the session is over
         self.left = False  # no more writes will be added
         self.queued: deque[Write] = deque()
-        self.sent: dict[int, Write] = {}  # by sequence number, ascending
+        # the sent writes that await an answer, by ascending sequence number
+        self.sent: dict[int, Write] = {}
         self.must_acknowledge = False  # send an acknowledgement even without a write to carry it
         self._acknowledged = 0
         self._next_seq = 0
-        self._refused: list[Write] = []  # refused because the session is over
+        # writes that the store refused because their session had ended
+        self._refused: list[Write] = []
 
     @property
     def acknowledged_below(self) -> int:
@@ -109,7 +111,7 @@ class Writes:
             self.must_acknowledge = True
 
     def take(self, now: float, window: int) -> list[Write]:
-        """Move what fits into one frame from queued to sent."""
+        """Move as many queued writes as fit into one frame to `sent`, and return them."""
         taken: list[Write] = []
         size_bytes = 0
         queued = self.queued

@@ -188,7 +188,9 @@ class Pending:
             if item.deadline <= now:
                 self._settle_expired(item)
                 continue
-            if len(item.payload) > self.limits.payload_bytes_max:  # queued before the welcome
+            # Check the size again: the message may have been queued before the sidecar reported its
+            # limit.
+            if len(item.payload) > self.limits.payload_bytes_max:
                 self.settle_error(item, payload_too_large(len(item.payload), self))
                 continue
             item.id = self._next_id

@@ -45,11 +45,12 @@ class Link(StreamKeeper):
     def __init__(self, sidecar: Sidecar, *, retry: bool) -> None:
         super().__init__(sidecar)
         self.pending = Pending(retry=retry)
-        self.welcome: app_pb2.Welcome | None = None  # from the open stream
+        # The sidecar's greeting on the open stream; None while no stream is open.
+        self.welcome: app_pb2.Welcome | None = None
         self.connects_count = 0
-        # the open stream accepts no more messages; they wait for the next one
+        # Whether the open stream accepts no more messages, so that they wait for the next stream.
         self._draining = False
-        self._changed = asyncio.Event()  # welcome or refusal changed
+        self._changed = asyncio.Event()  # set when the sidecar accepts or refuses this client
         self._sweep_at = NEVER
         self._sweep_timer: asyncio.TimerHandle | None = None
 

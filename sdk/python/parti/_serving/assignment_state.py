@@ -62,13 +62,16 @@ class Assignment:
         self.epoch = epoch
         self.outbox = outbox
         self.state = State.STARTING
-        self.end = EpochEnd()  # `ending`, as handlers see it
+        # Signals to handlers that this worker's ownership of the partition is ending.
+        self.end = EpochEnd()
         self.lanes: dict[bytes | int | None, Lane] = {}  # only lanes that hold messages
         self.open_count = 0  # messages delivered and not answered
-        # `on_assigned` has returned, so `on_revoked` is due. A thread may return in any state.
+        # Whether `on_assigned` has returned, so that `on_revoked` must be called. This is separate
+        # from the state, because a callback in a thread may return in any state.
         self.assigned = False
         self.error = ""  # the error that `on_assigned` raised
-        self.starting: asyncio.Task[None] | None = None  # awaits the predecessor and `on_assigned`
+        # The task that waits for the partition's previous epoch to end and then runs `on_assigned`.
+        self.starting: asyncio.Task[None] | None = None
         self.partition_tasks: tuple[asyncio.Task[None], ...] = ()
         self.predecessor: Assignment | None = None
         self.idle: asyncio.Future[None] | None = None
@@ -95,7 +98,7 @@ class Assignment:
         self.state = state
 
     def chain(self) -> str:
-        """Return the call chain of a callback, which blocks the whole partition."""
+        """Return the deadlock-detection header for a callback, which blocks the whole partition."""
         return chains.link_of(self.partition)
 
     def check_idle(self) -> None:
@@ -125,14 +128,17 @@ class Lane:
 
     def __init__(self, assignment: Assignment, name: bytes | int | None) -> None:
         self.assignment = assignment
-        self.name = name  # None for the whole partition, a key, or the id of a single message
+        # What this queue serializes: None for the whole partition, a key, or a single message's id.
+        self.name = name
         self.queue: deque[Message] = deque()
-        self.scheduled = False  # waiting for a runner, or running
+        self.scheduled = False  # Whether the queue is being run or is waiting for a task to run it.
         self.runner: asyncio.Task[None] | None = None
         self.message: Message | None = None  # the message that is being handled
 
     def chain(self) -> str:
-        """Return the call chain of the running handler: the message's chain plus this lane."""
+        """Return the deadlock-detection header for the running handler: everything that waits for
+        its message, plus this queue.
+        """
         assert self.message is not None
         before = self.message.chain
         if isinstance(self.name, int):

@@ -41,7 +41,9 @@ KeyCheck = Callable[[Message, int], NotExecuted | None]
 
 
 class Ownership:
-    """The worker's state that outlives an attachment: callbacks, and epochs not yet released."""
+    """The worker's state that survives a reconnect to the sidecar: its callbacks, and the partition
+    assignments that are not yet released.
+    """
 
     def __init__(
         self, *, on_assigned: AsyncOnAssigned | None, on_revoked: AsyncCallback | None
@@ -54,7 +56,8 @@ class Ownership:
         self.tasks: set[asyncio.Task[None]] = set()
         self.callbacks = asyncio.Semaphore(limits.CALLBACKS_MAX)
         self.counts = WorkerCounts()
-        self.cluster_id = ""  # this and the partition count, as last reported by the sidecar
+        # The cluster's id and partition count, as last reported by the sidecar.
+        self.cluster_id = ""
         self.partition_count = 0
 
     def predecessor_of(self, lineage: Lineage) -> Assignment | None:

@@ -108,7 +108,8 @@ class Attachment:
         if self._handed_over() and not self._done:
             assert self._stream is not None
             self._done = True
-            self._stream.send_frame(FrameKind.DONE)  # the sidecar ends the stream
+            # Send DONE, after which the sidecar ends the stream.
+            self._stream.send_frame(FrameKind.DONE)
             self._late = asyncio.get_running_loop().call_later(
                 limits.CLOSE_MS_MAX / 1000, self._stream.close
             )

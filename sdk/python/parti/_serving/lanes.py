@@ -46,7 +46,8 @@ logger = logging.getLogger("parti.worker")
 
 RUNNERS_IDLE_MAX: Final = 64
 
-# Receives an offered message and its handler's error; NotStartedError if the epoch ended first.
+# A callback for a message that a feed submitted. It gets the message and its handler's error, which
+# is NotStartedError if the partition was revoked first.
 OnOutcome = Callable[[Any, BaseException | None], None]
 
 
@@ -73,26 +74,30 @@ class Crash:
 
 
 class Runners:
-    """The tasks that run one attachment's lanes; there is one for each suspended handler."""
+    """The tasks that run a worker's message queues, one task for each suspended handler."""
 
     def __init__(self, handler: Handler, threads: Executor, counts: WorkerCounts) -> None:
-        self._lease_until_ms = 0  # fails closed: nothing starts before a lease has come
+        # The lease's deadline. It starts at 0, so no handler starts before the first lease arrives.
+        self._lease_until_ms = 0
         self.prolonged = asyncio.Event()  # pulsed on every lease renewal
         self.crash = Crash()
-        self.payload_bytes_max = limits.GRPC_MESSAGE_BYTES_MAX // 2  # until the welcome
-        # (partition, epoch) pairs that start nothing more
+        # A default reply size limit, used until the sidecar reports its own.
+        self.payload_bytes_max = limits.GRPC_MESSAGE_BYTES_MAX // 2
+        # The (partition, epoch) pairs that are ending, for which no new handler may start.
         self.ending: set[tuple[int, int]] = set()
         self._handler = async_handler(handler, threads, self._may_start)
         self.offer_ids = itertools.count(-1, -1)
-        self.offered: dict[int, OnOutcome] = {}  # by the id of the message
+        # The outcome callbacks of messages that feeds submitted, by message id.
+        self.offered: dict[int, OnOutcome] = {}
         self.callers = Callers()
         self._context = copy_context()  # each message runs in a copy
         self._context.run(CALLER.set, self.callers.chain)
         self._counts = counts
         self._loop = asyncio.get_running_loop()
         self._ready: deque[Lane] = deque()
-        self._unleased: list[Lane] = []  # scheduled, waiting for a lease
-        self._paused: dict[Lane, asyncio.TimerHandle] = {}  # scheduled, after a GiveBack
+        self._unleased: list[Lane] = []  # message queues that are waiting for a lease
+        # Message queues paused by a `GiveBack`, each with the timer that resumes it.
+        self._paused: dict[Lane, asyncio.TimerHandle] = {}
         self._idle: list[asyncio.Future[None]] = []
         self._tasks: set[asyncio.Task[None]] = set()
         self._waking = False  # a runner is about to check the ready lanes
@@ -150,7 +155,8 @@ class Runners:
         self._idle.clear()
 
     async def _run(self) -> None:
-        runner = asyncio.current_task()  # slow, so called once
+        # Look up the current task only once, because the call is slow.
+        runner = asyncio.current_task()
         assert runner is not None
         running = self.callers.running
         while True:
@@ -182,7 +188,9 @@ class Runners:
                 lane.runner = None
                 self._unleased.append(lane)
                 return
-            if runner.cancelling():  # before Python 3.13, left over by a handler's failed TaskGroup
+            # Clear a stale cancellation, which a handler's failed TaskGroup leaves before Python
+            # 3.13.
+            if runner.cancelling():
                 forget_cancellation(lane)
             message = queue.popleft()
             if self.offered and message.id < 0:
@@ -291,7 +299,8 @@ class Runners:
     def _refuse(self, assignment: Assignment, message: Message) -> None:
         """Refuse a message whose deadline has passed or whose epoch is ending."""
         reason, text = Reason.DEADLINE_EXCEEDED, "its deadline passed before it could start"
-        if assignment.ending:  # the next owner runs it; a move awaits only running handlers
+        # Leave the message to the next owner, since a move waits only for running handlers.
+        if assignment.ending:
             reason, text = Reason.STALE_EPOCH, "its epoch ended before it could start"
         assignment.outbox.fail(message.id, reason, Executed.NO, text)
         assignment.open_count -= 1
@@ -339,7 +348,8 @@ class Runners:
             return
         try:
             payload = payload_of(result)
-        except (TypeError, UnicodeEncodeError) as error:  # a lone surrogate, which JSON allows
+        # The result has a wrong type, or is text with a lone surrogate, which UTF-8 cannot encode.
+        except (TypeError, UnicodeEncodeError) as error:
             self._failed(assignment, message, error)
             return
         if len(payload) > self.payload_bytes_max:

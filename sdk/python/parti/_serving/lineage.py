@@ -60,7 +60,9 @@ def lineage_of(assign: app_pb2.Assign, welcomed_partitions: int) -> Lineage:
 
 
 def takes_lineage(callback: Callable[..., object]) -> bool:
-    """Return whether a parameter is named `lineage`; any other third one is the application's."""
+    """Return whether the callback has a parameter named `lineage`; a third parameter with another
+    name belongs to the application.
+    """
     try:
         return "lineage" in inspect.signature(callback).parameters
     except (TypeError, ValueError):  # some built-in callables have no signature

@@ -35,7 +35,8 @@ class LoopWatch:
         self._limit_s = limit_s
         self._every_s = min(limit_s or 0.0, WAIT_MS_MAX / 1000) / 2
         self._heartbeat_at = 0.0
-        self._last_s = 0.0  # the duration of the last stall, and below its end
+        # The duration of the event loop's last stall; the next attribute is the time when it ended.
+        self._last_s = 0.0
         self._last_at = -FRESH_S
         self._timer: asyncio.TimerHandle | None = None
         self._over = threading.Event()
@@ -88,7 +89,8 @@ class LoopWatch:
         checked_at = time.monotonic()
         while not self._over.wait(self._every_s):
             now, heartbeat_at = time.monotonic(), self._heartbeat_at
-            ran = now - checked_at < self._limit_s  # otherwise this thread was stalled too
+            # If this monitor thread itself woke late, it was stalled together with the event loop.
+            ran = now - checked_at < self._limit_s
             checked_at = now
             if (
                 ran

@@ -8,7 +8,7 @@ from parti._values import Message, boottime_ms
 
 
 class OwnedPartition:
-    """One epoch of one partition: its identity, its lease, and access to its lanes."""
+    """A worker's ownership of one partition in one epoch, with its lease and message queues."""
 
     def __init__(self, assignment: Assignment, runners: Runners, concurrency: Concurrency) -> None:
         self.partition = assignment.partition

@@ -14,7 +14,8 @@ from collections import deque
 from math import ceil
 from typing import Final
 
-SAMPLES: Final = 16  # leases come several times a second
+# Number of clock readings to keep; one arrives with each lease, several times a second.
+SAMPLES: Final = 16
 
 logger = logging.getLogger("parti.worker")
 

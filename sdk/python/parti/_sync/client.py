@@ -106,7 +106,8 @@ class SyncClient:
         self, messages: Iterable[Outgoing], *, timeout: float | timedelta = 30.0
     ) -> list[Reply | PartiError]:
         """Send many messages and return their outcomes in the same order."""
-        loop, given = self._running(), list(each_of(messages))  # run generators here
+        # Consume the iterable here, so that generators run in the caller's thread.
+        loop, given = self._running(), list(each_of(messages))
         return loop.call(self._client.send_many(given, timeout=timeout))
 
     def locate(
@@ -166,6 +167,6 @@ class SyncClient:
 
     def _store(self) -> Kv:
         async def find() -> Kv:
-            return self._client.kv  # must be created in the loop
+            return self._client.kv  # The store's client must be created in the event loop's thread.
 
         return self._running().call(find())

@@ -114,7 +114,8 @@ class LoopThread:
             if self.is_caller:  # the loop's thread cannot block on itself
                 asyncio.run_coroutine_threadsafe(_close(stream), self._loop)
             else:
-                with contextlib.suppress(RuntimeError):  # stopping the loop closed it
+                # Ignore the error if the loop has stopped, which has already closed the generator.
+                with contextlib.suppress(RuntimeError):
                     self.call(_close(stream))
 
     def stop(self) -> None:

@@ -63,7 +63,8 @@ class Sidecar:
 
     async def close(self) -> None:
         """Close the channel. Streams are closed by the tasks that run them."""
-        channel, self._channel = self._channel, None  # a reference would block forks
+        # Drop the reference to the channel, which would keep gRPC from working in forked children.
+        channel, self._channel = self._channel, None
         if channel is not None:
             await transport.close_channel(channel)
 

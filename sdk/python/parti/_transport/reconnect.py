@@ -126,7 +126,8 @@ class StreamKeeper(ABC):
     def _ended(self, task: asyncio.Task[None]) -> None:
         """Fail all pending operations when the reconnect task ends, so that none waits forever."""
         if task.cancelled():
-            self._refuse_closed()  # covers requeued operations, even if `close` was cancelled
+            # Fail the requeued operations too, even if `close` was cancelled.
+            self._refuse_closed()
             return
         error = task.exception()
         self.logger.critical("the stream to the sidecar died of a bug", exc_info=error)

@@ -94,7 +94,9 @@ class Commits:
         with contextlib.suppress(PartiError):
             entry = await self.kv.get(claim.slot.key, timeout=limits.COMMIT_S_MAX)
             if entry is None or entry.revision > claim.revision:
-                claim.stored = b""  # forces a write, whose comparison identifies the writer
+                # Force a write of the checkpoint; its revision check shows whether another writer
+                # changed it.
+                claim.stored = b""
                 self.soon(claim)
 
     async def run(self) -> None:

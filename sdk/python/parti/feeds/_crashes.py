@@ -25,12 +25,14 @@ class CrashGuard:
         self._crashes = first.crashes
         self._suspect = first.suspect
         self._suspect_runs = first.suspect_runs
-        self._running = False  # whether `_suspect_runs` includes a run by this owner
+        # Whether the suspected record's run count includes a run that this owner started.
+        self._running = False
         self._active = True
         self._healthy_polls = 0
         self._isolated_left = 0
         if first.crashes:
-            # One crash is usually a lost node, after which the backlog should be read quickly.
+            # A single crash is usually a lost node, so only a few records run one at a time. After
+            # repeated crashes, many more do.
             repeated = first.crashes > 1
             self._isolated_left = limits.ISOLATED_MAX if repeated else limits.ISOLATED_AT_FIRST
 

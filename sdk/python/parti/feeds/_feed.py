@@ -25,8 +25,10 @@ class FeedMessage(Message):
     feed: str = ""
     slot: str = ""  # identifies the feed and partition; see `Feed.positions`
     position: str = ""
-    attempt: int = 1  # counted from 1 again at each owner
-    _record: Record | None = field(default=None, repr=False, compare=False)  # for a dead letter
+    # The number of this attempt to handle the record; each new owner counts from 1 again.
+    attempt: int = 1
+    # The original record, kept so that it can be stored as a dead letter.
+    _record: Record | None = field(default=None, repr=False, compare=False)
 
 
 @dataclass(slots=True)

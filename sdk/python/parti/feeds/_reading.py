@@ -38,7 +38,8 @@ class Shared:
     feed: Feed
     commits: Commits
     records_max: int
-    suspects: asyncio.Lock  # of the whole worker; see `Reading._run_isolated`
+    # A worker-wide lock, so that only one record suspected of crashing workers runs at a time.
+    suspects: asyncio.Lock
     failure_log: FailureLog = field(default_factory=FailureLog)
     began_s: float = field(default_factory=time.monotonic)
 
@@ -60,7 +61,8 @@ class Reading:
         self._until_poll_s = shared.until_poll_s
         self._suspects = shared.suspects
         self._guard = CrashGuard(first)
-        self._isolated: FeedMessage | None = None  # the record whose run the guard has counted
+        # The record that is running alone because it may have crashed a previous worker.
+        self._isolated: FeedMessage | None = None
         self._isolated_returned = asyncio.Event()
         self._owned = owned
         self._slot = slot
@@ -68,7 +70,7 @@ class Reading:
         self._source_partition = slot.partition % self._source.partitions
         self._fields = first  # the checkpoint's fields that the window does not track
         self._done_before = set(first.ahead)
-        self._failing: dict[int, str] = {}  # error texts by message id
+        self._failing: dict[int, str] = {}  # the error text of each failing record, by message id
         self._first_undone_at_polls: deque[str] = deque(
             maxlen=limits.STUCK_POLLS
         )  # first undone positions
@@ -216,7 +218,8 @@ class Reading:
                 f"its key belongs to {expected}: its publisher uses another hash or another "
                 "number of partitions. Set key_hash=, or Feed(source, free_placement=True)"
             )
-        # The shift keeps a freely placed key among the partitions that read this source partition.
+        # Offset the hash, so that a key that its publisher placed in any source partition still
+        # maps to one of the cluster partitions that read it.
         shifted = hashed - expected + self._source_partition
         return shifted % self._slot.partitions == self._slot.partition
 
@@ -274,7 +277,8 @@ class Reading:
         """Commit the run of a record, start it, and wait until its handler returns or raises."""
         self._guard.starting(message.position)
         if not await self._committed():
-            self._window.closed = True  # `run` returns; no later record may start before `close`
+            # Another writer took over the checkpoint, so start no further record before `close`.
+            self._window.closed = True
             return
         self._isolated = message
         self._isolated_returned.clear()
@@ -309,7 +313,9 @@ class Reading:
     # -- records that failed
 
     def _failed(self, message: FeedMessage, error: BaseException) -> None:
-        if message is self._isolated:  # its retries must not hold up the records of other keys
+        # A suspected record that raised stops running alone, so that its retries do not delay other
+        # keys.
+        if message is self._isolated:
             self._guard.stop_isolating()
             self._isolated_returned.set()
         self._spawn(self._recover(message, error))
@@ -334,7 +340,8 @@ class Reading:
         await failures.pause_after(message.attempt)
         backoff = Backoff()
         while True:
-            await self._owned.leased()  # without a lease, the fence fails valid records too
+            # Wait for a lease first: without one, the fencing check fails valid records too.
+            await self._owned.leased()
             try:
                 async with tasks.guarded_call():
                     took_effect = await self._took_effect(message)

@@ -102,7 +102,8 @@ class Feeds:
         self._open: list[tuple[Shared, _Connection]] = []
         self._committing: asyncio.Task[None] | None = None
         self._sharing_keys = [feed for feed in self._feeds if not feed.separate_keys]
-        self._first_open: Feed | None = None  # the others must use the same hash as this one
+        # The first feed that was opened; all other feeds must hash keys in the same way.
+        self._first_open: Feed | None = None
 
     def check_key(self, message: Message, count: int) -> NotExecuted | None:
         """Return an error if the message's key has its records in another partition
@@ -156,7 +157,8 @@ class Feeds:
         try:
             watched = [*running, self._committing]
             ended, _ = await asyncio.wait(watched, return_when=asyncio.FIRST_COMPLETED)
-            await asyncio.gather(*ended)  # they finish only by raising
+            # These tasks finish only by raising, so re-raise the error of the one that ended.
+            await asyncio.gather(*ended)
         finally:
             self._share -= 1 / owned.lineage.partitions
             await tasks.end(running)

@@ -20,7 +20,8 @@ def servers_of(given: object, variable: str, default: str) -> list[str]:
     if isinstance(given, bytes) or not isinstance(given, Iterable):
         raise TypeError(f"the servers must be str or a list of str, not {kind_of(given)}")
     if isinstance(given, str):
-        separators = "," if "@" in given else r"[,;\s]"  # a password may contain the others
+        # If the list has credentials, split only at commas: a password may contain ";" or spaces.
+        separators = "," if "@" in given else r"[,;\s]"
         given = re.split(separators, bare(given))
     parts = listed(given, str, "servers as str")
     return [server for part in parts if (server := bare(part))] or [default]

@@ -70,8 +70,10 @@ class Source(abc.ABC):
     """
 
     name: str  # the feed's name, unless `Feed` overrides it
-    partitions: int  # known after `open`; the cluster's count must be a multiple of it
-    _cluster_partitions = 0  # the highest count that `send` has seen in a refusal
+    # The source's partition count, known after `open`. The cluster's must be a multiple of it.
+    partitions: int
+    # The cluster's partition count: the highest that a worker's refusal has reported to `send`.
+    _cluster_partitions = 0
 
     @abc.abstractmethod
     def read(self, partition: int, after: str) -> AsyncGenerator[Record | Progress | Gap, None]:

@@ -23,7 +23,9 @@ from parti_common.formats.checkpoints import Checkpoint, Slot, checkpoint_of
 
 
 def slots_of(feed: Feed, owned: OwnedPartition) -> list[Slot]:
-    """Return the partition's slot, followed by those of its ancestors, nearest first."""
+    """Return the checkpoint identifiers of a partition and of those it was split from, nearest
+    first.
+    """
     return [Slot(feed.name, n, owned.partition % n) for n in reversed(owned.lineage.counts)]
 
 
@@ -84,9 +86,12 @@ async def _stored(slots: list[Slot], kv: Kv) -> tuple[Checkpoint | None, int]:
         found = _decoded(slot, entry.value)
         if slot == own:
             revision = entry.revision
-        if slot.partition != own.partition:  # only the first child inherits the counters
+        # After a split, only the child that keeps its parent's number inherits the checkpoint's
+        # counters.
+        if slot.partition != own.partition:
             found = replace(found, dead_letters=0, gaps=0)
-        if found.epoch or found.wanted:  # otherwise it holds only a start-up error
+        # A checkpoint with neither an epoch nor a requested position holds only a start-up error.
+        if found.epoch or found.wanted:
             return found, revision
     return None, revision
 

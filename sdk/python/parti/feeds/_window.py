@@ -58,7 +58,7 @@ class Window:
         self._on_advance = on_advance
         self._on_failure = on_failure
         self._entries: deque[_Entry] = deque()
-        self._undone: dict[int, _Entry] = {}  # by message id
+        self._undone: dict[int, _Entry] = {}  # the unfinished records, by message id
         self._lanes: dict[bytes | int | None, deque[FeedMessage]] = {}
         self._size_bytes = 0
         self._offered_count = 0

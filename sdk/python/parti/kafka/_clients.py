@@ -14,7 +14,8 @@ from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 from parti.feeds import SourceError
 from parti.feeds._tasks import SharedCall, is_cancelled
 
-START_GRACE_S: Final = 3.0  # a client that is cancelled while it starts leaks a connection
+# Time for a starting Kafka client to finish, because cancelling it then leaks a connection.
+START_GRACE_S: Final = 3.0
 PROBE_MS: Final = 1_000  # how long `_next_offset` waits for a record
 _EMPTY_CONTROL_BATCH: Final = "Control batch did not contain any records"
 
@@ -36,7 +37,8 @@ class Clients:
 
     async def open(self) -> None:
         self.metadata = await self._start(AIOKafkaConsumer, self._started)
-        if self._topic not in await self.metadata.topics():  # a request by name could create it
+        # List all topics, because a metadata request that names the topic could create it.
+        if self._topic not in await self.metadata.topics():
             raise SourceError(f"there is no topic {self._topic}, or this user may not see it")
         await self.metadata.beginning_offsets([TopicPartition(self._topic, 0)])
         self.partitions = len(self.metadata.partitions_for_topic(self._topic))
@@ -163,7 +165,8 @@ async def _getmany(
 
 
 async def _stop(client: Any) -> None:
-    await asyncio.sleep(0)  # its tasks handle a cancellation only after they have started
+    # Let the client's tasks start first; they handle a cancellation only once they run.
+    await asyncio.sleep(0)
     try:
         await client.stop()
     except asyncio.CancelledError:

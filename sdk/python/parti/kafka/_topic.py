@@ -27,12 +27,14 @@ from parti.feeds._source import NotOpenError
 from parti.feeds._tasks import SharedCall
 from parti.kafka._clients import START_GRACE_S, Clients, accepted_by
 
-IDLE_MS: Final = 5_000  # without a record, before a reader checks that the broker still answers
+# After this long without a record, a reader checks that the broker still answers.
+IDLE_MS: Final = 5_000
 PUBLISH_S_MAX: Final = 30.0
 _DEFAULTS: Final = {
     "client_id": "parti",
     "isolation_level": "read_committed",
-    "fetch_max_wait_ms": 100,  # a newly assigned partition waits for the fetch in flight
+    # Keep fetches short, because a newly assigned partition waits for the fetch in flight.
+    "fetch_max_wait_ms": 100,
     "max_partition_fetch_bytes": limits.FETCH_BYTES_MAX,
     "metadata_max_age_ms": 30_000,
     "request_timeout_ms": int(limits.CALL_S_MAX * 1000),
@@ -124,7 +126,9 @@ class KafkaTopic(Source):
                     elif timestamp not in (None, one.timestamp):
                         raise self._recreated(after)
                 if not records:
-                    reached = await consumer.position(where) - 1  # includes transaction markers
+                    # The consumer's position also advances over transaction markers, which are not
+                    # records.
+                    reached = await consumer.position(where) - 1
                     await self._extent(where)
                     yield Progress(str(reached) if reached > at else after or str(at))
 

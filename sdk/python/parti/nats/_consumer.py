@@ -94,7 +94,7 @@ class Pulls:
     def __init__(self, client: Client, subject: str, after: int, config: Mapping[str, Any]) -> None:
         self.inbox = client.new_inbox()
         self.sequence = after  # the stream sequence up to which nothing is missing
-        self.records_left = 0  # in the current pull
+        self.records_left = 0  # records that the current pull request may still deliver
         self.at_end = False  # the server's last message reported no pending records
         self._client = client
         self._subject = subject
@@ -152,7 +152,9 @@ class Pulls:
             self._status(message.headers or {})
             return False
         tokens = message.reply.split(".")
-        at = 5 if len(tokens) == 9 else 7  # the longer form has a domain and an account
+        # Locate the sequence numbers in the reply subject, whose longer form also has a domain and
+        # an account.
+        at = 5 if len(tokens) == 9 else 7
         sequence = int(tokens[at])
         self._delivered += 1
         if int(tokens[at + 1]) != self._delivered or sequence <= self.sequence:
@@ -169,11 +171,14 @@ class Pulls:
             self.sequence = max(self.sequence, int(headers["Nats-Last-Stream"]))
             self.at_end = self._answered = True
         elif text == "Batch Completed" and headers.get("Nats-Pending-Messages", "0") == "0":
-            return  # follows the last record of a pull that has bytes left
+            # Ignore this status, which follows the last record of a pull that has not used up its
+            # bytes.
+            return
         elif status == "408" or text == "Batch Completed":
             self.records_left = 0
         elif text == "Message Size Exceeds MaxBytes" and self.records_left < self._batch:
-            self.records_left = 0  # the record fits into the next pull
+            # End this pull request; the record that did not fit will fit into the next one.
+            self.records_left = 0
         elif status == "503":
             raise self._lost()
         elif status == "100" or text in _CONSUMER_GONE:

@@ -17,7 +17,7 @@ from parti.feeds import SourceError
 
 logger = logging.getLogger("parti.feeds")
 
-CREATION_TIMES_MAX: Final = 16  # remembered for one stream
+CREATION_TIMES_MAX: Final = 16  # most creation times remembered for one stream that was recreated
 _POSITION: Final = re.compile(r"([0-9]+)(?:@([0-9]+))?")
 
 

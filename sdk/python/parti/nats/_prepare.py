@@ -11,7 +11,8 @@ from parti.nats._layout import Layout, stored_layout
 from parti.nats._server import ApiError, NoStreamError, Server, checked_name
 
 CONSUMERS_MIN: Final = 4_096
-CONSUMERS_PER_PARTITION: Final = 16  # 2 feeds, split 4 ways, doubled while partitions move
+# Consumers to allow per partition: 2 feeds, times a 4-way split, doubled while partitions move.
+CONSUMERS_PER_PARTITION: Final = 16
 _TOO_MANY_CONSUMERS: Final = 10_026
 _MAX_BYTES_REQUIRED: Final = 10_113
 

@@ -71,7 +71,9 @@ class Server:
         if len({url.rpartition("@")[0] for url in self._urls}) == 1:
             self._options = _login_in(self._urls[0], options.get("password")) | self._options
         self._discovered: list[str] = []
-        self._watchers: dict[Watcher, str] = {}  # with the subject that each one waits on
+        # Callbacks for a broken connection or a denied request, each with the subject that it waits
+        # on.
+        self._watchers: dict[Watcher, str] = {}
         self._client: Client | None = None
         self._can_receive = True  # False after a subscription of `_client` was denied
         self._warned = False

@@ -23,7 +23,8 @@ from parti.nats._positions import Positions, deleted_between
 from parti.nats._server import ApiError, Server
 from parti.nats._subjects import KEY, is_token, token_of
 
-CONSUMERS_BY_DEFAULT: Final = 1_000  # per stream, since nats-server 2.15; -1 does not lift it
+# The default consumer limit of a stream since nats-server 2.15; a limit of -1 does not lift it.
+CONSUMERS_BY_DEFAULT: Final = 1_000
 DELETED_LISTED_MAX: Final = 100_000  # above this, the list of deleted sequences is not fetched
 
 
@@ -56,12 +57,13 @@ class NatsStream(Source):
         self._server = Server(self.name, servers, options, domain)
         self._positions = Positions(self.name)
         self._list_deleted = SharedCall(self._fetch_deleted)
-        self._deleted: tuple[object, Sequence[int]] = (None, ())  # with the state it describes
+        # A cache of the stream's deleted sequences, with the stream state for which it is valid.
+        self._deleted: tuple[object, Sequence[int]] = (None, ())
         self._consumers = Consumers(self._server)
         self._given = subject, partitions, key_hash
         self._hash = hash_in_subjects(key_hash) if key_hash else None
         self._opened: Layout | None = None
-        self._consumers_max = 0  # 0: no limit
+        self._consumers_max = 0  # the stream's consumer limit; 0 means no limit
         self._readers: dict[int, set[Pulls]] = {}
 
     async def open(self) -> None:
@@ -115,7 +117,8 @@ class NatsStream(Source):
             while True:
                 if not pulls.records_left:
                     state = await self._pull(pulls, created)
-                    # Keep the consumer after a gap: in a full stream each new one starts too late.
+                    # Report trimmed records but keep the consumer: in a full stream, a new one
+                    # would again start after records have been trimmed.
                     if may_be_trimmed and (trimmed := state["first_seq"] - 1) > pulls.sequence:
                         text = self._gap_text(pulls.sequence + 1, trimmed)
                         yield Gap(f"{pulls.sequence}@{created}", text)
@@ -124,11 +127,12 @@ class NatsStream(Source):
                     before, is_record = pulls.sequence, pulls.count(message)
                     skipped_until = pulls.sequence - is_record
                     if deleted and (holes := deleted_between(deleted, before, skipped_until)):
-                        deleted = ()  # one report for each pull
+                        deleted = ()  # Report deleted records only once for each pull request.
                         yield Gap(f"{holes[-1]}@{created}", self._gap_text(holes[0], holes[-1]))
                     position = f"{pulls.sequence}@{created}"
                     if is_record and not _is_marker(message):
-                        # A dead letter fetches the raw headers by sequence, if there are any.
+                        # For a record with headers, keep its sequence, by which a dead letter
+                        # fetches the raw headers.
                         original = pulls.sequence if message.headers else None
                         headers = message.headers or {}
                         headers[SUBJECT_HEADER] = subject = message.subject

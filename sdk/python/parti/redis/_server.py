@@ -29,12 +29,14 @@ from parti_common.text.user_input import bare
 T = TypeVar("T")
 
 BLOCK_MS: Final = 2_000
-CONNECTIONS_MAX: Final = 10_000  # each owned partition needs one; a server's default `maxclients`
+# Connection limit, equal to Redis' default `maxclients`; each owned partition needs a connection.
+CONNECTIONS_MAX: Final = 10_000
 SENTINEL_PORT: Final = 26_379
 SENTINEL_TIMEOUT_S: Final = 2.0  # short, so that a call has time to try the next sentinel
 _SENTINEL_FORM: Final = "redis+sentinel://HOST:PORT,HOST:PORT/SERVICE"
 _FIXED: Final = {"protocol": 2, "decode_responses": False}
-# redis-py prefers a URL's query to keywords, and an application's URL is tuned for other uses.
+# URL options to ignore. redis-py would let them override our settings, although an application's
+# URL is tuned for other uses.
 _IGNORED_IN_URL: Final = {*_FIXED, "max_connections", "retry_on_timeout", "retry_on_error"}
 
 
@@ -77,7 +79,8 @@ class Server:
         client = self.client
         try:
             return await command(client)
-        except (ReadOnlyError, MasterDownError):  # the server did not execute it
+        # A replica refused the command without executing it, so it is safe to run it again.
+        except (ReadOnlyError, MasterDownError):
             await self._abandon(client)
             return await command(self.client)
         except RedisClusterException:  # every known node may have moved to another address
@@ -88,7 +91,8 @@ class Server:
         """Return up to `count` entries after an id, and the reply to a subsequent XINFO STREAM."""
 
         async def read(client: Any) -> tuple[Any, Any]:
-            if isinstance(client, RedisCluster):  # its pipelines do not refresh the slot map
+            # Avoid a pipeline on Redis Cluster, because pipelines do not refresh the slot map.
+            if isinstance(client, RedisCluster):
                 found = await client.xread({stream: after}, count, self._block_ms)
                 return found, await stream_info(client, stream)
             pipeline = client.pipeline(transaction=False)
@@ -110,7 +114,8 @@ class Server:
     async def _check_role(self) -> None:
         """Leave a demoted server: it answers reads, but may no longer receive new entries."""
         client = self.client
-        if isinstance(client, RedisCluster):  # its nodes redirect readers
+        # Redis Cluster needs no role check, because its nodes redirect readers to the primary.
+        if isinstance(client, RedisCluster):
             return
         role = (await _hello(client)).get(b"role")
         if role == b"replica" and self._was_primary:
@@ -131,7 +136,8 @@ class Server:
                 client = await self._connect(resources)
             except (TypeError, ValueError) as error:
                 raise SourceError(f"the URL or an option of Redis is wrong: {error}") from None
-            for command in ("XREAD", "XINFO STREAM"):  # the default parsers drop repeated fields
+            # Keep these replies unparsed, because redis-py's parsers drop repeated fields.
+            for command in ("XREAD", "XINFO STREAM"):
                 client.set_response_callback(command, lambda reply, **_: reply)
             previous, self._resources, self.client = self._resources, resources.pop_all(), client
         await previous.aclose()
@@ -153,7 +159,8 @@ class Server:
         if hello.get(b"mode") != b"cluster":
             return client
         await client.aclose()
-        if int(redis.__version__.partition(".")[0]) < 6:  # older ones repeat a failed XADD
+        # Versions of redis-py before 6 repeat a failed XADD, which could publish a record twice.
+        if int(redis.__version__.partition(".")[0]) < 6:
             raise SourceError(f"Redis Cluster needs redis-py 6 or later, not {redis.__version__}")
         cluster = RedisCluster.from_url(self._url, require_full_coverage=False, **self._options)
         resources.push_async_callback(cluster.aclose)

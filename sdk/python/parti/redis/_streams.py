@@ -96,7 +96,8 @@ class RedisStreams(Source):
         while True:
             entries, info = await self._opened.fetch(stream, cursor.entry_id, count)
             if entries and ordered(entries[0][0].decode()) <= ordered(cursor.entry_id):
-                # Replies carry no request id, so a connection that is out of step would stay so.
+                # Reconnect, because Redis replies carry no request id: a connection whose replies
+                # no longer match its requests would never recover.
                 await self._opened.reconnect()
                 raise ConnectionError(f"Redis returned entries of {stream} that were already read")
             for item in cursor.advance(entries, _extent_of(info)):

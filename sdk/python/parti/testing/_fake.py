@@ -149,7 +149,7 @@ class FakeSidecar:
         self._refusals.extend([detail] * whole(times, "number of times"))
 
     def hold(self) -> None:
-        """Park every message from now on."""
+        """Hold back all further messages instead of delivering them, until `resume`."""
         self._held = True
 
     def resume(self) -> None:
@@ -437,11 +437,11 @@ class FakeSidecar:
             detail = errors.get(at)
             given_back = detail is not None and detail.reason == errors_pb2.REASON_STALE_EPOCH
             if given_back and message.partition in worker.revoking:
-                if message.deadline < float("inf"):  # else it was answered
+                if message.deadline < float("inf"):  # infinity marks an already answered message
                     self._put_back(message)
             else:
                 self._settle(message, payload, detail)
-        for partition in list(self._parked):  # any of them may have waited for the credits
+        for partition in list(self._parked):  # any held message may have awaited the freed credits
             self._unpark(partition)
 
     def _deliverable(self, partition: int) -> bool:

@@ -30,5 +30,5 @@ class FakeStore(EmbeddedStore):
 
     @property
     def store_news(self) -> object:
-        """The released name of `store_watchers`."""
+        """An alias of `store_watchers`, kept for compatibility with earlier releases."""
         return self.store_watchers

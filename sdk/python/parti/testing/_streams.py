@@ -32,8 +32,8 @@ class Routed:
     key: bytes
     payload: bytes
     headers: bytes
-    deadline: float  # of the loop's clock
-    epoch: int = 0  # 0: not delivered
+    deadline: float  # the deadline on the event loop's clock
+    epoch: int = 0  # the epoch in which it was delivered; 0 until then
     seq: int = 0  # arrival order
 
     def fail(self, detail: errors_pb2.ErrorDetail) -> None:
@@ -87,7 +87,7 @@ class Stream(ABC, Generic[Frame]):
 
 
 class ClientStream(Stream[app_pb2.ResultFrame]):
-    """One `SendStream`."""
+    """The fake sidecar's end of a client's stream of messages and replies."""
 
     executes = True
 
@@ -152,7 +152,7 @@ class UnaryReply:
 
 
 class WorkerStream(Stream[app_pb2.SidecarFrame]):
-    """One `Attach`."""
+    """The fake sidecar's end of a worker's stream of assignments, messages and results."""
 
     executes = False
 
@@ -160,7 +160,8 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         super().__init__(wire)
         self._fake = fake
         self.hello = hello
-        self.held: dict[int, int] = {}  # partition to epoch: assigned, and not released
+        # The epoch of each partition that is assigned to the worker and not yet released.
+        self.held: dict[int, int] = {}
         self.started: dict[int, int] = {}  # the held partitions that accept messages
         self.revoking: set[int] = set()
         self.outstanding: dict[int, Routed] = {}
@@ -179,7 +180,7 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         self._fake.worker_left(self)
 
     def send(self, frame: app_pb2.SidecarFrame) -> None:
-        """Merge into the next frame, whose parts the worker processes in field order."""
+        """Add to the next frame for the worker, which processes a frame's parts in field order."""
         self._frame.MergeFrom(frame)
         self.touch()
 
