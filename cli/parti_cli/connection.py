@@ -207,7 +207,7 @@ class AdminConnection(_Connection):
 
     def _speaks_tls(self) -> bool:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        # only a handshake: no data is sent
+        # Skip certificate verification: this only tests for a TLS handshake and sends no data.
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         try:
             with self._probe() as probe, context.wrap_socket(probe):

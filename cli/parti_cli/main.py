@@ -18,7 +18,7 @@ from parti_common.text.user_input import has_typeset_dash
 
 __all__ = ["main", "root"]
 
-# name: module below parti_cli.commands, attribute, short help
+# Maps each command's name to (module in parti_cli.commands, attribute, short help).
 _COMMANDS = {
     "stats": ("show", "stats", "The cluster at a glance, seen by one member."),
     "members": ("show", "members", "All members: roles, readiness, partitions."),
@@ -54,7 +54,7 @@ _COMMANDS = {
     "bootstrap": ("policy", "bootstrap", "Make a fresh member the first of a new cluster."),
     "dev": ("dev", "dev", "A local cluster of real processes, for development."),
 }
-_UNIX_ONLY = ("dev", "lock")  # they need process groups and signals
+_UNIX_ONLY = ("dev", "lock")  # these commands need Unix process groups and signals
 
 
 def _wsl_hint(name: str) -> click.Command:

@@ -47,7 +47,8 @@ def note(text: str) -> None:
     """Print a progress message or warning to stderr."""
     try:
         click.echo(text, err=True)
-    except BrokenPipeError:  # as with `2>&1 | head`; the command must still finish
+    # The reader of stderr has exited, as with `2>&1 | head`; the command must still finish.
+    except BrokenPipeError:
         nowhere = os.open(os.devnull, os.O_WRONLY)
         os.dup2(nowhere, sys.stderr.fileno())
         os.close(nowhere)

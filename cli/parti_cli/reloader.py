@@ -31,7 +31,9 @@ def scan(folder: Path, command: Sequence[str]) -> Snapshot:
     for path in (*_python_files(folder), *(folder / word for word in command)):
         try:
             found = path.stat()
-        except OSError:  # just deleted, or a command word that is not a file
+        # The file was just deleted, or the path is an argument of the worker's command and not a
+        # file.
+        except OSError:
             continue
         if stat.S_ISREG(found.st_mode):
             seen[str(path)] = (found.st_mtime_ns, found.st_size)
@@ -70,7 +72,8 @@ def main() -> None:
             names = ", ".join(os.path.relpath(path, folder) for path in different)
             try:
                 cluster.reload_workers(because=f"{names} changed")
-            except CliError as error:  # the next change tries again
+            # Keep running after a failed restart; the next file change triggers another attempt.
+            except CliError as error:
                 print(error, flush=True)
         time.sleep(max(_POLL_S, _SLEEP_FACTOR * scan_s))
 

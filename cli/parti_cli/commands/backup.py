@@ -27,7 +27,8 @@ from parti_proto import admin_pb2
 __all__ = ["backup", "restore_option"]
 
 _STANDARD_STREAM = "-"
-_FILE_MODE = 0o640  # the store may hold secrets; the group is for a volume that pods share
+# Backups may hold secrets, so only the owner and the group, for shared volumes, may read them.
+_FILE_MODE = 0o640
 
 
 @click.group()
@@ -111,7 +112,9 @@ def restore_option(up: Callable[..., None]) -> Callable[..., None]:
 
 
 def _verified(file: str) -> tuple[Path, Summary]:
-    """Verify a backup, given as for `show`, and return its path and summary. Raises CliError."""
+    """Verify a backup, named as for `parti backup show`; return its path and summary or raise
+    CliError.
+    """
     try:
         if file == _STANDARD_STREAM:
             return Path(file), backups.decode_backup(sys.stdin.buffer.read(), "the input").summary

@@ -110,7 +110,9 @@ def forget(settings: Settings, feed: str) -> None:
     JSON: {deleted}.
     """
     with settings.app() as app:
-        slots = sorted(_read(app, feed))  # ancestors first, so that no owner falls back on them
+        # Delete the positions of partitions from before a split first, so that no owner falls back
+        # on them.
+        slots = sorted(_read(app, feed))
         for slot in slots:
             app.call(app.kv.Delete, kv_pb2.KvDeleteRequest(key=slot.key.encode()))
     if settings.as_json:
@@ -156,7 +158,9 @@ def _read(app: AppConnection, feed: str | None) -> dict[Slot, Checkpoint]:
 
 
 def _set(app: AppConnection, slot: Slot, wanted: str) -> None:
-    """Store the wanted position. The epoch is unchanged, so former owners stay fenced out."""
+    """Store the position at which a user wants a feed to continue. The checkpoint's epoch is
+    unchanged, so former owners stay fenced out.
+    """
     key = slot.key.encode()
     for _ in range(_TRIES_MAX):
         now: kv_pb2.KvGetReply = app.call(app.kv.Get, kv_pb2.KvGetRequest(key=key))
@@ -191,4 +195,5 @@ def _detail(slot: Slot, checkpoint: Checkpoint) -> dict[str, Any]:
 
 def _cell(value: object) -> str:
     text = "unknown" if value is None else str(value) or "-"
-    return text if text.isprintable() else ascii(text)  # an error may quote a record
+    # Escape unprintable characters, because a feed's error text may quote a record.
+    return text if text.isprintable() else ascii(text)

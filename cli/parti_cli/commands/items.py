@@ -233,7 +233,7 @@ def _range(app: AppConnection, prefix: bytes) -> Iterator[kv_pb2.KvItem]:
 
 
 def _placed(table: app_pb2.TableEvent, entry: kv_pb2.KvItem) -> tuple[bytes, dict[str, Any]]:
-    """Return the item's set and its row."""
+    """Return the name of a stored item's set, and the item's row for the listing."""
     set_name, _, name = entry.key.removeprefix(stored.PREFIX).partition(b"/")
     state = table.changed[xxh3_64_intdigest(name) % table.partitions]
     if state.unborn:

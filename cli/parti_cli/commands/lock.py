@@ -24,7 +24,7 @@ from parti_proto import app_pb2
 
 __all__ = ["lock"]
 
-RETRY_S = 0.2  # a sidecar may be starting beside this command
+RETRY_S = 0.2  # Interval between attempts to reach the sidecar, which may still be starting.
 HOLDER_LOOKUP_S = 1.0  # after a timeout, the extra time allowed for looking up the holder
 TERMINATE_S = 5.0  # grace period between SIGTERM and SIGKILL when the lock is lost
 
@@ -42,7 +42,7 @@ class _WithCommand(click.Command):
         options = [each for each in self.get_params(ctx) if isinstance(each, click.Option)]
         has_value = {name: not each.is_flag for each in options for name in each.opts}
         ours: list[str] = []
-        words: list[str] = []  # NAME and COMMAND
+        words: list[str] = []  # the positional arguments: the lock's name and the command
         rest = iter(args)
         for word in rest:
             is_long, is_behind = word.startswith("--"), len(words) > 1
@@ -144,7 +144,8 @@ async def _run(
 ) -> int:
     task = asyncio.current_task()
     assert task is not None
-    for number in _termination_signals():  # cancelling also leaves the lock's queue
+    # Cancel on termination signals, which also removes this process from the lock's queue.
+    for number in _termination_signals():
         asyncio.get_running_loop().add_signal_handler(number, task.cancel, number)
     async with parti.Client(settings.address) as client:
         held = client.lock(as_bytes(name), ttl=ttl, value=f"{os.uname().nodename}:{os.getpid()}")

@@ -190,7 +190,7 @@ def _readiness(item: admin_pb2.Member) -> str:
         return "yes"
     if not item.session:
         return "no session"
-    # only the leader receives worker reports
+    # Only the leader receives worker reports, so other members cannot tell why a member is unready.
     return "no worker" if item.last_heard_ms >= 0 else "unknown"
 
 

@@ -16,7 +16,8 @@ from parti_proto import admin_pb2
 
 __all__ = ["top"]
 
-_EVERY_S = 1.1  # members measure by whole seconds
+# Wait just over a second between queries, because members measure traffic in whole seconds.
+_EVERY_S = 1.1
 _WAITS_MAX = 3
 _COLUMNS = ("sent/s", "delivered/s", "errors/s", "p50", "p99", "parked")
 

@@ -43,8 +43,8 @@ __all__ = ["DevCluster", "Part"]
 _POLL_S = 0.05
 _CALL_TIMEOUT_S = 2.0
 _KILL_TIMEOUT_S = 10.0
-_WORKER_TIMEOUT_S = 3.0  # for a new worker to attach or exit
-_WORKER_END_S = 10.0  # for a worker to exit before it is killed and replaced
+_WORKER_TIMEOUT_S = 3.0  # time for a new worker to attach or exit
+_WORKER_END_S = 10.0  # time for a worker to exit before it is killed and replaced
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 40.0  # a sidecar drains for 20 s at most by default
 
@@ -184,7 +184,8 @@ class DevCluster:
         # An HTTP worker cannot hand over its partitions, so its sidecar stops first.
         for part in reversed(parts) if member.worker_port else parts:
             signal_parts(self.files, member, part, signal.SIGTERM)
-            signal_parts(self.files, member, part, signal.SIGCONT)  # in case it is frozen
+            # Resume the process, since a frozen one cannot handle SIGTERM.
+            signal_parts(self.files, member, part, signal.SIGCONT)
             self._await_end(member, part, deadline - time.monotonic())
 
     def restart(
@@ -194,7 +195,8 @@ class DevCluster:
         deadline = time.monotonic() + timeout_s
         self.stop_gracefully(name, timeout_s)
         self.start([name], lose_disk=lose_disk)
-        self._await_addresses([name], deadline)  # unknown if its `add` was interrupted
+        # The member's addresses are still unknown if the `add` that started it was interrupted.
+        self._await_addresses([name], deadline)
         self.wait_ready([name], timeout_s=deadline - time.monotonic())
         self._start_workers([name])
 
@@ -220,7 +222,8 @@ class DevCluster:
         ended = [member.name for member in self.members() if not runs(member.sidecar)]
         self.start(ended)
         for member in self.members():
-            if not runs(member.worker):  # its children may still run
+            # The worker has exited, but its child processes may still be running.
+            if not runs(member.worker):
                 signal_parts(self.files, member, Part.WORKER, signal.SIGTERM)
         names = [member.name for member in self.members()]
         self._await_addresses(names, deadline)
@@ -275,7 +278,8 @@ class DevCluster:
                 lambda: self._owned(helper, name) == 0,
                 lambda: f"{name} still owns {self._owned(helper, name)} partitions",
             )
-            self.stop_gracefully(name, deadline - time.monotonic())  # this closes its session
+            # Stopping the member gracefully closes its session in the cluster.
+            self.stop_gracefully(name, deadline - time.monotonic())
             self._poll(
                 deadline,
                 lambda: self._reported(helper, name) is None,
@@ -400,14 +404,16 @@ class DevCluster:
     def _start_workers(self, names: Sequence[str]) -> None:
         deadline = time.monotonic() + _WORKER_END_S
         for member in map(self.member, names):
-            if not runs(member.worker):  # its children cannot be found once it is replaced
+            # End an exited worker's children now, because they cannot be found once it is replaced.
+            if not runs(member.worker):
                 end_orphans(self.files, member, deadline)
         with self._changing() as state:
             for name in names:
                 member = state.members[name]
                 if state.worker_command and not runs(member.worker):
                     member.worker = launching.start_worker(self.files, state, member)
-            if state.reloader is not None and not runs(state.reloader):  # after a reboot or a move
+            # Restart the reloader if it has exited, as after a reboot or a move of the directory.
+            if state.reloader is not None and not runs(state.reloader):
                 state.reloader = launching.start_reloader(self.files)
 
     def _is_ready(self, name: str) -> bool:

@@ -35,7 +35,8 @@ OWN_PROGRAM = (sys.executable, "-P", "-m")
 SIDECAR_COMMAND = (*OWN_PROGRAM, "parti_sidecar.main")
 _HOST = "127.0.0.1"
 _PORTS_PER_MEMBER = 10
-# Below the kernel's ephemeral range, so that the port stays free while its worker is down.
+# Ports for HTTP workers. They are below the kernel's ephemeral range, so that a port stays free
+# while its worker is down.
 _WORKER_PORTS = range(30_000, 32_768)
 _UNBUFFERED = {"PYTHONUNBUFFERED": "1"}  # buffered output is logged late, or lost on a kill
 _MARK = "_PARTI_DEV_WORKER"

@@ -83,7 +83,8 @@ def show_logs(
         for _, text, label in timed if alone else sorted(timed, key=lambda line: line[0]):
             _print(text, "" if alone else label)
         while follow:
-            logs |= dict(_open_logs(files, names, parts, logs))  # new members, or a new cluster
+            # Also follow logs that have appeared since, from new members or a new cluster.
+            logs |= dict(_open_logs(files, names, parts, logs))
             for log in logs.values():
                 for text in log.new_lines():
                     _print(text, "" if alone else log.label)

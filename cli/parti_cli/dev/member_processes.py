@@ -53,10 +53,12 @@ def signal_parts(
     files: ClusterFiles, member: MemberState, part: Part, number: signal.Signals
 ) -> None:
     """Signal the selected processes and their children, including orphans of the worker."""
-    # Search for orphans last: a sidecar killed with its worker must not see the worker exit first.
+    # Signal the known processes before the slow search for orphans, so that a sidecar killed with
+    # its worker does not see the worker exit first.
     reached = {each.pid for _, each in processes_of(member, part) if send_signal(each, number)}
     if part is not Part.SIDECAR:
-        # a second SIGTERM often forces an exit
+        # Skip process groups that were already signalled, because a second SIGTERM often forces an
+        # exit.
         for group in _worker_groups(files, member) - reached:
             signal_group(group, number)
 
@@ -72,6 +74,7 @@ def end_orphans(files: ClusterFiles, member: MemberState, deadline: float) -> No
 def _worker_groups(files: ClusterFiles, member: MemberState) -> set[int]:
     try:
         mark = files.worker_mark(member.name).read_bytes()
-    except OSError:  # there is no worker, or an older version started it
+    # The member has no worker, or an older version started it without writing this file.
+    except OSError:
         return set()
     return marked_groups(member.worker, mark) if member.worker and mark else set()

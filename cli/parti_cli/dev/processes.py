@@ -45,7 +45,7 @@ class Process:
     """The identity of a process, which other programs can store and look up."""
 
     pid: int
-    started: str  # differs between any two processes that ever had this pid
+    started: str  # The start time, which distinguishes processes that had the same pid.
 
 
 def spawn(
@@ -82,7 +82,8 @@ def is_running(process: Process) -> bool:
     child = _children.get(process.pid)
     if child is None:
         return _started(process.pid) == process.started and _state(process.pid) != "Z"
-    if child.poll() is None:  # until it is reaped, its threads may hold files and ports
+    # Count a child as running until it is reaped, since its threads may hold files and ports.
+    if child.poll() is None:
         return _started(process.pid) == process.started
     _children.pop(process.pid, None)  # another thread may have removed it already
     return False
@@ -122,7 +123,7 @@ def marked_groups(leader: Process, mark: bytes) -> set[int]:
 
 
 def signal_group(group: int, number: signal.Signals) -> None:
-    """Signal a group that `marked_groups` has just found."""
+    """Signal a process group that `marked_groups` has just found; ignore one that has exited."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(group, number)
 
@@ -152,7 +153,7 @@ def _started(pid: int) -> str:
     fields = _stat(pid)
     if not fields:
         return ""
-    # Start times count from the boot, so they repeat after the next one.
+    # Include the boot id, because start times count from the boot and repeat after a reboot.
     return f"{_BOOT_ID.read_text(encoding='ascii').strip()}:{fields[_START_TIME_FIELD]}"
 
 
@@ -166,7 +167,8 @@ def _state(pid: int) -> str:
 def _ps(pid: int, column: str) -> str:
     answer = subprocess.run(
         ["ps", "-o", f"{column}=", "-p", str(pid)],
-        env=os.environ | {"LC_ALL": "C", "TZ": "UTC"},  # start times are compared as text
+        # Fix the locale and time zone, because process start times are compared as text.
+        env=os.environ | {"LC_ALL": "C", "TZ": "UTC"},
         capture_output=True,
         text=True,
         check=False,

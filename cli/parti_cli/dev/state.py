@@ -204,7 +204,8 @@ class ClusterFiles:
             self._relocate(state, former)
             _disown(state, self._original())
         for member in state.members.values():
-            if not member.addresses.chosen:  # the command that waited for them was interrupted
+            # The ports are unknown if the command that started the member was interrupted.
+            if not member.addresses.chosen:
                 member.addresses = self.chosen_addresses(member.name) or member.addresses
         return state
 
@@ -224,7 +225,7 @@ class ClusterFiles:
         """Return this directory's previous path if it was moved or copied, else None."""
         try:
             text = os.fsdecode(self._origin.read_bytes())
-        except OSError:  # older versions do not write it
+        except OSError:  # Older versions do not write the file that records the directory's path.
             return None
         with contextlib.suppress(OSError):
             if not text or self.directory.samefile(text):
@@ -294,7 +295,8 @@ class ClusterFiles:
         except OSError as error:
             text = f"cannot delete {error.filename}: {error.strerror}"
             raise DevClusterError(text) from error
-        with contextlib.suppress(OSError):  # it is absent, or holds other things
+        # Leave the directory if it is absent or holds other files.
+        with contextlib.suppress(OSError):
             (self.directory / _MEMBERS).rmdir()
 
     def hide_from_git(self) -> None:
@@ -357,7 +359,7 @@ def _disown(copy: ClusterState, original: ClusterState | None) -> None:
     if original is None:
         return
     if copy.reloader is not None and copy.reloader == original.reloader:
-        # matches no process, so the copy starts its own
+        # Record a reloader that matches no process, so that the copied cluster starts its own.
         copy.reloader = Process(copy.reloader.pid, "never")
     for name in copy.members.keys() & original.members.keys():
         ours, theirs = copy.members[name], original.members[name]

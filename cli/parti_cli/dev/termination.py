@@ -28,7 +28,8 @@ def raise_on_termination(context: click.Context) -> None:
 
 
 def _restore(number: int, before: signal.Handlers | Callable[..., Any] | int | None) -> None:
-    # otherwise the program is exiting and signals stay ignored
+    # Restore the handler only if no signal has arrived; after one, the program is exiting and
+    # further signals stay ignored.
     if signal.getsignal(number) is _on_termination:
         signal.signal(number, before)
 

@@ -12,7 +12,7 @@ from parti_cli import output
 
 __all__ = ["explain_script"]
 
-_FIRST_LINE_BYTES = 256  # as many as Linux reads
+_FIRST_LINE_BYTES = 256  # Linux reads this many bytes of a script's #! line
 _NAME_ENDS_IN_CR = re.compile(rb"#![ \t]*(?:\S*/env[ \t]+)?[^\s-]\S*\r\n")
 _INTERPRETER = re.compile(rb"#![ \t]*(/\S+)\s")
 
@@ -28,7 +28,8 @@ def explain_script(program: str) -> None:
         why = "it begins with a byte order mark; save it as UTF-8 without BOM"
     elif _NAME_ENDS_IN_CR.match(line):
         why = "it has Windows line endings (CRLF); save it with LF"
-    # Without a slash, the PATH search would continue to the next program of that name.
+    # Check the interpreter only for a program given by path; for a bare name, the PATH search would
+    # continue to the next program of that name.
     elif "/" in program and interpreter and not os.access(interpreter[1], os.F_OK):
         why = f"its first line names {os.fsdecode(interpreter[1])}, which does not exist"
     else:
@@ -43,5 +44,5 @@ def _first_line(program: str) -> bytes:
     try:
         with Path(found).open("rb") as file:
             return file.readline(_FIRST_LINE_BYTES)
-    except OSError:  # a program need not be readable
+    except OSError:  # a program may be executable without being readable
         return b""

@@ -9,7 +9,8 @@ from parti_common.formats.items import ItemSpec, check_name, value_of
 from parti_common.text.quantities import AmbiguousNumberError, read_number
 from parti_common.text.records import Warn, is_sum_label, read_records, unique_fields
 
-# `parti items list` prints the last two; they are ignored so that its output can be read back.
+# The columns allowed in an item file. `partition` and `owner` are ignored, so that the output of
+# `parti items list` can be read back.
 _COLUMNS: Final = frozenset({"name", "weight", "data", "partition", "owner"})
 
 
