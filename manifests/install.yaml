@@ -251,9 +251,9 @@ spec:
                 - Strict
                 - Available
                 default: Strict
-                description: 'What a pod does that is cut off from the majority. Strict: it stops serving
-                  before anybody else begins, so a partition never has two owners. Available: it goes
-                  on for availableFor, and in that time a partition may have two owners.'
+                description: 'What a pod does when it is cut off from the majority. Strict: it stops serving
+                  before another pod begins, so a partition never has two owners. Available: it serves
+                  for availableFor, and in that time a partition may have two owners.'
               availableFor:
                 type: string
                 maxLength: 16
@@ -795,7 +795,7 @@ spec:
                     - Manual
                     default: Auto
                     description: 'Auto: partitions move when that makes the placement better. Manual:
-                      only orphaned partitions, drains and requests of people move any.'
+                      only orphaned partitions, drains and explicit requests cause moves.'
                   maxConcurrentMoves:
                     type: integer
                     format: int32
@@ -1290,11 +1290,11 @@ spec:
                     default: false
                     description: 'Make a NetworkPolicy: peer ports are open to the cluster''s pods and
                       senders, the admin port to its pods, backup jobs and the operator, the application''s
-                      ports to everybody. Declare those in the template''s containers: some network plugins
+                      ports to all. Declare those in the template''s containers: some network plugins
                       know no ranges of ports, and there a port that is not declared is shut.'
               tls:
                 type: object
-                description: Encryption of what members, the operator and people say to each other. Nothing
+                description: Encryption of the traffic between members, the operator and users. Nothing
                   has to be set for it.
                 properties:
                   enabled:
@@ -1392,8 +1392,7 @@ spec:
                     message:
                       type: string
                       maxLength: 32768
-                      description: A sentence for people, with what to do where there is something to
-                        do.
+                      description: A human-readable explanation, with the remedy if there is one.
               replicas:
                 type: integer
                 format: int32
@@ -1492,7 +1491,7 @@ spec:
                   unowned:
                     type: integer
                     format: int32
-                    description: Those that nobody owns.
+                    description: The partitions without an owner.
               leader:
                 type: string
                 description: The pod that leads the Raft group.
@@ -1640,7 +1639,7 @@ spec:
               intents:
                 type: array
                 description: What the operator has asked of members and takes back when it is not needed
-                  any more. What a person asked, with kubectl parti drain, is not listed here and stays.
+                  any more. A user's request with kubectl parti drain is not listed here and stays.
                 items:
                   type: object
                   properties:
@@ -1655,7 +1654,7 @@ spec:
                       description: What was asked of it before, to which it returns.
               forcedQuorum:
                 type: object
-                description: A new quorum that a person ordered and that is being formed.
+                description: The forced quorum that a user requested and that is being formed.
                 properties:
                   pod:
                     type: string
@@ -1708,8 +1707,8 @@ spec:
                     description: Partitions to move in all.
                   waiting:
                     type: integer
-                    description: Partitions that would be better elsewhere and wait for a person, with
-                      mode Manual.
+                    description: Partitions that would be better elsewhere and wait for a rebalance request,
+                      with mode Manual.
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -128,7 +128,7 @@ parti-clusters:
     expr: increase(parti_rpc_bugs_total[15m]) > 0
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.namespace }}/{{ $labels.pod }} met an error that nobody expected"
+      summary: "{{ $labels.namespace }}/{{ $labels.pod }} met an unexpected error"
       description: A call ended with an exception. The log has the traceback.
   - alert: PartiCertificateExpires
     expr: min by (namespace, parti_dev_cluster) (parti_tls_certificate_expires_timestamp_seconds) - time() < 7 * 86400
@@ -136,7 +136,7 @@ parti-clusters:
     labels: {severity: critical}
     annotations:
       summary: "A certificate of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} runs out in {{ $value | humanizeDuration }}"
-      description: Then a pod that restarts cannot speak with the others. Nobody has renewed it, or the pods have not got the new one.
+      description: Then a pod that restarts cannot connect to the others. The certificate was not renewed, or the pods have not received the new one.
   - alert: PartiCertificateRefused
     expr: parti_tls_files_refused == 1
     for: 5m
@@ -150,7 +150,7 @@ parti-clusters:
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.namespace }}/{{ $labels.pod }} refuses callers again and again: {{ $labels.reason }}"
-      description: A member or a program has a wrong certificate or none, or somebody tries the ports.
+      description: A member or a program has a wrong certificate or none, or an unknown client probes the ports.
 parti-operator:
   - alert: PartiOperatorAbsent
     expr: absent(parti_operator_leader == 1)

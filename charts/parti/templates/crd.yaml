@@ -231,8 +231,8 @@ spec:
                   enum: [Strict, Available]
                   default: Strict
                   description: >-
-                    What a pod does that is cut off from the majority. Strict: it stops serving before
-                    anybody else begins, so a partition never has two owners. Available: it goes on
+                    What a pod does when it is cut off from the majority. Strict: it stops serving before
+                    another pod begins, so a partition never has two owners. Available: it serves
                     for availableFor, and in that time a partition may have two owners.
                 availableFor:
                   type: string
@@ -657,7 +657,7 @@ spec:
                       default: Auto
                       description: >-
                         Auto: partitions move when that makes the placement better. Manual: only
-                        orphaned partitions, drains and requests of people move any.
+                        orphaned partitions, drains and explicit requests cause moves.
                     maxConcurrentMoves:
                       type: integer
                       format: int32
@@ -1122,13 +1122,13 @@ spec:
                       default: false
                       description: >-
                         Make a NetworkPolicy: peer ports are open to the cluster's pods and senders, the
-                        admin port to its pods, backup jobs and the operator, the application's ports to everybody.
+                        admin port to its pods, backup jobs and the operator, the application's ports to all.
                         Declare those in the template's containers: some network plugins know no ranges
                         of ports, and there a port that is not declared is shut.
                 tls:
                   type: object
                   description: >-
-                    Encryption of what members, the operator and people say to each other. Nothing has to
+                    Encryption of the traffic between members, the operator and users. Nothing has to
                     be set for it.
                   properties:
                     enabled:
@@ -1224,7 +1224,7 @@ spec:
                       message:
                         type: string
                         maxLength: 32768
-                        description: A sentence for people, with what to do where there is something to do.
+                        description: A human-readable explanation, with the remedy if there is one.
                 replicas:
                   type: integer
                   format: int32
@@ -1321,7 +1321,7 @@ spec:
                     unowned:
                       type: integer
                       format: int32
-                      description: Those that nobody owns.
+                      description: The partitions without an owner.
                 leader:
                   type: string
                   description: The pod that leads the Raft group.
@@ -1474,7 +1474,7 @@ spec:
                   type: array
                   description: >-
                     What the operator has asked of members and takes back when it is not needed any
-                    more. What a person asked, with kubectl parti drain, is not listed here and stays.
+                    more. A user's request with kubectl parti drain is not listed here and stays.
                   items:
                     type: object
                     properties:
@@ -1489,7 +1489,7 @@ spec:
                         description: What was asked of it before, to which it returns.
                 forcedQuorum:
                   type: object
-                  description: A new quorum that a person ordered and that is being formed.
+                  description: The forced quorum that a user requested and that is being formed.
                   properties:
                     pod:
                       type: string
@@ -1545,6 +1545,6 @@ spec:
                     waiting:
                       type: integer
                       description: >-
-                        Partitions that would be better elsewhere and wait for a person, with mode
+                        Partitions that would be better elsewhere and wait for a rebalance request, with mode
                         Manual.
 {{- end }}

@@ -1,4 +1,4 @@
-# Probes and metrics, for `helm test` and for people; Prometheus reads the pods themselves.
+# Probes and metrics, for `helm test` and for users; Prometheus reads the pods themselves.
 apiVersion: v1
 kind: Service
 metadata:

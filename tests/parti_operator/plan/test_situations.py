@@ -139,7 +139,7 @@ SITUATIONS: dict[str, Observed] = {
     "a pod was evicted and comes back": quiet(
         pods=(pod(0), pod(1), starting(2)), members=[member(0), member(1), dead(2)]
     ),
-    "the application of a pod starts anew": quiet(pods=(pod(0), pod(1), starting(2))),
+    "the application of a pod restarts": quiet(pods=(pod(0), pod(1), starting(2))),
     "the application of a pod crashes again and again": quiet(
         pods=(pod(0), pod(1), starting(2, problem=CRASH))
     ),
@@ -151,7 +151,7 @@ SITUATIONS: dict[str, Observed] = {
     "no worker is attached anywhere": counts(quiet(members=UNOWNED), free=64),
     "the members elect another leader": silent(MOMENT_MS, sidecars=LEADERLESS),
     "no majority for half a minute": silent(LONG_MS, sidecars=LEADERLESS),
-    "the operator has reached nobody for half a minute": silent(LONG_MS, sidecars={}),
+    "the operator has reached no sidecar for half a minute": silent(LONG_MS, sidecars={}),
     "paused in the middle of a roll": rolling(
         pod(0, revision="old"), pod(1), pod(2), spec={"paused": True}
     ),
