@@ -33,7 +33,15 @@ from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.config.sources import ConfigError, dump_config, load_config, parse_arguments
 from parti_sidecar.process.log_output import log_output
 from parti_sidecar.process.prerequisites import unmet_prerequisite
-from parti_sidecar.storage.base import CorruptState, Storage, StorageError, StoredState
+from parti_sidecar.storage.base import (
+    BatchRejected,
+    CorruptState,
+    DiskFull,
+    Storage,
+    StorageError,
+    StoredState,
+    WriteFailed,
+)
 
 if TYPE_CHECKING:
     from parti_sidecar.process.supervisor import Supervisor
@@ -118,7 +126,7 @@ def _run_on_disk(config: SidecarConfig, force_new_quorum: str) -> int:
     except CorruptState as error:
         return _report([str(error)], EXIT_DAMAGED)
     except StorageError as error:
-        return _report([str(error)])
+        return _report([f"{error}{_remedy(error)}"])
     try:
         return _run_process(fit_to_volume(config), storage, stored, tls)
     finally:
@@ -175,7 +183,7 @@ def _run_process(
         if isinstance(error.__cause__, CannotJoinError):
             return _report([f"join: {error.__cause__}"])
         event(_log, "process failed", level=logging.ERROR, error=error)
-        return _report([f"{type(error).__name__}: {error}"], EXIT_FAILED)
+        return _report([f"{type(error).__name__}: {error}{_remedy(error)}"], EXIT_FAILED)
     return 0
 
 
@@ -187,6 +195,20 @@ def _end_removed(config: SidecarConfig, reason: str) -> int:
     except StorageError as unwritten:  # the cluster reports the removal again at the next start
         return _report([reason, str(unwritten)], EXIT_FAILED)
     return _report([reason], 0)
+
+
+def _remedy(error: BaseException) -> str:
+    """Return a sentence to append to a storage failure or a task that it ended, otherwise ""."""
+    for cause in (error, error.__cause__):
+        if isinstance(cause, DiskFull):
+            return ". Free space on the volume of data_dir or enlarge it, then restart the sidecar"
+        if isinstance(cause, WriteFailed):
+            return (
+                ". Check that data_dir is writable and its disk healthy, then restart the sidecar"
+            )
+        if isinstance(cause, BatchRejected):
+            return ". This is a bug in parti: restart the sidecar and report it with the log"
+    return ""
 
 
 def _setting_of(config: SidecarConfig, address: str) -> str:

@@ -83,3 +83,8 @@ def test_errors_survive_pickling(value: object) -> None:
     assert type(came) is type(value)
     assert str(came) == str(value)
     assert getattr(came, "__dict__", None) == getattr(value, "__dict__", None)
+
+
+def test_only_a_malformed_frame_adds_a_remedy_to_its_text() -> None:
+    assert "app port" in str(NotExecuted("bad", Reason.MALFORMED_FRAME))
+    assert str(NotExecuted("bad", Reason.EMPTY_KEY)).endswith(": bad")

@@ -183,6 +183,21 @@ def test_a_removal_that_cannot_be_stored_reports_both_errors(tmp_path: Path) -> 
     assert why == "parti-sidecar: no room"
 
 
+@pytest.mark.parametrize(
+    ("kind", "remedy"),
+    [("DiskFull", "Free space"), ("WriteFailed", "writable"), ("BatchRejected", "bug")],
+)
+def test_a_storage_failure_is_reported_with_its_remedy(
+    tmp_path: Path, kind: str, remedy: str
+) -> None:
+    program = REMOVED_ON_A_FULL_DISK.replace("DiskFull", kind)
+    program = program.replace("raise RemovedError", f"raise RuntimeError from {kind}()")
+    free = [f"--{api}-address=127.0.0.1:0" for api in ("app", "peer", "admin", "http")]
+    done = run_sidecar("--data-dir", str(tmp_path), *free, options=("-c", program), module=())
+    assert done.returncode == EXIT_FAILED
+    assert remedy in done.stderr.splitlines()[-1]
+
+
 def test_settings_may_come_from_variables(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -107,7 +107,10 @@ class PartiError(Exception):
 
     def __str__(self) -> str:
         """Format the error with its reason first, which users search for."""
-        return f"{self.reason.name} (executed: {self.executed.name}): {self.message}"
+        text = f"{self.reason.name} (executed: {self.executed.name}): {self.message}"
+        if self.reason is Reason.MALFORMED_FRAME:
+            text += ". Check that the address is a sidecar's app port; if it is, report this bug"
+        return text
 
 
 class NotExecuted(PartiError):  # noqa: N818 - the name states the fact callers branch on
