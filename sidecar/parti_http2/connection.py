@@ -409,7 +409,10 @@ def _window_error(increment: int, window: int) -> int:
 
 def _check_setting(identifier: int, value: int) -> None:
     if identifier == frames.INITIAL_WINDOW_SIZE and value > frames.U31_MAX:
-        raise ProtocolError(errors.FLOW_CONTROL_ERROR, f"an initial window of {value} bytes")
+        raise ProtocolError(
+            errors.FLOW_CONTROL_ERROR,
+            f"an initial window of {value} bytes exceeds the HTTP/2 limit",
+        )
     frame_size = frames.PAYLOAD_BYTES_MAX <= value <= _FRAME_SIZE_SETTING_MAX
     if (identifier == frames.ENABLE_PUSH and value > 1) or (
         identifier == frames.MAX_FRAME_SIZE and not frame_size

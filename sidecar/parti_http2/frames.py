@@ -72,7 +72,9 @@ def check_shape(kind: int, stream_id: int, length: int) -> None:
     """Raise ProtocolError if a frame of this kind cannot have this stream id or length."""
     for_connection = kind in (SETTINGS, PING, GOAWAY)
     if kind <= CONTINUATION and kind != WINDOW_UPDATE and for_connection != (stream_id == 0):
-        raise ProtocolError(PROTOCOL_ERROR, f"a frame of type {kind} on stream {stream_id}")
+        raise ProtocolError(
+            PROTOCOL_ERROR, f"a frame of type {kind} is not allowed on stream {stream_id}"
+        )
     if (
         length > PAYLOAD_BYTES_MAX
         or (kind in (RST_STREAM, WINDOW_UPDATE) and length != 4)
@@ -81,4 +83,4 @@ def check_shape(kind: int, stream_id: int, length: int) -> None:
         or (kind == PING and length != 8)
         or (kind == GOAWAY and length < 8)
     ):
-        raise ProtocolError(FRAME_SIZE_ERROR, f"a frame of type {kind} with {length} bytes")
+        raise ProtocolError(FRAME_SIZE_ERROR, f"a frame of type {kind} cannot have {length} bytes")

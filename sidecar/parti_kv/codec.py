@@ -84,7 +84,7 @@ def _encode_writes(writes: Writes) -> bytes:
     _check_sizes(count, key_lengths, value_lengths)
     _check_writes(writes, key_lengths, value_lengths)
     if any(key_lengths[position] for position in writes.txns):
-        raise MalformedKvError("a transaction with a key")
+        raise MalformedKvError("a transaction with a key is invalid: put the keys in its actions")
     return b"".join(
         (
             _WRITES_FIELDS.pack(
@@ -131,32 +131,40 @@ def _check_sizes(count: int, key_lengths: Sequence[int], value_lengths: Sequence
     if count > BATCH_OPS_MAX:
         raise MalformedKvError(f"a batch of {count} writes, the limit is {BATCH_OPS_MAX}")
     if max(key_lengths, default=0) > KEY_BYTES_MAX:
-        raise TooLargeError(f"a key of more than {KEY_BYTES_MAX} bytes")
+        raise TooLargeError(f"a key of more than {KEY_BYTES_MAX} bytes is not allowed: shorten it")
     if sum(key_lengths) + sum(value_lengths) > BATCH_BYTES_MAX:
-        raise TooLargeError(f"a batch of more than {BATCH_BYTES_MAX} bytes")
+        raise TooLargeError(
+            f"a batch of more than {BATCH_BYTES_MAX} bytes is not allowed: split it"
+        )
 
 
 def _check_writes(writes: Writes, key_lengths: Sequence[int], value_lengths: Sequence[int]) -> None:
     """Reject invalid writes in a batch. Runs before proposing and again when applying."""
     kinds = set(writes.ops)
     if not kinds <= _KNOWN_OPS:
-        raise MalformedKvError("a write of an unknown kind")
+        raise MalformedKvError(
+            f"a write has the unknown kind {min(kinds - _KNOWN_OPS)}: send a known operation, "
+            "or upgrade the sidecar if the client is newer"
+        )
     if writes.session == NO_SESSION and not kinds.isdisjoint(_LOCK_OPS):
-        raise MalformedKvError("a lock without a session")
+        raise MalformedKvError("a lock without a session is not allowed: open a session first")
     txns = writes.txns
     if (txns or Op.TXN in kinds) and txns.keys() != {
         position for position, op in enumerate(writes.ops) if op == Op.TXN
     }:
-        raise MalformedKvError("a transaction without its content")
+        raise MalformedKvError("a transaction was sent without its content")
     if min(key_lengths, default=1) == 0 and not all(
         length or position in txns for position, length in enumerate(key_lengths)
     ):
-        raise MalformedKvError("an empty key")
+        raise MalformedKvError("a write has an empty key")
     if max(value_lengths, default=0) > VALUE_BYTES_MAX and not all(
         length <= VALUE_BYTES_MAX or position in txns
         for position, length in enumerate(value_lengths)
     ):
-        raise TooLargeError(f"a value of more than {VALUE_BYTES_MAX} bytes")
+        raise TooLargeError(
+            f"a value of more than {VALUE_BYTES_MAX} bytes is not allowed: split it over "
+            "several keys"
+        )
 
 
 def _read_txns(writes: Writes) -> None:
@@ -198,7 +206,7 @@ def _decode_close(reader: Reader) -> CloseSession:
 def _decode_configure(reader: Reader) -> Configure:
     (bytes_max,) = reader.fields(_ONE)
     if bytes_max > STORE_BYTES_MAX_MAX:
-        raise MalformedKvError(f"a store of {bytes_max} bytes")
+        raise MalformedKvError(f"the store's size limit of {bytes_max} bytes is out of range")
     return Configure(bytes_max)
 
 

@@ -84,7 +84,9 @@ def read_state(data: bytes, newest_level: int) -> State:
     begin = _read_first(reader, _BEGIN)
     level, revision, bytes_max, last_session = begin.fields(_BEGIN_FIELDS)
     if not 1 <= level <= newest_level:
-        raise MalformedKvError(f"a snapshot of level {level}, this is {newest_level}")
+        raise MalformedKvError(
+            f"the store's snapshot has level {level}, but this sidecar reads up to {newest_level}"
+        )
     state = State(level, Revision(revision), bytes_max, SessionId(last_session))
     while _read_part(reader, state) != _END:
         pass

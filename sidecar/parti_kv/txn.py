@@ -217,13 +217,13 @@ def _read_action_result(reader: Reader) -> ActionResult:
 
 def _key(key: bytes) -> bytes:
     if not key:
-        raise MalformedKvError("an empty key")
+        raise MalformedKvError("a transaction has an empty key")
     return key
 
 
 def _read_flag(value: int) -> bool:
     if value > 1:
-        raise MalformedKvError(f"a flag holds {value}")
+        raise MalformedKvError(f"a flag holds {value}, expected 0 or 1")
     return value == 1
 
 

@@ -176,5 +176,5 @@ def _decode_snapshot(data: bytes, position: int) -> tuple[Snapshot, int]:
 def _take(data: bytes, position: int, size: int) -> bytes:
     part = data[position : position + size]
     if len(part) != size:
-        raise ValueError("cut short")
+        raise ValueError("the data is cut short")
     return part

@@ -99,7 +99,9 @@ def encode_conf_change(change: ConfChange) -> tuple[EntryType, bytes]:
     if change == ConfChangeV2():
         return EntryType.CONF_CHANGE_V2, b""
     if len(change.changes) > CHANGES_COUNT_MAX:
-        raise MalformedConfChangeError(f"{len(change.changes)} changes in one")
+        raise MalformedConfChangeError(
+            f"{len(change.changes)} changes in one configuration change are too many"
+        )
     parts = [_HEADER.pack(change.transition, len(change.changes))]
     parts += [_CHANGE.pack(single.type, single.member) for single in change.changes]
     return EntryType.CONF_CHANGE_V2, b"".join(parts) + change.context

@@ -120,7 +120,7 @@ class Reader:
 
 def read_flag(value: int) -> bool:
     if value > 1:
-        raise MalformedFrameError(f"a flag holds {value}")
+        raise MalformedFrameError(f"a flag holds {value}, expected 0 or 1")
     return value == 1
 
 

@@ -226,7 +226,10 @@ class UnixSocket:
                 server.add_insecure_port(self.address)
         except RuntimeError as error:
             self.release()
-            raise BindError(self.address, "the path is not free for a socket") from error
+            raise BindError(
+                self.address,
+                "the path is not free for a socket: remove what is there, or choose another path",
+            ) from error
         return self.address
 
     async def listen_for_streams(self, make: Callable[[], asyncio.Protocol]) -> asyncio.Server:

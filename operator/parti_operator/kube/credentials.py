@@ -85,9 +85,13 @@ def _loader(paths: str) -> KubeConfigLoader:
         for path, file in merged.config_files.items():
             _anchor_commands(file, Path(path).absolute().parent)
     except (yaml.YAMLError, UnicodeError) as error:
-        raise ConfigException("a file is not YAML in UTF-8") from error
+        raise ConfigException(
+            "a kubeconfig file is not YAML in UTF-8: correct its syntax, or save it in UTF-8"
+        ) from error
     except (TypeError, AttributeError, KeyError) as error:
-        raise ConfigException("a file is empty, or not a kubeconfig") from error
+        raise ConfigException(
+            "a file is empty, or not a kubeconfig: check it with `kubectl config view`"
+        ) from error
     contexts = (file.get("current-context") for file in merged.config_files.values())
     context = next(filter(None, contexts), None)
     return KubeConfigLoader(merged.config, active_context=context, config_base_path=None)

@@ -275,7 +275,7 @@ class Worker:
 
     def _start(self) -> asyncio.Task[None]:
         if self._started:
-            raise RuntimeError("a worker runs once")
+            raise RuntimeError("a worker runs once: create a new one to run again")
         if self._handler is _no_handler and set(map(type, self._ownership.partition_tasks)) != {
             Each
         }:

@@ -49,7 +49,7 @@ def check_forward(batch: ForwardBatch, last_id: int) -> list[int]:
     gaps = []
     for position, item_id in enumerate(ids):
         if item_id <= last_id:
-            raise MalformedFrameError("ids of a stream must rise")
+            raise MalformedFrameError("the message ids of a stream must increase")
         if item_id != last_id + 1:
             gaps.append(position)
         last_id = item_id

@@ -131,7 +131,7 @@ def decode_frame(data: bytes) -> Frame:
     reader.written_at(level)
     decoder = _DECODERS.get(kind)
     if decoder is None:
-        raise MalformedFrameError(f"a frame of kind {kind}")
+        raise MalformedFrameError(f"unknown member frame kind {kind}")
     frame = decoder(reader)
     reader.end()
     return frame
@@ -179,7 +179,7 @@ def _pack_pairs(pairs: tuple[tuple[PartitionId, int], ...]) -> bytes:
 
 def _read_pairs(reader: Reader, count: int) -> tuple[list[PartitionId], list[int]]:
     if count > PARTITIONS_MAX:
-        raise MalformedFrameError(f"a report on {count} partitions")
+        raise MalformedFrameError(f"a report on {count} partitions exceeds the limit")
     partitions = reader.column("I", count)
     if max(partitions, default=0) >= PARTITIONS_MAX:
         raise MalformedFrameError(f"invalid partition {max(partitions)}")

@@ -85,7 +85,10 @@ def decode_batch(data: bytes) -> tuple[int, list[Command]]:
     for _ in range(count):
         decoder = _DECODERS.get(data[reader.offset] if reader.offset < len(data) else 0)
         if decoder is None:
-            raise MalformedFrameError(f"no command begins at byte {reader.offset}")
+            raise MalformedFrameError(
+                f"the log entry is damaged or from a newer version: it has no command of a "
+                f"known type at byte {reader.offset}"
+            )
         commands.append(decoder(reader))
     reader.end()
     return at_unix_ms, commands

@@ -86,7 +86,7 @@ def decode_state(data: bytes) -> TableState:
     if partitions > PARTITIONS_MAX:
         raise MalformedFrameError(f"{partitions} partitions, the limit is {PARTITIONS_MAX}")
     if not LEASE_TTL_MS_MIN <= lease_ttl_ms <= LEASE_TTL_MS_MAX:
-        raise MalformedFrameError(f"a lease of {lease_ttl_ms} ms")
+        raise MalformedFrameError(f"the table has an invalid lease duration of {lease_ttl_ms} ms")
     state = TableState(reader.text(), partitions, read_policy(reader), lease_ttl_ms)
     state.applied_index, state.config_index = LogIndex(applied), LogIndex(config)
     state.next_session = SessionId(next_session)
@@ -125,7 +125,7 @@ def refuse_rollback(mine: TableState, other: TableState) -> None:
     if other.splits.counts[: len(mine.splits.counts)] != mine.splits.counts:
         raise RollbackError(f"a snapshot that lacks the split to {mine.partitions} partitions")
     if any(theirs < own for own, theirs in zip(mine.epoch, other.epoch, strict=False)):
-        raise RollbackError("a snapshot in which an epoch falls")
+        raise RollbackError("the snapshot is older than the table: a partition's epoch falls")
 
 
 def _pack(code: str, values: Iterable[int]) -> bytes:
@@ -210,13 +210,13 @@ def _read_columns(reader: Reader, state: TableState) -> None:
     phases = {int(phase): phase for phase in Phase}
     found = reader.column("B", count)
     if not phases.keys() >= set(found):
-        raise MalformedFrameError("a partition in no known phase")
+        raise MalformedFrameError("the table has a partition with an unknown phase")
     state.phase = [phases[value] for value in found]
     state.target = [MemberId(value) for value in reader.column("Q", count)]
     lengths = reader.column("B", count)
     total = reader.int32()
     if total != sum(lengths) or max(lengths, default=0) > CHANGES_KEPT:
-        raise MalformedFrameError("the histories do not add up")
+        raise MalformedFrameError("the lengths of the table's partition histories are inconsistent")
     columns = [reader.column(code, total) for code in _CHANGE_COLUMNS] if total else []
     changes = [_change(*values) for values in zip(*columns, strict=True)]
     start = 0

@@ -381,7 +381,8 @@ def _move_target(to_member: int, table: Table) -> MemberId:
         return NO_MEMBER
     member = known_member(to_member, table)
     if table.members[member].router_only:
-        refuse(Reason.CONFLICT, f"member {table.members[member].name} only routes")
+        name = table.members[member].name
+        refuse(Reason.CONFLICT, f"member {name} only routes and owns no partitions: choose another")
     return member
 
 

@@ -126,7 +126,7 @@ class Connection(asyncio.Protocol):
     def on_message_begin(self) -> None:
         # Reject a second response, so that it is not matched to the next request.
         if self._answer is not None:
-            raise ValueError("a second answer")
+            raise ValueError("the worker sent a second answer to one request")
 
     def on_header(self, name: bytes, value: bytes) -> None:
         name = name.lower()

@@ -59,7 +59,7 @@ def txn_of(request: kv_pb2.KvTxnRequest) -> Txn:
 def _compare(message: kv_pb2.KvCompare) -> Compare:
     operand = message.WhichOneof("operand")
     if operand is None:
-        raise MalformedKvError("a compare without an operand")
+        raise MalformedKvError("each compare of a transaction needs an operand to compare with")
     try:
         relation = Relation(message.relation)
     except ValueError as error:
@@ -78,7 +78,7 @@ def _action(message: kv_pb2.KvAction) -> Action:
         return Action(TxnOp.PUT, message.put.key, message.put.value)
     if kind == "delete":
         return Action(TxnOp.DELETE, message.delete)
-    raise MalformedKvError("an action without a get, put or delete")
+    raise MalformedKvError("each action of a transaction needs a get, put or delete")
 
 
 def writes_of(frame: kv_pb2.KvFrame) -> Writes:
@@ -105,7 +105,10 @@ def _serialized_txn(data: bytes) -> Txn:
     try:
         return txn_of(kv_pb2.KvTxnRequest.FromString(data))
     except DecodeError as error:
-        raise MalformedFrameError("a transaction that cannot be read") from error
+        raise MalformedFrameError(
+            "a transaction in the frame is not a valid serialized KvTxnRequest: check how "
+            "the client encodes it"
+        ) from error
 
 
 def _full(values: Sequence[T], count: int, default: T, name: str) -> list[T]:

@@ -111,7 +111,9 @@ class Database:
             self.execute(f"PRAGMA {name}={value}")
             found = self.execute(f"PRAGMA {name}")
             if found != [(expected,)]:
-                raise WriteFailed(f"{self._path}: {name} is {found!r}, needs {expected!r}")
+                raise WriteFailed(
+                    f"{self._path}: the SQLite setting {name} is {found!r}, needs {expected!r}"
+                )
 
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> list[tuple[object, ...]]:
         with _sqlite_errors(self._path):
@@ -144,7 +146,9 @@ class Database:
     def _check_table(self, name: str, statement: str) -> None:
         found = self.execute("SELECT sql FROM sqlite_schema WHERE name = ?", (name,))
         if found != [(statement,)]:
-            raise CorruptState(f"{self._path.name}: table {name} is missing or another one")
+            raise CorruptState(
+                f"{self._path.name}: the SQLite table {name} is missing or has an unexpected schema"
+            )
 
     def records(self) -> dict[int, bytes]:
         """Return all records by kind; this table is the same in every format version."""
@@ -187,7 +191,10 @@ class Database:
         self._step_hook("checkpoint")
         busy = self.execute("PRAGMA wal_checkpoint(PASSIVE)")[0][0]
         if busy:  # SQLite reports a blocked checkpoint in the result row, not as an error.
-            raise WriteFailed(f"{self._path}: checkpoint refused, a read is unfinished")
+            raise WriteFailed(
+                f"{self._path}: SQLite refused a checkpoint, because a read of the file is "
+                "still open"
+            )
         self._step_hook("checkpointed")
 
     def close(self) -> None:

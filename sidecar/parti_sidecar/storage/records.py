@@ -79,7 +79,7 @@ def _open(kind: RecordKind, body: bytes | None) -> bytes:
         raise CorruptState(f"record {name} is missing")
     payload = body[: -_CRC.size]
     if len(body) < _CRC.size or body[-_CRC.size :] != _CRC.pack(_checksum(kind, payload)):
-        raise CorruptState(f"record {name}: checksum mismatch")
+        raise CorruptState(f"record {name}: checksum mismatch, the data changed on disk")
     return payload
 
 

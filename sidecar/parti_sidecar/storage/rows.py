@@ -92,9 +92,9 @@ def decode_row(row: Row) -> list[Entry]:
     """Decode a row's entries. Raises `CorruptState` if the row is damaged."""
     where = f"log row {row.first_index}..{row.last_index}"
     if len(row.body) < _HEAD_END:
-        raise CorruptState(f"{where}: too short")
+        raise CorruptState(f"{where}: too short for a row header ({len(row.body)} bytes)")
     if google_crc32c.value(row.body[_CHAIN.size :]) != row.chain:
-        raise CorruptState(f"{where}: checksum mismatch")
+        raise CorruptState(f"{where}: checksum mismatch, the data changed on disk")
     _prev, count, first_index = _HEAD.unpack_from(row.body, _CHAIN.size)
     if first_index != row.first_index or first_index + count - 1 != row.last_index:
         raise CorruptState(f"{where}: it holds {count} entries from {first_index} on")

@@ -35,7 +35,7 @@ def verified(record: SnapshotRecord, data: bytes) -> Snapshot:
     if len(data) != record.size_bytes:
         raise CorruptState(f"{record.name}: {len(data)} bytes, expected {record.size_bytes}")
     if google_crc32c.value(data) != record.crc32c:
-        raise CorruptState(f"{record.name}: checksum mismatch")
+        raise CorruptState(f"{record.name}: checksum mismatch, the data changed on disk")
     return Snapshot(record.index, record.term, record.conf_state, data)
 
 

@@ -82,7 +82,10 @@ class SqliteStorage:
         now_ms: Callable[[], int] = monotonic_ms,
     ) -> None:
         if google_crc32c.implementation != "c":
-            raise WriteFailed("google_crc32c runs without its C code; the fallback is too slow")
+            raise WriteFailed(
+                "the package google-crc32c lacks its C code, and its Python fallback is "
+                "too slow: reinstall it from a binary wheel, or use the sidecar image"
+            )
         self._data_dir = data_dir
         self._free_space_floor_bytes = free_space_floor_bytes
         self._step_hook = step_hook
@@ -270,7 +273,10 @@ class SqliteStorage:
         """
         self._require_usable()
         if self._identity.cluster_id and not self._identity.removed:
-            raise BatchRejected("only a removed member or one without a cluster may be given up")
+            raise BatchRejected(
+                "cannot mark the data directory for wiping: its member still belongs to "
+                f"cluster {self._identity.cluster_id}, and only a removed member may be wiped"
+            )
         self._closed = True
         try:
             self._witness.close()

@@ -419,5 +419,6 @@ async def test_a_move_to_a_router_only_member_is_refused(client: Client, leader:
     members = leader.member.table.members
     members[TWO] = replace(members[TWO], router_only=True)
     failure = await client.fails("Admin.Move", admin_pb2.MoveRequest(partition=3, to_member=2))
-    assert (failure.reason, failure.message) == (Reason.CONFLICT, "member m2 only routes")
+    assert failure.reason is Reason.CONFLICT
+    assert "member m2 only routes" in failure.message
     assert not leader.proposed

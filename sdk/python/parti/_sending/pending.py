@@ -208,7 +208,9 @@ class Pending:
         epochs = frame.epoch[:] or [0] * count
         payloads = frame.payload[:] or [b""] * count
         if len(epochs) != count or len(payloads) != count:
-            raise UnknownOutcome("arrays of different length", Reason.MALFORMED_FRAME)
+            raise UnknownOutcome(
+                "the sidecar sent results with arrays of different length", Reason.MALFORMED_FRAME
+            )
         failed = {error.position: error.detail for error in frame.errors[:]}
         again: list[tuple[Item, float]] = []
         for position, item_id in enumerate(ids):

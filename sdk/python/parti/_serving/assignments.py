@@ -337,7 +337,9 @@ class Assignments:
 def parse_headers(frame: app_pb2.Deliver) -> dict[int, dict[str, str] | None]:
     """Return a frame's headers by message position; None for headers that cannot be decoded."""
     if len(frame.headers_at) != len(frame.headers):
-        raise UnknownOutcome("headers of different length", Reason.MALFORMED_FRAME)
+        raise UnknownOutcome(
+            "the sidecar sent header arrays of different length", Reason.MALFORMED_FRAME
+        )
     return {
         position: _read_headers(data)
         for position, data in zip(frame.headers_at, frame.headers, strict=True)

@@ -222,7 +222,10 @@ def _method(given: object, own: type | None = None) -> Method:
         raise TypeError(f"a reminder runs a method of {own.__name__}, not of {owner.__name__}")
     method = kind_for(own or owner).methods[name]
     if method.shared:
-        raise TypeError(f"tells and reminders run turns, and {method.title} is shared")
+        raise TypeError(
+            f"{method.title} is shared, so a tell or reminder cannot run it: name a method "
+            "that is not shared"
+        )
     return method
 
 

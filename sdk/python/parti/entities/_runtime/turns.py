@@ -102,7 +102,10 @@ class Turns:
             instances.lock(entity)
         changed = kind.state.changed(kind.values_of(entity), state)
         if changed or (private and instances.discard_if_changed(cell)):
-            raise RuntimeError(f"{method.title} is shared and changed the state: only a turn can")
+            raise RuntimeError(
+                f"{method.title} is shared and changed the state: only a turn can, so make the "
+                "change in a method that is not shared"
+            )
         if len(vars(entity)) > len(kind.fields):
             _warn_of_assignments(method, instances.private_attributes(entity), private)
         return method.answer(result, packed=packed)
