@@ -59,7 +59,7 @@ def _check_progress(progress: Progress, last_index: int, *, leading: bool) -> No
         return
     assert progress.match_index <= last_index, "acknowledged more than there is"
     if progress.state is ProgressState.SNAPSHOT:
-        # Late acknowledgements and rejections may move it, but nothing is sent in this state.
+        # Late replies may move `next_index`, but no entries are sent while a snapshot is pending.
         assert progress.next_index <= max(progress.pending_snapshot, progress.match_index) + 1
     else:
         assert progress.pending_snapshot == 0

@@ -1,7 +1,7 @@
 """Read a YAML list of names or records without YAML 1.1's implicit types.
 
 Names and weights stay text, so `007` and `NO` are not read as 7 and false. Within `data`, only
-what JSON also writes as a number, boolean or null gets that type.
+JSON's numbers and YAML 1.2's booleans and nulls get those types.
 """
 
 from __future__ import annotations

@@ -213,7 +213,8 @@ class AdminService:
             reply = admin_pb2.TransferLeaderReply
             return await self._calls.carry(PREFIX + "TransferLeader", request, reply, context)
         if request.expected_config_index not in (0, table.config_index):
-            refuse(Reason.CONFLICT, "the table refuses: config changed")
+            text = "the Raft config changed since expected_config_index; read it and try again"
+            refuse(Reason.CONFLICT, text)
         to = known_member(request.to_member, table) if request.to_member else NO_MEMBER
         leader = await self._host.membership.transfer_leader(to)
         return admin_pb2.TransferLeaderReply(leader=leader)
@@ -253,7 +254,8 @@ class AdminService:
             text = f"not yet: {remaining(member)}"
             raise PartiError(Failure(Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN, text)) from None
         if left:
-            refuse(Reason.NO_LEADER, f"there is no leader, and no member can take over: {left}")
+            text = f"there is no leader, and no member can take over: {left}"
+            refuse(Reason.NO_LEADER, f"{text}; bring a majority of the voters back")
         return admin_pb2.PrepareToStopReply()
 
     async def force_new_quorum(

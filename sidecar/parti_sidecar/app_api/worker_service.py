@@ -31,7 +31,8 @@ NAME_CHARACTERS_MAX = 256
 
 _log = logging.getLogger(__name__)
 
-# Limits a worker's list of item sets, which every status carries. A longer list counts as unknown.
+# The largest encoded size of a worker's list of item sets, which every status carries. A larger
+# list counts as unknown.
 ITEM_SETS_BYTES_MAX = 64 << 10
 
 

@@ -25,7 +25,7 @@ class Connections(msgspec.Struct, frozen=True):
     def sharing(
         cls, files: int, client_streams_max: int, *, files_per_call: int = 1
     ) -> Connections:
-        """Return limits that fit into `files` file descriptors, capped by `client_streams_max`.
+        """Return limits that fit into `files` descriptors; `client_streams_max` caps clients.
 
         `files_per_call` is the number of descriptors that one remote gRPC connection uses.
         """

@@ -39,7 +39,7 @@ SNAPSHOT_READ_ATTEMPTS_MAX: Final = 3
 QUEUE_BATCHES_MAX: Final = 1024
 QUEUE_BYTES_MAX: Final = 64 << 20
 
-# One group commit: bounded so that the first batch of a group does not wait for the last.
+# One group commit: bounded so that the first batch of a group waits only briefly for the last.
 GROUP_BATCHES_MAX: Final = 256
 GROUP_BYTES_MAX: Final = 4 << 20
 

@@ -9,9 +9,9 @@ import pytest
 from tests.kube.clusters import Cluster
 from tests.kube.parti_images import Images
 from tests.kube.proxy import Reader, reader
+from tests.kube.scenarios.harness import Harness
 from tests.kube.scenarios.installation import Installation, installed
 from tests.kube.scenarios.table import Table, as_text
-from tests.kube.scenarios.world import World
 from tests.kube.scratch import contents, scratch_namespace
 
 _table = pytest.StashKey[Table]()
@@ -54,7 +54,7 @@ def installation(
 
 
 @pytest.fixture(scope="module")
-def world(
+def harness(
     request: pytest.FixtureRequest,
     tmp_path_factory: pytest.TempPathFactory,
     cluster: Cluster,
@@ -62,11 +62,11 @@ def world(
     images: Images,
     installation: Installation,
     table: Table,
-) -> Iterator[World]:
+) -> Iterator[Harness]:
     """The harness of this file's PartiCluster, which the file's first test applies."""
     failed = request.session.testsfailed
     with scratch_namespace(cluster.kubectl) as kubectl:
-        found = World(cluster, kubectl, api, images, table, tmp_path_factory.mktemp("notes"))
+        found = Harness(cluster, kubectl, api, images, table, tmp_path_factory.mktemp("notes"))
         yield found
         if request.session.testsfailed > failed:
             print(found.said(), contents(kubectl), installation.said(), sep="\n")  # noqa: T201

@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
+from tests.kube.scenarios.harness import Harness
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import NAME
-from tests.kube.scenarios.world import World
 
 STEPS_DEADLINE_S = 600.0
 
 
-def encrypted(world: World) -> tuple[str, str]:
+def encrypted(harness: Harness) -> tuple[str, str]:
     """Return the status and reason of the Encrypted condition."""
-    rows = {row["type"]: row for row in world.status().get("conditions", ())}
+    rows = {row["type"]: row for row in harness.status().get("conditions", ())}
     return rows["Encrypted"]["status"], rows["Encrypted"]["reason"]
 
 
-def mode(world: World) -> str:
+def mode(harness: Harness) -> str:
     """Return the TLS mode in the members' ConfigMap, or "" if there is none."""
-    found = world.child("api/v1", "configmaps", f"{NAME}-tls-mode")
+    found = harness.child("api/v1", "configmaps", f"{NAME}-tls-mode")
     return "" if found is None else str(found["data"]["mode"])
 
 
-def kill_operator(world: World, installation: Installation) -> None:
+def kill_operator(harness: Harness, installation: Installation) -> None:
     """Kill the leading operator and wait until another takes over."""
     holder = installation.holder()
-    world.kill_container(installation.pod(installation.leader()), "operator")
-    world.wait("another operator to lead", lambda: installation.holder() not in {"", holder})
+    harness.kill_container(installation.pod(installation.leader()), "operator")
+    harness.wait("another operator to lead", lambda: installation.holder() not in {"", holder})

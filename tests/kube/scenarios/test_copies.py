@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from tests.kube.proxy import Reader
+from tests.kube.scenarios.harness import Harness
 from tests.kube.scenarios.objects import NAME, SIDECAR
 from tests.kube.scenarios.table import Table
-from tests.kube.scenarios.world import World
 from tests.kube.scratch import contents, scratch_namespace
 from tests.kube.testbed.commands import TestbedError
 from tests.kube.testbed.kubectl import Kubectl
@@ -73,56 +73,56 @@ def sockets(folder: str, names: list[str]) -> list[str]:
     return [name for name in names if (Path(folder) / name).is_socket()]
 
 
-def degraded(world: World) -> Document:
-    rows = world.status().get("conditions", [])
+def degraded(harness: Harness) -> Document:
+    rows = harness.status().get("conditions", [])
     return next((row for row in rows if row["type"] == "Degraded"), {})
 
 
-def term(world: World) -> int:
-    stats = world.kubectl.exec(f"{NAME}-0", "parti", "stats", "-o", "json", container=SIDECAR)
+def term(harness: Harness) -> int:
+    stats = harness.kubectl.exec(f"{NAME}-0", "parti", "stats", "-o", "json", container=SIDECAR)
     return int(json.loads(stats)["term"])
 
 
-def log_of(world: World) -> str:
+def log_of(harness: Harness) -> str:
     """Return the log of the first sidecar, or the error while it has not started."""
     try:
-        return world.kubectl("logs", f"{NAME}-0", "-c", SIDECAR)
+        return harness.kubectl("logs", f"{NAME}-0", "-c", SIDECAR)
     except TestbedError as error:
         return str(error)
 
 
-def run_beside(world: World, copy: World) -> None:
+def run_beside(harness: Harness, copy: Harness) -> None:
     """Restore the namespace, and check that the copy reports itself while the original is calm."""
-    before = term(world), world.processes()
-    with world.scenario("a copied namespace runs beside it", graceful=True):
-        restore_volumes(world.kubectl, copy.kubectl)
-        for child in world.kubectl.items(CHILDREN, OWN):
+    before = term(harness), harness.processes()
+    with harness.scenario("a copied namespace runs beside it", graceful=True):
+        restore_volumes(harness.kubectl, copy.kubectl)
+        for child in harness.kubectl.items(CHILDREN, OWN):
             restore(copy.kubectl, child)
         ends_s = time.monotonic() + BESIDE_S
         time.sleep(STALE_S)
         copy.wait("the copy's log", lambda: "this pod is a copy" in log_of(copy))
-        restore(copy.kubectl, world.resource())
+        restore(copy.kubectl, harness.resource())
         copy.wait("the copy's status", lambda: degraded(copy).get("reason") == "RestoredCopy", 150)
         time.sleep(max(0, ends_s - time.monotonic()))
-    assert (term(world), world.processes()) == before
+    assert (term(harness), harness.processes()) == before
     assert (degraded(copy)["reason"], copy.status()["readyReplicas"]) == ("RestoredCopy", 0)
 
 
 @pytest.mark.slow_on_kube
 @pytest.mark.timeout(600)
 def test_a_copied_namespace_leaves_the_original_alone_and_can_replace_it(
-    world: World, api: Reader, table: Table, tmp_path: Path
+    harness: Harness, api: Reader, table: Table, tmp_path: Path
 ) -> None:
-    world.cluster.nodes()  # the volumes are copied as folders of the testbed
-    world.apply(storage={"labels": {EXCLUDE: "false"}})
-    world.wait_whole()
-    cluster_id = world.status()["clusterID"]
-    assert len(world.kubectl.items("pvc", f"--selector={EXCLUDE}=false")) == 3
-    with scratch_namespace(world.cluster.kubectl) as kubectl:
-        copy = World(world.cluster, kubectl, api, world.images, table, tmp_path)
+    harness.cluster.nodes()  # the volumes are copied as folders of the testbed
+    harness.apply(storage={"labels": {EXCLUDE: "false"}})
+    harness.wait_whole()
+    cluster_id = harness.status()["clusterID"]
+    assert len(harness.kubectl.items("pvc", f"--selector={EXCLUDE}=false")) == 3
+    with scratch_namespace(harness.cluster.kubectl) as kubectl:
+        copy = Harness(harness.cluster, kubectl, api, harness.images, table, tmp_path)
         try:
-            run_beside(world, copy)
-            world.kubectl("delete", "particluster", NAME, "--wait=false")
+            run_beside(harness, copy)
+            harness.kubectl("delete", "particluster", NAME, "--wait=false")
             step = f"parti.dev/force-new-quorum={copy.resource()['metadata']['uid']}"
             assert step in degraded(copy)["message"]
             kubectl("annotate", "particluster", NAME, step)

@@ -30,9 +30,9 @@ from parti_operator.pki.certificates import (
     issue,
 )
 from tests.kube.scenarios.encryption import STEPS_DEADLINE_S, encrypted, kill_operator, mode
+from tests.kube.scenarios.harness import Harness
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import NAME, SIDECAR, WORKER
-from tests.kube.scenarios.world import World
 from tests.kube.testbed import programs
 
 CA = "parti-operator-ca"
@@ -81,50 +81,50 @@ CLOSED = (
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _applied(world: World) -> None:
-    world.apply()
+def _applied(harness: Harness) -> None:
+    harness.apply()
 
 
 @pytest.mark.timeout(300)
-def test_members_are_encrypted_and_unauthenticated_clients_get_no_answer(world: World) -> None:
-    world.wait_whole()
-    world.wait("encryption", lambda: encrypted(world) == ("True", "Encrypted"))
-    assert mode(world) == "require"
-    address = world.pod(f"{NAME}-1")["status"]["podIP"]
+def test_members_are_encrypted_and_unauthenticated_clients_get_no_answer(harness: Harness) -> None:
+    harness.wait_whole()
+    harness.wait("encryption", lambda: encrypted(harness) == ("True", "Encrypted"))
+    assert mode(harness) == "require"
+    address = harness.pod(f"{NAME}-1")["status"]["podIP"]
     ports = ("5100", "5101", "5102", "5104")
     ask = ("python", "-c", PROBE_PORTS, address, *ports)
-    output = world.kubectl.exec(f"{NAME}-0", *ask, container=WORKER, deadline_s=90)
+    output = harness.kubectl.exec(f"{NAME}-0", *ask, container=WORKER, deadline_s=90)
     expected = [f"{port} {way} is silent" for port in ports for way in ("plain", "tls")]
     assert output.splitlines() == expected
-    answered = scan(world, f"http://{address}:5103", *OPEN, *CLOSED)
+    answered = scan(harness, f"http://{address}:5103", *OPEN, *CLOSED)
     assert answered == dict.fromkeys(OPEN, "200") | dict.fromkeys(CLOSED, "403")
     fetch = f"import urllib.request as u; print(u.urlopen('http://{address}:5103/metrics').read())"
-    metrics = world.kubectl.exec(f"{NAME}-0", "python", "-c", fetch, container=WORKER)
+    metrics = harness.kubectl.exec(f"{NAME}-0", "python", "-c", fetch, container=WORKER)
     assert "parti_tls_plain_connections 0.0" in metrics
 
 
 def test_the_operator_answers_probes_metrics_and_reviews_only(
-    world: World, installation: Installation
+    harness: Harness, installation: Installation
 ) -> None:
-    world.wait_whole()
+    harness.wait_whole()
     installation.wait_ready()
     address = installation.pod(installation.leader())["status"]["podIP"]
     calls = (*OPEN_AT_OPERATOR, *CLOSED, "POST /inject")
     unknown = dict.fromkeys(calls, "404")
-    answered = scan(world, f"http://{address}:8080", *calls)
+    answered = scan(harness, f"http://{address}:8080", *calls)
     assert answered == unknown | dict.fromkeys(OPEN_AT_OPERATOR, "200")
-    assert scan(world, f"https://{address}:8443", *calls) == unknown | {"POST /inject": "400"}
+    assert scan(harness, f"https://{address}:8443", *calls) == unknown | {"POST /inject": "400"}
 
 
-def scan(world: World, url: str, *calls: str) -> dict[str, str]:
+def scan(harness: Harness, url: str, *calls: str) -> dict[str, str]:
     """Return the HTTP status of each call, made from a container without a certificate."""
-    output = world.kubectl.exec(f"{NAME}-0", "python", "-c", SCAN, url, *calls, container=WORKER)
+    output = harness.kubectl.exec(f"{NAME}-0", "python", "-c", SCAN, url, *calls, container=WORKER)
     return dict(zip(calls, output.split(), strict=True))
 
 
 @pytest.mark.timeout(300)
-def test_users_get_access_by_their_kubernetes_permissions(world: World, tmp_path: Path) -> None:
-    kubectl = world.kubectl
+def test_users_get_access_by_their_kubernetes_permissions(harness: Harness, tmp_path: Path) -> None:
+    kubectl = harness.kubectl
     forward = {"apiGroups": [""], "resources": ["pods/portforward"], "verbs": ["create"]}
     secret = {"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"]}
     roles = {
@@ -148,7 +148,7 @@ def test_users_get_access_by_their_kubernetes_permissions(world: World, tmp_path
         account = f"--serviceaccount={kubectl.namespace}:{who}"
         for number, role in enumerate(given):
             kubectl("create", "rolebinding", f"{who}-{number}", f"--{role}", account)
-        return _parti(world, tmp_path / who, kubectl("create", "token", who).strip(), command)
+        return _parti(harness, tmp_path / who, kubectl("create", "token", who).strip(), command)
 
     read, change = ("members", NAME), ("cordon", NAME, f"{NAME}-1")
     assert f"{NAME}-1" in asks("editor", "clusterrole=edit", command=read).stdout
@@ -165,15 +165,15 @@ def test_users_get_access_by_their_kubernetes_permissions(world: World, tmp_path
 
 
 def _parti(
-    world: World, kubeconfig: Path, token: str, command: tuple[str, ...]
+    harness: Harness, kubeconfig: Path, token: str, command: tuple[str, ...]
 ) -> subprocess.CompletedProcess[str]:
     """Run `kubectl parti` as the user with this token."""
-    config = yaml.safe_load(world.kubectl.kubeconfig.read_text(encoding="utf-8"))
+    config = yaml.safe_load(harness.kubectl.kubeconfig.read_text(encoding="utf-8"))
     config["users"] = [{"name": each["name"], "user": {"token": token}} for each in config["users"]]
     kubeconfig.write_text(json.dumps(config), encoding="utf-8")
     paths = (Path(sys.executable).parent, programs.programs_folder(), os.environ["PATH"])
     return subprocess.run(
-        ["kubectl", "parti", *command, f"--namespace={world.kubectl.namespace}"],
+        ["kubectl", "parti", *command, f"--namespace={harness.kubectl.namespace}"],
         env={
             **os.environ,
             "KUBECONFIG": str(kubeconfig),
@@ -187,9 +187,9 @@ def _parti(
     )
 
 
-def file_of(world: World, name: str) -> bytes:
+def file_of(harness: Harness, name: str) -> bytes:
     """Return a file from the members' Secret."""
-    data = world.child("api/v1", "secrets", f"{NAME}-tls")
+    data = harness.child("api/v1", "secrets", f"{NAME}-tls")
     assert data is not None
     return base64.b64decode(data["data"][name])
 
@@ -197,100 +197,102 @@ def file_of(world: World, name: str) -> bytes:
 @pytest.mark.slow_on_kube
 @pytest.mark.timeout(900)
 def test_a_renewal_missed_while_the_operator_was_down_is_caught_up(
-    world: World, installation: Installation
+    harness: Harness, installation: Installation
 ) -> None:
     """The nodes share this machine's clock, so the certificate is backdated instead."""
-    world.wait_whole()
-    processes = world.processes()
-    with world.scenario("no operator, renewal a day overdue, then made up", graceful=True):
+    harness.wait_whole()
+    processes = harness.processes()
+    with harness.scenario("no operator, renewal a day overdue, then made up", graceful=True):
         installation.kubectl("delete", "deployment", "parti-operator", "--cascade=foreground")
         try:
-            overdue = age_certificate(world, installation, CERTIFICATE_DAYS - RENEW_DAYS + 1)
-            world.wait("members to have it", lambda: have_read(world, "tls.crt"), STEPS_DEADLINE_S)
-            assert file_of(world, "tls.crt") == overdue
+            overdue = age_certificate(harness, installation, CERTIFICATE_DAYS - RENEW_DAYS + 1)
+            harness.wait(
+                "members to have it", lambda: have_read(harness, "tls.crt"), STEPS_DEADLINE_S
+            )
+            assert file_of(harness, "tls.crt") == overdue
         finally:
             installation.install()
-        world.wait("the renewal", lambda: ends(file_of(world, "tls.crt")) > ends(overdue))
-        world.wait("members to have it", lambda: have_read(world, "tls.crt"), STEPS_DEADLINE_S)
-    assert world.processes() == processes
+        harness.wait("the renewal", lambda: ends(file_of(harness, "tls.crt")) > ends(overdue))
+        harness.wait("members to have it", lambda: have_read(harness, "tls.crt"), STEPS_DEADLINE_S)
+    assert harness.processes() == processes
 
 
-def age_certificate(world: World, installation: Installation, days: int) -> bytes:
+def age_certificate(harness: Harness, installation: Installation, days: int) -> bytes:
     """Replace the members' certificate with one issued `days` ago, and return it."""
     data = json.loads(installation.kubectl("get", "secret", CA, "--output=json"))["data"]
     ca = KeyPair(base64.b64decode(data["tls.crt"]), base64.b64decode(data["tls.key"]))
-    host = names.peers_host(NAME, world.kubectl.namespace)
+    host = names.peers_host(NAME, harness.kubectl.namespace)
     then = datetime.now(UTC) - timedelta(days=days)
     made = issue(ca, then, dns=[host], uris=[f"parti://{host}/member"])
     patch = {"data": as_data({"tls.crt": made.certificate, "tls.key": made.key})}
-    world.kubectl("patch", "secret", f"{NAME}-tls", f"--patch={json.dumps(patch)}")
+    harness.kubectl("patch", "secret", f"{NAME}-tls", f"--patch={json.dumps(patch)}")
     return made.certificate
 
 
-def ask_for_another_ca(world: World, installation: Installation) -> None:
+def ask_for_another_ca(harness: Harness, installation: Installation) -> None:
     """Request a CA rotation and wait until both CAs are trusted.
 
     The operator is killed because a new leader checks at once, instead of within ten minutes.
     """
     installation.kubectl("annotate", "secret", CA, f"{names.RENEW_CA_ANNOTATION}=true")
-    kill_operator(world, installation)
-    world.wait("both to be trusted", lambda: len(authorities_of(file_of(world, "ca.crt"))) == 2)
+    kill_operator(harness, installation)
+    harness.wait("both to be trusted", lambda: len(authorities_of(file_of(harness, "ca.crt"))) == 2)
 
 
-def wait_one_ca(world: World) -> None:
-    world.wait(
+def wait_one_ca(harness: Harness) -> None:
+    harness.wait(
         "the former CA to go",
-        lambda: len(authorities_of(file_of(world, "ca.crt"))) == 1,
+        lambda: len(authorities_of(file_of(harness, "ca.crt"))) == 1,
         STEPS_DEADLINE_S,
     )
 
 
 @pytest.mark.slow_on_kube
 @pytest.mark.timeout(900)
-def test_a_ca_rotation_replaces_no_pod(world: World, installation: Installation) -> None:
-    first, processes = file_of(world, "ca.crt"), world.processes()
-    with world.scenario("another CA, the leading operator killed in each step", graceful=True):
-        ask_for_another_ca(world, installation)
-        kill_operator(world, installation)
-        world.wait(
+def test_a_ca_rotation_replaces_no_pod(harness: Harness, installation: Installation) -> None:
+    first, processes = file_of(harness, "ca.crt"), harness.processes()
+    with harness.scenario("another CA, the leading operator killed in each step", graceful=True):
+        ask_for_another_ca(harness, installation)
+        kill_operator(harness, installation)
+        harness.wait(
             "the new one to sign",
-            lambda: not is_signed_by(file_of(world, "tls.crt"), first),
+            lambda: not is_signed_by(file_of(harness, "tls.crt"), first),
             STEPS_DEADLINE_S,
         )
-        kill_operator(world, installation)
-        wait_one_ca(world)
-    assert file_of(world, "ca.crt") != first
-    assert world.processes() == processes
+        kill_operator(harness, installation)
+        wait_one_ca(harness)
+    assert file_of(harness, "ca.crt") != first
+    assert harness.processes() == processes
 
 
 @pytest.mark.slow_on_kube
 @pytest.mark.timeout(900)
 def test_a_ca_rotation_waits_for_a_node_that_is_cut_off(
-    world: World, installation: Installation
+    harness: Harness, installation: Installation
 ) -> None:
     """Messages in transit to that node may fail, as in any network cut."""
     installation.install()  # often-killed containers restart with a long backoff
-    first = file_of(world, "ca.crt")
-    with_members = {pod["spec"]["nodeName"] for pod in world.pods()}
+    first = file_of(harness, "ca.crt")
+    with_members = {pod["spec"]["nodeName"] for pod in harness.pods()}
     with_operators = {pod["spec"]["nodeName"] for pod in installation.pods()}
-    node = world.cluster.nodes().node(min(with_members - with_operators))
-    with world.scenario("another CA, a node cut off meanwhile", graceful=False):
+    node = harness.cluster.nodes().node(min(with_members - with_operators))
+    with harness.scenario("another CA, a node cut off meanwhile", graceful=False):
         node.cut()
         try:
-            ask_for_another_ca(world, installation)
-            world.wait(
-                "the others to trust both", lambda: have_read(world, "ca.crt", but=node.name)
+            ask_for_another_ca(harness, installation)
+            harness.wait(
+                "the others to trust both", lambda: have_read(harness, "ca.crt", but=node.name)
             )
-            assert is_signed_by(file_of(world, "tls.crt"), first)
+            assert is_signed_by(file_of(harness, "tls.crt"), first)
         finally:
             node.heal()
-        wait_one_ca(world)
-    assert not is_signed_by(file_of(world, "tls.crt"), first)
+        wait_one_ca(harness)
+    assert not is_signed_by(file_of(harness, "tls.crt"), first)
 
 
-def have_read(world: World, file: str, *, but: str = "") -> bool:
+def have_read(harness: Harness, file: str, *, but: str = "") -> bool:
     """Return whether all members, except those on node `but`, have loaded this Secret file."""
-    digest = sha256(file_of(world, file)).hexdigest()
-    pods = [pod["metadata"]["name"] for pod in world.pods() if pod["spec"]["nodeName"] != but]
+    digest = sha256(file_of(harness, file)).hexdigest()
+    pods = [pod["metadata"]["name"] for pod in harness.pods() if pod["spec"]["nodeName"] != but]
     ask = ("parti", "stats", "--output=json")
-    return all(digest in world.kubectl.exec(pod, *ask, container=SIDECAR) for pod in pods)
+    return all(digest in harness.kubectl.exec(pod, *ask, container=SIDECAR) for pod in pods)

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
+from tests.kube.scenarios.harness import Harness
 from tests.kube.scenarios.objects import NAME, SIDECAR, WORKER
-from tests.kube.scenarios.world import World
 from tests.kube.testbed.layout import REPOSITORY
 
 # A client of the Service that follows the manual: a short connect timeout, then a retry. It runs
@@ -32,31 +32,31 @@ print(*said)
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _applied(world: World) -> None:
-    world.apply()
+def _applied(harness: Harness) -> None:
+    harness.apply()
 
 
 @pytest.fixture(autouse=True)
-def _whole(world: World, _applied: None) -> None:
+def _whole(harness: Harness, _applied: None) -> None:
     """Wait until the cluster has recovered from the previous test."""
-    world.wait_whole()
+    harness.wait_whole()
 
 
 @pytest.mark.parametrize("container", [SIDECAR, WORKER])
-def test_a_killed_container_comes_back(world: World, container: str) -> None:
-    pod = world.pod(f"{NAME}-1")
-    restarts = world.restarts(f"{NAME}-1", container)
-    with world.scenario(f"kill -9 of the {container} container", graceful=False):
-        world.kill_container(pod, container)
-        world.wait("its restart", lambda: world.restarts(f"{NAME}-1", container) > restarts)
+def test_a_killed_container_comes_back(harness: Harness, container: str) -> None:
+    pod = harness.pod(f"{NAME}-1")
+    restarts = harness.restarts(f"{NAME}-1", container)
+    with harness.scenario(f"kill -9 of the {container} container", graceful=False):
+        harness.kill_container(pod, container)
+        harness.wait("its restart", lambda: harness.restarts(f"{NAME}-1", container) > restarts)
 
 
-def test_the_successor_of_a_force_deleted_pod_waits_for_its_exit(world: World) -> None:
+def test_the_successor_of_a_force_deleted_pod_waits_for_its_exit(harness: Harness) -> None:
     name = f"{NAME}-2"
-    with world.scenario("delete a pod by force", graceful=False):
-        before = world.uid(name)
-        world.kubectl("delete", "pod", name, "--force", "--grace-period=0")
-        world.wait_replaced(name, before)
+    with harness.scenario("delete a pod by force", graceful=False):
+        before = harness.uid(name)
+        harness.kubectl("delete", "pod", name, "--force", "--grace-period=0")
+        harness.wait_replaced(name, before)
 
 
 def advised_connect_timeout_s() -> str:
@@ -66,45 +66,45 @@ def advised_connect_timeout_s() -> str:
     return advice[1]
 
 
-def test_partitions_leave_a_node_without_power_and_it_rejoins(world: World) -> None:
-    node = world.cluster.nodes().node(world.node_of(world.leader()))
-    other = next(pod for pod in world.pods() if pod["spec"]["nodeName"] != node.name)
-    service = world.child("api/v1", "services", NAME)["spec"]["clusterIP"]
+def test_partitions_leave_a_node_without_power_and_it_rejoins(harness: Harness) -> None:
+    node = harness.cluster.nodes().node(harness.node_of(harness.leader()))
+    other = next(pod for pod in harness.pods() if pod["spec"]["nodeName"] != node.name)
+    service = harness.child("api/v1", "services", NAME)["spec"]["clusterIP"]
     ask = ("python", "-c", CLIENT, service, advised_connect_timeout_s())
-    with world.scenario("power off of the leader's node", graceful=False):
+    with harness.scenario("power off of the leader's node", graceful=False):
         node.kill()
         try:
-            output = world.kubectl.exec(other["metadata"]["name"], *ask, container=WORKER)
+            output = harness.kubectl.exec(other["metadata"]["name"], *ask, container=WORKER)
             assert set(output.split()) == {"200", "retry"}, "it meets the dead pod, and none fails"
             assert output.split()[-1] == "200"
-            world.wait_owned_without(node.name)
+            harness.wait_owned_without(node.name)
         finally:
             node.start()
-        world.wait("the node", node.ready)
+        harness.wait("the node", node.ready)
 
 
-def test_the_pods_of_a_thawed_node_do_not_serve_what_others_own(world: World) -> None:
-    node = world.cluster.nodes().node(world.node_of(world.leader()))
+def test_the_pods_of_a_thawed_node_do_not_serve_what_others_own(harness: Harness) -> None:
+    node = harness.cluster.nodes().node(harness.node_of(harness.leader()))
     title = "leader's node frozen until others own all, thawed"
-    with world.scenario(title, graceful=False), world.frozen(node):
-        world.wait_owned_without(node.name)
+    with harness.scenario(title, graceful=False), harness.frozen(node):
+        harness.wait_owned_without(node.name)
 
 
-def test_a_node_that_is_cut_off_stops_serving_and_comes_back(world: World) -> None:
-    node = world.cluster.nodes().node(world.node_of(world.leader()))
-    with world.scenario("leader's node cut off until others own all, healed", graceful=False):
+def test_a_node_that_is_cut_off_stops_serving_and_comes_back(harness: Harness) -> None:
+    node = harness.cluster.nodes().node(harness.node_of(harness.leader()))
+    with harness.scenario("leader's node cut off until others own all, healed", graceful=False):
         node.cut()
         try:
-            world.wait_owned_without(node.name)
+            harness.wait_owned_without(node.name)
         finally:
             node.heal()
 
 
-def test_everything_comes_back_after_a_power_cut(world: World) -> None:
-    testbed = world.cluster.nodes()
-    before = world.processes()
-    with world.scenario("power cut of the whole cluster", graceful=False):
+def test_everything_comes_back_after_a_power_cut(harness: Harness) -> None:
+    testbed = harness.cluster.nodes()
+    before = harness.processes()
+    with harness.scenario("power cut of the whole cluster", graceful=False):
         testbed.power_cut()
         testbed.up()
         # The API server shows the old state until the kubelets report.
-        world.wait("all containers to restart", lambda: not before & world.processes())
+        harness.wait("all containers to restart", lambda: not before & harness.processes())

@@ -14,8 +14,8 @@ from tests.kube.clusters import Cluster
 from tests.kube.parti_images import Images
 from tests.kube.proxy import Reader
 from tests.kube.scenarios.console import Pasted, commands, difference, section
+from tests.kube.scenarios.harness import lacks
 from tests.kube.scenarios.installation import Installation
-from tests.kube.scenarios.world import lacks
 from tests.kube.testbed import layout, programs
 from tests.kube.testbed.commands import wait_for
 from tests.kube.testbed.kubectl import Kubectl

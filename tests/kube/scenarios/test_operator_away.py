@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from tests.kube.scenarios.encryption import mode
+from tests.kube.scenarios.harness import Harness, is_ending
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import NAME
-from tests.kube.scenarios.world import World, is_ending
 
 REPAIRED_S = 5.0
 _OPERATOR = "operator"
@@ -31,84 +31,84 @@ CHILDREN: dict[str, Any] = {
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _applied(world: World) -> None:
-    world.apply()
+def _applied(harness: Harness) -> None:
+    harness.apply()
 
 
 @pytest.fixture(autouse=True)
-def _whole(world: World, _applied: None) -> None:
+def _whole(harness: Harness, _applied: None) -> None:
     """Wait until the cluster has recovered from the previous test."""
-    world.wait_whole()
+    harness.wait_whole()
 
 
 def test_another_operator_continues_a_scale_down_when_the_leader_dies(
-    world: World, installation: Installation
+    harness: Harness, installation: Installation
 ) -> None:
-    world.scale(4)
-    world.wait_whole()
+    harness.scale(4)
+    harness.wait_whole()
     holder, leader = installation.holder(), installation.leader()
-    with world.scenario("scale 4 to 3, the leading operator killed meanwhile", graceful=True):
-        world.scale(3)
-        world.wait("the scale-down", lambda: world.status().get("scaling"))
-        world.kill_container(installation.pod(leader), _OPERATOR)
+    with harness.scenario("scale 4 to 3, the leading operator killed meanwhile", graceful=True):
+        harness.scale(3)
+        harness.wait("the scale-down", lambda: harness.status().get("scaling"))
+        harness.kill_container(installation.pod(leader), _OPERATOR)
         # Either the standby or the restarted container may win.
-        world.wait("another one to lead", lambda: installation.holder() not in {"", holder})
+        harness.wait("another one to lead", lambda: installation.holder() not in {"", holder})
     installation.wait_ready()
 
 
 def test_a_roll_continues_after_all_operators_died(
-    world: World, installation: Installation
+    harness: Harness, installation: Installation
 ) -> None:
-    with world.scenario("change of image, both operators killed meanwhile", graceful=True):
-        world.apply(image=world.images.app_next)
-        world.wait("the roll", lambda: world.status().get("roll"))
-        world.wait("a pod that ends", lambda: any(map(is_ending, world.pods())))
+    with harness.scenario("change of image, both operators killed meanwhile", graceful=True):
+        harness.apply(image=harness.images.app_next)
+        harness.wait("the roll", lambda: harness.status().get("roll"))
+        harness.wait("a pod that ends", lambda: any(map(is_ending, harness.pods())))
         for pod in installation.pods():
-            world.kill_container(pod, _OPERATOR)
-    assert {pod["spec"]["containers"][0]["image"] for pod in world.pods()} == {
-        world.images.app_next
+            harness.kill_container(pod, _OPERATOR)
+    assert {pod["spec"]["containers"][0]["image"] for pod in harness.pods()} == {
+        harness.images.app_next
     }
     installation.wait_ready()
 
 
-def test_children_that_are_deleted_come_back_at_once(world: World) -> None:
+def test_children_that_are_deleted_come_back_at_once(harness: Harness) -> None:
     def uids() -> set[str]:
-        return {child["metadata"]["uid"] for child in children(world)}
+        return {child["metadata"]["uid"] for child in children(harness)}
 
     before = uids()
     names = [name for name in CHILDREN if not name.startswith("statefulset")]
-    with world.scenario("children deleted", graceful=True):
-        world.kubectl("delete", *names, "--wait=false")
+    with harness.scenario("children deleted", graceful=True):
+        harness.kubectl("delete", *names, "--wait=false")
         # kubectl 1.34 watches by name: if the operator is faster, it would wait for the replacement
         # to be deleted.
-        world.kubectl("delete", "statefulset", NAME, "--cascade=orphan", "--wait=false")
-        world.wait("the children to go", lambda: not uids() & before)
-        world.wait("all children again", lambda: len(uids()) == len(CHILDREN), REPAIRED_S)
-        assert mode(world) == "require"
+        harness.kubectl("delete", "statefulset", NAME, "--cascade=orphan", "--wait=false")
+        harness.wait("the children to go", lambda: not uids() & before)
+        harness.wait("all children again", lambda: len(uids()) == len(CHILDREN), REPAIRED_S)
+        assert mode(harness) == "require"
 
 
-def test_children_that_are_edited_are_repaired_at_once(world: World) -> None:
+def test_children_that_are_edited_are_repaired_at_once(harness: Harness) -> None:
     def asked() -> list[Any]:
-        return [child.get("spec") or child["data"] for child in children(world)]
+        return [child.get("spec") or child["data"] for child in children(harness)]
 
     before = asked()
-    with world.scenario("children edited", graceful=True):
+    with harness.scenario("children edited", graceful=True):
         for name, edit in CHILDREN.items():
-            world.kubectl("patch", name, "--type=merge", f"--patch={json.dumps(edit)}")
-        world.wait("all children as before", lambda: asked() == before, REPAIRED_S)
+            harness.kubectl("patch", name, "--type=merge", f"--patch={json.dumps(edit)}")
+        harness.wait("all children as before", lambda: asked() == before, REPAIRED_S)
 
 
-def children(world: World) -> list[dict[str, Any]]:
+def children(harness: Harness) -> list[dict[str, Any]]:
     """Return the child objects that exist."""
     names = (name.split("/") for name in CHILDREN)
-    found = (world.child(*PLACES[kind], name) for kind, name in names)
+    found = (harness.child(*PLACES[kind], name) for kind, name in names)
     return [child for child in found if child is not None]
 
 
-def test_a_recreated_cluster_resumes_from_its_disks(world: World) -> None:
-    before = world.status()["clusterID"]
-    with world.scenario("PartiCluster deleted and made again", graceful=False):
-        world.kubectl("delete", "particluster", NAME)
-        world.wait("all pods to go", lambda: not world.pods())
-        world.apply()
-    assert world.status()["clusterID"] == before
+def test_a_recreated_cluster_resumes_from_its_disks(harness: Harness) -> None:
+    before = harness.status()["clusterID"]
+    with harness.scenario("PartiCluster deleted and made again", graceful=False):
+        harness.kubectl("delete", "particluster", NAME)
+        harness.wait("all pods to go", lambda: not harness.pods())
+        harness.apply()
+    assert harness.status()["clusterID"] == before

@@ -8,19 +8,19 @@ from __future__ import annotations
 
 import time
 
+from tests.kube.scenarios.harness import Harness
 from tests.kube.scenarios.installation import Installation
-from tests.kube.scenarios.world import World
 
 API_AWAY_S = 30.0
 
 
 def test_messages_flow_while_the_apiserver_is_away(
-    world: World, installation: Installation
+    harness: Harness, installation: Installation
 ) -> None:
-    world.apply()
-    world.wait_whole()
-    testbed = world.cluster.nodes()
-    with world.scenario("apiserver stopped for 30 s", graceful=True):
+    harness.apply()
+    harness.wait_whole()
+    testbed = harness.cluster.nodes()
+    with harness.scenario("apiserver stopped for 30 s", graceful=True):
         testbed.stop_apiserver()
         try:
             time.sleep(API_AWAY_S)

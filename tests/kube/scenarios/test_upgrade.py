@@ -19,10 +19,10 @@ from tests.kube.clusters import Cluster
 from tests.kube.parti_images import Images
 from tests.kube.proxy import Reader
 from tests.kube.scenarios.encryption import STEPS_DEADLINE_S, encrypted, kill_operator, mode
+from tests.kube.scenarios.harness import Document, Harness, is_ending
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import SIDECAR
 from tests.kube.scenarios.table import Table
-from tests.kube.scenarios.world import Document, World, is_ending
 from tests.kube.scratch import contents, scratch_namespace
 from tests.kube.testbed import layout, programs
 from tests.kube.testbed.api import condition
@@ -44,8 +44,8 @@ class Fleet:
     kubeconfig: Path
     operator: Installation
     former: str  # the released sidecar's image
-    pinned: World
-    free: World
+    pinned: Harness
+    free: Harness
 
     def helm(self, *arguments: str | Path) -> str:
         """Run Helm, and wait for the operator."""
@@ -76,32 +76,32 @@ def fleet(
         for name in ("pinned", "free"):
             kubectl = stack.enter_context(scratch_namespace(cluster.kubectl))
             notes = tmp_path_factory.mktemp(name)
-            worlds.append(World(cluster, kubectl, api, images, table, notes))
+            worlds.append(Harness(cluster, kubectl, api, images, table, notes))
         found = Fleet(cluster.kubeconfig, operator, former, *worlds)
         chart = source / "charts" / "parti"
         found.helm("install", "parti", chart, "--create-namespace", "--set=watch.all=true")
         try:
             found.pinned.apply(sidecar={"image": former})
             found.free.apply()
-            for world in worlds:
-                world.wait_whole(HELM_DEADLINE_S)
+            for harness in worlds:
+                harness.wait_whole(HELM_DEADLINE_S)
             yield found
         finally:
-            for world in worlds:
-                print(world.said(), contents(world.kubectl), sep="\n")  # noqa: T201
+            for harness in worlds:
+                print(harness.said(), contents(harness.kubectl), sep="\n")  # noqa: T201
             operator.uninstall()
     if was_there:
         operator.install()
 
 
-def images_of(world: World) -> set[str]:
+def images_of(harness: Harness) -> set[str]:
     """Return the sidecar images of the cluster's pods."""
-    specs = (pod["spec"]["initContainers"] for pod in world.pods())
+    specs = (pod["spec"]["initContainers"] for pod in harness.pods())
     return {each["image"] for spec in specs for each in spec if each["name"] == SIDECAR}
 
 
-def uids(world: World) -> set[str]:
-    return {pod["metadata"]["uid"] for pod in world.pods()}
+def uids(harness: Harness) -> set[str]:
+    return {pod["metadata"]["uid"] for pod in harness.pods()}
 
 
 def bring_to(fleet: Fleet, sidecar: str) -> None:
@@ -145,13 +145,13 @@ def test_a_sidecar_that_restarts_at_any_moment_of_a_roll_reads_its_own_settings(
     recover.
     """
     bring_to(fleet, images.sidecar)
-    world = fleet.pinned
-    before = uids(world)
-    with world.scenario("settings changed, a sidecar restarted at each step", graceful=False):
-        world.apply(sidecar={"image": fleet.former}, timeouts={"drain": "25s"})
-        roll_with_restarts(world, lambda: not before & uids(world))
-    assert images_of(world) == {fleet.former}
-    config_maps = {one["metadata"]["name"] for one in world.kubectl.items("configmaps")}
+    harness = fleet.pinned
+    before = uids(harness)
+    with harness.scenario("settings changed, a sidecar restarted at each step", graceful=False):
+        harness.apply(sidecar={"image": fleet.former}, timeouts={"drain": "25s"})
+        roll_with_restarts(harness, lambda: not before & uids(harness))
+    assert images_of(harness) == {fleet.former}
+    config_maps = {one["metadata"]["name"] for one in harness.kubectl.items("configmaps")}
     assert names.config_map("orders") in config_maps
 
 
@@ -160,23 +160,23 @@ def test_a_released_cluster_goes_to_tls_and_back_before_the_rollback(
     fleet: Fleet, images: Images
 ) -> None:
     bring_to(fleet, images.sidecar)
-    world = fleet.free
+    harness = fleet.free
 
     def reach(step: str) -> None:
-        world.wait(f"mode {step}", lambda: mode(world) == step, STEPS_DEADLINE_S)
-        kill_operator(world, fleet.operator)
+        harness.wait(f"mode {step}", lambda: mode(harness) == step, STEPS_DEADLINE_S)
+        kill_operator(harness, fleet.operator)
 
-    with world.scenario("made by 0.1: to TLS, operator killed in each step", graceful=True):
+    with harness.scenario("made by 0.1: to TLS, operator killed in each step", graceful=True):
         reach("accept")
-        world.apply(tls={"enabled": True})
+        harness.apply(tls={"enabled": True})
         reach("prefer")
         reach("require")
-        world.wait("the end", lambda: encrypted(world)[0] == "True", STEPS_DEADLINE_S)
-    with world.scenario("back to plain, operator killed in each step", graceful=True):
-        world.apply(tls={"enabled": False})
+        harness.wait("the end", lambda: encrypted(harness)[0] == "True", STEPS_DEADLINE_S)
+    with harness.scenario("back to plain, operator killed in each step", graceful=True):
+        harness.apply(tls={"enabled": False})
         reach("prefer")
         reach("accept")
-        world.wait("the end", lambda: encrypted(world)[1] == "Disabled", STEPS_DEADLINE_S)
+        harness.wait("the end", lambda: encrypted(harness)[1] == "Disabled", STEPS_DEADLINE_S)
 
 
 def test_a_rollback_brings_the_former_sidecars_back(fleet: Fleet, images: Images) -> None:
@@ -196,37 +196,37 @@ def test_no_message_fails_in_an_upgrade_with_a_sidecar_restarted_at_each_step(
     fleet: Fleet, images: Images
 ) -> None:
     bring_to(fleet, fleet.former)
-    world, pinned = fleet.free, uids(fleet.pinned)
-    with world.scenario("helm upgrade, a sidecar restarted at each step", graceful=True):
+    harness, pinned = fleet.free, uids(fleet.pinned)
+    with harness.scenario("helm upgrade, a sidecar restarted at each step", graceful=True):
         fleet.helm("upgrade", "parti", CHART, "--reuse-values")
-        roll_with_restarts(world, lambda: images_of(world) == {images.sidecar})
-    with world.scenario("helm rollback after it", graceful=True):
+        roll_with_restarts(harness, lambda: images_of(harness) == {images.sidecar})
+    with harness.scenario("helm rollback after it", graceful=True):
         fleet.helm("rollback", "parti")
-        world.wait("former ones", lambda: images_of(world) == {fleet.former}, ROLLED_DEADLINE_S)
+        harness.wait("former ones", lambda: images_of(harness) == {fleet.former}, ROLLED_DEADLINE_S)
     assert uids(fleet.pinned) == pinned
 
 
-def roll_with_restarts(world: World, is_rolled: Callable[[], bool]) -> None:
+def roll_with_restarts(harness: Harness, is_rolled: Callable[[], bool]) -> None:
     """Wait for a rollout, restarting another pod's sidecar at each new step."""
     steps = set[tuple[str, str]]()
 
     def is_over() -> bool:
-        roll = world.status().get("roll") or {}
+        roll = harness.status().get("roll") or {}
         step = (str(roll.get("phase")), str(roll.get("pod")))
-        others = [pod for pod in world.pods() if pod["metadata"]["name"] != roll.get("pod")]
+        others = [pod for pod in harness.pods() if pod["metadata"]["name"] != roll.get("pod")]
         well = all(condition(pod, "Ready") == "True" and not is_ending(pod) for pod in others)
         if "pod" in roll and step not in steps and well:
             steps.add(step)
-            restart_a_sidecar(world, others)
+            restart_a_sidecar(harness, others)
         return not roll and is_rolled()
 
-    world.wait("the roll", is_over, ROLLED_DEADLINE_S)
+    harness.wait("the roll", is_over, ROLLED_DEADLINE_S)
     assert len(steps) >= 2, steps
 
 
-def restart_a_sidecar(world: World, pods: list[Document]) -> None:
+def restart_a_sidecar(harness: Harness, pods: list[Document]) -> None:
     """Restart the least-restarted sidecar: the kubelet backs off from the second restart on."""
     pod = min(pods, key=lambda each: each["status"]["initContainerStatuses"][0]["restartCount"])
-    world.kill_container(pod, SIDECAR, "SIGTERM")
+    harness.kill_container(pod, SIDECAR, "SIGTERM")
     ended = pod["status"]["initContainerStatuses"][0]["containerID"]
-    world.wait("its restart", lambda: ended not in world.processes(), HELM_DEADLINE_S)
+    harness.wait("its restart", lambda: ended not in harness.processes(), HELM_DEADLINE_S)

@@ -31,7 +31,8 @@ async def guarded_call() -> AsyncIterator[None]:
         if is_cancelled():
             raise
         raise ConnectionError(
-            "the call was cancelled by the client library or the application"
+            "the call was cancelled by the broker's client library or the application; "
+            "the feed retries it"
         ) from error
 
 

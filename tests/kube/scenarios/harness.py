@@ -35,7 +35,7 @@ PODS_SELECTOR = f"parti.dev/cluster={NAME}"
 Document = dict[str, Any]
 
 
-class World:
+class Harness:
     """A PartiCluster in a namespace of its own."""
 
     def __init__(
