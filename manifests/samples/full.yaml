@@ -53,6 +53,8 @@ spec:
   storage:
     size: 2Gi
     className: fast
+    labels: {velero.io/exclude-from-backup: "true"}
+    annotations: {example.com/owner: orders}
     ephemeral: false
     retention:
       whenDeleted: Delete
