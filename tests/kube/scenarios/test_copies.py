@@ -80,7 +80,7 @@ def degraded(harness: Harness) -> Document:
 
 def term(harness: Harness) -> int:
     stats = harness.kubectl.exec(f"{NAME}-0", "parti", "stats", "-o", "json", container=SIDECAR)
-    return int(json.loads(stats)["term"])
+    return int(json.loads(stats)["member"]["term"])
 
 
 def log_of(harness: Harness) -> str:
