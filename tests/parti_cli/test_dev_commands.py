@@ -245,6 +245,7 @@ def test_a_folder_of_the_project_named_members_is_kept(project: Path) -> None:
     assert list(own.parent.iterdir()) == [own]
 
 
+@pytest.mark.external  # runs openssl
 def test_only_the_certificate_of_a_local_cluster_is_replaced(tmp_path: Path) -> None:
     for _ in range(2):
         make_certificate(tmp_path)

@@ -79,6 +79,7 @@ def test_kubectl_parti_uses_the_admin_certificate(
     assert "orders-admin" in asked
 
 
+@pytest.mark.external  # runs openssl
 def test_the_local_cluster_certificate_is_valid_and_private(tmp_path: Path) -> None:
     make_certificate(tmp_path / "tls")
     assert load_credentials(tmp_path / "tls").cluster == "dev.parti.internal"

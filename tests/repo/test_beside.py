@@ -44,7 +44,7 @@ def test_both_run_to_their_ends_and_both_must_succeed(
 
 
 def test_only_the_background_has_the_lowest_priority() -> None:
-    script = _shell(f"sleep 0.3; nice; ps -o sid= -p $$; cat {AUTOGROUP} || true")
+    script = _shell(f"sleep 0.3; nice; cut -d\\  -f6 /proc/$$/stat; cat {AUTOGROUP} || true")
     done = subprocess.run(
         _beside(script, script), capture_output=True, text=True, timeout=DEADLINE_S, check=True
     )
