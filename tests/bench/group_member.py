@@ -15,6 +15,7 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import uvloop
@@ -108,11 +109,12 @@ class GroupHost:
         self.me = me
         self.addresses: dict[MemberId, str] = {}
         self.engine: Engine | None = None
-        self.heart: ReplicaAdapter | None = None
+        self.adapter: ReplicaAdapter | None = None
         self.member = None
         self.router = None
         self.credentials = None  # no TLS
         self.newest_level = 1
+        self.membership = SimpleNamespace(cluster_id=CLUSTER, incarnation=0)
 
     def check_handshake(self, handshake: PeerHandshake) -> Failure | None:
         return None
@@ -130,13 +132,13 @@ class GroupHost:
         pass
 
     def peer_frame(self, sender: MemberId, raft: Sequence[bytes], session: Sequence[bytes]) -> None:
-        if self.heart is not None and self.engine is not None:
-            self.heart.receive(sender, raft, session, lease_clock_ms())
+        if self.adapter is not None and self.engine is not None:
+            self.adapter.receive(sender, raft, session, lease_clock_ms())
             self.engine.touch()
 
     def peer_unreachable(self, member: MemberId) -> None:
-        if self.heart is not None:
-            self.heart.replica.report_unreachable(member)
+        if self.adapter is not None:
+            self.adapter.replica.report_unreachable(member)
 
     def address_of(self, member: MemberId) -> str:
         return self.addresses[member]
@@ -173,11 +175,11 @@ def begin(host: GroupHost, data_dir: Path, address: str) -> Engine:
         RestoredState(state, start, start.index, start.term),
         random.Random(host.me).randint,
     )
-    host.heart = ReplicaAdapter(replica)
+    host.adapter = ReplicaAdapter(replica)
     router: Any = None  # frames only: nothing is forwarded in this group
     links = PeerLinks(host, router, LocalPeer(CLUSTER, host.me, address))  # type: ignore[arg-type]
     engine = Engine(
-        host.heart,
+        host.adapter,
         storage,
         links,
         clock=lease_clock_ms,
@@ -193,9 +195,9 @@ def begin(host: GroupHost, data_dir: Path, address: str) -> Engine:
 
 async def run(host: GroupHost, writers: int, batch: int, seconds: float) -> Load:
     """Measure closed-loop writers at the leader, each proposing `batch` commands at once."""
-    assert host.heart is not None
+    assert host.adapter is not None
     assert host.engine is not None
-    replica, engine = host.heart.replica, host.engine
+    replica, engine = host.adapter.replica, host.engine
     loop = asyncio.get_running_loop()
     latencies: list[float] = []
     begun = time.perf_counter()
@@ -254,8 +256,8 @@ async def serve(me: MemberId, data_dir: Path) -> None:
 
 async def lead(host: GroupHost, engine: Engine) -> None:
     """Campaign until this member leads."""
-    assert host.heart is not None
-    replica = host.heart.replica
+    assert host.adapter is not None
+    replica = host.adapter.replica
     for _ in range(100):
         if replica.leads_with_own_entry:
             return

@@ -192,9 +192,7 @@ async def test_the_leaders_log_names_the_caller_of_a_forwarded_request(tmp_path:
         for pod in all_pods:
             pod.shown = admin_files
             await asyncio.to_thread(pod.call, "Move", request)
-            with pytest.raises(
-                CliError, match=r"not allowed: parti:///admin is admin; Admin\.SetPolicy"
-            ):
+            with pytest.raises(CliError, match=r"parti:///admin has role admin; Admin\.SetPolicy"):
                 await asyncio.to_thread(pod.call, "SetPolicy", admin_pb2.SetPolicyRequest())
         calls = [
             [line for line in pod.log.read_text().splitlines() if "rpc=Admin.Move" in line]

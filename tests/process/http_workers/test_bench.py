@@ -8,7 +8,7 @@ import pytest
 
 from tests.bench.http_entry import measure, two_packets_ms
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(240)]
 
 
 def test_every_entry_api_echoes_every_message(tmp_path: Path) -> None:

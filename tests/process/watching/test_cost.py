@@ -8,7 +8,7 @@ import pytest
 
 from tests.bench.tracing import CASES, measure
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.external]
 
 
 async def test_every_case_gets_its_figures(tmp_path: Path) -> None:
