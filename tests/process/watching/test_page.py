@@ -183,7 +183,7 @@ async def silence_is_shown(page: Page, cluster: DevCluster) -> None:
     await expect(page.locator("#status")).to_have_text("disconnected")
     await expect(page.get_by_role("button", name="Drain")).to_be_disabled()
     await page.goto(f"http://{cluster.addresses('m1').http}/")
-    await expect(page.locator("#notes")).to_contain_text("lack the figures of m3")
+    await expect(page.locator("#notes")).to_contain_text("exclude m3")
     await top(cluster, r"\nm3( +-){6}\n")
 
 
