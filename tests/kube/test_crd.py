@@ -136,10 +136,11 @@ def test_a_table_has_the_columns_of_the_status(place: Kubectl) -> None:
             "VERSION",
             "LEVEL",
             "TERM",
+            "BACKUP",
         )
     ]
     assert row.split()[:6] == ["shown", "3/3", "Ready", "orders-1", "64", "2"]
-    assert row.split()[-1] == "7"
+    assert row[header.index("TERM") :].split()[0] == "7"
 
 
 def test_every_field_of_the_spec_is_explained(kubectl: Kubectl) -> None:
