@@ -86,11 +86,11 @@ class ThreadCaller:
 
     def __init__(self, chain: str) -> None:
         self._chain = chain
-        self._thread = threading.get_ident()
+        self._thread_id = threading.get_ident()
 
     def chain(self) -> str:
         """Return the chain in the function's own thread, and "" in any other."""
-        return self._chain if self._thread == threading.get_ident() else ""
+        return self._chain if self._thread_id == threading.get_ident() else ""
 
     def end(self) -> None:
         """Clear the chain: the function has returned, but copies of its context may live on."""
