@@ -74,7 +74,8 @@ async def _sidecar(monkeypatch: pytest.MonkeyPatch, *scripts: Script) -> AsyncIt
         await stop_listening(server)
         for task in playing:
             task.cancel()
-        await asyncio.wait(playing)
+        if playing:  # a skipped test may exit before the first connection
+            await asyncio.wait(playing)
         await server.wait_closed()
 
 

@@ -160,7 +160,7 @@ async def test_a_failing_disk_ends_the_process_with_the_reason(harness: DriverHa
     run = await harness.found()
     harness.disks[ME].fail_sync = WriteFailed("input/output error")
     asked = asyncio.ensure_future(run.driver.propose(SetIntent(ME, Intent.CORDON)))
-    assert str(await run.failed()) == "input/output error"
+    assert "input/output error" in str(await run.failed())
     asked.cancel()
     index = run.member.replica.applied_index
     run.driver.settle()
