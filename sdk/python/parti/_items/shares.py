@@ -26,7 +26,7 @@ class Share:
 
     def __init__(self, job: Job, owned: OwnedPartition, names: set[bytes]) -> None:
         self._job = job
-        self._tenure = owned
+        self._owned = owned
         self._unsure = names
         self._wake = asyncio.Event()
         self._runs: dict[bytes, Run] = {}
@@ -46,7 +46,7 @@ class Share:
         try:
             while True:
                 while self._unsure:
-                    await self._tenure.leased()
+                    await self._owned.leased()
                     count = min(len(self._unsure), limits.ITEM_READ_BATCH)
                     names = [self._unsure.pop() for _ in range(count)]
                     for name, entry in zip(names, await read(names), strict=True):
@@ -62,7 +62,7 @@ class Share:
         item, version = None, None
         if entry is not None:
             spec = read_item(name, entry.value)
-            item = Item(spec.name, self._tenure.partition, self._tenure.epoch, spec.data)
+            item = Item(spec.name, self._owned.partition, self._owned.epoch, spec.data)
             version = entry.created, repr(spec.data)  # a weight change does not restart the item
         if (run := self._runs.get(name)) is not None:
             if run.version == version:
@@ -75,7 +75,7 @@ class Share:
                 return
             del self._runs[name]
         if item is not None:
-            run = self._runs[name] = Run(self._job, item, version, self._tenure.may_run)
+            run = self._runs[name] = Run(self._job, item, version, self._owned.may_run)
             run.task.add_done_callback(functools.partial(self._ended, name, run))
 
     def _ended(self, name: bytes, run: Run, task: asyncio.Task[None]) -> None:
