@@ -35,6 +35,7 @@ def run(command: list[str]) -> str:
     return printed
 
 
+@pytest.mark.external  # runs openssl
 def test_a_short_round_has_all_its_figures(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "tests.bench", "--quick", "--alone", "--only", PARTS]
     printed = run([*command, "--out", str(tmp_path)])
