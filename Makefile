@@ -12,7 +12,7 @@ STAMP := $(VENV)/.installed
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs test test-all test-deps verify unit quick pure process external kube scenarios testbed kube-up kube-down mutants fuzz dependencies compiled test-compiled dist bench format proto clean
+.PHONY: help setup demo docs test test-all test-deps verify unit quick pure process external long kube scenarios testbed kube-up kube-down mutants fuzz dependencies compiled test-compiled dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -104,6 +104,9 @@ process: $(STAMP) ## Tests with real sidecar processes; they need an otherwise i
 
 external: test-deps ## Tests with brokers, PostgreSQL, a browser, other languages or released versions
 	$(BIN)/python -m pytest -n 2 $(SHARED) -m external --ignore=tests/kube
+
+long: test-deps ## Long fault scenarios with real processes, which CI does not run
+	$(BIN)/python -m pytest -m long --ignore=tests/kube
 
 # The nodes' watches and proxies stall for a minute after this test, so only `make scenarios` runs it.
 OUTAGE := tests/kube/scenarios/test_outage.py
