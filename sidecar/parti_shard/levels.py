@@ -3,7 +3,8 @@
 Two versions run side by side during an upgrade, and a member must exit if it cannot read a log
 entry. So the replicated table holds a level. Members read every format that they know, but write
 only what the cluster's level allows. The leader raises the level by one when every member supports
-the next one, and it never falls. At level 1 every byte is as version 0.1 writes it.
+the next one, and it never falls. A new cluster starts at the setting `initial_level`. At level 1
+every byte is as version 0.1 writes it.
 
 All encoded data begins with its level (in place of 0.1's format version, which is 1), so decoders
 know what follows. CONTRIBUTING.md describes how to add a format.
@@ -36,7 +37,16 @@ LEVELS: Final = {
             "the number of partitions can be multiplied",
         ),
     ),
-    3: Level("0.3", ("members may use the formats of version 0.3",)),
+    3: Level(
+        "0.3",
+        (
+            "moves are announced, and owners release in a quiet moment",
+            "replies can be streamed",
+            "memory can be handed from owner to owner",
+            "load can be measured by handler time or by charges",
+            "members exchange their frames over gRPC streams",
+        ),
+    ),
 }
 NEWEST_LEVEL: Final = max(LEVELS)
 

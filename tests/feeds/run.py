@@ -212,7 +212,7 @@ class Run(PatientHarness):
 
 @contextlib.asynccontextmanager
 async def started(run: Run, lease_ms: int) -> AsyncIterator[None]:
-    arguments = ["--lease-ttl-ms", str(lease_ms), "--level-after-ms", "0", *run.flags]
+    arguments = ["--lease-ttl-ms", str(lease_ms), *run.flags]
     arguments += ["--worker-silence-ms", str(max(lease_ms, 5_000))]
     with patch.object(launching, "spawn", spawn):
         try:

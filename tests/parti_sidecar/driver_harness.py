@@ -37,6 +37,7 @@ FAST = SidecarConfig(
     tick_ms=10,
     heartbeat_ms=20,
     election_ms=100,
+    initial_level=1,  # the direct links have no handshake that announces a level
 )
 
 

@@ -63,7 +63,7 @@ async def cli(harness: Harness, member: str, *words: str) -> subprocess.Complete
 @asynccontextmanager
 async def loaded(folder: Path, lease_ms: int, per_s: float) -> AsyncIterator[SplitHarness]:
     """Start a cluster under load. Members keep the flag `--partitions 16` after the splits."""
-    flags = ["--level-after-ms=0", f"--lease-ttl-ms={lease_ms}", f"--partitions={COUNTS[0]}"]
+    flags = [f"--lease-ttl-ms={lease_ms}", f"--partitions={COUNTS[0]}"]
     flags += [f"--worker-silence-ms={LONG_LEASE_MS}"]
 
     async def all_vote() -> bool:

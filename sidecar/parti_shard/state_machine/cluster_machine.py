@@ -80,6 +80,7 @@ class ClusterMachine:
         """Replace the table and the store with a snapshot's content."""
         if data[:1] != bytes((SNAPSHOT_MARK,)):
             self._table.restore(index, data)
+            self._store.level = self._table.table.level
             return
         table, store = split_snapshot(data)
         self._table.restore(index, table)

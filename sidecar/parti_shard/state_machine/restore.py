@@ -24,15 +24,17 @@ from parti_shard.state_machine.table_codec import decode_state
 def restore_into(table: Table, saved: memoryview, now_unix_us: int) -> bytes:
     """Complete the initial `table` from the snapshot `saved`; return the cluster's first snapshot.
 
-    Keys with their revisions, the level, the splits and the policy are kept. Members, pins,
-    sessions and locks are not. Raises MalformedFrameError and MalformedKvError.
+    Keys with their revisions, the splits and the policy are kept. Members, pins, sessions and locks
+    are not. The level is the higher of the saved one and that of `table`. Raises
+    MalformedFrameError and MalformedKvError.
     """
     table_data, store_data = split_snapshot(saved)
     old = decode_state(table_data)
     store = read_state(store_data, old.level)
     assert table.partitions == old.partitions, (table.partitions, old.partitions)
     assert now_unix_us > max(store.revision, *old.epoch), "the caller checks the clock"
-    table.level, table.splits = old.level, old.splits
+    table.level = store.level = max(table.level, old.level)
+    table.splits = old.splits
     table.policy = _merged_policy(old.policy, table.policy)
     table.skip_epochs(now_unix_us)
     store.revision = Revision(now_unix_us)

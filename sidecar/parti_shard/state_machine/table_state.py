@@ -68,7 +68,7 @@ class TableState:
         self.splits = Splits(partitions)
         self.policy = policy
         self.lease_ttl_ms = lease_ttl_ms
-        self.level = FIRST_LEVEL  # the formats in use; every cluster is founded at the first level
+        self.level = FIRST_LEVEL  # the formats in use
         self.applied_index = LogIndex(0)
         # Index of the last change of members, voters, intents, overrides, pins or policy. Never 0,
         # which in requests means that nothing is required.

@@ -23,6 +23,7 @@ import msgspec
 from parti_common.logs import LogFormat, LogLevel
 from parti_common.net.addresses import join_address, split_address
 from parti_kv.limits import STORE_BYTES_MAX, STORE_BYTES_MAX_MAX
+from parti_shard.levels import FIRST_LEVEL, NEWEST_LEVEL
 from parti_shard.limits import (
     LEASE_TTL_MS_MIN,
     LEVEL_AFTER_MS,
@@ -324,6 +325,11 @@ class SidecarConfig:
     )
     snapshot_every_bytes: int = _setting(
         Number(64 << 10, _BYTES_MAX, "BYTES"), "log bytes between two snapshots", default=64 << 20
+    )
+    initial_level: int = _setting(
+        Number(FIRST_LEVEL, NEWEST_LEVEL),
+        "level of a new cluster (bootstrap only); a lower one admits older versions until it rises",
+        default=NEWEST_LEVEL,
     )
     level_after_ms: int = _setting(
         Number(0, 720 * _HOUR_MS, "MS"),

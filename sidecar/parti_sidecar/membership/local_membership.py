@@ -198,6 +198,7 @@ class LocalMembership:
             return cluster_id
         founder = NewMember(self.me, config.name, self._advertised, config.zone)
         table = Table.initial(cluster_id, partitions, policy, founder, lease_ttl_ms)
+        table.level = config.initial_level
         self._found(table, founder, backup)
         return cluster_id
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -13,6 +14,7 @@ from parti_shard.ids import MemberId
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_sidecar.admin_api.levels import level_reply, raise_ordered
+from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.host.host import PeerHandshake
 from parti_sidecar.storage.memory import MemoryStorage
 from tests.parti_sidecar.driver_harness import DriverHarness, Run, applicant, drivers, until
@@ -50,6 +52,14 @@ async def test_the_level_rises_automatically_when_all_members_support_it(
 ) -> None:
     run = await harness.start(1, bootstrap=True, cluster_id="c", level_after_ms=0)
     await until(lambda: run.member.table.level == NEWEST_LEVEL)
+
+
+async def test_a_new_cluster_starts_at_the_newest_level_by_default(harness: DriverHarness) -> None:
+    default = SidecarConfig(data_dir=Path("unused")).initial_level
+    run = await harness.start(1, bootstrap=True, cluster_id="c", initial_level=default)
+    assert (run.member.table.level, run.member.store.level) == (NEWEST_LEVEL, NEWEST_LEVEL)
+    await harness.stop(1)
+    assert MemoryStorage(harness.disks[ME], ME).load().identity.level == NEWEST_LEVEL
 
 
 async def test_every_member_stores_the_new_level_at_once(harness: DriverHarness) -> None:

@@ -133,6 +133,17 @@ async def test_epochs_rise_across_forced_quorums_and_repeated_restores(
         revision = await put(run, b"key")
 
 
+async def test_a_backup_of_a_lower_level_is_restored_at_the_initial_level(
+    harness: DriverHarness, file: Path
+) -> None:
+    old = await harness.found()
+    revision = await put(old, b"key")
+    await save(old, file)
+    run = await restore(harness, 2, file, initial_level=NEWEST_LEVEL)
+    assert (run.member.table.level, run.member.store.level) == (NEWEST_LEVEL, NEWEST_LEVEL)
+    assert await put(run, b"key") > revision
+
+
 async def test_the_level_and_a_split_in_progress_survive_a_restore_and_a_restart(
     harness: DriverHarness, file: Path
 ) -> None:

@@ -57,5 +57,6 @@ async def handshake(cluster: DevCluster, **changes: Any) -> peer_pb2.Handshake:
         "cluster_id": status.cluster_id,
         "from_member": UNKNOWN_ID,
         "to_member": status.member_id,
+        "level": status.level,
     }
     return peer_pb2.Handshake(**{**good, **changes})

@@ -18,6 +18,7 @@ from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.processes import wait_ended
 from parti_proto import admin_pb2, app_pb2, peer_pb2
 from parti_shard.errors import Executed, Reason
+from parti_shard.levels import NEWEST_LEVEL
 from parti_sidecar.rpc.status import failure_of
 from tests.parti_sidecar.api_clients import Client, ends_with
 from tests.process.limits.bad_input import (
@@ -276,6 +277,7 @@ async def test_wrong_joins(
         "member_id": UNKNOWN_ID,
         "name": "unknown",
         "address": "127.0.0.1:1",
+        "level": NEWEST_LEVEL,
     }
     before = await members_of(cluster)
     request = peer_pb2.JoinRequest(**{**good, **changes})

@@ -44,6 +44,7 @@ async def refusal(harness: Harness, *words: str) -> str:
 @pytest.mark.external
 async def test_released_workers_stop_a_split_until_it_is_forced(tmp_path: Path) -> None:
     old, flags = released(), [f"--lease-ttl-ms={LONG_LEASE_MS}", "--partitions=64"]
+    flags.append("--initial-level=1")
     async with running_cluster(tmp_path, 2, arguments=flags, sdk=old) as harness:
         assert "whole factor" in await refusal(harness, "100")
         assert "parti level raise" in await refusal(harness, "128")

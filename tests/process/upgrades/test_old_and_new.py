@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -44,6 +45,9 @@ async def test_sidecars_serve_users_of_another_version(tmp_path: Path, sidecars:
 async def test_a_member_joins_a_cluster_of_another_version(tmp_path: Path, sidecars: str) -> None:
     """It gets the table and the store as a snapshot, and serves."""
     founder, joiner = sides(sidecars)
+    if founder is TODAY:
+        # A flag would also reach the released sidecar, which does not know it.
+        founder = replace(TODAY, sidecar=(*TODAY.sidecar, "--initial-level=1"))
     often = ("--snapshot-every-entries", "16")
     async with running_cluster(tmp_path, 1, programs=founder, arguments=often) as harness:
         async with parti.Client(harness.cluster.addresses("m1").app) as client:

@@ -47,7 +47,7 @@ async def test_released_sidecars_are_refused_with_the_needed_version_and_do_no_h
     async with pods(tmp_path, "pod-0", "pod-1", "pod-2", "newcomer") as all_pods:
         first, *_, away, newcomer = all_pods
         flags = join_flags(all_pods[:3])
-        await running_pods(all_pods[:3], lease_ttl_ms=10_000)
+        await running_pods(all_pods[:3], "--initial-level=1", lease_ttl_ms=10_000)
         await wait_voters(first, 3)  # with two voters, losing one would lose the quorum
         await away.wait(lambda: away.status().session > 0, lambda: "has no session")
         away.kill()  # its session is open as long as its lease, and its disk stays at level 1
