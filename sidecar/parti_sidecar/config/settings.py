@@ -151,7 +151,7 @@ class SidecarConfig:
     app_server: AppServer = _setting(
         Choice(AppServer),
         "the app API's gRPC server; builtin needs far less processor time",
-        default=AppServer.GRPCIO,
+        default=AppServer.BUILTIN,
     )
     peer_address: str = _setting(
         BindAddress(), "peer API, for the other members", default="127.0.0.1:5101"

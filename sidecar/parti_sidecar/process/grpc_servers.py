@@ -93,7 +93,7 @@ class ApiSettings(msgspec.Struct, frozen=True):
     connections: Connections = msgspec.field(default_factory=Connections)
     tls_listeners: TlsListeners | None = None  # None without certificates
     survey: Survey | None = None  # shared by the admin API and the live page
-    app_server: AppServer = AppServer.GRPCIO
+    app_server: AppServer = AppServer.BUILTIN
 
 
 class ApiServers:
