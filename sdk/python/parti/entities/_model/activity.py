@@ -50,6 +50,7 @@ class SharedCall:
 
     call: Call
     key: str
+    timeout_s: float  # the time that the call had left when it began
     on_first_call: Callable[[], None]
     running: bool = True
     # How many nested calls this call has made, by target method and entity key.

@@ -22,7 +22,16 @@ class EntityError(Exception):
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
-        _DECLARED.setdefault(cls.__name__, {})[cls.__module__] = cls
+        if cls.__module__ != __name__:
+            _DECLARED.setdefault(cls.__name__, {})[cls.__module__] = cls
+
+
+class EncodedError(EntityError):
+    """An error that an entity in another language raised, given as its finished JSON answer."""
+
+    def __init__(self, encoded: bytes) -> None:
+        super().__init__(encoded.decode())
+        self.encoded = encoded
 
 
 class Answer(msgspec.Struct):
@@ -68,6 +77,8 @@ def answer(*, packed: bool, **fields: object) -> bytes:
 
 def error_answer(error: EntityError, *, packed: bool) -> bytes:
     """Encode an error with its class name, arguments and attributes."""
+    if isinstance(error, EncodedError):
+        return error.encoded
     more: dict[str, object] = {"module": type(error).__module__} if packed else {}
     if vars(error):
         more["attributes"] = vars(error)

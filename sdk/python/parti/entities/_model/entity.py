@@ -21,13 +21,13 @@ from typing import (
 from zoneinfo import ZoneInfo
 
 from parti._arguments import seconds
-from parti.entities import _limits as limits
 from parti.entities._model import activity
 from parti.entities._model.cron import Cron
 from parti.entities._model.kinds import NAME_ATTRIBUTE, Kind, kind_for
 from parti.entities._model.methods import Declared, Method
+from parti.entities._model.plans import checked_span_ms, counted
 from parti.entities._model.proxy import Proxy, Send
-from parti.entities._model.wire import Plan, checked_name, entity_key, pack, within_limit
+from parti.entities._model.wire import Plan, checked_name, entity_key
 
 T = TypeVar("T")
 E = TypeVar("E", bound="Entity")
@@ -244,11 +244,7 @@ def _plan(
     planned = Plan(name, at_ms, by_position, by_name, every_ms, exact=exact)
     # Validate the arguments now: when the scheduled call runs, no caller can receive an error.
     method.read(planned, packed=True)
-    plan = within_limit(pack(planned), "call")
-    turn.size_bytes += len(plan) + limits.ROW_BYTES
-    if turn.size_bytes > limits.TURN_BYTES_MAX:
-        raise ValueError(f"the tells and reminders of a turn exceed {limits.TURN_BYTES_MAX} bytes")
-    return plan
+    return counted(turn, planned)
 
 
 def _moment_ms(now_ms: int, after: float | timedelta | None, at: object) -> int:
@@ -262,7 +258,4 @@ def _moment_ms(now_ms: int, after: float | timedelta | None, at: object) -> int:
 
 
 def _milliseconds(span: float | timedelta, what: str) -> int:
-    span_s = seconds(span, what)
-    if abs(span_s) > limits.SPAN_S_MAX:
-        raise ValueError(f"the {what} of a reminder must be below 1,000 years")
-    return round(span_s * 1000)
+    return checked_span_ms(seconds(span, what) * 1000, what)

@@ -16,6 +16,7 @@ from msgspec import Raw
 from xxhash import xxh3_64_digest
 
 from parti.entities import _limits as limits
+from parti.entities._model.json_forms import EXACT_KEY, is_json_state, state_as_packed
 from parti.entities._model.values import records, unknown
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, warn_once
 from parti.entities._model.values.compare import Comparison, same
@@ -29,8 +30,7 @@ from parti.entities._model.wire import within_limit
 Values = dict[str, Any]
 Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
 
-_EXACT_KEY: Final = "_parti"
-_EXACT_MARK: Final = pack(_EXACT_KEY)
+_EXACT_MARK: Final = pack(EXACT_KEY)
 _MAP: Final = Reader(dict[str, Raw])
 # Decodes a map from field name to (digest of its ordinary encoding, type-exact encoding).
 _EXACT_FORMS: Final = Reader(dict[str, tuple[bytes, bytes]])
@@ -117,6 +117,8 @@ class StateCodec:
 
         The second item is empty if this code knows all of the data.
         """
+        if is_json_state(data):
+            data = state_as_packed(data, self._codecs)
         if upgrade is None and _EXACT_MARK not in data:
             with contextlib.suppress(msgspec.DecodeError):
                 if pack(self._struct.unpack(data)) == data:
@@ -228,7 +230,7 @@ class StateCodec:
 
     def _split(self, data: bytes) -> dict[str, Forms]:
         plain = _MAP.unpack(data)
-        exact = _EXACT_FORMS.unpack(plain.pop(_EXACT_KEY)) if _EXACT_KEY in plain else {}
+        exact = _EXACT_FORMS.unpack(plain.pop(EXACT_KEY)) if EXACT_KEY in plain else {}
         forms = {name: Forms(bytes(raw)) for name, raw in plain.items()}
         for name, (digest, form) in exact.items():
             if name in forms and digest == xxh3_64_digest(forms[name].plain):
@@ -289,4 +291,4 @@ def _joined(forms: dict[str, Forms]) -> bytes:
     exact = {name: (xxh3_64_digest(x.plain), x.exact) for name, x in forms.items() if x.exact}
     if not exact:
         return state
-    return within_limit(pack(fields | {_EXACT_KEY: exact}), "state", limits.EXACT_BYTES_MAX)
+    return within_limit(pack(fields | {EXACT_KEY: exact}), "state", limits.EXACT_BYTES_MAX)

@@ -18,6 +18,9 @@ from parti.entities._model.values.plain import to_json as to_json  # noqa: PLC04
 
 # Type-preserving encodings of the arguments that need one, by argument position or name.
 ExactForms = dict[str, bytes]
+# Precedes the method of a plan whose arguments are JSON. A worker of 0.2 finds no method of that
+# name, so it keeps the plan for a later owner.
+JSON_PLAN: Final = "json."
 
 
 class Call(msgspec.Struct, omit_defaults=True):
@@ -54,7 +57,18 @@ class Plan(msgspec.Struct, omit_defaults=True):
     @property
     def name(self) -> str:
         """The name of the method to run."""
-        return self.method.partition("|")[0]
+        return self.method.partition("|")[0].removeprefix(JSON_PLAN)
+
+    @property
+    def packed(self) -> bool:
+        """Whether the arguments are MessagePack values, and not strings of bytes that hold JSON."""
+        return not self.method.startswith(JSON_PLAN)
+
+    def unwrapped(self) -> Plan:
+        """Return the plan with each argument in its own encoding, as a call has it."""
+        if self.packed:
+            return self
+        return msgspec.structs.replace(self, args=[Raw(ANY.unpack(x)) for x in self.args])
 
     def tick(self, now_ms: int) -> tuple[int, Plan | None]:
         """Return how many periods were missed, and the plan of the next run if there is one."""

@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
 import msgspec
 
@@ -21,9 +20,9 @@ from parti.entities import _limits as limits
 from parti.entities._model import wire
 from parti.entities._model.activity import SharedCall
 from parti.entities._model.answers import EntityError, answer, error_answer
-from parti.entities._model.kinds import Kind
-from parti.entities._model.methods import Arguments, Method
+from parti.entities._model.json_forms import json_digest
 from parti.entities._runtime.admission import BusyError, acquire_turn, shared_slot
+from parti.entities._runtime.code import RefusedError, ServedKind, Target
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due_runner import DueRunner
@@ -34,21 +33,14 @@ from parti.entities._runtime.records import Cell, Effect, Outcome
 from parti.entities._runtime.scheduler import Scheduler
 from parti.entities._runtime.turns import Turns
 from parti.entities.stores import Due, DueId, StoreRefusedError
-
-
-class Target(NamedTuple):
-    """The method that a call runs, with its decoded arguments."""
-
-    kind: Kind
-    method: Method
-    arguments: Arguments
+from parti_common.formats import entity_calls
 
 
 @dataclass
 class Calls:
     """The message handler of an `EntityWorker`."""
 
-    kinds: dict[str, Kind]
+    kinds: Mapping[str, ServedKind]
     remember_ms: int
     common: Common
     holdings: Holdings
@@ -66,7 +58,7 @@ class Calls:
         try:
             call, key, target = self._read(message, packed=packed)
         except (ValueError, TypeError, RecursionError, msgspec.DecodeError) as error:
-            return answer(packed=packed, refused=str(error)[:ERROR_TEXT_CHARS_MAX])
+            return _refusal(message, error, packed=packed)
         holding = self.holdings.of(message.partition)
         if call.bell_ms is not None:
             self.scheduler.expect(holding, call.bell_ms)
@@ -80,6 +72,8 @@ class Calls:
         except (BusyError, NewerStateError) as error:
             self.common.counts.busy += 1
             return answer(packed=packed, busy=str(error))
+        except RefusedError as error:
+            return _refusal(message, error, packed=packed)
         finally:
             self.memory.leave(cell)
 
@@ -103,10 +97,12 @@ class Calls:
     def _target(self, of: str, name: str, given: wire.Call | wire.Plan, *, packed: bool) -> Target:
         kind = self.kinds.get(of)
         if kind is None:
-            raise ValueError(f"this worker has no kind {of!r}, only {', '.join(self.kinds)}")
+            text = f"this worker has no kind {of!r}, only {', '.join(self.kinds)}"
+            raise RefusedError(text, entity_calls.NOT_FOUND)
         method = kind.methods.get(name)
         if method is None:
-            raise ValueError(f"{of} has no method {name!r}, only {', '.join(kind.methods)}")
+            text = f"{of} has no method {name!r}, only {', '.join(kind.methods)}"
+            raise RefusedError(text, entity_calls.NOT_FOUND)
         return Target(kind, method, method.read(given, packed=packed))
 
     # -- calls that change an entity's state (turns)
@@ -117,7 +113,7 @@ class Calls:
         name = b"" if call.id == "" else receipt_id(message.key, call)
         # Hash the arguments now, since the turn may modify them. The hash detects a reused call id,
         # so it is not needed for ids that the SDK generated.
-        digest = target.method.digest(target.arguments) if name and not call.generated else b""
+        digest = _digest(call, target, packed=packed) if name and not call.generated else b""
         try:
             # Acquire the entity's lock before loading its state, so that no later call overtakes
             # this one.
@@ -126,7 +122,7 @@ class Calls:
             # If the call has already run, return its first answer; "busy" would claim that it had
             # not.
             if first := cell.holding.receipts.answers.get(name):
-                self._check_arguments(cell, call, name, digest)
+                self._check_arguments(message, cell, call, name, digest)
                 return await self._repeated(cell, first, packed=packed)
             raise
         assert cell.lock is not None
@@ -144,18 +140,24 @@ class Calls:
             cell.lock.release()
         if first is None:
             return _concluded(await outcome, effect, reply, packed=packed)
-        self._check_arguments(cell, call, name, digest)
+        self._check_arguments(message, cell, call, name, digest)
         return await self._repeated(cell, first, packed=packed)
 
-    def _check_arguments(self, cell: Cell, call: wire.Call, name: bytes, digest: bytes) -> None:
-        """Log and count a repeated id whose arguments differ from those of the first call."""
-        if digest and cell.holding.receipts.answers.get(arguments_id(name), digest) != digest:
-            self.common.counts.reused_ids += 1
-            self.common.warn(
-                f"call_id of {call.call}",
-                f"call_id {call.id!r} of {call.call} for {cell.id[1]!r} was reused with other "
-                "arguments: the call did not run and got the first call's answer; use a new id",
-            )
+    def _check_arguments(
+        self, message: Message, cell: Cell, call: wire.Call, name: bytes, digest: bytes
+    ) -> None:
+        """Count a repeated id with other arguments. The call route refuses it; others log it."""
+        first = cell.holding.receipts.answers.get(arguments_id(name), digest)
+        if first == digest or len(first) != len(digest):
+            return
+        self.common.counts.reused_ids += 1
+        text = f"call_id {call.id!r} of {call.call} for {cell.id[1]!r} was reused with other"
+        if entity_calls.ROUTE_HEADER in message.headers and not call.depth:
+            raise RefusedError(f"{text} arguments: use a new id", entity_calls.CONFLICT)
+        self.common.warn(
+            f"call_id of {call.call}",
+            f"{text} arguments: the call did not run and got the first call's answer; use a new id",
+        )
 
     async def _repeated(self, cell: Cell, first: bytes, *, packed: bool) -> bytes:
         self.common.counts.repeats += 1
@@ -172,7 +174,7 @@ class Calls:
         await self._prepare(message, cell, target.kind)
         effect = Effect(cell)
         try:
-            reply = await self.turns.turn(effect, *target, packed=packed)
+            reply = await self.turns.turn(effect, target, packed=packed)
         except asyncio.CancelledError:
             self.common.warn_if_cut_off(message, target.method.title, cell.id[1])
             raise
@@ -181,7 +183,7 @@ class Calls:
         effect.size_bytes += len(reply) + limits.ROW_BYTES
         return effect, reply
 
-    async def _prepare(self, message: Message, cell: Cell, kind: Kind) -> None:
+    async def _prepare(self, message: Message, cell: Cell, kind: ServedKind) -> None:
         """Load the entity; raise GiveBack if the turn must not begin any more."""
         if not cell.state and not message.ending and message.remaining:
             await self.memory.load(cell, kind)
@@ -222,9 +224,9 @@ class Calls:
             effect.due[row[:3]] = _moved(row, following, following.at_ms) if following else None
             if row[:3] in self._refused:
                 raise StoreRefusedError(self._refused.pop(row[:3]))  # noqa: TRY301 - as if it ran
-            target = self._target(row.kind, plan.name, plan, packed=True)
+            target = self._target(row.kind, plan.name, plan.unwrapped(), packed=plan.packed)
             await self._prepare(message, cell, target.kind)
-            await self.turns.turn(effect, *target, missed_ticks=missed)
+            await self.turns.turn(effect, target, missed_ticks=missed)
         except GiveBack:
             raise
         except asyncio.CancelledError:
@@ -274,7 +276,8 @@ class Calls:
 
         Its calls may be waiting for that move, which would otherwise wait for them.
         """
-        limit = asyncio.timeout(min(message.remaining, TIMEOUT_MS_MAX / 1000))
+        timeout_s = min(message.remaining, TIMEOUT_MS_MAX / 1000)
+        limit = asyncio.timeout(timeout_s)
         watch: list[asyncio.Task[None]] = []
 
         async def end_at_move() -> None:
@@ -283,11 +286,11 @@ class Calls:
                 limit.reschedule(0)
 
         shared = SharedCall(
-            call, cell.id[1], lambda: watch.append(self.common.spawn(end_at_move()))
+            call, cell.id[1], timeout_s, lambda: watch.append(self.common.spawn(end_at_move()))
         )
         try:
             async with limit:
-                return await self.turns.shared(cell, state, *target, shared, packed=packed)
+                return await self.turns.code.shared(cell, state, target, shared, packed=packed)
         # A timeout may also surface as CancelledError before Python 3.13.
         except (TimeoutError, asyncio.CancelledError):
             if not limit.expired():
@@ -304,6 +307,18 @@ async def _until_saved(cell: Cell) -> None:
         await cell.unsaved.outcome()
     if cell.holding.dropped:
         raise GiveBack("the state that the call read was not saved")
+
+
+def _refusal(message: Message, error: Exception, *, packed: bool) -> bytes:
+    text = str(error)[:ERROR_TEXT_CHARS_MAX]
+    if isinstance(error, RefusedError) and entity_calls.ROUTE_HEADER in message.headers:
+        return answer(packed=packed, refused=text, code=error.code)
+    return answer(packed=packed, refused=text)
+
+
+def _digest(call: wire.Call, target: Target, *, packed: bool) -> bytes:
+    """Hash a call's arguments. JSON is hashed as sent, so that an update cannot change it."""
+    return target.method.digest(target.arguments) if packed else json_digest(call.args, call.kwargs)
 
 
 def _concluded(outcome: Outcome, effect: Effect, reply: bytes, *, packed: bool) -> bytes:

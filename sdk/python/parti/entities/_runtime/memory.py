@@ -8,8 +8,8 @@ from collections.abc import Collection
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
-from parti.entities._model.kinds import Kind
 from parti.entities._runtime import instances
+from parti.entities._runtime.code import ServedKind
 from parti.entities._runtime.common import Batcher, Common, StoreUnavailableError, logger
 from parti.entities._runtime.records import Cell, Holding
 from parti.entities._runtime.tasks import track_tasks
@@ -59,7 +59,7 @@ class Memory:
         while len(self._idle) > self._awake_max or self._idle_bytes > limits.AWAKE_BYTES_MAX:
             self._sleep(next(iter(self._idle)))
 
-    async def load(self, cell: Cell, kind: Kind) -> None:
+    async def load(self, cell: Cell, kind: ServedKind) -> None:
         """Read the state of an entity that has none in memory."""
         try:
             saved = (await self._loads.ask(cell.id)).get(cell.id)

@@ -1,130 +1,38 @@
-"""Runs the application's methods, and records what a turn has changed as an `Effect`."""
+"""Runs a turn in the entity's code, and adds its reminders and tells to its `Effect`."""
 
 from __future__ import annotations
 
 import asyncio
 import itertools
 import secrets
-from typing import Any
 
 from xxhash import xxh3_64_intdigest
 
-from parti.entities import _limits as limits
-from parti.entities._model.activity import ACTIVITY, SharedCall, Turn
-from parti.entities._model.answers import EntityError, error_answer
-from parti.entities._model.entity import Surroundings, new_entity
-from parti.entities._model.kinds import Kind
-from parti.entities._model.methods import Arguments, Method
-from parti.entities._model.proxy import Send
-from parti.entities._model.values.codec import warn_once
-from parti.entities._runtime import instances
-from parti.entities._runtime.common import Common, logger
-from parti.entities._runtime.records import Cell, Effect
-from parti.entities._runtime.time_limit import within
-from parti.entities.stores import Due, DueId, Saved
+from parti.entities._model.activity import Turn
+from parti.entities._runtime.code import Code, Target
+from parti.entities._runtime.common import Common
+from parti.entities._runtime.records import Effect
+from parti.entities.stores import Due, DueId
 
 
 class Turns:
-    """Calls methods of loaded entities."""
+    """Runs the turns of loaded entities."""
 
-    def __init__(self, common: Common, send: Send, timeout_s: float) -> None:
+    def __init__(self, common: Common, code: Code) -> None:
+        self.code = code
         self._common = common
-        self._surroundings = Surroundings(common.now_ms, send)
-        self._timeout_s = timeout_s
-        self._large: set[Kind] = set()
         mark = secrets.token_hex(8)
         self._tell_names = (f"~{mark}{number:012x}" for number in itertools.count())
 
     async def turn(
-        self,
-        effect: Effect,
-        kind: Kind,
-        method: Method,
-        arguments: Arguments,
-        *,
-        packed: bool = True,
-        missed_ticks: int = 0,
+        self, effect: Effect, target: Target, *, packed: bool = True, missed_ticks: int = 0
     ) -> bytes:
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
-        cell, turn = effect.cell, Turn(method.title, asyncio.current_task(), missed_ticks)
-        entity = instances.acquire(cell, kind, self._surroundings)
-        instances.unlock(cell, entity)
-        ACTIVITY.set(turn)
-        try:
-            work = getattr(entity, method.name)(*arguments[0], **arguments[1])
-            result = await within(self._timeout_s, work, method.title)
-            state = kind.state_of(entity)
-            answer = method.answer(result, packed=packed)
-            self._record_state(effect, kind, state, turn.blank)
-        except BaseException as error:
-            instances.roll_back(cell, kind, entity)
-            if isinstance(error, asyncio.CancelledError) and not _is_cancelling(turn.task):
-                text = f"{method.title} awaited something that was cancelled"
-                raise RuntimeError(text) from error
-            raise
-        finally:
-            instances.lock(entity)
-            turn.end()
-        instances.keep(cell, kind, entity)
-        if turn.deleted and instances.refers_to_removed(kind, entity, turn.deleted):
-            instances.discard(cell)
+        turn = Turn(target.method.title, asyncio.current_task(), missed_ticks)
+        answer = await self.code.turn(effect, target, turn, packed=packed)
         if turn.reminders or turn.tells:
             self._record_due(effect, turn)
         return answer
-
-    async def shared(
-        self,
-        cell: Cell,
-        state: bytes,
-        kind: Kind,
-        method: Method,
-        arguments: Arguments,
-        call: SharedCall,
-        *,
-        packed: bool,
-    ) -> bytes:
-        """Run a shared method on a copy of the entity, and return its answer."""
-        if cell.instance is None and kind.has_init:
-            instances.acquire(cell, kind, self._surroundings)
-        if cell.is_new and cell.unsaved is None:
-            state = cell.state  # with what `__init__` has assigned
-        private = {} if cell.instance is None else instances.private_attributes(cell.instance)
-        entity = new_entity(kind, cell.id[1], self._surroundings)
-        vars(entity).update(kind.state.decode(state), **private)
-        instances.unlock(cell, entity)
-        ACTIVITY.set(call)
-        try:
-            result = await getattr(entity, method.name)(*arguments[0], **arguments[1])
-        except EntityError as error:
-            return error_answer(error, packed=packed)
-        finally:
-            call.running = False
-            instances.lock(entity)
-        changed = kind.state.changed(kind.values_of(entity), state)
-        if changed or (private and instances.discard_if_changed(cell)):
-            raise RuntimeError(
-                f"{method.title} is shared and changed the state: only a turn can, so make the "
-                "change in a method that is not shared"
-            )
-        if len(vars(entity)) > len(kind.fields):
-            _warn_of_assignments(method, instances.private_attributes(entity), private)
-        return method.answer(result, packed=packed)
-
-    def _record_state(self, effect: Effect, kind: Kind, state: bytes, blank: bytes | None) -> None:
-        cell, deleted = effect.cell, state == blank
-        unknown = cell.unknown if blank is None else b""  # `delete_state` deletes that data, too
-        if deleted:
-            effect.states[cell.id] = None
-        elif state != cell.state or unknown != cell.unknown or not cell.in_store:
-            data = state
-            if unknown:
-                data, unknown = kind.state.with_unknown(state, cell.state, unknown)
-            effect.states[cell.id] = Saved(kind.version, data)
-            effect.size_bytes += len(data)
-        cell.state, cell.unknown, cell.in_store, cell.is_new = state, unknown, not deleted, deleted
-        if len(state) > limits.STATE_BYTES_WARNING and kind not in self._large:
-            self._large.add(kind)
-            logger.warning("%s %r has %d bytes, which each turn encodes", *cell.id, len(state))
 
     def _record_due(self, effect: Effect, turn: Turn) -> None:
         cell = effect.cell
@@ -141,16 +49,3 @@ def due_row(name: DueId, at_ms: int, plan: bytes, buckets: int) -> Due:
     """Return the database row of a reminder or tell."""
     key_hash = xxh3_64_intdigest(name[1].encode())
     return Due(*name, at_ms, plan, key_hash % buckets, *divmod(key_hash, 1 << 32))
-
-
-def _is_cancelling(task: asyncio.Task[Any] | None) -> bool:
-    return task is None or bool(task.cancelling())
-
-
-def _warn_of_assignments(method: Method, after: dict[str, Any], before: dict[str, Any]) -> None:
-    for name, value in after.items():
-        if name not in before or before[name] is not value:
-            warn_once(
-                f"{method.title} is shared and runs on a copy, so its assignment to self.{name} "
-                "ends with the call: assign it in `__init__` or in a turn"
-            )

@@ -18,14 +18,15 @@ from parti._values import Reply, boottime_ms
 from parti._worker import Worker, cut_off
 from parti.entities import _limits as limits
 from parti.entities._model import activity
-from parti.entities._model.entity import Entity
-from parti.entities._model.kinds import Kind, kind_for
+from parti.entities._model.entity import Entity, Surroundings
 from parti.entities._runtime.calls import Calls
+from parti.entities._runtime.code import Code
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common, EntityCounts
 from parti.entities._runtime.database_check import DatabaseCheck
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.memory import Memory, warn_of_unserved_kinds
+from parti.entities._runtime.python_code import PythonCode
 from parti.entities._runtime.scheduler import Scheduler
 from parti.entities._runtime.turns import Turns
 from parti.entities.stores import Store, store_at
@@ -70,13 +71,14 @@ class EntityWorker(Worker):
         database = DatabaseCheck(common, lambda: self.address, lambda: self.cluster_id)
         holdings = Holdings(common, memory, lambda: self.cluster_id, database)
         scheduler = Scheduler(common, holdings, self._send)
+        code = self._code(kinds, _span(turn_timeout, "turn_timeout", 0.001))
         self._calls = Calls(
-            _by_name(kinds),
+            code.kinds,
             int(_span(remember_calls, "remember_calls", limits.RECEIPT_MS_MIN / 1000) * 1000),
             common,
             holdings,
             memory,
-            Turns(common, self._send, _span(turn_timeout, "turn_timeout", 0.001)),
+            Turns(common, code),
             Committer(common, holdings, scheduler.saved),
             scheduler,
             self._has_lease,
@@ -111,6 +113,10 @@ class EntityWorker(Worker):
             while not await self._calls.scheduler.is_idle():
                 self._calls.scheduler.rescan()
                 await asyncio.sleep(limits.POLL_PAUSE_S)
+
+    def _code(self, kinds: tuple[type[Entity], ...], turn_timeout_s: float) -> Code:
+        """Return the code that this worker runs. The entity host overrides this."""
+        return PythonCode(kinds, Surroundings(self._common.now_ms, self._send), turn_timeout_s)
 
     async def _run_until_signal(self) -> None:
         # `run_forever` owns the process, so it may tune the garbage collector. At the default
@@ -182,14 +188,3 @@ def _span(value: float | timedelta, what: str, least_s: float) -> float:
     if span_s < least_s:
         raise ValueError(f"{what} must be at least {least_s:g} s, not {span_s:g}")
     return min(span_s, limits.SPAN_S_MAX)
-
-
-def _by_name(classes: tuple[type[Entity], ...]) -> dict[str, Kind]:
-    if not classes:
-        raise TypeError("name the classes to serve, as in EntityWorker(Cart, store=...)")
-    kinds: dict[str, Kind] = {}
-    for kind in map(kind_for, classes):
-        kind.initial()  # report an invalid default now, not at the first call
-        if kinds.setdefault(kind.name, kind) is not kind:
-            raise ValueError(f"two kinds are called {kind.name}: give one a `name=` in its class")
-    return kinds

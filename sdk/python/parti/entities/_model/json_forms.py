@@ -1,0 +1,99 @@
+"""Converts between the MessagePack of Python entities and the JSON of other languages.
+
+Either conversion keeps every value or raises TypeError. Bytes are base64 in JSON, times RFC 3339.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+from msgspec import Raw
+from xxhash import xxh3_64_digest
+
+from parti.entities._model.values import unknown
+from parti.entities._model.values.codec import VALUE_ERRORS, Codec
+from parti.entities._model.values.plain import pack, to_json, unpack
+
+EXACT_KEY: Final = "_parti"  # the key of a state under which its exact forms are saved
+
+_from_json: Final = msgspec.json.Decoder().decode
+_json_fields: Final = msgspec.json.Decoder(dict[str, Raw]).decode
+_sorted_json: Final = msgspec.json.Encoder(order="sorted").encode
+
+
+def is_json_state(data: bytes) -> bool:
+    """Return whether a saved state is a JSON object. No MessagePack map begins with `{`."""
+    return data[:1] == b"{"
+
+
+def json_digest(args: Sequence[Raw], kwargs: Mapping[str, Raw]) -> bytes:
+    """Return a hash of JSON arguments that ignores spacing and the order of keys.
+
+    It is one byte longer than the hash of MessagePack arguments, so the two are never compared.
+    """
+    try:
+        values = [*map(_from_json, args)], {name: _from_json(x) for name, x in kwargs.items()}
+        return b"j" + xxh3_64_digest(_sorted_json(values))
+    except VALUE_ERRORS:  # such as a number that is out of range
+        return b""
+
+
+def value_as_json(data: bytes | Raw, title: str) -> bytes:
+    """Convert a MessagePack value to JSON. `title` names the value in errors."""
+    try:
+        value = unpack(data)
+        _check_finite(value)
+        return to_json(value)
+    except VALUE_ERRORS as error:
+        raise TypeError(f"{title} cannot be written as JSON: {error}") from None
+
+
+def state_as_json(data: bytes, kind: str) -> bytes:
+    """Convert a state that a Python entity saved to JSON."""
+    fields = msgspec.msgpack.decode(data, type=dict[str, Raw])
+    if EXACT_KEY in fields:
+        raise TypeError(
+            f"{kind}.{min(unpack(fields[EXACT_KEY]))} holds a value that only Python can restore, "
+            "such as a subclass, a time zone or a secret: assign a plain value in Python first"
+        )
+    return to_json({name: Raw(value_as_json(x, f"{kind}.{name}")) for name, x in fields.items()})
+
+
+def state_as_packed(data: bytes, codecs: Mapping[str, Codec]) -> bytes:
+    """Convert a JSON state to MessagePack, guided by the annotations of the known fields."""
+    fields = {}
+    for name, raw in _json_fields(data).items():
+        try:
+            fields[name] = Raw(_field_as_packed(raw, codecs.get(name)))
+        except VALUE_ERRORS as error:
+            raise TypeError(f"the field {name} of the saved JSON cannot be read: {error}") from None
+    return pack(fields)
+
+
+def _field_as_packed(raw: Raw, codec: Codec | None) -> bytes:
+    value = _from_json(raw)
+    if codec is None:
+        return pack(value)
+    # Prefer the literal conversion, which keeps nested data that the annotation does not describe.
+    with contextlib.suppress(*VALUE_ERRORS):
+        codec.unpack(data := pack(value))
+        return data
+    try:
+        typed = codec.read(raw, packed=False)  # decodes base64, and keys that are numbers
+    except VALUE_ERRORS:
+        return pack(value)  # `upgrade` may still convert it; otherwise loading names the field
+    if lost := unknown.paths(value, _from_json(to_json(typed))):
+        raise ValueError(f"its annotation lacks `{lost[0].rpartition('.')[2]}`: declare that field")
+    return pack(typed)
+
+
+def _check_finite(value: Any) -> None:
+    if type(value) is float and not math.isfinite(value):
+        raise ValueError(f"JSON has no {value}")
+    if type(value) in (dict, list):
+        for item in value.values() if type(value) is dict else value:
+            _check_finite(item)

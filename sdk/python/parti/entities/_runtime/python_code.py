@@ -1,0 +1,133 @@
+"""Runs the methods of `Entity` classes in this process."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from parti.entities import _limits as limits
+from parti.entities._model.activity import ACTIVITY, SharedCall, Turn
+from parti.entities._model.answers import EntityError, error_answer
+from parti.entities._model.entity import Entity, Surroundings, new_entity
+from parti.entities._model.kinds import Kind, kind_for
+from parti.entities._model.methods import Method
+from parti.entities._model.values.codec import warn_once
+from parti.entities._runtime import instances
+from parti.entities._runtime.code import Target
+from parti.entities._runtime.common import logger
+from parti.entities._runtime.records import Cell, Effect
+from parti.entities._runtime.time_limit import within
+from parti.entities.stores import Saved
+
+
+class PythonCode:
+    """The `Code` of the classes that an `EntityWorker` was given."""
+
+    def __init__(
+        self, classes: tuple[type[Entity], ...], surroundings: Surroundings, timeout_s: float
+    ) -> None:
+        self.kinds = _by_name(classes)
+        self._surroundings = surroundings
+        self._timeout_s = timeout_s
+        self._large: set[Kind] = set()
+
+    async def turn(self, effect: Effect, target: Target, turn: Turn, *, packed: bool) -> bytes:
+        """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
+        kind: Kind = target.kind
+        method: Method = target.method
+        cell, arguments = effect.cell, target.arguments
+        entity = instances.acquire(cell, kind, self._surroundings)
+        instances.unlock(cell, entity)
+        ACTIVITY.set(turn)
+        try:
+            work = getattr(entity, method.name)(*arguments[0], **arguments[1])
+            result = await within(self._timeout_s, work, method.title)
+            state = kind.state_of(entity)
+            answer = method.answer(result, packed=packed)
+            self._record_state(effect, kind, state, turn.blank)
+        except BaseException as error:
+            instances.roll_back(cell, kind, entity)
+            if isinstance(error, asyncio.CancelledError) and not _is_cancelling(turn.task):
+                text = f"{method.title} awaited something that was cancelled"
+                raise RuntimeError(text) from error
+            raise
+        finally:
+            instances.lock(entity)
+            turn.end()
+        instances.keep(cell, kind, entity)
+        if turn.deleted and instances.refers_to_removed(kind, entity, turn.deleted):
+            instances.discard(cell)
+        return answer
+
+    async def shared(
+        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, packed: bool
+    ) -> bytes:
+        """Run a shared method on a copy of the entity, and return its answer."""
+        kind: Kind = target.kind
+        method: Method = target.method
+        arguments = target.arguments
+        if cell.instance is None and kind.has_init:
+            instances.acquire(cell, kind, self._surroundings)
+        if cell.is_new and cell.unsaved is None:
+            state = cell.state  # with what `__init__` has assigned
+        private = {} if cell.instance is None else instances.private_attributes(cell.instance)
+        entity = new_entity(kind, cell.id[1], self._surroundings)
+        vars(entity).update(kind.state.decode(state), **private)
+        instances.unlock(cell, entity)
+        ACTIVITY.set(call)
+        try:
+            result = await getattr(entity, method.name)(*arguments[0], **arguments[1])
+        except EntityError as error:
+            return error_answer(error, packed=packed)
+        finally:
+            call.running = False
+            instances.lock(entity)
+        changed = kind.state.changed(kind.values_of(entity), state)
+        if changed or (private and instances.discard_if_changed(cell)):
+            raise RuntimeError(
+                f"{method.title} is shared and changed the state: only a turn can, so make the "
+                "change in a method that is not shared"
+            )
+        if len(vars(entity)) > len(kind.fields):
+            _warn_of_assignments(method, instances.private_attributes(entity), private)
+        return method.answer(result, packed=packed)
+
+    def _record_state(self, effect: Effect, kind: Kind, state: bytes, blank: bytes | None) -> None:
+        cell, deleted = effect.cell, state == blank
+        unknown = cell.unknown if blank is None else b""  # `delete_state` deletes that data, too
+        if deleted:
+            effect.states[cell.id] = None
+        elif state != cell.state or unknown != cell.unknown or not cell.in_store:
+            data = state
+            if unknown:
+                data, unknown = kind.state.with_unknown(state, cell.state, unknown)
+            effect.states[cell.id] = Saved(kind.version, data)
+            effect.size_bytes += len(data)
+        cell.state, cell.unknown, cell.in_store, cell.is_new = state, unknown, not deleted, deleted
+        if len(state) > limits.STATE_BYTES_WARNING and kind not in self._large:
+            self._large.add(kind)
+            logger.warning("%s %r has %d bytes, which each turn encodes", *cell.id, len(state))
+
+
+def _is_cancelling(task: asyncio.Task[Any] | None) -> bool:
+    return task is None or bool(task.cancelling())
+
+
+def _warn_of_assignments(method: Method, after: dict[str, Any], before: dict[str, Any]) -> None:
+    for name, value in after.items():
+        if name not in before or before[name] is not value:
+            warn_once(
+                f"{method.title} is shared and runs on a copy, so its assignment to self.{name} "
+                "ends with the call: assign it in `__init__` or in a turn"
+            )
+
+
+def _by_name(classes: tuple[type[Entity], ...]) -> dict[str, Kind]:
+    if not classes:
+        raise TypeError("name the classes to serve, as in EntityWorker(Cart, store=...)")
+    kinds: dict[str, Kind] = {}
+    for kind in map(kind_for, classes):
+        kind.initial()  # report an invalid default now, not at the first call
+        if kinds.setdefault(kind.name, kind) is not kind:
+            raise ValueError(f"two kinds are called {kind.name}: give one a `name=` in its class")
+    return kinds
