@@ -18,9 +18,11 @@ from http import HTTPStatus
 from typing import Any, Protocol, cast
 
 from parti_shard.errors import Executed, Failure, Reason
+from parti_sidecar.http_api.events import KEEP_ALIVE, KEEP_ALIVE_S
 from parti_sidecar.http_api.exchange import (
     HttpRequest,
     HttpResponse,
+    Pieces,
     failure_response,
     plain_response,
 )
@@ -118,6 +120,7 @@ class Connection(asyncio.Protocol):
         self._counted_bytes = 0
         self._blocked: asyncio.Event | None = None  # present while writing is paused
         self._streaming: asyncio.Task[None] | None = None
+        self._stall_s = 0.0  # `HttpResponse.stall_s`, while a `Streaming` handler writes the body
 
     @property
     def is_idle(self) -> bool:
@@ -136,8 +139,13 @@ class Connection(asyncio.Protocol):
         self._transport.abort()
 
     def expire(self) -> None:
-        """Handle an expired deadline: answer an incomplete request with 408, otherwise abort."""
-        if self._state is State.READY and self._blocked is None and self._reader.within_request:
+        """Handle an expired deadline: send a keep-alive on an event stream, answer an incomplete
+        request with 408, otherwise abort.
+        """
+        if self._stall_s and self._blocked is None:
+            self.deadline = self._now() + KEEP_ALIVE_S
+            self._transport.write(KEEP_ALIVE)
+        elif self._state is State.READY and self._blocked is None and self._reader.within_request:
             self._reader.refusal = plain_response(HTTPStatus.REQUEST_TIMEOUT)
             self._advance()
         else:
@@ -183,7 +191,7 @@ class Connection(asyncio.Protocol):
 
     def pause_writing(self) -> None:
         self._blocked = asyncio.Event()
-        self.deadline = self._now() + ANSWER_TIMEOUT_S
+        self.deadline = self._now() + (self._stall_s or ANSWER_TIMEOUT_S)
         unread, server = self._callers.unread, self._server
         unread[self] = self._transport.get_write_buffer_size()
         # Above the limit, abort the connections whose responses have been unread longest.
@@ -197,7 +205,7 @@ class Connection(asyncio.Protocol):
         if blocked is not None:
             blocked.set()
         if self._state in _HANDLING:
-            self.deadline = math.inf
+            self.deadline = self._now() + KEEP_ALIVE_S if self._stall_s else math.inf
         else:
             # Continue in the next loop iteration, because the transport is still writing.
             asyncio.get_running_loop().call_soon(self._answered)
@@ -285,13 +293,16 @@ class Connection(asyncio.Protocol):
         if self._transport.is_closing():
             return
         crowded = len(self._callers.connections) > self._callers.held_max
-        if (response.stream is not None or crowded) and self._state is State.HANDLING:
+        if (response.is_open_ended or crowded) and self._state is State.HANDLING:
             self._move_to(State.HANDLING_LAST)
         last, is_head = self._state is State.HANDLING_LAST, self._method == "HEAD"
         head = _head(response, last=last)
         self._transport.write(head if is_head else head + response.body)
         if response.stream is not None and not is_head and self._input is not Input.EOF:
             self._streaming = self._server.spawn(self._stream(response.stream))
+            return
+        if response.stall_s and not is_head:
+            self._stall_s, self.deadline = response.stall_s, self._now() + KEEP_ALIVE_S
             return
         self._move_to(State.FINISHED if last else State.READY)
         self._answered()
@@ -312,18 +323,46 @@ class Connection(asyncio.Protocol):
                 async for piece in pieces:
                     if self._transport.is_closing():
                         break
-                    self._transport.write(piece)
-                    if self._blocked is not None:
-                        await self._blocked.wait()
+                    await self._write(piece)
         finally:
-            self._streaming = None
-            self.deadline = self._now() + ANSWER_TIMEOUT_S
-            self._transport.close()
+            self._end_body()
+
+    def serve(self, pieces: Pieces) -> None:
+        """Answer the request that was dispatched last with the output of a `Streaming` handler."""
+        self._streaming = self._server.spawn(self._serve(pieces))
+
+    async def _serve(self, pieces: Pieces) -> None:
+        async with aclosing(pieces):
+            response = await anext(pieces)
+            assert isinstance(response, HttpResponse), "the response comes first"
+            if response.stall_s and self._method != "HEAD":
+                self.respond(response)
+                try:
+                    async for piece in pieces:
+                        if self._transport.is_closing():
+                            break
+                        await self._write(cast("bytes", piece))
+                finally:
+                    self._end_body()
+                return
+        self._streaming = None
+        self.respond(response)
+
+    async def _write(self, piece: bytes) -> None:
+        self._transport.write(piece)
+        if self._blocked is not None:
+            await self._blocked.wait()
+
+    def _end_body(self) -> None:
+        """Close the connection once the client has read the rest of an open-ended body."""
+        self.deadline = self._now() + (self._stall_s or ANSWER_TIMEOUT_S)
+        self._streaming, self._stall_s = None, 0.0
+        self._transport.close()
 
 
 def _head(response: HttpResponse, *, last: bool) -> bytes:
     """Encode the status line and headers. A streamed response has no Content-Length."""
-    lines = f"content-length: {len(response.body)}\r\n" if response.stream is None else ""
+    lines = "" if response.is_open_ended else f"content-length: {len(response.body)}\r\n"
     for name, value in response.headers:
         lines += f"{name}: {value}\r\n"
     if last:

@@ -48,6 +48,14 @@ class HttpResponse(msgspec.Struct, frozen=True):
     headers: tuple[tuple[str, str], ...] = ()
     # Chunks sent after the body until the client disconnects. The handler limits open streams.
     stream: AsyncGenerator[bytes, None] | None = None
+    # Set by `events.opening`: a `Streaming` handler writes the body. The client may stop reading
+    # it for this many seconds.
+    stall_s: float = 0.0
+
+    @property
+    def is_open_ended(self) -> bool:
+        """Whether the body has no length and ends with the connection."""
+        return self.stream is not None or self.stall_s > 0
 
 
 Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
@@ -62,10 +70,24 @@ class Direct(msgspec.Struct, frozen=True):
     take: Callable[[HttpRequest, Respond], None]
 
 
+# The output of a `Streaming` handler: one response, then the pieces of an open-ended body.
+Pieces = AsyncGenerator[HttpResponse | bytes, None]
+
+
+class Streaming(msgspec.Struct, frozen=True):
+    """A generator as handler. It must set its own deadline.
+
+    The generator is cancelled when the client hangs up, also before the response, so its `finally`
+    blocks always run. It is resumed only while the client keeps reading.
+    """
+
+    serve: Callable[[HttpRequest], Pieces]
+
+
 # path -> method -> handler. The GET handler also serves HEAD. A path that ends with a slash, except
 # "/" itself, matches everything below it.
 Routes = Mapping[str, Mapping[str, Handler]]
-MixedRoutes = Mapping[str, Mapping[str, Handler | Direct]]
+MixedRoutes = Mapping[str, Mapping[str, Handler | Direct | Streaming]]
 
 
 def json_response(

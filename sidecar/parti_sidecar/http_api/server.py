@@ -18,6 +18,7 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import Coroutine, Mapping
+from contextlib import aclosing
 from http import HTTPStatus
 from typing import Any
 
@@ -31,7 +32,9 @@ from parti_sidecar.http_api.exchange import (
     HttpRequest,
     HttpResponse,
     MixedRoutes,
+    Pieces,
     Respond,
+    Streaming,
     plain_response,
 )
 
@@ -67,7 +70,7 @@ class HttpServer:
         self.body_bytes_max = max(BODY_BYTES_MAX, payload_bytes_max)
         self.local = Callers(local_connections_max, LOCAL_IDLE_S)
         self._remote = Callers(CONNECTIONS_MAX, REQUEST_TIMEOUT_S)
-        self._routes: dict[str, Mapping[str, Handler | Direct]] = {}
+        self._routes: dict[str, Mapping[str, Handler | Direct | Streaming]] = {}
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._next_sweep: asyncio.TimerHandle | None = None
@@ -148,6 +151,8 @@ class HttpServer:
                 handler.take(request, respond)
             except Exception as error:  # noqa: BLE001 - logged; the client gets a 500
                 respond(_crashed(request, error))
+        elif isinstance(handler, Streaming):
+            connection.serve(_logged(handler, request))
         else:
             self.spawn(_run(handler, request, respond))
 
@@ -180,6 +185,20 @@ async def _run(handler: Handler, request: HttpRequest, respond: Respond) -> None
     except Exception as error:  # noqa: BLE001 - logged; the client gets a 500
         response = _crashed(request, error)
     respond(response)
+
+
+async def _logged(handler: Streaming, request: HttpRequest) -> Pieces:
+    """Yield the handler's output; log its exception, which gives a 500 or ends the body early."""
+    responded = False
+    try:
+        async with aclosing(handler.serve(request)) as pieces:
+            async for piece in pieces:
+                responded = True
+                yield piece
+    except Exception as error:  # noqa: BLE001 - logged
+        response = _crashed(request, error)
+        if not responded:
+            yield response
 
 
 def _crashed(request: HttpRequest, error: Exception) -> HttpResponse:
