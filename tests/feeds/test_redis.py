@@ -224,6 +224,26 @@ async def redis_cluster(folder, port):
         yield nodes
 
 
+async def until_nodes_agree(nodes):
+    """Wait until all nodes have the same view of roles, epochs and slots.
+
+    Primaries deny their vote to a replica with an older view, and it then waits a minute.
+    """
+
+    async def view_of(node):
+        lines = (await command(node, "CLUSTER", "NODES")).decode().splitlines()
+        rows = sorted(line.split() for line in lines)
+        info = (await command(node, "CLUSTER", "INFO")).split()
+        epoch = [line for line in info if line.startswith(b"cluster_current_epoch")]
+        return epoch, [(row[0], row[3], row[6], row[8:]) for row in rows]
+
+    async def views_are_equal():
+        first, *others = [await view_of(node) for node in nodes]
+        return all(view == first for view in others)
+
+    await eventually(views_are_equal, "the nodes agree", 60)
+
+
 async def move_slot(key, source, target):
     slot = await command(source, "CLUSTER", "KEYSLOT", key)
     ids = [await command(node, "CLUSTER", "MYID") for node in (source, target)]
@@ -243,9 +263,6 @@ async def test_a_feed_reads_a_cluster_through_a_slot_move_and_a_fail_over(tmp_pa
         await seen.wait(len(keys) * (number + 1))
 
     async def replica_is_promoted():
-        with contextlib.suppress(RedisError):  # a vote fails until the nodes agree on the slots
-            await command(replica, "CLUSTER", "FAILOVER")
-        await asyncio.sleep(0.5)  # another request would abort this one
         return b"role:master" in await command(replica, "INFO", "replication")
 
     async with redis_cluster(tmp_path, port) as (first, second, replica):
@@ -259,6 +276,8 @@ async def test_a_feed_reads_a_cluster_through_a_slot_move_and_a_fail_over(tmp_pa
             assert await command(second, "KEYS", "orders:?")
             await move_slot((await command(first, "KEYS", "orders:?"))[0], first, second)
             await publish_round(1)
+            await until_nodes_agree([first, second, replica])
+            await command(replica, "CLUSTER", "FAILOVER")
             await eventually(replica_is_promoted, "the cluster has failed over", 60)
             second.kill()
             await publish_round(2)
