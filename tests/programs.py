@@ -96,6 +96,17 @@ def npm_package(name: str, version: str) -> Built:
     return Built(version, build)
 
 
+def python_package(name: str, version: str) -> Built:
+    """A Python program with many dependencies, in a virtual environment of its own."""
+
+    def build(home: Path) -> None:
+        run([sys.executable, "-m", "venv", home / "venv"], deadline_s=BUILD_S)
+        run([home / "venv/bin/pip", "install", f"{name}=={version}"], deadline_s=BUILD_S)
+        (home / name).symlink_to(f"venv/bin/{name}")
+
+    return Built(version, build)
+
+
 def go_folder(source: Path, package: str = ".", name: str = "") -> Built:
     """A Go program of this tree, or one that its module pins; built again when a file changes."""
 
@@ -123,6 +134,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "pgbouncer": Packaged("pgbouncer", "usr/sbin/pgbouncer"),
     "grpc-go": Built(go_client.version(), go_client.build),
     "pyright": npm_package("pyright", "1.1.414"),
+    "schemathesis": python_package("schemathesis", "4.32.5"),
     "curl": Packaged("curl"),
     "socat": Packaged("socat"),
     "nats_go": go_folder(BENCH / "nats_go"),

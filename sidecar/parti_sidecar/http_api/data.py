@@ -7,7 +7,7 @@ clients, and refuse cross-site requests from a local browser.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
 
 from parti_shard.errors import Executed, Failure, PartiError, Reason
@@ -21,6 +21,7 @@ from parti_sidecar.http_api.exchange import (
     HttpResponse,
     MixedRoutes,
     Respond,
+    Routes,
     failure_response,
     json_response,
 )
@@ -45,12 +46,14 @@ class DataPaths:
 
     def __init__(self, calls: KvCalls, sends: UnarySends, unanswered_max: int = 48) -> None:
         store, sending = StorePaths(calls), Sending(sends)
+        one_key = {
+            "GET": self._guarded(store.get),
+            "PUT": self._guarded(store.put),
+            "DELETE": self._guarded(store.delete),
+        }
         self.routes: MixedRoutes = {
-            KV_PATH: {
-                "GET": self._guarded(store.get),
-                "PUT": self._guarded(store.put),
-                "DELETE": self._guarded(store.delete),
-            },
+            KV_PATH: one_key,
+            KV_PATH.rstrip("/"): one_key,
             "/v1/send": {"POST": self._direct(sending.post)},
             "/v1/send-many": {"POST": self._direct(Batches(sends).post)},
             "/set": {"GET": self._guarded(store.query_set)},
@@ -63,6 +66,13 @@ class DataPaths:
         self._store_waits: set[asyncio.Timeout] = set()
         self._leaving = False
         self._left = asyncio.Event()
+
+    def guard(self, answers: Mapping[str, Mapping[str, Answer]]) -> Routes:
+        """Return further routes under the same access control, limit and shutdown."""
+        return {
+            path: {method: self._guarded(answer) for method, answer in methods.items()}
+            for path, methods in answers.items()
+        }
 
     async def leave(self, stranded: Callable[[], Awaitable[object]]) -> None:
         """Refuse new requests and wait until all accepted ones are answered.

@@ -26,6 +26,7 @@ from parti_sidecar.http_api.exchange import (
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.http_api.live.markup import document
 from parti_sidecar.http_api.local_callers import why_not_local
+from parti_sidecar.http_api.openapi import describe_api
 
 __all__ = ["ClusterPage", "MemberRow", "SidecarView", "sidecar_routes"]
 
@@ -60,6 +61,7 @@ def sidecar_routes(view: SidecarView, exposition: Handler, *, guarded: bool = Fa
         "/healthz": {"GET": _probe(view.health_missing)},
         "/readyz": {"GET": _probe(view.ready_missing)},
         "/metrics": {"GET": exposition},
+        "/openapi.json": {"GET": describe_api},
     }
 
 

@@ -8,7 +8,7 @@ from parti_shard.errors import Reason, refuse
 
 TIMEOUT_MS = 10_000  # the default for `timeout_ms`
 # These query parameters must not be repeated with a different value.
-_SINGLE = frozenset({"key", "partition", "value", "message"})
+_SINGLE = frozenset({"key", "partition", "value", "message", "name", "set", "session", "prefix"})
 
 Query = dict[str, str]
 

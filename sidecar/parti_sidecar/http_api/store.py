@@ -1,7 +1,8 @@
 """HTTP handlers for the key-value store.
 
-- `GET|PUT|DELETE /v1/kv/KEY`: the body is the raw value. `Parti-Revision` and `ETag` carry the
-  key's revision. `If-Match` (`*`: the key exists) and `If-None-Match: *` make a write conditional.
+- `GET|PUT|DELETE /v1/kv/KEY` or `/v1/kv?key=KEY`: the body is the raw value. `Parti-Revision` and
+  `ETag` carry the key's revision. `If-Match` (`*`: the key exists) and `If-None-Match: *` make a
+  write conditional.
 - `GET /set?key=&value=` and `GET /get?key=`: query-only shortcuts.
 """
 
@@ -32,41 +33,44 @@ class StorePaths:
         self._calls = calls
 
     async def get(self, request: HttpRequest, query: Query) -> HttpResponse:
-        return _value(await self._read(_path_key(request), query))
+        return _value(await self._read(_key(request, query), query))
 
     async def put(self, request: HttpRequest, query: Query) -> HttpResponse:
-        write = Write(Op.PUT, _path_key(request), request.body, _condition(request))
+        write = Write(Op.PUT, _key(request, query), request.body, _condition(request))
         return await self._write(write, request, query)
 
     async def delete(self, request: HttpRequest, query: Query) -> HttpResponse:
-        write = Write(Op.DELETE, _path_key(request), expect=_condition(request))
+        write = Write(Op.DELETE, _key(request, query), expect=_condition(request))
         return await self._write(write, request, query)
 
     async def _write(self, write: Write, request: HttpRequest, query: Query) -> HttpResponse:
         if not _must_exist(request):
-            return _written(await self._calls.write(write, _timeout_ms(query)))
-        written = await self._calls.write(_if_it_exists(write), _timeout_ms(query))
+            return _written(await self._calls.write(write, store_timeout_ms(query)))
+        written = await self._calls.write(_if_it_exists(write), store_timeout_ms(query))
         if not read_txn_result(written.result).succeeded:
             written = Written(Status.COMPARE_FAILED, NO_REVISION, b"")
         return _written(written)
 
     async def query_set(self, _request: HttpRequest, query: Query) -> HttpResponse:
         write = Write(Op.PUT, _query_key(query), as_bytes(required(query, "value")))
-        return _written(await self._calls.write(write, _timeout_ms(query)))
+        return _written(await self._calls.write(write, store_timeout_ms(query)))
 
     async def query_get(self, _request: HttpRequest, query: Query) -> HttpResponse:
         return _value(await self._read(_query_key(query), query))
 
     async def _read(self, key: bytes, query: Query) -> Record | None:
         stale = flag(query, "stale") or flag(query, "relaxed")
-        store = await self._calls.read(_timeout_ms(query), stale=stale)
+        store = await self._calls.read(store_timeout_ms(query), stale=stale)
         return store.get(key)
 
 
 # --- requests --------------------------------------------------------------------------------
 
 
-def _path_key(request: HttpRequest) -> bytes:
+def _key(request: HttpRequest, query: Query) -> bytes:
+    """Return the key in the path, or in the query, where URL libraries leave `..` alone."""
+    if not request.path.startswith(KV_PATH):
+        return _query_key(query)
     return checked_key(unquote_to_bytes(request.path.removeprefix(KV_PATH)))
 
 
@@ -74,7 +78,8 @@ def _query_key(query: Query) -> bytes:
     return checked_key(as_bytes(required(query, "key")))
 
 
-def _timeout_ms(query: Query) -> int:
+def store_timeout_ms(query: Query) -> int:
+    """Return the timeout that the query gives a request to the store."""
     return timeout_ms(query, _TIMEOUT_MS_MAX)
 
 

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from contextlib import contextmanager
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 import grpc.aio
 
 from parti_kv.commands import ANY_REVISION, IF_FREE, Op
-from parti_kv.errors import HistoryCompactedError, MalformedKvError
-from parti_kv.store import KvStore
-from parti_kv.values import Change, LockView, Page, Record, Revision, SessionId, Status
+from parti_kv.errors import MalformedKvError
+from parti_kv.values import LockView, Page, Record, SessionId, Status
 from parti_proto import kv_pb2
-from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
+from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.kv.access import TIMEOUT_MS
 from parti_shard.protocol.kv_frames import KEEP_SESSIONS_MAX
 from parti_sidecar.app_api.stream_transports import GrpcWire, Wire
@@ -32,21 +30,14 @@ from parti_sidecar.kv_api.messages import (
     watch_reply,
 )
 from parti_sidecar.kv_api.stream import KvStream
+from parti_sidecar.kv_api.watches import Watches, changes_after, within
 from parti_sidecar.rpc.deadlines import timeout_ms_of
 from parti_sidecar.rpc.large_replies import LargeReplies
 from parti_sidecar.rpc.meter import RpcMeter
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-WATCHERS_MAX = 256  # the most watches and lock waits together
-WATCH_CHANGES_MAX = 1_024  # history entries scanned for one reply
-WATCH_PROGRESS_S = 10.0  # interval of progress reports to a watch without changes
 # Budgets for replies that clients have not read yet. gRPC keeps three copies of each.
 UNREAD_READS_BYTES_MAX = 8 << 20
 UNREAD_WATCHES_BYTES_MAX = 16 << 20
-
-_REWOUND = " (a new cluster or a forced quorum): read the range again, then watch from its revision"
 
 Context: TypeAlias = grpc.aio.ServicerContext
 
@@ -59,11 +50,9 @@ class KvService:
     ) -> None:
         """`history_id` returns a name that changes whenever the store's revisions may repeat."""
         self._host = host
-        self._history_id = history_id
         self._meter = meter
         self._calls = KvCalls(host)
-        self._watchers: set[asyncio.Event] = set()
-        self._stopping = False
+        self._watchers = Watches(host, history_id)
         self._reads = LargeReplies(UNREAD_READS_BYTES_MAX, "unread replies")
         self._watches = LargeReplies(UNREAD_WATCHES_BYTES_MAX, "unread replies of watches")
 
@@ -176,56 +165,36 @@ class KvService:
 
     async def watch(self, request: kv_pb2.KvWatchRequest, context: Context) -> None:
         """Stream the changes under a prefix until the client disconnects."""
-        store, reached = await self._watch_start(request)
-        with self._watching(self._host.store_watchers.watch) as changed:
+        watchers = self._watchers
+        after = request.after if request.HasField("after") else None
+        store, reached = await watchers.start(after, request.history_id)
+        with watchers.watching() as changed:
             now_s = asyncio.get_running_loop().time
-            await context.write(kv_pb2.KvWatchReply(reached=reached, history_id=self._history_id()))
+            await context.write(
+                kv_pb2.KvWatchReply(reached=reached, history_id=watchers.history_id())
+            )
             reported, reported_at_s = reached, now_s()
             while True:
                 changed.clear()
                 before = reached
-                read = partial(_changes_after, store, before, request.prefix)
+                read = partial(changes_after, store, before, request.prefix)
                 (changes, reached), share = await self._watches.when_it_fits(context, read)
                 caught_up = reached == before
                 # Skip to the store's revision: acquiring a lock uses one without adding to the
                 # history.
                 if caught_up:
                     reached = max(reached, store.revision)
-                progress_due = self._stopping or now_s() - reported_at_s >= WATCH_PROGRESS_S
+                progress_due = watchers.stopping or now_s() - reported_at_s >= watchers.progress_s
                 if changes or (reached > reported and progress_due):
                     await self._watches.write(context, watch_reply(changes, reached), share)
                     reported, reported_at_s = reached, now_s()
                 del changes  # Free the changes, which the history may drop while this watch waits.
                 if caught_up:
-                    await _within(changed.wait(), WATCH_PROGRESS_S)
+                    await within(changed.wait(), watchers.progress_s)
 
     def prepare_to_stop(self) -> None:
-        """Make every watch report its progress now, and after each further revision.
-
-        After a restart the history begins at the last snapshot. A watch of a quiet prefix that
-        resumed from its last periodic report could fail with COMPACTED although it missed nothing.
-        """
-        self._stopping = True
-        for changed in self._watchers:
-            changed.set()
-
-    async def _watch_start(self, request: kv_pb2.KvWatchRequest) -> tuple[KvStore, Revision]:
-        """Return the store and the revision to watch from. Raise if revisions have gone back."""
-        if not request.HasField("after"):
-            store = await self._calls.read(TIMEOUT_MS)
-            return store, store.revision
-        store = self._calls.store()
-        if request.history_id and request.history_id != self._history_id():
-            refuse(
-                Reason.COMPACTED, f"the store was replaced since revision {request.after}{_REWOUND}"
-            )
-        # The requested revision is unknown here, but this member may only be lagging.
-        if request.after > store.revision:
-            store = await self._calls.read(TIMEOUT_MS)
-        if request.after > store.revision:
-            text = f"revision {request.after} is ahead of the store, which is at {store.revision}"
-            refuse(Reason.COMPACTED, text + _REWOUND)
-        return store, Revision(request.after)
+        """Make every watch report its progress, so that it can resume after a restart."""
+        self._watchers.prepare_to_stop()
 
     # --- locks -----------------------------------------------------------------------------------
 
@@ -240,15 +209,14 @@ class KvService:
             timeout_ms = _timeout_ms(context) or TIMEOUT_MS
             # At the watcher limit, reply without waiting; the client stays queued and can ask
             # again.
-            if len(self._watchers) < WATCHERS_MAX:
-                held = await _within(self._until_held(request.name, session), timeout_ms / 1000)
+            if not self._watchers.is_full:
+                held = await within(self._until_held(request.name, session), timeout_ms / 1000)
         return kv_pb2.KvLockReply(held=held, token=written.revision)
 
     async def _until_held(self, name: bytes, session: SessionId) -> None:
         """Wait until the session holds the lock. Raise PartiError if it has left the queue."""
         store = self._calls.store()
-        watch = self._host.store_watchers.watch_lock
-        with self._watching(lambda wake: watch(name, wake)) as changed:
+        with self._watchers.watching(name) as changed:
             while not store.locks.holds(name, session):
                 if store.locks.ticket(name, session) is None:
                     text = "the session was closed or has expired while it waited"
@@ -267,14 +235,13 @@ class KvService:
         """Stream a lock's state, now and after each change, until the client disconnects."""
         name = checked_key(request.name)
         store = await self._calls.read(TIMEOUT_MS)
-        watch = self._host.store_watchers.watch_lock
         reported: LockView | None = None
 
         def read_reply() -> tuple[LockView, int]:
             view = store.lock(name)
             return view, len(view.value)
 
-        with self._watching(lambda wake: watch(name, wake)) as changed:
+        with self._watchers.watching(name) as changed:
             while True:
                 changed.clear()
                 if store.lock(name) != reported:
@@ -283,34 +250,6 @@ class KvService:
                     reported = view
                 else:
                     await changed.wait()
-
-    @contextmanager
-    def _watching(
-        self, watch: Callable[[Callable[[], None]], Callable[[], None]]
-    ) -> Iterator[asyncio.Event]:
-        """Register a watcher and yield an event that changes set. Refuse above `WATCHERS_MAX`."""
-        if len(self._watchers) >= WATCHERS_MAX:
-            text = f"the store already has {WATCHERS_MAX} watchers, which is the limit"
-            refuse(Reason.OVERLOADED, text)
-        changed = asyncio.Event()
-        stop = watch(changed.set)
-        self._watchers.add(changed)
-        try:
-            yield changed
-        finally:
-            self._watchers.remove(changed)
-            stop()
-
-
-def _changes_after(
-    store: KvStore, revision: Revision, prefix: bytes
-) -> tuple[tuple[list[Change], Revision], int]:
-    """Return the next changes with the revision that they reach, and their size in bytes."""
-    try:
-        changes, reached = store.history.after(revision, prefix, WATCH_CHANGES_MAX)
-    except HistoryCompactedError as error:
-        raise PartiError(Failure(Reason.COMPACTED, Executed.NO, str(error))) from error
-    return (changes, reached), sum(len(each.key) + len(each.value or b"") for each in changes)
 
 
 def _write_reply(written: Written) -> kv_pb2.KvWriteReply:
@@ -323,13 +262,3 @@ def _write_reply(written: Written) -> kv_pb2.KvWriteReply:
 
 def _timeout_ms(context: Context) -> int:
     return timeout_ms_of(context.time_remaining())
-
-
-async def _within(work: Awaitable[object], timeout_s: float) -> bool:
-    """Await the work; return False if it timed out."""
-    try:
-        async with asyncio.timeout(timeout_s):
-            await work
-    except TimeoutError:
-        return False
-    return True

@@ -48,6 +48,7 @@ from parti_sidecar.config.connections import Connections
 from parti_sidecar.config.settings import AppServer
 from parti_sidecar.host.host import Host
 from parti_sidecar.kv_api.service import KvService
+from parti_sidecar.kv_api.watches import history_id_of
 from parti_sidecar.peer_api.inbound_streams import Members
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.peer_api.service import PeerService
@@ -215,9 +216,7 @@ class ApiServers:
         worker = WorkerService(
             host, meter, settings.limits, refused_because=settings.workers_refused_because
         )
-        kv = self._kv = KvService(
-            host, meter, lambda: f"{host.membership.cluster_id}/{host.membership.incarnation}"
-        )
+        kv = self._kv = KvService(host, meter, lambda: history_id_of(host))
         address = app_pb2.StreamAddressReply()
         router = self._router = RouterService(
             host, meter, sends, settings.limits, address, list_workers

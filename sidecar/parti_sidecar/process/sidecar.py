@@ -18,10 +18,12 @@ from parti_sidecar.config.settings import Role, SidecarConfig
 from parti_sidecar.host.host import Host
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.drain_hook import DrainHook
+from parti_sidecar.http_api.kv.routes import kv_routes
 from parti_sidecar.http_api.live.routes import LivePage
 from parti_sidecar.http_api.pages import SidecarView, sidecar_routes
 from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.kv_api.calls import KvCalls
+from parti_sidecar.kv_api.watches import Watches, history_id_of
 from parti_sidecar.membership.local_membership import LocalMembership
 from parti_sidecar.membership.only_voter import end_if_copied
 from parti_sidecar.metrics.exposition import MemberReading, Sources
@@ -91,6 +93,7 @@ class Sidecar:
         callers_max = http_connections_for(files, self._connections)
         self._http = HttpServer(callers_max, config.payload_bytes_max)
         self._data_paths = DataPaths(KvCalls(driver), UnarySends(driver), self._http.local.held_max)
+        self._watches = Watches(driver, lambda: history_id_of(driver))
         self._survey = Survey(driver)
         self._flush_spans: Callable[[], None] | None = None
         self._add_routes(self._http)
@@ -137,6 +140,7 @@ class Sidecar:
         await membership.hand_over_partitions()
         await apis.answers_read()  # origins stop waiting for answers when the session ends
         left = await membership.leave()
+        self._watches.prepare_to_stop()
         await asyncio.gather(apis.leave_clients(), self._data_paths.leave(membership.stranded))
         return left
 
@@ -207,6 +211,7 @@ class Sidecar:
         live = LivePage(self._driver, self._driver.cluster_page, self._survey, controls=controls)
         server.add_routes(live.routes)
         server.add_routes(self._data_paths.routes)
+        server.add_routes(self._data_paths.guard(kv_routes(KvCalls(self._driver), self._watches)))
         hook = DrainHook(self._driver.membership, self._config.drain_ms, server.spawn)
         server.add_routes(hook.routes)
 

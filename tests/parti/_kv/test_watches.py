@@ -100,7 +100,7 @@ async def test_a_watch_raises_after_a_forced_quorum_whatever_the_revision(monkey
 
 
 async def test_a_quiet_watch_survives_a_graceful_restart_with_a_snapshot(monkeypatch) -> None:
-    monkeypatch.setattr(service, "WATCH_PROGRESS_S", 3600)
+    monkeypatch.setattr("parti_sidecar.kv_api.watches.WATCH_PROGRESS_S", 3600)
     async with real_sidecar.sidecar(monkeypatch) as real, parti.Client(real.address) as client:
         change = asyncio.ensure_future(anext(client.kv.watch("quiet", after=0)))
         await until(lambda: real.driver.store_watchers.watchers)

@@ -275,7 +275,7 @@ async def test_the_largest_value_fits_and_a_larger_one_does_not(bench: Bench) ->
 
 async def test_other_methods_are_refused_and_counted_by_route(bench: Bench) -> None:
     assert (await bench.ask("POST", "/v1/kv/a", b"x"))[0] == 405
-    assert (await bench.ask("GET", "/v1/kv"))[0] == 404
+    assert (await bench.ask("GET", "/v1/other"))[0] == 404
     await bench.ask("GET", "/v1/kv/b")
     assert bench.server.answers["/v1/kv/", 404] == 1
 

@@ -13,7 +13,7 @@ from parti_kv import limits
 from parti_proto import errors_pb2, kv_pb2
 from parti_shard.errors import Executed, Reason
 from parti_sidecar.driver.driver import Driver
-from parti_sidecar.kv_api import service, stream
+from parti_sidecar.kv_api import stream
 from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.status import failure_of
@@ -241,7 +241,7 @@ async def test_a_watch_without_a_revision_starts_now(bench: Bench) -> None:
 async def test_a_quiet_watch_gets_progress_reports(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service, "WATCH_PROGRESS_S", 0.05)
+    monkeypatch.setattr("parti_sidecar.kv_api.watches.WATCH_PROGRESS_S", 0.05)
     call = bench.client.open("KV.Watch", kv_pb2.KvWatchRequest(prefix=b"a/"))
     await call.read()
     await bench.put(b"b", b"1")
@@ -252,7 +252,7 @@ async def test_a_watch_gets_progress_reports_while_other_keys_change(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise it could not resume after a disconnect: the skipped changes may be discarded."""
-    monkeypatch.setattr(service, "WATCH_PROGRESS_S", 0.5)
+    monkeypatch.setattr("parti_sidecar.kv_api.watches.WATCH_PROGRESS_S", 0.5)
     call = bench.client.open("KV.Watch", kv_pb2.KvWatchRequest(prefix=b"a/"))
     await call.read()
     reported = asyncio.ensure_future(call.read())
@@ -268,7 +268,7 @@ async def test_a_lock_takes_a_revision_without_a_change_for_watches(
     """A watch that searched for that change would spin and block the process."""
     call = bench.client.open("KV.Watch", kv_pb2.KvWatchRequest())
     await call.read()
-    monkeypatch.setattr(service, "WATCH_PROGRESS_S", 0.05)
+    monkeypatch.setattr("parti_sidecar.kv_api.watches.WATCH_PROGRESS_S", 0.05)
     held = await bench.client.open("KV.Lock", lock(b"l", await bench.session(), 0))
     assert (await call.read()).reached == held.token, "whoever comes back asks from there"
     await bench.put(b"k", b"1")
@@ -287,7 +287,7 @@ async def test_a_watch_whose_changes_were_discarded_fails(bench: Bench) -> None:
 
 
 async def test_watchers_are_bounded(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service, "WATCHERS_MAX", 1)
+    monkeypatch.setattr("parti_sidecar.kv_api.watches.WATCHERS_MAX", 1)
     first = bench.client.open("KV.Watch", kv_pb2.KvWatchRequest())
     await first.read()
     second = bench.client.open("KV.Watch", kv_pb2.KvWatchRequest())
@@ -329,7 +329,7 @@ async def test_waiting_ends_with_the_deadline_of_the_call(bench: Bench) -> None:
 async def test_a_lock_request_above_the_watcher_limit_stays_queued(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service, "WATCHERS_MAX", 0)
+    monkeypatch.setattr("parti_sidecar.kv_api.watches.WATCHERS_MAX", 0)
     one, two = await bench.session(), await bench.session()
     await bench.client.open("KV.Lock", lock(b"l", one, 0))
     reply = await bench.client.open("KV.Lock", lock(b"l", two, 0))

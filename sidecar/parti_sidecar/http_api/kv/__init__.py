@@ -1,0 +1,1 @@
+"""The JSON routes of the store: ranges, transactions, watches, locks and items."""

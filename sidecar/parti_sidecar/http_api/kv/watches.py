@@ -1,0 +1,81 @@
+"""`GET /v1/watch`: the changes below a prefix as server-sent events.
+
+Each event's id holds the history and the revision, so an `EventSource` resumes without a gap.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from http import HTTPStatus
+
+import msgspec
+
+from parti_kv.store import KvStore
+from parti_kv.values import Change, Revision
+from parti_shard.errors import PartiError
+from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, failure_fields
+from parti_sidecar.http_api.kv.bodies import bytes_field
+from parti_sidecar.http_api.queries import Query, as_bytes, number
+from parti_sidecar.kv_api.watches import Watches, changes_after, within
+
+
+async def watch_keys(watches: Watches, request: HttpRequest, query: Query) -> HttpResponse:
+    """Start a watch. Raise PartiError if the changes that it asks for are no longer kept."""
+    after, history = query.get("after"), query.get("history", "")
+    if last := request.headers.get("last-event-id"):
+        history, _, after = last.rpartition(":")
+    prefix = as_bytes(query.get("prefix", ""))
+    store, reached = await watches.start(None if after is None else number(after, "after"), history)
+    changes_after(store, reached, prefix)
+    watches.check_room()
+    return event_stream(_events(watches, store, reached, prefix))
+
+
+def event_stream(events: AsyncGenerator[bytes, None]) -> HttpResponse:
+    """Return a response that sends the events, and a last event `error` if they raise."""
+
+    async def with_error() -> AsyncGenerator[bytes, None]:
+        try:
+            async with aclosing(events):
+                async for each in events:
+                    yield each
+        except PartiError as error:
+            yield event_of("error", failure_fields(error.failure))
+
+    return HttpResponse(HTTPStatus.OK, b"", "text/event-stream", stream=with_error())
+
+
+def event_of(name: str, data: object) -> bytes:
+    """Encode one server-sent event. JSON escapes line breaks, so the data is one line."""
+    return b"event: %s\ndata: %s\n\n" % (name.encode(), msgspec.json.encode(data))
+
+
+async def _events(
+    watches: Watches, store: KvStore, reached: Revision, prefix: bytes
+) -> AsyncGenerator[bytes, None]:
+    history, now_s = watches.history_id(), asyncio.get_running_loop().time
+
+    def report(name: str, **data: object) -> bytes:
+        return f"id: {history}:{reached}\n".encode() + event_of(name, {**data, "revision": reached})
+
+    with watches.watching() as changed:
+        yield report("start", history=history)
+        due_s = now_s() + watches.progress_s
+        while True:
+            changed.clear()
+            before = reached
+            (changes, reached), _ = changes_after(store, before, prefix)
+            caught_up = reached == before
+            if caught_up:  # acquiring a lock uses a revision without adding to the history
+                reached = max(reached, store.revision)
+            if changes or watches.stopping or now_s() >= due_s:
+                yield report("changes", changes=[_change(each) for each in changes])
+                due_s = now_s() + watches.progress_s
+            await (within(changed.wait(), due_s - now_s()) if caught_up else asyncio.sleep(0))
+
+
+def _change(change: Change) -> dict[str, object]:
+    value = {"deleted": True} if change.value is None else bytes_field("value", change.value)
+    return {**bytes_field("key", change.key), **value, "revision": change.revision}
