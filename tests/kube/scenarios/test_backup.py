@@ -1,8 +1,12 @@
-"""A cluster is backed up under load, destroyed with its disks, and restored."""
+"""A cluster is backed up under load, destroyed with its disks, and restored.
+
+Its workers write to a fenced database on a volume that outlives the cluster.
+"""
 
 from __future__ import annotations
 
 import json
+from typing import NamedTuple
 
 import pytest
 
@@ -17,6 +21,14 @@ BACKUPS = {
     "metadata": {"name": "backups"},
     "spec": {**notes_claim()["spec"], "accessModes": ["ReadWriteOnce"]},
 }
+
+
+class Write(NamedTuple):
+    """A worker's attempt to write a record to the database."""
+
+    position: int
+    epoch: int
+    accepted: int
 
 
 def apply(harness, file, **spec):
@@ -46,13 +58,36 @@ def committed_positions(harness):
 
 
 def handled(harness, file):
-    """Return the positions and epochs that workers recorded, by partition."""
+    """Return the writes that workers recorded, by partition."""
     text = harness.kubectl.exec(f"{NAME}-0", "cat", f"{FOLDER}/{file}", container=WORKER)
     rows = [tuple(map(int, line.split())) for line in text.splitlines()]
-    return [[row[1:] for row in rows if row[0] == each] for each in range(PARTITIONS)]
+    return [[Write(*row[1:]) for row in rows if row[0] == each] for each in range(PARTITIONS)]
 
 
-@pytest.mark.timeout(900)
+def destroy(harness):
+    """Delete the cluster and its disks."""
+    harness.kubectl("delete", "particluster", NAME, "--cascade=foreground", deadline_s=DEADLINE_S)
+    selector = f"--selector=parti.dev/cluster={NAME}"
+    harness.kubectl("delete", "pvc", selector, deadline_s=DEADLINE_S)
+    assert sorted(harness.claims()) == ["backups", "notes"]
+
+
+def writes_without_restore(harness):
+    """Run a new cluster that is not restored from the backup, and return its writes."""
+    apply(harness, "fresh", replicas=1)
+    harness.wait_whole(DEADLINE_S)
+    harness.wait("a write to every partition", lambda: all(handled(harness, "fresh")))
+    writes = handled(harness, "fresh")
+    destroy(harness)
+    return writes
+
+
+def outcomes(writes):
+    """Return, by partition, the set of the database's answers."""
+    return [{bool(write.accepted) for write in partition} for partition in writes]
+
+
+@pytest.mark.timeout(1200)
 def test_a_destroyed_cluster_is_restored_from_its_scheduled_backup(harness):
     harness.kubectl.apply(BACKUPS)
     apply(harness, "old")
@@ -66,15 +101,14 @@ def test_a_destroyed_cluster_is_restored_from_its_scheduled_backup(harness):
     assert min(committed) > 0
 
     backup = {"schedule": "* * * * *", "claimName": "backups", "keep": 2}
-    apply(harness, "old", backup=backup)
+    apply(harness, "rolled", backup=backup)  # the roll raises every partition's epoch
+    harness.wait_whole(DEADLINE_S)
     harness.wait(
         "a backup", lambda: "lastSuccessTime" in harness.status().get("backup", {}), DEADLINE_S
     )
 
-    harness.kubectl("delete", "particluster", NAME, "--cascade=foreground", deadline_s=DEADLINE_S)
-    selector = f"--selector=parti.dev/cluster={NAME}"
-    harness.kubectl("delete", "pvc", selector, deadline_s=DEADLINE_S)
-    assert sorted(harness.claims()) == ["backups", "notes"]
+    destroy(harness)
+    assert outcomes(writes_without_restore(harness)) == [{False}] * PARTITIONS
 
     apply(harness, "new", restore={"claimName": "backups"})
     harness.wait("the bootstrap", lambda: "clusterID" in harness.status(), DEADLINE_S)
@@ -84,8 +118,11 @@ def test_a_destroyed_cluster_is_restored_from_its_scheduled_backup(harness):
     )
     assert (harness.status()["ready"], harness.status()["clusterID"] != old_id) == ("3/3", True)
     assert contents(harness) == saved
-    for before, old, new in zip(
-        committed, handled(harness, "old"), handled(harness, "new"), strict=True
+    restored = handled(harness, "new")
+    assert outcomes(restored) == [{True}] * PARTITIONS
+    for before, first, rolled, new in zip(
+        committed, handled(harness, "old"), handled(harness, "rolled"), restored, strict=True
     ):
-        assert before < new[0][0] <= max(position for position, _ in old) + 1
-        assert min(epoch for _, epoch in new) > max(epoch for _, epoch in old)
+        old = first + rolled
+        assert before < new[0].position <= max(write.position for write in old) + 1
+        assert min(write.epoch for write in new) > max(write.epoch for write in old)
