@@ -93,6 +93,16 @@ def test_members_are_undrained_before_others_are_drained() -> None:
     assert made.actions == (SetIntent(102, NONE), SetIntent(101, DRAIN))
 
 
+def test_a_drain_is_not_lifted_before_the_next_one_can_be_set() -> None:
+    rows = [record(101, "cordon"), record(102, "drain")]
+    members = [member(0), member(1, intent=CORDON), member(2, intent=DRAIN)]
+    seen = state(members=members, status={"clusterID": UID, "intents": rows})
+    made = plan_intents(seen, {101: DRAIN}, may_remove=True)
+    assert not made.actions
+    recorded = [row.as_status() for row in made.records]
+    assert recorded == [record(101, "drain"), record(102, "drain")]
+
+
 def test_without_a_leader_all_records_are_kept() -> None:
     rows = [record(101, "drain")]
     seen = state(view=False, status={"clusterID": UID, "intents": rows})

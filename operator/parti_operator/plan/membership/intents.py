@@ -5,6 +5,8 @@ that with the cluster, and records in `status.intents` what the operator set and
 before. So a user's drain or cordon is kept, and a restarted operator can withdraw its own.
 
 The record is written one pass before the intent, so every intent that we may have set is recorded.
+In that pass no drain is lifted. So a roll ends one drain and begins the next in the same pass, and
+the leader does not first fill the returned pod with partitions that have already moved.
 """
 
 from __future__ import annotations
@@ -42,6 +44,7 @@ def plan_intents(
         return IntentPlan(tuple(recorded.values()), ())
     records: list[IntentRecord] = []
     actions: list[SetIntent] = []
+    drain_follows = False
     for member in sorted(state.members.values(), key=lambda m: m.member_id):
         known = recorded.get(member.member_id)
         record, intent = _decide(member, known, wanted.get(member.member_id, Intent.NONE))
@@ -49,7 +52,15 @@ def plan_intents(
             records.append(record)
         if intent is not None and record == known:
             actions.append(SetIntent(member.member_id, intent, _expected(state, intent)))
+        elif intent is Intent.DRAIN:
+            drain_follows = True
+    if drain_follows:
+        actions = [action for action in actions if not _lifts_drain(state, action)]
     return IntentPlan(tuple(records), _one_removal(state, actions, may_remove=may_remove))
+
+
+def _lifts_drain(state: ClusterState, action: SetIntent) -> bool:
+    return state.members[action.member_id].intent is Intent.DRAIN and not action.destructive
 
 
 def _one_removal(
