@@ -21,7 +21,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 TARGETS = {
     "dev": "sidecar,operator,nats,redis,kafka,postgres,dev",
-    "sidecar": "sidecar",
+    "sidecar": "sidecar,postgres",  # the image also runs the entity host
     "operator": "operator",
 }
 SBOM_TOOL = "cyclonedx-bom>=7"

@@ -31,6 +31,8 @@ nameReference:
     path: spec/template/spec/imagePullSecrets/name
   - kind: PartiCluster
     path: spec/tls/secretName
+  - kind: PartiCluster
+    path: spec/entities/store/secretKeyRef/name
 - kind: ConfigMap
   fieldSpecs:
   - kind: PartiCluster

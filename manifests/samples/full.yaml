@@ -1,4 +1,4 @@
-# Every field, with values that say something. What is left out has the default that
+# Every field, except those of entities.yaml and gateway.yaml. What is left out has the default that
 # `kubectl explain particluster.spec` shows.
 apiVersion: parti.dev/v1alpha1
 kind: PartiCluster

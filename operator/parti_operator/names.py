@@ -63,6 +63,7 @@ BACKUP_LABEL: Final = f"{GROUP}/backup-of"
 RESTORE_LABEL: Final = f"{GROUP}/restore"
 
 SIDECAR_CONTAINER: Final = "parti-sidecar"
+HOST_CONTAINER: Final = "parti-host"
 
 APP_PORT: Final = 5100
 PEER_PORT: Final = 5101
@@ -75,6 +76,14 @@ ADMIN_PORT_NAME: Final = "parti-admin"
 HTTP_PORT_NAME: Final = "parti-http"
 PEER_STREAM_PORT_NAME: Final = "parti-stream"
 SIDECAR_PORT_NAMES: Final = (PEER_PORT_NAME, ADMIN_PORT_NAME, HTTP_PORT_NAME, PEER_STREAM_PORT_NAME)
+# These ports are reserved only with `spec.gateway` or `spec.entities`: applications may use them.
+GATEWAY_LINK_PORT: Final = 5105
+GATEWAY_PORT: Final = 5106
+HOST_PORT: Final = 5107
+GATEWAY_LINK_PORT_NAME: Final = "parti-link"
+GATEWAY_PORT_NAME: Final = "parti-gateway"
+HOST_PORT_NAME: Final = "parti-host"
+GATEWAY_SERVICE_PORT: Final = 80
 
 VOLUME_PREFIX: Final = "parti-"
 DATA_VOLUME: Final = f"{VOLUME_PREFIX}data"
@@ -96,6 +105,9 @@ POD_NAME_VARIABLE: Final = "PARTI_POD_NAME"
 APP_ADDRESS: Final = f"127.0.0.1:{APP_PORT}"
 URL_VARIABLE: Final = "PARTI_URL"  # base URL for sending over HTTP
 HTTP_URL: Final = f"http://127.0.0.1:{HTTP_PORT}"
+GATEWAY_URL_VARIABLE: Final = "PARTI_GATEWAY_URL"
+GATEWAY_URL: Final = f"http://127.0.0.1:{GATEWAY_PORT}"
+GATEWAY_ROUTES_VARIABLE: Final = "PARTI_GATEWAY_ROUTES"
 PORT_VARIABLE: Final = "PORT"  # the port on which an HTTP worker should listen
 WAIT_FOR_DRAIN_PATH: Final = "/wait-for-drain"
 SERVICE_PAUSE_PATH: Final = f"{WAIT_FOR_DRAIN_PATH}?pause=true"

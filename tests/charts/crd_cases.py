@@ -16,6 +16,8 @@ Changes = Mapping[str, Any]
 
 _CONTAINER: Mapping[str, Any] = {"name": "app", "image": "example/orders:1"}
 _TAKEN_PORTS = "ports 5100 to 5104 of the pod belong to the sidecar"
+_GATEWAY: Changes = {"gateway": {"port": 8080, "routes": [{"path": "/docs/{key}"}]}}
+_ENTITIES: Changes = {"entities.store.secretKeyRef": {"name": "shop-db", "key": "url"}}
 _WEIGHTLESS = "strategy balanced or weighted-consistent-hash, because the others know no weights"
 
 
@@ -69,6 +71,10 @@ def _claim(name: str, size: str = "1Gi") -> dict[str, Any]:
 
 
 TAKEN = (
+    Creation("a gateway", _GATEWAY),
+    Creation("a gateway that just fits", {**_GATEWAY, "gateway.finishTime": "9499ms"}),
+    Creation("entities", {**_ENTITIES, "http.port": 8080}),
+    Creation("the gateway's port without a gateway", {"http.port": 5106}),
     Creation("an HTTP server", {"http": {"port": 8080, "path": "/in", "timeout": "5s"}}),
     Creation(
         "a port outside", {"service": {"type": "NodePort", "ports": [{"name": "web", "port": 80}]}}
@@ -155,6 +161,28 @@ REFUSED_BY_SCHEMA = (
 )
 
 REFUSED_BY_RULES = (
+    *(
+        Creation(f"a gateway with {field} {value}", {**_GATEWAY, field: value}, text, by_rule=True)
+        for field, value, text in (
+            ("http.port", 81, "gateway and http exclude each other"),
+            ("gateway.port", 5106, "with a gateway, ports 5100 to 5106"),
+            ("gateway.saveTime", "5s", "gateway.finishTime plus gateway.saveTime"),
+            ("gateway.finishTime", "9500ms", "gateway.finishTime plus gateway.saveTime"),
+            ("gateway.finishTime", "2h", "gateway.finishTime must lie between"),
+            ("gateway.saveTime", "2h", "gateway.saveTime must lie between"),
+            ("gateway.waitTime", "0s", "gateway.waitTime must lie between"),
+        )
+    ),
+    Creation("entities without a port", _ENTITIES, "entities needs http.port", by_rule=True),
+    *(
+        Creation(
+            f"no time for {field}",
+            {**_ENTITIES, "http.port": 8080, field: "0s"},
+            f"{field} must lie between",
+            by_rule=True,
+        )
+        for field in ("entities.turnTimeout", "entities.sleepAfter", "entities.rememberCalls")
+    ),
     Creation(
         "an external traffic policy of an internal Service",
         {"service.externalTrafficPolicy": "Local"},

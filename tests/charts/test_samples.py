@@ -11,14 +11,18 @@ from tests.charts import crd
 SAMPLES = sorted((crd.ROOT / "manifests" / "samples").glob("*.yaml"))
 # Fields of the spec that a full sample cannot show together with the others.
 _NOT_TOGETHER = {"placement.weights"}
+# Fields that exclude parts of `http`, and are shown in a sample of their name.
+_OWN_SAMPLES = ("entities", "gateway")
 
 
 def test_there_is_a_sample_of_each_kind() -> None:
     assert [path.stem for path in SAMPLES] == [
         "available-mode",
         "demo",
+        "entities",
         "ephemeral",
         "full",
+        "gateway",
         "minimal",
         "weights",
     ]
@@ -45,6 +49,9 @@ def test_the_smallest_sample_is_small() -> None:
 def test_the_full_sample_has_every_field() -> None:
     text = (crd.ROOT / "manifests" / "samples" / "full.yaml").read_text(encoding="utf-8")
     spec = yaml.safe_load(text)["spec"]
+    for field in _OWN_SAMPLES:
+        own = (crd.ROOT / "manifests" / "samples" / f"{field}.yaml").read_text(encoding="utf-8")
+        spec[field] = yaml.safe_load(own)["spec"][field]
     missing = []
     for path, _ in crd.nodes(crd.schema()["properties"]["spec"]):
         if "[]" in path or not path or path.endswith(".*") or path in _NOT_TOGETHER:

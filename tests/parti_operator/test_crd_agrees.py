@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from parti_common.formats.gateway_routes import Route
 from parti_operator import names
 from parti_operator.spec import InvalidSpecError, parse
 from parti_operator.spec.reading import duration_ms
@@ -25,6 +26,8 @@ OPAQUE = {
     "template",
     "sidecar.resources",
     "sidecar.env[]",
+    "entities.resources",
+    "gateway.routes[]",  # parsed by the grammar that the sidecar uses too
     "service.annotations",
     "service.labels",
     "service.ports[]",
@@ -42,6 +45,8 @@ EVERYTHING = {
     "items": [{"set": "regions", "names": [{"name": "eu"}]}],
     "tracing": {"endpoint": "http://127.0.0.1:4318"},
 }
+GATEWAY = {"port": 8080, "routes": [{"path": "/docs/{key}"}]}
+ENTITIES = {"store": {"secretKeyRef": {"name": "shop-db", "key": "url"}}}
 
 
 def fields(schema: Mapping[str, Any], at: str = "") -> Iterator[tuple[str, Mapping[str, Any]]]:
@@ -93,6 +98,10 @@ def with_field(path: str, value: Any) -> dict[str, Any]:
     """Return a PartiCluster with the field at `path` set to `value`."""
     service = {"type": "NodePort", "ports": [{"name": "web", "port": 80}]}
     resource = particluster(http={"port": 8080}, service=service, backup=EVERYTHING["backup"])
+    if path.startswith("gateway."):
+        resource = particluster(gateway=GATEWAY)
+    elif path.startswith("entities."):
+        resource = particluster(http={"port": 8080}, entities=ENTITIES)
     *parents, last = path.replace("[]", "").split(".")
     section = resource["spec"]
     for name in parents:
@@ -111,10 +120,14 @@ def refused(path: str, value: Any) -> bool:
 
 
 def test_the_parser_reads_every_field_and_no_other() -> None:
-    resource = particluster(**EVERYTHING)
     seen: set[str] = set()
-    resource["spec"] = Recorder(resource["spec"], "", seen)
-    parse(resource, SIDECAR_IMAGE)
+    for resource in (
+        particluster(**EVERYTHING),
+        particluster(gateway=GATEWAY),
+        particluster(http={"port": 8080}, entities=ENTITIES),
+    ):
+        resource["spec"] = Recorder(resource["spec"], "", seen)
+        parse(resource, SIDECAR_IMAGE)
     assert seen == set(FIELDS)
 
 
@@ -153,7 +166,7 @@ def durations() -> list[tuple[str, Mapping[str, Any]]]:
 
 
 def test_the_schema_has_duration_fields() -> None:
-    assert len(durations()) == 10
+    assert len(durations()) == 16
 
 
 @pytest.mark.parametrize(
@@ -177,7 +190,12 @@ def duration_bounds() -> list[tuple[str, str]]:
 
 @pytest.mark.parametrize(("path", "text"), duration_bounds())
 def test_bounds_of_durations_are_within_those_of_the_parser(path: str, text: str) -> None:
-    assert not refused(path, text) or path == "availableFor"  # that needs another mode
+    # These depend on other fields: the mode, and the handover timeout.
+    assert not refused(path, text) or path in {"availableFor", "gateway.finishTime"}
+
+
+def test_the_fields_of_routes_are_those_of_the_grammar() -> None:
+    assert set(FIELDS["gateway.routes"]["items"]["properties"]) == set(Route._fields)
 
 
 def test_reserved_variables_are_the_same() -> None:

@@ -155,6 +155,21 @@ spec:
                   message: service.externalTrafficPolicy needs the type NodePort or LoadBalancer
                   fieldPath: .service.externalTrafficPolicy
                   reason: FieldValueForbidden
+                - rule: '!has(self.gateway) || !has(self.http)'
+                  message: gateway and http exclude each other, because a sidecar has one worker
+                  fieldPath: .gateway
+                  reason: FieldValueForbidden
+                - rule: >-
+                    !has(self.gateway) ||
+                    (has(self.gateway.finishTime) ? duration(self.gateway.finishTime) : duration('5s')) +
+                    (has(self.gateway.saveTime) ? duration(self.gateway.saveTime) : duration('500ms')) <
+                    duration(self.timeouts.handover)
+                  message: gateway.finishTime plus gateway.saveTime must be shorter than timeouts.handover
+                  fieldPath: .gateway.finishTime
+                - rule: '!has(self.entities) || has(self.http)'
+                  message: entities needs http.port, where the application serves them
+                  fieldPath: .http
+                  reason: FieldValueRequired
               properties:
                 replicas:
                   type: integer
@@ -548,6 +563,186 @@ spec:
                       description: >-
                         A path such as /partitions, below which PUT and DELETE tell the server of the
                         partitions that it gains and loses.
+                gateway:
+                  type: object
+                  required: [port, routes]
+                  description: >-
+                    The application is an unmodified HTTP or WebSocket server, and port 80 of the Service
+                    passes each request to the server beside its key's owner. Reserves the ports 5105 and
+                    5106. Needs a sidecar of 0.3 or later.
+                  properties:
+                    port:
+                      type: integer
+                      format: int32
+                      minimum: 1
+                      maximum: 65535
+                      description: Where the server listens on 127.0.0.1; its container gets it as PORT.
+                      x-kubernetes-validations:
+                        - rule: self < 5100 || self > 5106
+                          message: with a gateway, ports 5100 to 5106 of the pod belong to the sidecar
+                    container:
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      description: >-
+                        The server's container, which gets a preStop hook that waits for the drain.
+                        Not set: the only one, or the one that declares the port.
+                    routes:
+                      type: array
+                      minItems: 1
+                      maxItems: 64
+                      description: >-
+                        Where requests carry their key. The first route whose path is a prefix of the
+                        request's path applies; without one the answer is 404.
+                      items:
+                        type: object
+                        required: [path]
+                        properties:
+                          path:
+                            type: string
+                            maxLength: 512
+                            description: A prefix of whole segments, one of which may be the key, as in /docs/{key}.
+                          header:
+                            type: string
+                            maxLength: 128
+                            description: The header that holds the key.
+                          query:
+                            type: string
+                            maxLength: 128
+                            description: The query parameter that holds the key.
+                          cookie:
+                            type: string
+                            maxLength: 128
+                            description: The cookie that holds the key.
+                          pattern:
+                            type: string
+                            maxLength: 512
+                            description: A regular expression that the whole key must match.
+                          mint:
+                            type: boolean
+                            description: Create a random key for a request that has none.
+                          local:
+                            type: boolean
+                            description: Serve these requests in the pod that receives them, without a key.
+                    finishTime:
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+(ms|s|m|h))+$
+                      description: >-
+                        How long responses may continue once a move has begun; not set means 5s.
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('0s') && duration(self) <= duration('1h')
+                          message: gateway.finishTime must lie between 0s and 1h
+                    saveTime:
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+(ms|s|m|h))+$
+                      description: >-
+                        How long the server needs to save and forget after its last connection has
+                        closed; not set means 500ms.
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('0s') && duration(self) <= duration('1h')
+                          message: gateway.saveTime must lie between 0s and 1h
+                    waitTime:
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+(ms|s|m|h))+$
+                      description: How long a request waits for an owner; not set means 10s.
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
+                          message: gateway.waitTime must lie between 1ms and 1h
+                    evictPath:
+                      type: string
+                      maxLength: 512
+                      pattern: ^/[!-"$-~]*$
+                      description: >-
+                        A path such as /cache/{key}, which gets a DELETE before a key's first request in
+                        each epoch.
+                    healthPath:
+                      type: string
+                      maxLength: 900
+                      pattern: ^/[!-"$-~]*$
+                      description: A path that the sidecar probes; while that fails, the pod owns nothing.
+                    partitionsPath:
+                      type: string
+                      maxLength: 900
+                      pattern: ^/[!-"$-~]*$
+                      description: >-
+                        A path such as /partitions, below which PUT and DELETE notify the server of the
+                        partitions that it gains and loses.
+                entities:
+                  type: object
+                  required: [store]
+                  description: >-
+                    The server at http.port serves entities, in any language. The operator adds the
+                    container parti-host, which runs their turns and saves their state. Reserves the port
+                    5107. Needs a sidecar of 0.3 or later.
+                  properties:
+                    store:
+                      type: object
+                      required: [secretKeyRef]
+                      description: The PostgreSQL database of the entities.
+                      properties:
+                        secretKeyRef:
+                          type: object
+                          required: [name, key]
+                          description: The Secret with the database's URL, which only the host receives.
+                          properties:
+                            name:
+                              type: string
+                              maxLength: 253
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              description: Name of the Secret.
+                            key:
+                              type: string
+                              maxLength: 253
+                              pattern: ^[-._a-zA-Z0-9]+$
+                              description: The key whose value is a URL such as postgresql://user:password@db/shop.
+                    turnTimeout:
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+(ms|s|m|h))+$
+                      description: How long a turn may run before it fails; not set means 1m.
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
+                          message: entities.turnTimeout must lie between 1ms and 1h
+                    sleepAfter:
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+(ms|s|m|h))+$
+                      description: How long an idle entity stays in memory; not set means 5m.
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('1ms') && duration(self) <= duration('24h')
+                          message: entities.sleepAfter must lie between 1ms and 24h
+                    rememberCalls:
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+(ms|s|m|h))+$
+                      description: >-
+                        How long a repeated call id gets the first call's answer; not set means 5m.
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('1m') && duration(self) <= duration('720h')
+                          message: entities.rememberCalls must lie between 1m and 720h
+                    awakeMax:
+                      type: integer
+                      format: int32
+                      minimum: 1
+                      maximum: 10000000
+                      description: Entities in the memory of one host; not set means 100000.
+                    resources:
+                      type: object
+                      description: Processor time and memory of the host, with the defaults of sidecar.resources.
+                      properties:
+                        requests:
+                          type: object
+                          description: What the host asks for.
+                          additionalProperties:
+                            x-kubernetes-preserve-unknown-fields: true
+                        limits:
+                          type: object
+                          description: What the host may use at most; an empty object means no limits.
+                          additionalProperties:
+                            x-kubernetes-preserve-unknown-fields: true
                 tracing:
                   type: object
                   required: [endpoint]
@@ -1049,7 +1244,8 @@ spec:
                       x-kubernetes-list-map-keys: [name]
                       description: >-
                         The application's ports, as in a Service. Not set: every port that a container
-                        declares, under its own number.
+                        declares, under its own number; with a gateway, port 80 with targetPort 5106
+                        replaces the server's.
                       items:
                         type: object
                         required: [name, port]
@@ -1124,7 +1320,8 @@ spec:
                         Make a NetworkPolicy: peer ports are open to the cluster's pods and senders, the
                         admin port to its pods, backup jobs and the operator, the application's ports to all.
                         Declare those in the template's containers: some network plugins know no ranges
-                        of ports, and there a port that is not declared is shut.
+                        of ports, and there a port that is not declared is shut. The server behind a gateway
+                        is closed to all.
                 tls:
                   type: object
                   description: >-

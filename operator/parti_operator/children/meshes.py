@@ -13,19 +13,16 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from parti_operator import names
+from parti_operator.spec import ClusterSpec
 
 PROXY_CONTAINERS: Final = ("istio-proxy", "linkerd-proxy")
-_OUTBOUND: Final = (names.PEER_PORT, names.ADMIN_PORT, names.PEER_STREAM_PORT)
-_INBOUND: Final = tuple(sorted((*_OUTBOUND, names.HTTP_PORT)))
-_EXCLUDED_PORTS: Final = {
-    "istio": {
-        "traffic.sidecar.istio.io/excludeInboundPorts": _INBOUND,
-        "traffic.sidecar.istio.io/excludeOutboundPorts": _OUTBOUND,
-    },
-    "linkerd": {
-        "config.linkerd.io/skip-inbound-ports": _INBOUND,
-        "config.linkerd.io/skip-outbound-ports": _OUTBOUND,
-    },
+# The annotations that list the excluded inbound and outbound ports.
+_EXCLUSIONS: Final = {
+    "istio": (
+        "traffic.sidecar.istio.io/excludeInboundPorts",
+        "traffic.sidecar.istio.io/excludeOutboundPorts",
+    ),
+    "linkerd": ("config.linkerd.io/skip-inbound-ports", "config.linkerd.io/skip-outbound-ports"),
 }
 _ISTIO_NATIVE: Final = "sidecar.istio.io/nativeSidecar"
 
@@ -36,26 +33,37 @@ def mesh_of(template: Mapping[str, Any]) -> str:
     return str(annotations.get(names.MESH_ANNOTATION) or "").strip().lower()
 
 
-def member_annotations(template: Mapping[str, Any]) -> dict[str, str]:
+def member_annotations(cluster: ClusterSpec) -> dict[str, str]:
     """Return the annotations to add to a member's pod template for the mesh that it names."""
-    mesh = mesh_of(template)
+    mesh = mesh_of(cluster.template)
     if not mesh:
         return {}
-    given = template["metadata"]["annotations"]
+    annotations = cluster.template["metadata"]["annotations"]
+    given = {key: value for key, value in annotations.items() if value is not None}
     # Older Istio versions redirect even the probes of excluded ports to their proxy. A classic
     # proxy starts only after the sidecar's startup probe has passed, so neither would ever start.
     native = {_ISTIO_NATIVE: "true"} if mesh == "istio" and _ISTIO_NATIVE not in given else {}
-    return {**native, **missing_exclusions(mesh, given)}
+    return {**native, **missing_exclusions(cluster, given)}
 
 
-def missing_exclusions(mesh: str, given: Mapping[str, str]) -> dict[str, str]:
+def missing_exclusions(cluster: ClusterSpec, given: Mapping[str, str]) -> dict[str, str]:
     """Return the mesh's port lists that lack sidecar ports in `given`, with those appended."""
     completed = {}
-    for key, ports in _EXCLUDED_PORTS.get(mesh, {}).items():
+    keys = _EXCLUSIONS.get(mesh_of(cluster.template), ())
+    for key, ports in zip(keys, _bypassing_ports(cluster), strict=False):
         listed = [entry for each in given.get(key, "").split(",") if (entry := each.strip())]
         if missing := [str(port) for port in ports if not _is_listed(port, listed)]:
             completed[key] = ",".join([*listed, *missing])
     return completed
+
+
+def _bypassing_ports(cluster: ClusterSpec) -> tuple[list[int], list[int]]:
+    """Return the inbound and the outbound ports to exclude. The gateway's clients use the mesh."""
+    outbound = [names.PEER_PORT, names.ADMIN_PORT, names.PEER_STREAM_PORT]
+    if cluster.gateway is not None:
+        outbound.append(names.GATEWAY_LINK_PORT)
+    probed = [names.HTTP_PORT] if cluster.entities is None else [names.HTTP_PORT, names.HOST_PORT]
+    return sorted((*outbound, *probed)), outbound
 
 
 def _is_listed(port: int, entries: list[str]) -> bool:

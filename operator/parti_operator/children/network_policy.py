@@ -4,15 +4,18 @@ A policy applies to the whole pod and closes every port that it does not list. T
 not be affected, so all ports except the sidecar's stay open. Declared ports are also listed one by
 one, because some network plugins ignore `endPort`. The sidecar's HTTP port stays open too, since
 probes and metric scrapers come from many sources.
+
+The server behind a gateway is closed to all: a direct request would bypass the key's owner.
 """
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import Any
 
 from parti_operator import names
 from parti_operator.children.common import child
-from parti_operator.children.services import application_ports
+from parti_operator.children.services import default_ports
 from parti_operator.spec import ClusterSpec
 
 _PORT_MAX = 65_535
@@ -28,6 +31,8 @@ def network_policy(cluster: ClusterSpec) -> dict[str, Any]:
     admins = [members, operator]
     if cluster.backup is not None:
         admins.append({"podSelector": {"matchLabels": {names.BACKUP_LABEL: cluster.ref.name}}})
+    links = [] if cluster.gateway is None else [names.GATEWAY_LINK_PORT]
+    peer_ports = [names.PEER_PORT, names.PEER_STREAM_PORT, *links]
     return child(
         cluster.ref,
         kind=("networking.k8s.io/v1", "NetworkPolicy"),
@@ -38,16 +43,13 @@ def network_policy(cluster: ClusterSpec) -> dict[str, Any]:
                 "podSelector": {"matchLabels": names.selector_labels(cluster.ref.name)},
                 "policyTypes": ["Ingress"],
                 "ingress": [
-                    {
-                        "from": [members, senders],
-                        "ports": [_tcp(names.PEER_PORT), _tcp(names.PEER_STREAM_PORT)],
-                    },
+                    {"from": [members, senders], "ports": [_tcp(port) for port in peer_ports]},
                     {"from": admins, "ports": [_tcp(names.ADMIN_PORT)]},
                     {
                         "ports": [
                             _tcp(names.HTTP_PORT),
                             *_declared_ports(cluster),
-                            *_all_other_ports(),
+                            *_all_other_ports(cluster),
                         ]
                     },
                 ],
@@ -62,18 +64,25 @@ def _tcp(port: int) -> dict[str, Any]:
 
 def _declared_ports(cluster: ClusterSpec) -> list[dict[str, Any]]:
     """Return the numeric ports of the containers and the Service; named ones are duplicates."""
-    ports = (*application_ports(cluster.template["spec"]), *cluster.service_ports)
+    host = () if cluster.entities is None else ({"port": names.HOST_PORT},)
+    ports = (*default_ports(cluster), *cluster.service_ports, *host)
     targets = dict.fromkeys(
         (port.get("protocol", "TCP"), port.get("targetPort") or port["port"]) for port in ports
     )
     return [{"protocol": kind, "port": port} for kind, port in targets if isinstance(port, int)]
 
 
-def _all_other_ports() -> list[dict[str, Any]]:
-    first, last = min(names.SIDECAR_PORTS), max(names.SIDECAR_PORTS)
+def _all_other_ports(cluster: ClusterSpec) -> list[dict[str, Any]]:
+    """Return ranges of all ports except the sidecar's and that of the server behind a gateway."""
+    closed = set(names.SIDECAR_PORTS)
+    if cluster.gateway is not None:
+        closed |= {names.GATEWAY_LINK_PORT, cluster.gateway.server.port}
     return [
-        {"protocol": "TCP", "port": 1, "endPort": first - 1},
-        {"protocol": "TCP", "port": last + 1, "endPort": _PORT_MAX},
+        *(
+            {"protocol": "TCP", "port": below + 1, "endPort": above - 1}
+            for below, above in pairwise((0, *sorted(closed), _PORT_MAX + 1))
+            if below + 1 < above
+        ),
         {"protocol": "UDP", "port": 1, "endPort": _PORT_MAX},
         {"protocol": "SCTP", "port": 1, "endPort": _PORT_MAX},
     ]

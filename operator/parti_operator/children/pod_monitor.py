@@ -12,6 +12,8 @@ POD_MONITOR_KIND = "PodMonitor"
 
 
 def pod_monitor(cluster: ClusterSpec) -> dict[str, Any]:
+    """Build the PodMonitor for the sidecars and, with entities, their hosts."""
+    ports = [names.HTTP_PORT_NAME, *(() if cluster.entities is None else (names.HOST_PORT_NAME,))]
     return child(
         cluster.ref,
         kind=("monitoring.coreos.com/v1", POD_MONITOR_KIND),
@@ -22,7 +24,7 @@ def pod_monitor(cluster: ClusterSpec) -> dict[str, Any]:
             "spec": {
                 "selector": {"matchLabels": names.selector_labels(cluster.ref.name)},
                 "podTargetLabels": [names.CLUSTER_LABEL],
-                "podMetricsEndpoints": [{"port": names.HTTP_PORT_NAME, "path": "/metrics"}],
+                "podMetricsEndpoints": [{"port": port, "path": "/metrics"} for port in ports],
             }
         },
     )

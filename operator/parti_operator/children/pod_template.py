@@ -13,6 +13,7 @@ from parti_operator import names
 from parti_operator.children.backups import add_restore
 from parti_operator.children.common import labels
 from parti_operator.children.config_map import config_hash, grace_period_s
+from parti_operator.children.host_container import host_container
 from parti_operator.children.meshes import member_annotations
 from parti_operator.children.sidecar_container import (
     plain_variables,
@@ -48,7 +49,8 @@ def pod_template(
     if tls_secret:
         sidecar = with_tls(sidecar)
         own_volumes.append(tls_volume(cluster, tls_secret))
-    pod["initContainers"] = [sidecar, *pod.get("initContainers", [])]
+    hosts = [] if cluster.entities is None else [host_container(cluster)]
+    pod["initContainers"] = [sidecar, *pod.get("initContainers", []), *hosts]
     pod["volumes"] = [*pod.get("volumes", []), *own_volumes]
     pod["securityContext"] = {**pod_security(), **pod.get("securityContext", {})}
     pod["terminationGracePeriodSeconds"] = max(
@@ -80,7 +82,7 @@ def _metadata(cluster: ClusterSpec, given: Mapping[str, Any]) -> dict[str, Any]:
         },
         "annotations": {
             **given.get("annotations", {}),
-            **member_annotations({"metadata": given}),
+            **member_annotations(cluster),
             names.CONFIG_HASH_ANNOTATION: config_hash(cluster),
         },
     }
@@ -89,16 +91,24 @@ def _metadata(cluster: ClusterSpec, given: Mapping[str, Any]) -> dict[str, Any]:
 def _connect(cluster: ClusterSpec, container: dict[str, Any]) -> None:
     """Add the sidecar's address variables to an application container.
 
-    An HTTP worker also gets a preStop hook. A plain HTTP server exits on SIGTERM, and the hook
-    delays that signal until the partitions are handed over.
+    An HTTP server also gets a preStop hook. It exits on SIGTERM, and the hook delays that signal
+    until the partitions are handed over. With a gateway the hook also waits until the Service has
+    dropped the pod, because the sidecar stops when the server has exited.
     """
-    http = cluster.http
-    more = {} if http is None else {names.URL_VARIABLE: names.HTTP_URL}
-    if http is not None and container["name"] == http.container:
-        more[names.PORT_VARIABLE] = str(http.port)
-        hook = {"httpGet": {"path": names.WAIT_FOR_DRAIN_PATH, "port": names.HTTP_PORT}}
+    server = cluster.server
+    more = {} if server is None else url_variables(cluster)
+    if server is not None and container["name"] == server.container:
+        more[names.PORT_VARIABLE] = str(server.port)
+        path = names.WAIT_FOR_DRAIN_PATH if cluster.gateway is None else names.SERVICE_PAUSE_PATH
+        hook = {"httpGet": {"path": path, "port": names.HTTP_PORT}}
         container.setdefault("lifecycle", {}).setdefault("preStop", hook)
     container["env"] = application_variables(container.get("env", []), more)
+
+
+def url_variables(cluster: ClusterSpec) -> dict[str, str]:
+    """Return the variables with the URLs at which an application reaches its sidecar."""
+    gateway = {} if cluster.gateway is None else {names.GATEWAY_URL_VARIABLE: names.GATEWAY_URL}
+    return {names.URL_VARIABLE: names.HTTP_URL, **gateway}
 
 
 def application_variables(

@@ -26,8 +26,11 @@ def pod_spec_hash(cluster: ClusterSpec) -> str:
     later: list[object] = [[tls.enabled, tls.secret]] if tls.is_asked_for else []
     if cluster.settings:
         later.append(dict(cluster.settings))
-    if cluster.http is not None:
-        later.append(cluster.http.container)
+    if cluster.server is not None:
+        later.append(cluster.server.container)
+    if (entities := cluster.entities) is not None and cluster.http is not None:
+        store = [entities.secret, entities.secret_key]
+        later.append([cluster.http.port, store, dict(entities.settings), entities.resources])
     if cluster.restore is not None:  # only until the bootstrap: see `ClusterState.rendered`
         later.append([cluster.restore.claim, cluster.restore.path])
     return digest(

@@ -3,8 +3,9 @@
 The members' Service is headless and publishes unready pods, because the members of a starting
 cluster must find each other to become ready.
 
-The client Service exposes the application's ports. If it is of type ClusterIP, it also exposes the
-sidecar's admin API (for the CLI's port-forward) and its HTTP port with the metrics.
+The client Service exposes the application's ports, with a gateway in place of its server's port. If
+it is of type ClusterIP, it also exposes the sidecar's admin API (for the CLI's port-forward) and
+its HTTP port with the metrics.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import Any
 from parti_operator import names
 from parti_operator.children.common import child
 from parti_operator.spec import ClusterSpec, ServiceType
+from parti_operator.spec.template_rules import running_containers
 
 _SERVICE = ("v1", "Service")
 
@@ -43,7 +45,7 @@ def headless_service(cluster: ClusterSpec) -> dict[str, Any]:
 def client_service(cluster: ClusterSpec) -> dict[str, Any]:
     """Build the Service for all ready pods, any of which can forward a request to the owner."""
     named = [{**_port(each["name"], each["port"]), **each} for each in cluster.service_ports]
-    ports = named or list(application_ports(cluster.template["spec"]))
+    ports = named or default_ports(cluster)
     if cluster.service_type is ServiceType.CLUSTER_IP:
         ports.append(_sidecar_port(names.ADMIN_PORT_NAME, names.ADMIN_PORT))
         ports.append(_sidecar_port(names.HTTP_PORT_NAME, names.HTTP_PORT, "http"))
@@ -65,7 +67,20 @@ def client_service(cluster: ClusterSpec) -> dict[str, Any]:
     )
 
 
-def application_ports(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+def default_ports(cluster: ClusterSpec) -> list[dict[str, Any]]:
+    """Return the Service's ports if the spec lists none: the gateway's and the containers'."""
+    ports = list(_application_ports(cluster.template["spec"]))
+    if cluster.gateway is None:
+        return ports
+    gateway = _sidecar_port(names.GATEWAY_PORT_NAME, names.GATEWAY_PORT, "http")
+    server = (cluster.gateway.server.port, "TCP")
+    return [
+        {**gateway, "port": names.GATEWAY_SERVICE_PORT},
+        *(port for port in ports if (port["port"], port["protocol"]) != server),
+    ]
+
+
+def _application_ports(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
     """Yield each container port once, with a generated name if its own is missing or taken."""
     seen: set[tuple[int, str]] = set()
     taken = {names.ADMIN_PORT_NAME, names.HTTP_PORT_NAME}
@@ -80,12 +95,6 @@ def application_ports(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
             seen.add((number, protocol))
             taken.add(name)
             yield _port(name, number, protocol)
-
-
-def running_containers(pod: Mapping[str, Any]) -> list[Any]:
-    """Return the regular containers and the restartable init containers (native sidecars)."""
-    early = pod.get("initContainers") or ()
-    return [*pod["containers"], *(each for each in early if each.get("restartPolicy") == "Always")]
 
 
 def _sidecar_port(name: str, number: int, application_protocol: str = "tcp") -> dict[str, Any]:

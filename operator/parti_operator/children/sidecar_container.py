@@ -38,15 +38,8 @@ def sidecar_container(cluster: ClusterSpec) -> dict[str, Any]:
         "command": ["parti-sidecar"],
         "restartPolicy": "Always",
         "env": [*_own_variables(cluster), *plain_variables(cluster.settings), *sidecar.env],
-        "ports": [
-            _port(names.PEER_PORT_NAME, names.PEER_PORT),
-            _port(names.ADMIN_PORT_NAME, names.ADMIN_PORT),
-            _port(names.HTTP_PORT_NAME, names.HTTP_PORT),
-            _port(names.PEER_STREAM_PORT_NAME, names.PEER_STREAM_PORT),
-        ],
-        "startupProbe": _probe("/startupz", _STARTUP_PERIOD_S, _STARTUP_FAILURES),
-        "livenessProbe": _probe("/healthz", _LIVENESS_PERIOD_S, _LIVENESS_FAILURES),
-        "readinessProbe": _probe("/readyz", _READINESS_PERIOD_S, _READINESS_FAILURES),
+        "ports": _ports(cluster),
+        **probes(names.HTTP_PORT, startup_path="/startupz"),
         "lifecycle": {"preStop": {"exec": {"command": _drain_command(cluster)}}},
         "volumeMounts": [
             {"name": names.DATA_VOLUME, "mountPath": names.DATA_MOUNT},
@@ -83,13 +76,36 @@ def _drain_command(cluster: ClusterSpec) -> list[str]:
     return ["parti", "prepare-to-stop", "--wait", f"{wait_s}s"]
 
 
-def _port(name: str, number: int) -> dict[str, Any]:
+def _ports(cluster: ClusterSpec) -> list[dict[str, Any]]:
+    ports = {
+        names.PEER_PORT_NAME: names.PEER_PORT,
+        names.ADMIN_PORT_NAME: names.ADMIN_PORT,
+        names.HTTP_PORT_NAME: names.HTTP_PORT,
+        names.PEER_STREAM_PORT_NAME: names.PEER_STREAM_PORT,
+    }
+    if cluster.gateway is not None:
+        ports[names.GATEWAY_LINK_PORT_NAME] = names.GATEWAY_LINK_PORT
+        ports[names.GATEWAY_PORT_NAME] = names.GATEWAY_PORT
+    return [container_port(name, number) for name, number in ports.items()]
+
+
+def container_port(name: str, number: int) -> dict[str, Any]:
+    """Return a named TCP port of a container."""
     return {"name": name, "containerPort": number, "protocol": "TCP"}
 
 
-def _probe(path: str, period_s: int, failures: int) -> dict[str, Any]:
+def probes(port: int, *, startup_path: str) -> dict[str, Any]:
+    """Return the startup, liveness and readiness probes of a container that serves them."""
     return {
-        "httpGet": {"path": path, "port": names.HTTP_PORT},
+        "startupProbe": _probe(port, startup_path, _STARTUP_PERIOD_S, _STARTUP_FAILURES),
+        "livenessProbe": _probe(port, "/healthz", _LIVENESS_PERIOD_S, _LIVENESS_FAILURES),
+        "readinessProbe": _probe(port, "/readyz", _READINESS_PERIOD_S, _READINESS_FAILURES),
+    }
+
+
+def _probe(port: int, path: str, period_s: int, failures: int) -> dict[str, Any]:
+    return {
+        "httpGet": {"path": path, "port": port},
         "periodSeconds": period_s,
         "timeoutSeconds": _PROBE_TIMEOUT_S,
         "failureThreshold": failures,

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator import names
-from parti_operator.children.services import running_containers
 from parti_operator.spec import ClusterSpec
+from parti_operator.spec.template_rules import running_containers
 
 
 def add_service_pause(cluster: ClusterSpec, pod: Mapping[str, Any]) -> None:

@@ -12,6 +12,8 @@ from typing import Any
 
 from parti_operator import names
 from parti_operator.spec.backups import read_backup, read_restore
+from parti_operator.spec.entities import read_entities
+from parti_operator.spec.gateway import read_gateway
 from parti_operator.spec.items import read_items
 from parti_operator.spec.problems import InvalidSpecError
 from parti_operator.spec.reading import Section
@@ -95,7 +97,7 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
     root = Section(resource, "")
     spec = root.section("spec")
     mode = spec.choice("mode", Mode)
-    ref = read_ref(resource)
+    ref, gateway = read_ref(resource), read_gateway(spec)
     return ClusterSpec(
         ref=ref,
         cluster_id=ref.uid,
@@ -124,13 +126,15 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         tls=read_tls(resource),
         items=read_items(spec),
         http=read_http(spec),
-        settings=tuple(read_settings(spec)),
+        settings=(*read_settings(spec), *(gateway.settings if gateway else ())),
         service_type=_service_type(spec.section("service")),
         service_ports=tuple(row.value for row in spec.section("service").objects("ports")),
         backup=read_backup(spec),
         restore=read_restore(spec, ref.name),
         service_labels=_texts(spec.section("service"), "labels"),
         service_policies=_service_policies(spec.section("service")),
+        gateway=gateway,
+        entities=read_entities(spec),
     )
 
 

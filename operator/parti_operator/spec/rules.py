@@ -13,7 +13,9 @@ from typing import Any
 
 from parti_operator import names
 from parti_operator.quantities import amount
+from parti_operator.spec.gateway import gateway_problems
 from parti_operator.spec.problems import Problem
+from parti_operator.spec.template_rules import name_clashes, port_clashes
 from parti_operator.spec.values import VOTERS_ALLOWED, ClusterSpec, Mode, ServiceType, Strategy
 
 # The operator sets these for every member. Overriding one could break or split the cluster.
@@ -177,6 +179,8 @@ def _traffic_policy_is_external(cluster: ClusterSpec) -> list[Problem]:
 def _service_spares_the_sidecar(cluster: ClusterSpec) -> list[Problem]:
     """Reject Service ports that expose the sidecar, which is unauthenticated without TLS."""
     own = {*names.SIDECAR_PORTS, *names.SIDECAR_PORT_NAMES}
+    if cluster.gateway is not None:
+        own |= {names.GATEWAY_LINK_PORT, names.GATEWAY_LINK_PORT_NAME}
     return [
         Problem(f"spec.service.ports[{at}].{field}", f"{port[field]} is a port of the sidecar")
         for at, port in enumerate(cluster.service_ports)
@@ -185,10 +189,27 @@ def _service_spares_the_sidecar(cluster: ClusterSpec) -> list[Problem]:
     ]
 
 
+def _optional_parts_fit(cluster: ClusterSpec) -> list[Problem]:
+    """Reject uses of the ports and the container name that the gateway or the entity host needs."""
+    if cluster.gateway is not None:
+        field, ports, found = "gateway", {names.GATEWAY_LINK_PORT, names.GATEWAY_PORT}, []
+    elif cluster.entities is not None:
+        field, ports = "http", {names.HOST_PORT}
+        found = list(name_clashes(_pod(cluster), names.HOST_CONTAINER))
+    else:
+        return []
+    if cluster.server is not None and cluster.server.port in ports:
+        text = f"{cluster.server.port} is a port of the sidecar"
+        found.append(Problem(f"spec.{field}.port", text))
+    return [*found, *port_clashes(_pod(cluster), ports)]
+
+
 def _variables_are_free(cluster: ClusterSpec) -> list[Problem]:
     taken = RESERVED_VARIABLES | dict(cluster.settings).keys()
     if cluster.restore is not None:
         taken |= {names.RESTORE_VARIABLE}
+    if cluster.server is not None:
+        taken |= {"PARTI_WORKER_URL"}  # a sidecar has only one worker
     return [
         Problem(f"spec.sidecar.env[{at}].name", f"{row.get('name')} is set by the operator")
         for at, row in enumerate(cluster.sidecar.env)
@@ -220,6 +241,8 @@ _RULES: tuple[Rule, ...] = (
     _service_has_ports,
     _traffic_policy_is_external,
     _service_spares_the_sidecar,
+    gateway_problems,
+    _optional_parts_fit,
     _variables_are_free,
     _variables_are_distinct,
 )
@@ -266,16 +289,17 @@ def _budget_and_quorum(cluster: ClusterSpec) -> str:
 
 
 def _own_stop_hook(cluster: ClusterSpec) -> str:
-    if cluster.http is None:
+    if cluster.server is None:
         return ""
-    name = cluster.http.container
+    name = cluster.server.container
     server = next(each for each in _pod(cluster)["containers"] if each["name"] == name)
     hook = (server.get("lifecycle") or {}).get("preStop")
     if not hook or names.WAIT_FOR_DRAIN_PATH in str(hook):
         return ""
+    path = names.WAIT_FOR_DRAIN_PATH if cluster.gateway is None else names.SERVICE_PAUSE_PATH
     return (
         f"container {name} has its own preStop hook: start it with a GET of "
-        f"{names.HTTP_URL}{names.WAIT_FOR_DRAIN_PATH}, or messages fail when its pod terminates"
+        f"{names.HTTP_URL}{path}, or messages fail when its pod terminates"
     )
 
 

@@ -29,16 +29,19 @@ _TRACING_TEXTS: Final = {
 
 def read_http(spec: Section) -> Http | None:
     """Return the HTTP worker's container and port, or None if the spec has no `http`."""
-    if not spec.has("http"):
-        return None
-    http = spec.section("http")
+    return read_server(spec, "http") if spec.has("http") else None
+
+
+def read_server(spec: Section, field: str) -> Http:
+    """Return the port and the container that `spec.http` or `spec.gateway` names."""
+    given = spec.section(field)
     containers = spec.section("template").section("spec").objects("containers")
-    return Http(port=_port(http), container=_container(http, containers))
+    return Http(port=_port(given), container=_container(given, containers))
 
 
 def read_settings(spec: Section) -> Iterator[tuple[str, str]]:
     """Yield the name and value of each sidecar variable that `http` and `tracing` imply."""
-    if spec.has("http"):
+    if spec.has("http") and not spec.has("entities"):  # otherwise the entity host is the worker
         yield from _of_http(spec.section("http"))
     if spec.has("tracing"):
         yield from _of_tracing(spec.section("tracing"))
@@ -48,7 +51,7 @@ def _of_tracing(tracing: Section) -> Iterator[tuple[str, str]]:
     if tracing.has("endpoint") and not _is_plain_url(tracing.text("endpoint")):
         text = "must be a URL such as http://localhost:4318, without user, password or query"
         raise tracing.refusal("endpoint", text)
-    return _texts(tracing, _TRACING_TEXTS)
+    return text_variables(tracing, _TRACING_TEXTS)
 
 
 def _is_plain_url(text: str) -> bool:
@@ -73,10 +76,11 @@ def _of_http(http: Section) -> Iterator[tuple[str, str]]:
         yield "PARTI_WORKER_ORDER", http.choice("order", HttpOrder).value
     if http.has("timeout"):
         yield "PARTI_WORKER_TIMEOUT_MS", str(http.duration_ms("timeout", 1, _TIMEOUT_MS_MAX))
-    yield from _texts(http, _HTTP_TEXTS)
+    yield from text_variables(http, _HTTP_TEXTS)
 
 
-def _texts(section: Section, variables: dict[str, str]) -> Iterator[tuple[str, str]]:
+def text_variables(section: Section, variables: dict[str, str]) -> Iterator[tuple[str, str]]:
+    """Yield the variable and the value of each given field; `variables` maps fields to names."""
     return ((name, section.text(field)) for field, name in variables.items() if section.has(field))
 
 
@@ -98,7 +102,7 @@ def _container(http: Section, containers: list[Section]) -> str:
     else:
         found = [each.text("name") for each in containers if _declares(each, _port(http))] or known
     if len(found) != 1:
-        text = f"must name the container that listens at http.port, one of: {', '.join(known)}"
+        text = f"must name the container that listens at {_port(http)}, one of: {', '.join(known)}"
         raise http.refusal("container", text)
     return found[0]
 

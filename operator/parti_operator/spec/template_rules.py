@@ -6,7 +6,7 @@ unknown field or a missing image.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from parti_operator import names
@@ -43,6 +43,24 @@ def clashes_with_sidecar(pod: Mapping[str, Any]) -> Iterator[Problem]:
         yield from _container_problems(path, container)
 
 
+def port_clashes(pod: Mapping[str, Any], reserved: Collection[int]) -> Iterator[Problem]:
+    """Yield a problem for each TCP port of a container that is among the `reserved` ones."""
+    for path, container in _containers(pod):
+        yield from _port_problems(path, container, reserved)
+
+
+def name_clashes(pod: Mapping[str, Any], reserved: str) -> Iterator[Problem]:
+    """Yield a problem for each container with the `reserved` name."""
+    for path, container in _containers(pod):
+        yield from _name_problems(path, container, reserved)
+
+
+def running_containers(pod: Mapping[str, Any]) -> list[Any]:
+    """Return the regular containers and the restartable init containers (native sidecars)."""
+    early = pod.get("initContainers") or ()
+    return [*pod["containers"], *(each for each in early if each.get("restartPolicy") == "Always")]
+
+
 def _label_problems(template: Mapping[str, Any]) -> Iterator[Problem]:
     metadata = template.get("metadata") or {}
     for kind, key in (
@@ -72,17 +90,27 @@ def _containers(pod: Mapping[str, Any]) -> Iterator[tuple[str, Mapping[str, Any]
 
 
 def _container_problems(path: str, container: Mapping[str, Any]) -> Iterator[Problem]:
-    if container.get("name") == names.SIDECAR_CONTAINER:
-        yield Problem(f"{path}.name", f"{names.SIDECAR_CONTAINER} is added by the operator")
-    for at, port in enumerate(_objects(container, "ports")):
-        number = port.get("containerPort")
-        if number in names.SIDECAR_PORTS and port.get("protocol", "TCP") == "TCP":
-            text = f"{number} is a port of the sidecar, which shares the pod's network"
-            yield Problem(f"{path}.ports[{at}].containerPort", text)
+    yield from _name_problems(path, container, names.SIDECAR_CONTAINER)
+    yield from _port_problems(path, container, names.SIDECAR_PORTS)
     for at, mount in enumerate(_objects(container, "volumeMounts")):
         if _is_ours(mount):
             text = f"{mount['name']} may be mounted only by the sidecar"
             yield Problem(f"{path}.volumeMounts[{at}].name", text)
+
+
+def _name_problems(path: str, container: Mapping[str, Any], reserved: str) -> Iterator[Problem]:
+    if container.get("name") == reserved:
+        yield Problem(f"{path}.name", f"{reserved} is added by the operator")
+
+
+def _port_problems(
+    path: str, container: Mapping[str, Any], reserved: Collection[int]
+) -> Iterator[Problem]:
+    for at, port in enumerate(_objects(container, "ports")):
+        number = port.get("containerPort")
+        if number in reserved and port.get("protocol", "TCP") == "TCP":
+            text = f"{number} is a port of the sidecar, which shares the pod's network"
+            yield Problem(f"{path}.ports[{at}].containerPort", text)
 
 
 def _is_ours(named: Mapping[str, Any]) -> bool:

@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, NamedTuple
 
+from parti_common.formats.gateway_routes import Route
+
 VOTERS_ALLOWED = (1, 3, 5, 7)
 CAPACITY_DEFAULT = 100
 VOTER_REPLACE_AFTER_MS = 30_000
@@ -156,10 +158,30 @@ class Tls:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Http:
-    """An application that receives its messages as an HTTP server."""
+    """The application's HTTP server, which the sidecar or the entity host calls."""
 
     port: int
     container: str  # the container that listens on the port
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Gateway:
+    """The gateway that routes outside requests to the server beside their key's owner."""
+
+    server: Http
+    routes: tuple[Route, ...]
+    closing_ms: int  # the time to finish responses plus the time to save
+    settings: tuple[tuple[str, str], ...]  # variables of a member's sidecar
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entities:
+    """The settings of the entity host."""
+
+    secret: str  # the Secret with the database's URL
+    secret_key: str
+    settings: tuple[tuple[str, str], ...]  # variables of the host
+    resources: Mapping[str, Any]
 
 
 class DeclaredItem(NamedTuple):
@@ -268,6 +290,13 @@ class ClusterSpec:
     service_policies: Mapping[str, str] = field(default_factory=dict)
     backup: Backup | None = None
     restore: Restore | None = None
+    gateway: Gateway | None = None
+    entities: Entities | None = None
+
+    @property
+    def server(self) -> Http | None:
+        """The application's HTTP server, from `spec.http` or `spec.gateway`."""
+        return self.http if self.gateway is None else self.gateway.server
 
     def voters_for(self, replicas: int) -> int:
         """Return the voter count: as specified, or the largest odd number that `replicas`

@@ -1,0 +1,23 @@
+# Entities in any language, saved in the PostgreSQL database that the Secret shop-db names.
+apiVersion: parti.dev/v1alpha1
+kind: PartiCluster
+metadata:
+  name: entities
+spec:
+  http:
+    port: 8080
+  entities:
+    store:
+      secretKeyRef: {name: shop-db, key: url}
+    turnTimeout: 8s
+    sleepAfter: 10m
+    rememberCalls: 1h
+    awakeMax: 50000
+    resources:
+      requests: {cpu: 250m}
+      limits: {memory: 1Gi}
+  template:
+    spec:
+      containers:
+        - name: app
+          image: example/shop:1

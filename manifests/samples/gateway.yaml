@@ -1,0 +1,28 @@
+# An unmodified server: port 80 of the Service passes each request to its key's owner.
+apiVersion: parti.dev/v1alpha1
+kind: PartiCluster
+metadata:
+  name: gateway
+spec:
+  gateway:
+    port: 8080
+    container: server
+    routes:
+      - {path: "/docs/{key}", pattern: "[a-z0-9-]+"}
+      - {path: /api, header: X-Tenant}
+      - {path: /search, query: tenant}
+      - {path: /session, cookie: session, mint: true}
+      - {path: /static, local: true}
+    finishTime: 3s
+    saveTime: 1s
+    waitTime: 15s
+    evictPath: /cache/{key}
+    healthPath: /healthz
+    partitionsPath: /partitions
+  networkPolicy:
+    enabled: true
+  template:
+    spec:
+      containers:
+        - name: server
+          image: example/server:1

@@ -1,0 +1,140 @@
+"""Parse and validate `spec.gateway`, and translate it into variables of the sidecar. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from parti_common.formats.gateway_routes import (
+    Route,
+    check_evict_path,
+    routes_from_objects,
+    routes_to_json,
+)
+from parti_operator import names
+from parti_operator.spec.problems import Problem
+from parti_operator.spec.reading import Section
+from parti_operator.spec.settings import read_server, text_variables
+from parti_operator.spec.template_rules import running_containers
+from parti_operator.spec.values import ClusterSpec, Gateway
+
+FINISH_MS_DEFAULT: Final = 5_000
+SAVE_MS_DEFAULT: Final = 500
+_TIME_MS_MAX: Final = 3_600_000
+# The variable and the lowest value of each duration.
+_TIMES: Final = {
+    "finishTime": ("PARTI_GATEWAY_FINISH_MS", 0),
+    "saveTime": ("PARTI_GATEWAY_SAVE_MS", 0),
+    "waitTime": ("PARTI_GATEWAY_WAIT_MS", 1),
+}
+_PATHS: Final = {
+    "evictPath": "PARTI_GATEWAY_EVICT_PATH",
+    "partitionsPath": "PARTI_GATEWAY_PARTITIONS_PATH",
+    "healthPath": "PARTI_GATEWAY_HEALTH_PATH",
+}
+_SERVER_URL: Final = "PARTI_GATEWAY_SERVER_URL"
+_LINK_ADDRESS: Final = "PARTI_GATEWAY_LINK_ADDRESS"
+_ADDRESS: Final = "PARTI_GATEWAY_ADDRESS"
+
+
+def read_gateway(spec: Section) -> Gateway | None:
+    """Return `spec.gateway`, or None if it is absent. Raises InvalidSpecError."""
+    if not spec.has("gateway"):
+        return None
+    if spec.has("http"):
+        raise spec.refusal("gateway", "cannot be used with http: remove one of them")
+    given = spec.section("gateway")
+    times = _times(given)
+    if given.has("evictPath"):
+        try:
+            check_evict_path(given.text("evictPath"))
+        except ValueError as error:
+            raise given.refusal("evictPath", str(error)) from None
+    server, routes = read_server(spec, "gateway"), _routes(given)
+    return Gateway(
+        server=server,
+        routes=routes,
+        closing_ms=times.get("finishTime", FINISH_MS_DEFAULT)
+        + times.get("saveTime", SAVE_MS_DEFAULT),
+        settings=(
+            (names.GATEWAY_ROUTES_VARIABLE, routes_to_json(routes)),
+            (_SERVER_URL, f"http://127.0.0.1:{server.port}"),
+            (_ADDRESS, f"0.0.0.0:{names.GATEWAY_PORT}"),
+            (_LINK_ADDRESS, f"0.0.0.0:{names.GATEWAY_LINK_PORT}"),
+            *((_TIMES[field][0], str(value)) for field, value in times.items()),
+            *text_variables(given, _PATHS),
+        ),
+    )
+
+
+def sender_settings(gateway: Gateway) -> dict[str, str]:
+    """Return the gateway's variables for a sender, which has no server and listens on loopback."""
+    of_owners = {_SERVER_URL, _LINK_ADDRESS, *_PATHS.values()}
+    kept = {name: value for name, value in gateway.settings if name not in of_owners}
+    return {**kept, _ADDRESS: f"127.0.0.1:{names.GATEWAY_PORT}"}
+
+
+def _times(given: Section) -> dict[str, int]:
+    return {
+        field: given.duration_ms(field, low_ms, _TIME_MS_MAX)
+        for field, (_, low_ms) in _TIMES.items()
+        if given.has(field)
+    }
+
+
+def _routes(given: Section) -> tuple[Route, ...]:
+    try:
+        routes = routes_from_objects([row.value for row in given.objects("routes")])
+    except ValueError as error:
+        raise given.refusal("routes", str(error)) from None
+    if not routes:
+        raise given.refusal("routes", "must contain a route, such as {path: '/docs/{key}'}")
+    return routes
+
+
+def gateway_problems(cluster: ClusterSpec) -> list[Problem]:
+    """Return the conflicts of the gateway with the handover timeout and with the Service."""
+    gateway = cluster.gateway
+    if gateway is None:
+        return []
+    found = list(_service_problems(cluster, gateway.server.port))
+    if gateway.closing_ms >= cluster.timeouts.handover_ms:
+        text = (
+            f"and saveTime together ({gateway.closing_ms} ms) must be below timeouts.handover"
+            f" ({cluster.timeouts.handover_ms} ms)"
+        )
+        found.append(Problem("spec.gateway.finishTime", text))
+    return found
+
+
+def _service_problems(cluster: ClusterSpec, server_port: int) -> Iterator[Problem]:
+    """Yield a problem if the Service would bypass the gateway, or would not lead to it."""
+    declared = [
+        port
+        for container in running_containers(cluster.template["spec"])
+        for port in container.get("ports") or ()
+        if _is_tcp(port)
+    ]
+    if not cluster.service_ports:
+        numbers = {port["containerPort"] for port in declared} - {server_port}
+        if names.GATEWAY_SERVICE_PORT in numbers:
+            text = "is required, because a container and the gateway need port 80 of the Service"
+            yield Problem("spec.service.ports", text)
+        return
+    server = {port.get("name") for port in declared if port["containerPort"] == server_port}
+    targets = {
+        at: port.get("targetPort") or port["port"]
+        for at, port in enumerate(cluster.service_ports)
+        if _is_tcp(port)
+    }
+    bypassing = [at for at, target in targets.items() if target in {server_port, *server}]
+    for at in bypassing:
+        text = f"{targets[at]} is the server's port, behind the gateway: use {names.GATEWAY_PORT}"
+        yield Problem(f"spec.service.ports[{at}].targetPort", text)
+    if not bypassing and names.GATEWAY_PORT not in targets.values():
+        text = f"must lead to the gateway: give one port the targetPort {names.GATEWAY_PORT}"
+        yield Problem("spec.service.ports", text)
+
+
+def _is_tcp(port: Mapping[str, Any]) -> bool:
+    return port.get("protocol") in {None, "TCP"}

@@ -1,0 +1,117 @@
+"""How `spec.entities` adds the entity host to the pods."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from parti_operator import names
+from parti_operator.children import (
+    network_policy,
+    pod_monitor,
+    pod_spec_hash,
+    pod_template,
+    stateful_set,
+)
+from parti_operator.spec import ClusterSpec, InvalidSpecError
+from tests.parti_operator.children.test_application import HOOK, HTTP, two, variables
+from tests.parti_operator.defaults import SIDECAR_IMAGE, cluster_spec
+from tests.parti_operator.injection.test_review import injected, pod, running
+from tests.parti_operator.kubernetes_schemas import validate
+
+STORE = {"secretKeyRef": {"name": "shop-db", "key": "url"}}
+APP = {"name": "app", "image": "a"}
+
+
+def shop(entities: dict[str, Any] | None = None, **spec: Any) -> ClusterSpec:
+    return cluster_spec(**{"http": HTTP, "entities": {"store": STORE, **(entities or {})}, **spec})
+
+
+def host_of(cluster: ClusterSpec) -> Any:
+    return pod_template(cluster)["spec"]["initContainers"][-1]
+
+
+def test_the_host_is_the_last_native_sidecar_and_alone_gets_the_secret() -> None:
+    proxy = {"name": "db-proxy", "image": "p", "restartPolicy": "Always"}
+    cluster = shop(template={"spec": {"containers": [APP], "initContainers": [proxy]}})
+    validate(stateful_set(cluster, 3))
+    made = pod_template(cluster)["spec"]
+    (sidecar, _, host), [app] = made["initContainers"], made["containers"]
+    assert (host["name"], host["restartPolicy"]) == ("parti-host", "Always")
+    assert (host["image"], host["command"]) == (SIDECAR_IMAGE, ["parti-host"])
+    assert {"name": "PARTI_HOST_STORE", "valueFrom": STORE} in host["env"]
+    assert str(made).count("shop-db") == 1
+    assert host["startupProbe"]["httpGet"] == {"path": "/healthz", "port": 5107}
+    assert "PARTI_WORKER_URL" not in variables(sidecar)
+    assert (variables(app)["PORT"], app["lifecycle"]) == ("8080", HOOK)
+    assert variables(app)["PARTI_URL"] == "http://127.0.0.1:5103"
+
+
+def test_the_host_gets_every_field() -> None:
+    times = {"turnTimeout": "5s", "sleepAfter": "1m", "rememberCalls": "1h"}
+    host = host_of(shop({**times, "awakeMax": 7, "resources": {"requests": {"cpu": 0.5}}}))
+    assert variables(host) == {
+        "PARTI_ADDRESS": "127.0.0.1:5100",
+        "PARTI_HOST_APP_URL": "http://127.0.0.1:8080",
+        "PARTI_HOST_HTTP_ADDRESS": "0.0.0.0:5107",
+        "PARTI_HOST_TURN_TIMEOUT_MS": "5000",
+        "PARTI_HOST_SLEEP_AFTER_MS": "60000",
+        "PARTI_HOST_REMEMBER_CALLS_MS": "3600000",
+        "PARTI_HOST_AWAKE_MAX": "7",
+    }
+    assert host["resources"] == {
+        "requests": {"cpu": "0.5", "memory": "128Mi"},
+        "limits": {"memory": "512Mi"},
+    }
+
+
+def test_each_field_changes_the_pod_spec_hash() -> None:
+    clusters = [
+        cluster_spec(http=HTTP),
+        shop(),
+        shop(http={"port": 81}),
+        shop({"awakeMax": 7}),
+        shop({"resources": {"limits": {}}}),
+        shop({"store": {"secretKeyRef": {"name": "shop-db", "key": "other"}}}),
+    ]
+    assert len(set(map(pod_spec_hash, clusters))) == len(clusters)
+
+
+def test_the_hosts_metrics_can_be_scraped() -> None:
+    template = {"metadata": {"annotations": {names.MESH_ANNOTATION: "linkerd"}}, **two()}
+    cluster = shop(template=template, http={**HTTP, "container": "app"})
+    endpoints = pod_monitor(cluster)["spec"]["podMetricsEndpoints"]
+    assert endpoints[-1]["port"] == host_of(cluster)["ports"][0]["name"]
+    opened = network_policy(cluster)["spec"]["ingress"][-1]["ports"]
+    assert {"protocol": "TCP", "port": 5107} in opened
+    annotations = pod_template(cluster)["metadata"]["annotations"]
+    assert annotations["config.linkerd.io/skip-inbound-ports"].endswith(",5107")
+
+
+def test_a_sender_gets_neither_the_host_nor_the_secret() -> None:
+    made = str(injected(running(http=HTTP, entities={"store": STORE}), pod()))
+    assert ("parti-host" in made, "shop-db" in made) == (False, False)
+
+
+@pytest.mark.parametrize(
+    ("spec", "path"),
+    [
+        ({"http": None}, "entities"),
+        ({"http": {**HTTP, "order": "key"}}, "http.order"),
+        ({"http": {"port": 5107}}, "http.port"),
+        ({"sidecar": {"env": [{"name": "PARTI_WORKER_URL"}]}}, "sidecar.env[0].name"),
+        (
+            {"template": {"spec": {"containers": [{"name": "parti-host"}]}}},
+            "template.spec.containers[0].name",
+        ),
+        (
+            {"template": {"spec": {"containers": [{**APP, "ports": [{"containerPort": 5107}]}]}}},
+            "template.spec.containers[0].ports[0].containerPort",
+        ),
+    ],
+)
+def test_conflicting_entities_are_rejected(spec: dict[str, Any], path: str) -> None:
+    with pytest.raises(InvalidSpecError) as caught:
+        shop(**spec)
+    assert [problem.path for problem in caught.value.problems] == [f"spec.{path}"]

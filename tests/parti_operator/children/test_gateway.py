@@ -1,0 +1,238 @@
+"""How `spec.gateway` affects pods, senders, the Service and the NetworkPolicy."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from parti_operator import names
+from parti_operator.children import (
+    client_service,
+    config_text,
+    network_policy,
+    pod_spec_hash,
+    pod_template,
+    stateful_set,
+)
+from parti_operator.kube.api import EVENT, POD
+from parti_operator.plan.rollout.route_changes import key_change_warning
+from parti_operator.spec import InvalidSpecError, warnings
+from tests.parti_operator.children.test_application import two, variables
+from tests.parti_operator.defaults import cluster_spec
+from tests.parti_operator.injection.test_review import answer, injected, pod, running
+from tests.parti_operator.kubernetes_schemas import validate
+from tests.parti_operator.network_policies import admits
+from tests.parti_operator.rig import Rig
+
+DOCS = {"path": "/docs/{key}"}
+GATEWAY: dict[str, Any] = {"port": 8080, "routes": [DOCS]}
+PATHS = {"evictPath": "/cache/{key}", "healthPath": "/up", "partitionsPath": "/parts"}
+PORTS = [{"name": "http", "containerPort": 8080}, {"name": "metrics", "containerPort": 9090}]
+WEB = {"name": "web", "port": 443, "targetPort": 5106}
+MEMBER, SENDER = names.selector_labels("orders"), {names.SENDER_LABEL: "orders"}
+
+
+def test_the_sidecar_gets_every_field_as_a_variable() -> None:
+    times = {"finishTime": "2s", "saveTime": "0s", "waitTime": "1m"}
+    cluster = cluster_spec(gateway={**GATEWAY, **PATHS, **times})
+    given = variables(pod_template(cluster)["spec"]["initContainers"][0])
+    own = {name.removeprefix("PARTI_GATEWAY_"): given[name] for name in given if "GATEWAY" in name}
+    assert json.loads(own.pop("ROUTES")) == [DOCS]
+    assert own == {
+        "SERVER_URL": "http://127.0.0.1:8080",
+        "ADDRESS": "0.0.0.0:5106",
+        "LINK_ADDRESS": "0.0.0.0:5105",
+        "FINISH_MS": "2000",
+        "SAVE_MS": "0",
+        "WAIT_MS": "60000",
+        "EVICT_PATH": "/cache/{key}",
+        "HEALTH_PATH": "/up",
+        "PARTITIONS_PATH": "/parts",
+    }
+    assert config_text(cluster) == config_text(cluster_spec()), "released sidecars read this file"
+    validate(stateful_set(cluster, 3))
+
+
+def test_only_the_server_gets_the_port_and_a_hook_that_outlasts_the_endpoint() -> None:
+    cluster = cluster_spec(gateway=GATEWAY, template=two(ports=PORTS))
+    other, server = pod_template(cluster)["spec"]["containers"]
+    assert variables(server)["PORT"] == "8080"
+    assert server["lifecycle"]["preStop"]["httpGet"]["path"] == "/wait-for-drain?pause=true"
+    assert ("PORT" in variables(other), "lifecycle" in other) == (False, False)
+    assert variables(other)["PARTI_GATEWAY_URL"] == "http://127.0.0.1:5106"
+
+
+def test_a_server_with_its_own_hook_gets_a_warning() -> None:
+    template = two(ports=PORTS, lifecycle={"preStop": {"exec": {"command": ["flush"]}}})
+    [warning] = warnings(cluster_spec(gateway=GATEWAY, template=template))
+    assert "/wait-for-drain?pause=true" in warning
+
+
+def test_each_field_changes_the_pod_spec_hash() -> None:
+    changes: list[dict[str, Any]] = [{}, {"container": "logs"}, {"port": 81}, {"saveTime": "1s"}]
+    gateways = [{**GATEWAY, "container": "app", **change} for change in changes]
+    hashes = {pod_spec_hash(cluster_spec(template=two(), gateway=each)) for each in gateways}
+    assert len(hashes) == len(changes)
+
+
+@pytest.mark.parametrize(
+    ("service", "ports"),
+    [
+        ({}, {80: 5106, 9090: 9090, 5102: 5102, 5103: 5103}),
+        ({"type": "LoadBalancer", "ports": [WEB]}, {443: 5106}),
+    ],
+)
+def test_the_service_leads_to_the_gateway_and_omits_the_server(
+    service: dict[str, Any], ports: dict[int, int]
+) -> None:
+    made = client_service(cluster_spec(gateway=GATEWAY, template=two(ports=PORTS), service=service))
+    validate(made)
+    assert {port["port"]: port["targetPort"] for port in made["spec"]["ports"]} == ports
+
+
+@pytest.mark.parametrize("server", [1, 80, 5099, 5107, 8080, 65_535])
+def test_the_policy_closes_the_server_and_no_other_port_of_the_application(server: int) -> None:
+    template = two(ports=[{"containerPort": server}])
+    policy = network_policy(cluster_spec(gateway={**GATEWAY, "port": server}, template=template))
+    validate(policy)
+    near = {1, 2, 65_535, server - 1, server, server + 1, *range(5098, 5110)} - {0, 65_536}
+    closed = {port for port in near if not admits(policy, port)}
+    assert closed == {server, 5100, 5101, 5102, 5104, 5105}
+    assert [admits(policy, server, labels) for labels in (MEMBER, SENDER)] == [False, False]
+    assert [admits(policy, 5105, labels) for labels in (MEMBER, SENDER)] == [True, True]
+    assert not admits(policy, 5105, MEMBER, same_namespace=False)
+    assert {"protocol": "TCP", "port": 5106} in policy["spec"]["ingress"][-1]["ports"]
+
+
+def test_without_a_gateway_its_ports_belong_to_the_application() -> None:
+    template = two(ports=[{"containerPort": port} for port in (5105, 5106, 5107)])
+    policy = network_policy(cluster_spec(template=template, http={"port": 5106}))
+    assert all(admits(policy, port) for port in (5105, 5106, 5107))
+
+
+def test_links_bypass_a_mesh_and_clients_do_not() -> None:
+    template = {**two(ports=PORTS), "metadata": {"annotations": {names.MESH_ANNOTATION: "linkerd"}}}
+    made = pod_template(cluster_spec(gateway=GATEWAY, template=template))["metadata"]["annotations"]
+    assert made["config.linkerd.io/skip-inbound-ports"] == "5101,5102,5103,5104,5105"
+    assert made["config.linkerd.io/skip-outbound-ports"] == "5101,5102,5104,5105"
+
+
+def test_a_sender_gets_a_gateway_on_loopback_without_a_server() -> None:
+    made = injected(running(gateway={**GATEWAY, **PATHS, "waitTime": "3s"}), pod())
+    validate(made)
+    given = variables(made["spec"]["initContainers"][0])
+    assert {name: given[name] for name in given if "GATEWAY" in name} == {
+        "PARTI_GATEWAY_ROUTES": '[{"path":"/docs/{key}"}]',
+        "PARTI_GATEWAY_ADDRESS": "127.0.0.1:5106",
+        "PARTI_GATEWAY_WAIT_MS": "3000",
+    }
+    assert variables(made["spec"]["containers"][0])["PARTI_GATEWAY_URL"] == "http://127.0.0.1:5106"
+
+
+def test_a_sender_that_uses_the_gateways_port_is_refused() -> None:
+    asked = pod(containers=[{"name": "web", "ports": [{"containerPort": 5106}]}])
+    assert "5106" in answer(running(gateway=GATEWAY), asked)["status"]["message"]
+    assert answer(running(), asked)["allowed"]
+
+
+def ported(*numbers: int) -> dict[str, Any]:
+    return two(ports=[*PORTS, *({"containerPort": number} for number in numbers)])
+
+
+@pytest.mark.parametrize(
+    ("gateway", "spec", "path", "value"),
+    [
+        ({}, {"http": {"port": 81}}, "gateway", "http"),
+        ({"port": 5105}, {}, "gateway.port", "5105"),
+        ({}, {"template": two()}, "gateway.container", "logs, app"),
+        ({"routes": []}, {}, "gateway.routes", "{key}"),
+        ({"routes": [{"path": "/api"}]}, {}, "gateway.routes", "/api"),
+        ({"routes": [{**DOCS, "pattern": "("}]}, {}, "gateway.routes", "'('"),
+        ({"evictPath": "/cache"}, {}, "gateway.evictPath", "/cache"),
+        ({"finishTime": "9500ms"}, {}, "gateway.finishTime", "10000 ms"),
+        ({}, {"timeouts": {"handover": "5s"}}, "gateway.finishTime", "5500 ms"),
+        ({}, {"template": ported(80)}, "service.ports", "80"),
+        (
+            {},
+            {"template": ported(5106)},
+            "template.spec.containers[1].ports[2].containerPort",
+            "5106",
+        ),
+        ({}, {"sidecar": {"env": [{"name": "PARTI_WORKER_URL"}]}}, "sidecar.env[0].name", "URL"),
+    ],
+)
+def test_a_conflicting_gateway_is_rejected(
+    gateway: dict[str, Any], spec: dict[str, Any], path: str, value: str
+) -> None:
+    with pytest.raises(InvalidSpecError) as caught:
+        cluster_spec(gateway={**GATEWAY, **gateway}, **spec)
+    assert [(each.path, value in each.text) for each in caught.value.problems] == [
+        (f"spec.{path}", True)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("ports", "path"),
+    [
+        ([{"name": "web", "port": 80}], ""),
+        ([{"name": "web", "port": 8080}], "[0].targetPort"),
+        ([WEB, {"name": "direct", "port": 81, "targetPort": "http"}], "[1].targetPort"),
+        ([WEB, {"name": "link", "port": 81, "targetPort": 5105}], "[1].targetPort"),
+    ],
+)
+def test_a_service_that_bypasses_the_gateway_is_rejected(ports: list[Any], path: str) -> None:
+    with pytest.raises(InvalidSpecError) as caught:
+        cluster_spec(gateway=GATEWAY, template=ported(), service={"ports": ports})
+    assert [each.path for each in caught.value.problems] == [f"spec.service.ports{path}"]
+
+
+API = {"path": "/api", "header": "X-Tenant"}
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "named"),
+    [
+        ([API], [{**API, "header": "x-tenant"}], ""),
+        ([DOCS], [{**DOCS, "pattern": "[a-z]+$"}, API], ""),
+        ([DOCS, API], [API], ""),
+        ([API], [{"path": "/api/v2", "header": "X-Tenant"}, API], ""),
+        ([API], [{"path": "/api", "query": "tenant"}], "/api changes from the header x-tenant"),
+        ([API], [{"path": "/api/{key}"}], "to path segment 2"),
+        ([DOCS], [{"path": "/docs/shared/{key}"}, DOCS], "/docs/shared/{key}"),
+        ([{"path": "/", "local": True}], [API, {"path": "/", "local": True}], "from none"),
+    ],
+)
+def test_only_routes_that_change_a_key_cause_a_warning(
+    before: list[Any], after: list[Any], named: str
+) -> None:
+    old, new = (
+        stateful_set(cluster_spec(gateway={**GATEWAY, "routes": routes}), 3)
+        for routes in (before, after)
+    )
+    warning = key_change_warning(old, new)
+    assert (named in warning, bool(warning)) == (True, bool(named)), warning
+
+
+def test_a_roll_that_changes_a_key_is_reported_and_completes() -> None:
+    rig = Rig()
+
+    def reasons() -> list[str]:
+        return [event["reason"] for event in rig.kube.all(EVENT)]
+
+    def uids() -> set[str]:
+        return {each["metadata"]["uid"] for each in rig.kube.all(POD)}
+
+    async def main() -> None:
+        run = await rig.operator()
+        rig.create(gateway={**GATEWAY, "routes": [API]})
+        await rig.until(lambda: rig.is_settled(3), "ready")
+        assert "SpecWarning" not in reasons()
+        before = uids()
+        rig.change(gateway={**GATEWAY, "routes": [{"path": "/api", "cookie": "tenant"}]})
+        await rig.until(lambda: rig.is_settled(3) and not before & uids(), "rolled")
+        await run.end()
+
+    rig.play(main)
+    assert "SpecWarning" in reasons()
