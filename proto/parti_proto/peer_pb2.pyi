@@ -46,14 +46,16 @@ class StreamPortRequest(_message.Message):
     def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., unreachable: _Optional[str] = ...) -> None: ...
 
 class StreamPortReply(_message.Message):
-    __slots__ = ("port", "level", "run")
+    __slots__ = ("port", "level", "run", "gateway_port")
     PORT_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     RUN_FIELD_NUMBER: _ClassVar[int]
+    GATEWAY_PORT_FIELD_NUMBER: _ClassVar[int]
     port: int
     level: int
     run: int
-    def __init__(self, port: _Optional[int] = ..., level: _Optional[int] = ..., run: _Optional[int] = ...) -> None: ...
+    gateway_port: int
+    def __init__(self, port: _Optional[int] = ..., level: _Optional[int] = ..., run: _Optional[int] = ..., gateway_port: _Optional[int] = ...) -> None: ...
 
 class StreamHello(_message.Message):
     __slots__ = ("handshake", "kind")

@@ -59,6 +59,8 @@ _ADDRESS_SETTINGS = (
     "admin_address",
     "http_address",
     "app_socket",
+    "gateway_address",
+    "gateway_link_address",
 )
 
 _log = logging.getLogger(__name__)

@@ -15,6 +15,7 @@ import click
 from parti_cli import output
 from parti_cli.commands.backup import restore_option
 from parti_cli.dev.cluster import START_TIMEOUT_S, STOP_TIMEOUT_S, DevCluster, Part
+from parti_cli.dev.gateway import check_worker, gateway_flags, gateway_option
 from parti_cli.dev.launching import application_environment, log_tail
 from parti_cli.dev.logs import PARTS, check_members, show_logs
 from parti_cli.dev.processes import is_paused, is_running
@@ -101,6 +102,7 @@ _in_directory_with_logs = _on_cluster_in(partial(nearest_directory, remains_coun
     help="The worker is an HTTP server: it listens on $PORT and gets each message as a POST to "
     "PATH, by default /messages.",
 )
+@gateway_option
 @click.option(
     "--set",
     "settings",
@@ -136,6 +138,7 @@ def up(  # noqa: PLR0913 - one for each option
     base_port: int,
     *,
     http_path: str | None,
+    routes: tuple[str, ...],
     settings: tuple[str, ...],
     reload: bool,
     tls: bool,
@@ -154,6 +157,7 @@ def up(  # noqa: PLR0913 - one for each option
         raise DevClusterError(extra_missing("sidecar", missing))
     if (reload or http_path) and not command:
         raise click.UsageError(f"{'--reload' if reload else '--http'} needs a --worker")
+    check_worker(routes, command, http_path)
     if command:
         explain_script(command[0])
     with _note_on_interrupt("the new cluster was stopped"):
@@ -162,7 +166,7 @@ def up(  # noqa: PLR0913 - one for each option
             partitions=partitions,
             worker=command,
             http_path=f"/{http_path.removeprefix('/')}" if http_path else "",
-            sidecar_arguments=sidecar_flags(settings),
+            sidecar_arguments=gateway_flags(routes) + sidecar_flags(settings),
             reload=reload,
             base_port=base_port,
             tls=tls,
@@ -187,7 +191,8 @@ def status(cluster: DevCluster, form: str) -> None:
     """Show the members with their processes and addresses.
 
     JSON: [{name, sidecar, worker, state, partitions_owned, addresses: {app, peer, admin, http}}];
-    sidecar and worker are {pid, state} with state running, paused or ended, or null.
+    sidecar and worker are {pid, state} with state running, paused or ended, or null. With
+    --gateway, addresses also has gateway.
     """
     if form == "table":
         _print_status(cluster)
@@ -202,7 +207,7 @@ def status(cluster: DevCluster, form: str) -> None:
                 "worker": _process_json(member, Part.WORKER),
                 "state": state,
                 "partitions_owned": owned,
-                "addresses": asdict(member.addresses),
+                "addresses": {name: at for name, at in asdict(member.addresses).items() if at},
             }
         )
     output.document(document)
@@ -371,7 +376,8 @@ def run(cluster: DevCluster, member: str | None, command: tuple[str, ...]) -> No
     """Run a program with the addresses of a sidecar: parti dev run -- python app.py.
 
     Sets PARTI_ADDRESS (for the SDK and `parti send`), PARTI_ADMIN (for `parti stats` and the like),
-    PARTI_URL (for HTTP) and PARTI_MEMBER. Exits with the program's exit code.
+    PARTI_URL (for HTTP), PARTI_GATEWAY_URL (with --gateway) and PARTI_MEMBER. Exits with the
+    program's exit code.
     """
     running = cluster.running()
     if not running:
@@ -433,11 +439,13 @@ def _named(member: str, part: str | None) -> str:
 
 
 def _print_status(cluster: DevCluster) -> None:
-    rows = []
-    for member in cluster.members():
+    rows, members = [], cluster.members()
+    gateway = ("gateway",) if any(member.addresses.gateway for member in members) else ()
+    for member in members:
         state, owned = _reported(cluster, member)
         addresses = member.addresses
-        shown = (addresses.app, addresses.admin, f"http://{addresses.http}")
+        urls = (f"http://{at}" for at in (addresses.http, addresses.gateway) if at)
+        shown = (addresses.app, addresses.admin, *urls)
         rows.append(
             (
                 member.name,
@@ -445,10 +453,10 @@ def _print_status(cluster: DevCluster) -> None:
                 _process_text(member, Part.WORKER),
                 state or "-",
                 "-" if owned is None else owned,
-                *(shown if addresses.chosen else ("-", "-", "-")),
+                *(shown if addresses.chosen else "-" * len(shown)),
             )
         )
-    columns = ("name", "sidecar", "worker", "state", "owns", "app", "admin", "page")
+    columns = ("name", "sidecar", "worker", "state", "owns", "app", "admin", "page", *gateway)
     output.table(columns, rows)
 
 

@@ -25,6 +25,7 @@ from typing import Self
 from parti_cli.connection import AdminConnection
 from parti_cli.dev import launching
 from parti_cli.dev.certificates import make_certificate
+from parti_cli.dev.gateway import has_gateway
 from parti_cli.dev.member_processes import (
     Part,
     answers,
@@ -385,7 +386,9 @@ class DevCluster:
         with self._changing() as state:
             state.members_ever += 1
             name = f"m{state.members_ever}"
-            addresses = launching.planned_addresses(state.base_port, state.members_ever)
+            addresses = launching.planned_addresses(
+                state.base_port, state.members_ever, gateway=has_gateway(state)
+            )
             member = MemberState(name, list(arguments), addresses)
             member.worker_port = launching.planned_worker_port(state)
             state.members[name] = member

@@ -12,6 +12,7 @@ import uuid
 from collections.abc import Sequence
 from pathlib import Path
 
+from parti_cli.dev.gateway import has_gateway, member_gateway_flags
 from parti_cli.dev.processes import Process, is_running, spawn
 from parti_cli.dev.state import Addresses, ClusterFiles, ClusterState, MemberState
 from parti_cli.errors import DevClusterError
@@ -45,16 +46,16 @@ _TAIL_LINES = 8
 _TAIL_BYTES = 8192
 
 
-def planned_addresses(base_port: int, number: int) -> Addresses:
-    """Return the four addresses of member `number`; without a base port, all use port 0."""
+def planned_addresses(base_port: int, number: int, *, gateway: bool = False) -> Addresses:
+    """Return the addresses of member `number`; without a base port, all use port 0."""
     first = base_port + _PORTS_PER_MEMBER * (number - 1) if base_port else 0
-    ports = [first + offset if first else 0 for offset in range(4)]
+    ports = [first + offset if first else 0 for offset in (0, 1, 2, 3, 6)[: 4 + gateway]]
     return Addresses(*(f"{_HOST}:{port}" for port in ports))
 
 
 def planned_worker_port(state: ClusterState) -> int:
     """Choose the port for the newest member's HTTP worker; return 0 for other kinds of worker."""
-    if not state.http_path:
+    if not (state.http_path or has_gateway(state)):
         return 0
     if state.base_port:
         return state.base_port + _PORTS_PER_MEMBER * (state.members_ever - 1) + 4
@@ -92,7 +93,9 @@ def start_sidecar(
     flags = ["--name", member.name, "--data-dir", str(data), "--log-format", "human"]
     flags += ["--app-address", addresses.app, "--peer-address", addresses.peer]
     flags += ["--admin-address", addresses.admin, "--http-address", addresses.http]
-    if member.worker_port:
+    if has_gateway(state):
+        flags += member_gateway_flags(state, member)
+    elif member.worker_port:
         flags += ["--worker-url", f"localhost:{member.worker_port}{state.http_path}"]
     if founding:
         flags += ["--bootstrap", "--partitions", str(state.partitions)]
@@ -147,6 +150,8 @@ def start_reloader(files: ClusterFiles) -> Process:
 def application_environment(member: MemberState, tls_dir: str = "") -> dict[str, str]:
     """Return the environment through which an application finds this member's sidecar."""
     shown = {"PARTI_TLS_DIR": tls_dir} if tls_dir else {}
+    if member.addresses.gateway:
+        shown["PARTI_GATEWAY_URL"] = f"http://{member.addresses.gateway}"
     return (
         os.environ
         | shown

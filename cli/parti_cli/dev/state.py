@@ -51,12 +51,13 @@ _CERTIFICATES = "tls"
 
 @dataclass(frozen=True, slots=True)
 class Addresses:
-    """The `host:port` addresses of a sidecar's four servers."""
+    """The `host:port` addresses of a sidecar's servers."""
 
     app: str
     peer: str
     admin: str
     http: str
+    gateway: str = ""  # empty without a gateway
 
     @property
     def chosen(self) -> bool:

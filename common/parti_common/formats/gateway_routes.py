@@ -133,6 +133,23 @@ def check_evict_path(path: str) -> str:
     return checked
 
 
+def check_hook_path(path: str, routes: Iterable[Route]) -> None:
+    """Check that a hook's path, which clients never reach, does not hide a whole route."""
+    prefix = [segment for segment in path.partition("?")[0].lower().split("/") if segment]
+    for route in routes if path else ():
+        if _covers(prefix, [segment.lower() for segment in route.segments]):
+            raise ValueError(
+                f"clients never reach {path}, which hides the route {route.path}: "
+                "give the hook a path of its own"
+            )
+
+
+def _covers(prefix: Sequence[str], segments: Sequence[str]) -> bool:
+    """Return whether every path that begins with `segments` also matches `prefix`."""
+    pairs = zip(prefix, segments, strict=False)
+    return len(prefix) <= len(segments) and all(first in {KEY, second} for first, second in pairs)
+
+
 def _checked_path(path: str) -> str:
     """Return a valid path without its final slash."""
     if not path.startswith("/") or len(path) > PATH_CHARACTERS_MAX:
@@ -212,9 +229,7 @@ def _checked_order(routes: Sequence[Route]) -> tuple[Route, ...]:
         raise ValueError(f"there are {len(routes)} routes, and the limit is {ROUTES_MAX}")
     for position, later in enumerate(routes):
         for earlier in routes[:position]:
-            pairs = zip(earlier.segments, later.segments, strict=False)
-            covers = all(first in {KEY, second} for first, second in pairs)
-            if covers and len(earlier.segments) <= len(later.segments):
+            if _covers(earlier.segments, later.segments):
                 raise ValueError(
                     f"the route {later.path} is never used, because {earlier.path} comes first "
                     "and matches all its requests: reorder the routes or remove one"

@@ -20,9 +20,10 @@ from dataclasses import dataclass
 from enum import IntEnum
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-import grpc
+if TYPE_CHECKING:
+    import grpc
 
 CERTIFICATE: Final = "tls.crt"
 KEY: Final = "tls.key"
@@ -80,6 +81,8 @@ class Credentials:
     @cached_property
     def channel(self) -> grpc.ChannelCredentials:
         """The client credentials for gRPC, which cannot use an SSLContext."""
+        import grpc  # noqa: PLC0415 - the gateway process uses this module without gRPC
+
         return grpc.ssl_channel_credentials(self.trusted, self.key, self.certificate)
 
 

@@ -16,6 +16,7 @@ import msgspec
 
 from parti_common.net.addresses import split_address
 from parti_shard.senders import SENDER_NAME_BYTES_MAX
+from parti_sidecar.config import gateway_rules
 from parti_sidecar.config.settings import Mode, Role, SidecarConfig
 
 # A lease lasts at least this many ticks: renewals are sent on ticks, and two may be lost.
@@ -192,6 +193,10 @@ RULES: tuple[Rule, ...] = (
     Rule(frozenset({"mode", "available_for_ms"}), _available_time_matches_mode),
     Rule(frozenset({"worker_url", "role"}), _router_has_no_worker),
     Rule(frozenset({"voters_max"}), _voters_are_odd),
+    *(
+        Rule(frozenset({"gateway_routes", *names}), check)
+        for check, names in gateway_rules.CHECKS.items()
+    ),
     _fits(TICKS_PER_LEASE_MIN, "tick_ms", "lease_ttl_ms"),
     _multiple_of_tick("heartbeat_ms"),
     _multiple_of_tick("election_ms"),

@@ -35,6 +35,7 @@ from parti_shard.limits import (
 from parti_shard.senders import sender_name
 from parti_sidecar.config.collector_url import CollectorUrl
 from parti_sidecar.config.connections import Connections
+from parti_sidecar.config.gateway_settings import GatewaySettings
 from parti_sidecar.config.kinds import (
     CAPACITY,
     LABEL,
@@ -135,7 +136,7 @@ def _size(default: int, help_text: str) -> Any:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SidecarConfig:
+class SidecarConfig(GatewaySettings):
     """The effective settings of one sidecar process, in the order of `--help`."""
 
     data_dir: Path = _setting(Directory(), "where the member's durable state lives; required")
@@ -446,7 +447,7 @@ class Setting(msgspec.Struct, frozen=True):
 
 SETTINGS: tuple[Setting, ...] = tuple(
     Setting(row.name, row.metadata["kind"], row.metadata["help"], row.default)
-    for row in fields(SidecarConfig)
+    for row in sorted(fields(SidecarConfig), key=lambda row: row.name.startswith("gateway_"))
 )
 
 

@@ -50,16 +50,23 @@ class SidecarView(Protocol):
     def cluster_page(self) -> ClusterPage: ...
 
 
-def sidecar_routes(view: SidecarView, exposition: Handler, *, guarded: bool = False) -> Routes:
+def sidecar_routes(
+    view: SidecarView,
+    exposition: Handler,
+    *,
+    guarded: bool = False,
+    also_missing: Callable[[], tuple[str, ...]] = tuple,
+) -> Routes:
     """Return the routes for probes, the page and metrics, which `exposition` renders.
 
     With `guarded`, only local clients get the page, as it shows member names and addresses.
+    `also_missing` lists unmet conditions for readiness that the view does not know.
     """
     return {
         "/": {"GET": _local_only(_page(view)) if guarded else _page(view)},
         "/startupz": {"GET": _probe(view.start_missing)},
         "/healthz": {"GET": _probe(view.health_missing)},
-        "/readyz": {"GET": _probe(view.ready_missing)},
+        "/readyz": {"GET": _probe(lambda: view.ready_missing() + also_missing())},
         "/metrics": {"GET": exposition},
         "/openapi.json": {"GET": describe_api},
     }

@@ -17,7 +17,7 @@ import msgspec
 from parti_common.formats.checkpoints import Checkpoint
 from parti_shard.member.router import RouterStats
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
-from parti_sidecar.metrics.meters import DiskMeter, SpanCounts, TableMeter
+from parti_sidecar.metrics.meters import DiskMeter, GatewayMeter, SpanCounts, TableMeter
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.tls.stats import ListenerStats
@@ -126,6 +126,7 @@ class Sources(msgspec.Struct, frozen=True):
     tls: Tls | None = None  # None without certificates
     worker_requests: Counter[str] = msgspec.field(default_factory=Counter)
     spans: SpanCounts = msgspec.field(default_factory=SpanCounts)
+    gateway: GatewayMeter = msgspec.field(default_factory=GatewayMeter)
 
 
 class Readings(msgspec.Struct, frozen=True):

@@ -59,6 +59,24 @@ class DiskMeter:
 
 
 @dataclass(slots=True)
+class GatewayMeter:
+    """The sums of the gateway's reports. `routes` has the routes' paths; none without a gateway."""
+
+    routes: tuple[str, ...] = ()
+    requests: Counter[tuple[str, str]] = field(default_factory=Counter)  # by route and outcome
+    cuts: Counter[str] = field(default_factory=Counter)
+    bytes: Counter[str] = field(default_factory=Counter)
+    connections: dict[str, int] = field(default_factory=dict)
+    waiting: int = 0
+    restarts: int = 0
+
+    def process_exited(self) -> None:
+        """Count a restart, and reset the gauges."""
+        self.connections, self.waiting = {}, 0
+        self.restarts += 1
+
+
+@dataclass(slots=True)
 class SpanCounts:
     """Span counts by outcome. The event loop writes `dropped`, the exporter's thread the others."""
 
@@ -78,6 +96,7 @@ class Meters:
     # HTTP requests to the worker, by outcome.
     worker_requests: Counter[str] = field(default_factory=Counter)
     spans: SpanCounts = field(default_factory=SpanCounts)
+    gateway: GatewayMeter = field(default_factory=GatewayMeter)
 
 
 class Handover(NamedTuple):

@@ -49,12 +49,18 @@ class PeerService:
     """Serves the other members. `stream_port` is where their streams are dialled."""
 
     def __init__(
-        self, host: Host, meter: RpcMeter, leader_calls: LeaderCalls, stream_port: int
+        self,
+        host: Host,
+        meter: RpcMeter,
+        leader_calls: LeaderCalls,
+        stream_port: int,
+        gateway_port: int = 0,
     ) -> None:
         self._host = host
         self._meter = meter
         self._leader_calls = leader_calls
         self._stream_port = stream_port
+        self._gateway_port = gateway_port
         self._duplicates = DuplicateDetector(host)
         self._unreachable_for: dict[MemberId, str] = {}
         self._snapshots = SnapshotReceiver()
@@ -71,7 +77,10 @@ class PeerService:
         handshake = await self._check_peer(request)
         self._note_unreachable(handshake.from_member, request.unreachable)
         return peer_pb2.StreamPortReply(
-            port=self._stream_port, run=this_run(), level=self._host.newest_level
+            port=self._stream_port,
+            run=this_run(),
+            level=self._host.newest_level,
+            gateway_port=self._gateway_port,
         )
 
     async def snapshot_offset(

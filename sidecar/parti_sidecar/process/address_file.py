@@ -12,25 +12,25 @@ import json
 from pathlib import Path
 
 import msgspec
-from msgspec.structs import asdict
 
 ADDRESSES_NAME = "addresses.json"
 
 
-class BoundAddresses(msgspec.Struct, frozen=True):
+class BoundAddresses(msgspec.Struct, frozen=True, omit_defaults=True):
     """Where each API listens, with the ports that were chosen."""
 
     app: str
     peer: str
     admin: str
     http: str
+    gateway: str = ""  # absent from the file without a gateway
 
 
 def publish_addresses(data_dir: Path, addresses: BoundAddresses) -> None:
     """Write the file in one step, so that a reader never sees half of it."""
     path = data_dir / ADDRESSES_NAME
     draft = path.with_suffix(".tmp")
-    draft.write_text(json.dumps(asdict(addresses), indent=2) + "\n", encoding="utf-8")
+    draft.write_text(json.dumps(msgspec.to_builtins(addresses), indent=2) + "\n", encoding="utf-8")
     draft.replace(path)
 
 

@@ -93,6 +93,7 @@ class ApiSettings(msgspec.Struct, frozen=True):
     advertise_stream_port: int = 0  # the externally visible stream port, if it differs
     connections: Connections = msgspec.field(default_factory=Connections)
     tls_listeners: TlsListeners | None = None  # None without certificates
+    gateway_port: int = 0  # where the gateway accepts links; 0 without one
     survey: Survey | None = None  # shared by the admin API and the live page
     app_server: AppServer = AppServer.BUILTIN
 
@@ -187,7 +188,7 @@ class ApiServers:
         listener = self._listener(self._members, meter, limits.peer_streams)
         streams = await self._listen_for_members(listener, addresses)
         stream_port = settings.advertise_stream_port or split_address(streams)[1]
-        peer = PeerService(host, meter, calls, stream_port)
+        peer = PeerService(host, meter, calls, stream_port, settings.gateway_port)
         peer_server = await self._serve(
             # The peer server tolerates slow pings during snapshots (`patient`), and sheds load
             # (`sheds`) because all members dial a new leader at once.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from parti_common.net.addresses import split_address
 from parti_common.version import VERSION
@@ -41,6 +41,9 @@ from parti_sidecar.process.supervisor import Supervisor
 from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.traffic.survey import Survey
+
+if TYPE_CHECKING:
+    from parti_sidecar.gateway.service import GatewayService
 
 SOCKETS = "sockets"  # subdirectory of the data directory for the TLS proxy's sockets
 STREAMS_END_MS = 1_000  # streams get this long to end by themselves
@@ -83,6 +86,7 @@ class Sidecar:
         self._supervisor = supervisor
         self._apis: ApiServers | None = None
         self._bridge: asyncio.Task[None] | None = None
+        self._gateway: GatewayService | None = None
         files = raise_limit()
         if config.worker_url:
             files -= min(config.worker_concurrency, files // 2)
@@ -103,6 +107,7 @@ class Sidecar:
         self._supervisor.spawn(self._meters.loop.run(), "event-loop probe")
         if self._tls is not None:
             self._supervisor.spawn(self._tls.run(), "TLS files")
+        gateway = self._gateway = self._new_gateway()
         self._start_tracing()
         http = await self._http.start(config.http_address)
         _, self._survey.http_port = split_address(http)
@@ -124,6 +129,7 @@ class Sidecar:
                 connections=self._connections,
                 tls_listeners=self._new_tls_listeners(),
                 survey=self._survey,
+                gateway_port=gateway.link_port if gateway else 0,
                 app_server=config.app_server,
             ),
             self._meters.rpc,
@@ -131,7 +137,12 @@ class Sidecar:
         await self._start_member(config.advertised(bound.peer))
         if config.worker_url:
             self._start_bridge()
-        return BoundAddresses(app=bound.app, peer=bound.peer, admin=bound.admin, http=http)
+        if gateway is not None:
+            running = gateway.run(config.advertised(bound.peer))
+            self._bridge = self._supervisor.spawn(running, "gateway")
+        return BoundAddresses(
+            bound.app, bound.peer, bound.admin, http, gateway.address if gateway else ""
+        )
 
     async def drain(self) -> str:
         apis, membership = self._apis, self._driver.membership
@@ -141,13 +152,16 @@ class Sidecar:
         await apis.answers_read()  # origins stop waiting for answers when the session ends
         left = await membership.leave()
         self._watches.prepare_to_stop()
-        await asyncio.gather(apis.leave_clients(), self._data_paths.leave(membership.stranded))
+        leaving = [apis.leave_clients(), self._data_paths.leave(membership.stranded)]
+        await asyncio.gather(*leaving, *([self._gateway.leave()] if self._gateway else []))
         return left
 
     async def stop(self) -> None:
         if self._bridge is not None:
             self._bridge.cancel()
             await asyncio.wait([self._bridge])
+        if self._gateway is not None:
+            self._gateway.close()
         await self._http.stop()
         if self._apis is not None:
             await self._apis.stop(grace_ms=STREAMS_END_MS)
@@ -170,6 +184,8 @@ class Sidecar:
         resource = {"service.name": config.tracing_service_name, "service.instance.id": config.name}
         export = exporter.Exporter(config.tracing_endpoint, resource, counts)
         self._flush_spans = export.close
+        if self._gateway is not None:
+            self._gateway.export_span = export.add
         spans = tracer.Tracer(export.add, counts, self._driver.now_ms)
         self._driver.observers.append(spans)
         self._supervisor.spawn(spans.run(), "overdue spans")
@@ -180,6 +196,16 @@ class Sidecar:
 
         bridge = Bridge(self._config, self._driver, self._meters.worker_requests)
         self._bridge = self._supervisor.spawn(bridge.run(), "HTTP worker")
+
+    def _new_gateway(self) -> GatewayService | None:
+        if not self._config.gateway_routes:
+            return None
+        from parti_sidecar.gateway.service import GatewayService  # noqa: PLC0415 - only if it is on
+
+        return GatewayService(self._config, self._driver, self._meters)
+
+    def _gateway_missing(self) -> tuple[str, ...]:
+        return self._gateway.ready_missing() if self._gateway is not None else ()
 
     def _new_tls_listeners(self) -> TlsListeners | None:
         if self._tls is None:
@@ -203,10 +229,13 @@ class Sidecar:
             tls_listeners=self._meters.tls_listeners,
             tls=self._tls,
             spans=self._meters.spans,
+            gateway=self._meters.gateway,
         )
         pages = Scrapes(sources).answer
         guarded = self._tls is not None
-        server.add_routes(sidecar_routes(self._driver, pages, guarded=guarded))
+        server.add_routes(
+            sidecar_routes(self._driver, pages, guarded=guarded, also_missing=self._gateway_missing)
+        )
         controls = self._config.page_accepts_commands
         live = LivePage(self._driver, self._driver.cluster_page, self._survey, controls=controls)
         server.add_routes(live.routes)
@@ -217,6 +246,8 @@ class Sidecar:
 
 
 def _workers_refused_because(config: SidecarConfig) -> str:
+    if config.gateway_server_url:
+        return f"the worker of this sidecar is the gateway to {config.gateway_server_url}"
     if config.worker_url:
         return f"the worker of this sidecar is the HTTP server at {config.worker_url} (worker_url)"
     return (

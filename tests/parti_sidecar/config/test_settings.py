@@ -175,6 +175,10 @@ def test_the_longest_socket_path_is_accepted() -> None:
     assert load(*DATA, "--app-socket", "s" * 99).app_socket == "s" * 99
 
 
+GATEWAY = {
+    "gateway_routes": '[{"path":"/docs/{key}"}]',
+    "gateway_server_url": "http://localhost:80",
+}
 CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
     (
         {"worker_url": "127.0.0.1:8080", "role": Role.ROUTER},
@@ -238,6 +242,37 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
     (
         {"parked_bytes_per_partition": (1 << 20) - 1},
         "payload_bytes_max (1048576) must not exceed parked_bytes_per_partition (1048575)",
+    ),
+    ({"gateway_server_url": "http://localhost:80"}, "gateway_server_url needs gateway_routes"),
+    (
+        GATEWAY | {"gateway_server_url": ""},
+        "gateway_routes needs gateway_server_url, or the role router or sender",
+    ),
+    (
+        GATEWAY | {"role": Role.ROUTER},
+        "gateway_server_url needs role worker: a router owns no partitions",
+    ),
+    (
+        GATEWAY | {"worker_url": "http://localhost:80"},
+        "gateway_routes and worker_url exclude each other: a member has one worker",
+    ),
+    (
+        GATEWAY | {"gateway_save_ms": 5_000},
+        "gateway_finish_ms (5000) plus gateway_save_ms (5000) must be below handover_ms (10000)",
+    ),
+    (
+        GATEWAY | {"peer_address": "10.0.0.1:5101"},
+        (
+            "gateway_link_address (127.0.0.1:5105) must have the host of peer_address "
+            "(10.0.0.1:5101), or 0.0.0.0"
+        ),
+    ),
+    (
+        GATEWAY | {"gateway_evict_path": "/Docs/{key}"},
+        (
+            "gateway_evict_path: clients never reach /Docs/{key}, which hides the route "
+            "/docs/{key}: give the hook a path of its own"
+        ),
     ),
 ]
 

@@ -33,6 +33,7 @@ from parti_sidecar.metrics.meters import (
     EMERGENCY,
     GRACEFUL,
     DiskMeter,
+    GatewayMeter,
     Handover,
     SecondsHistogram,
     TableMeter,
@@ -101,7 +102,9 @@ def sources(member: MemberReading | None) -> Sources:
     http = HttpServer()
     http.answers["/readyz", 200] = 5
     http.connections_refused = 6
-    return Sources(lambda: member, rpc, disk, LoopLagProbe(), http)
+    return Sources(
+        lambda: member, rpc, disk, LoopLagProbe(), http, gateway=GatewayMeter(("/{key}",))
+    )
 
 
 async def scrape(member: MemberReading | None) -> dict[str, Metric]:

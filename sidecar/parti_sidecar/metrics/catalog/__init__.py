@@ -10,6 +10,7 @@ first appears with a failure, so an alert would miss it.
 from __future__ import annotations
 
 from parti_sidecar.metrics.catalog.feeds import FEEDS
+from parti_sidecar.metrics.catalog.gateway import GATEWAY
 from parti_sidecar.metrics.catalog.messages import GATE, MESSAGES
 from parti_sidecar.metrics.catalog.ownership import OWNERSHIP
 from parti_sidecar.metrics.catalog.process import PROCESS
@@ -24,6 +25,7 @@ CATALOG: tuple[MetricDefinition, ...] = (
     *GATE,
     *STORE,
     *FEEDS,
+    *GATEWAY,
     *RAFT,
     *PROCESS,
     *TLS_METRICS,

@@ -1,0 +1,48 @@
+"""What all parts of the gateway share: settings, clock, counters and the way to the sidecar."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import struct
+from collections import defaultdict
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Final
+
+from parti_gateway.buffers import Buffers
+from parti_gateway.control import FinishedSpan, Notice, Settings
+
+_RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
+
+
+@dataclass(slots=True)
+class Counts:
+    """The counters since the previous report."""
+
+    requests: defaultdict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
+    cuts: defaultdict[str, int] = field(default_factory=lambda: defaultdict(int))
+    bytes_in: int = 0
+    bytes_out: int = 0
+    spans: list[FinishedSpan] = field(default_factory=list)
+    spans_dropped: int = 0
+
+
+@dataclass(slots=True)
+class Context:
+    """The shared state of one gateway. `now_ms` reads the lease clock."""
+
+    settings: Settings
+    now_ms: Callable[[], int]
+    notify: Callable[[Notice], None]
+    counts: Counts = field(default_factory=Counts)
+    buffers: Buffers = field(default_factory=Buffers)
+
+
+def reset(transport: asyncio.Transport) -> None:
+    """Close a connection with a TCP reset, so that its peer cannot mistake it for a clean end."""
+    with suppress(OSError):  # the socket may be closed already
+        if (held := transport.get_extra_info("socket")) is not None:
+            held.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+    transport.abort()

@@ -1,0 +1,157 @@
+"""The messages between a sidecar and its gateway process.
+
+Both run the same version on the same machine, so the format may change freely, and all times are
+readings of their common lease clock.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from parti_gateway.packets import packet
+
+
+class Settings(msgspec.Struct, frozen=True, kw_only=True):
+    """The gateway's settings, passed on its command line."""
+
+    routes: str  # as JSON
+    server_host: str = ""  # empty if this member has no server, as in a sender
+    server_port: int = 0
+    server_socket: str = ""
+    finish_ms: int = 5_000
+    wait_ms: int = 10_000
+    evict_path: str = ""
+    partitions_path: str = ""
+    traces: bool = False
+
+
+class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True):
+    """The base of all messages."""
+
+
+# -- from the sidecar
+
+
+class Identity(_Message, frozen=True):
+    """The identity that links are checked against."""
+
+    cluster_id: str
+    incarnation: int
+    member: int
+
+
+class TableRows(_Message, frozen=True):
+    """Changed rows of the table as (partition, holder, owner, epoch), and all open sessions.
+
+    `holder` is the partition that holds the row's keys, which differs during a split. `owner` is 0
+    unless the partition admits requests.
+    """
+
+    partitions: int
+    rows: list[tuple[int, int, int, int]]
+    sessions: dict[int, int]  # by member
+
+
+class Lease(_Message, frozen=True):
+    """The end of this member's lease."""
+
+    until_ms: int
+
+
+class Start(_Message, frozen=True):
+    """The order to admit requests under this epoch."""
+
+    partition: int
+    epoch: int
+
+
+class Revoke(_Message, frozen=True):
+    """The order to stop admitting and close the epoch's connections; `Closed` confirms it.
+
+    The move began at `since_ms`. Connections that are still open at `until_ms` are reset.
+    """
+
+    partition: int
+    epoch: int
+    since_ms: int
+    until_ms: int
+
+
+class Located(_Message, frozen=True):
+    """The answer to `Locate`: the member's link address, or port 0 if it is unavailable."""
+
+    member: int
+    host: str
+    port: int
+
+
+class Leave(_Message, frozen=True):
+    """The order to finish the clients' requests, because this member stops; `Left` confirms it."""
+
+
+# -- from the gateway
+
+
+class Closed(_Message, frozen=True):
+    """The epoch has no connection left. The last one closed at `used_ms`; 0 if it had none."""
+
+    partition: int
+    epoch: int
+    used_ms: int
+
+
+class Locate(_Message, frozen=True):
+    """The request for a member's link address."""
+
+    member: int
+
+
+class Busy(_Message, frozen=True):
+    """All partitions that have a long response running."""
+
+    partitions: frozenset[int]
+
+
+class ServerGone(_Message, frozen=True):
+    """The server has refused a connection."""
+
+
+class Left(_Message, frozen=True):
+    """No client is being served any more."""
+
+
+class FinishedSpan(msgspec.Struct, frozen=True, array_like=True):
+    """A span of a sampled request; `parent` is the `traceparent` that it continues."""
+
+    name: str
+    parent: str
+    span_id: str
+    start_unix_ns: int
+    end_unix_ns: int
+    attributes: dict[str, str | int]
+    error: str
+
+
+class Report(_Message, frozen=True):
+    """Counts since the previous report, and current gauges. It also serves as a heartbeat."""
+
+    requests: dict[tuple[str, str], int]  # by route and outcome
+    cuts: dict[str, int]  # by reason
+    bytes: dict[str, int]  # by direction
+    connections: dict[str, int]  # a gauge, by kind
+    waiting: int  # a gauge
+    load: dict[int, int]  # by partition: requests, plus connections that are still open
+    spans: list[FinishedSpan]
+    spans_dropped: int
+
+
+Order = Identity | TableRows | Lease | Start | Revoke | Located | Leave
+Notice = Closed | Locate | Busy | ServerGone | Left | Report
+
+ORDERS: msgspec.msgpack.Decoder[Order] = msgspec.msgpack.Decoder(Order)
+NOTICES: msgspec.msgpack.Decoder[Notice] = msgspec.msgpack.Decoder(Notice)
+
+
+def encode(message: Order | Notice) -> bytes:
+    """Return the packet for a message."""
+    return packet(msgspec.msgpack.encode(message))

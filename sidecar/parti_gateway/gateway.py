@@ -1,0 +1,142 @@
+"""Wires one gateway together, and applies the sidecar's orders to it."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable
+from typing import Final
+
+from parti_gateway import control, limits
+from parti_gateway.context import Context, Counts
+from parti_gateway.links.link import LocalLink
+from parti_gateway.links.network import Network
+from parti_gateway.links.outbound import hello_to
+from parti_gateway.links.socket_link import SocketLink
+from parti_gateway.origin.client import Client, Clients
+from parti_gateway.origin.dispatch import Dispatcher
+from parti_gateway.origin.exchange import Exchange
+from parti_gateway.origin.leaving import Leaving
+from parti_gateway.owner.owner import Owner
+
+ACCEPT_BACKLOG: Final = 4_096
+
+
+class Gateway:
+    """Both halves of a gateway. `read_orders` must pass all pending orders to `apply`."""
+
+    def __init__(
+        self,
+        context: Context,
+        network: Network,
+        read_orders: Callable[[], None],
+        clients_max: int = limits.CLIENTS_MAX,
+    ) -> None:
+        self.context = context
+        self._network = network
+        self._local, self._local_owner = LocalLink.pair()
+        self.dispatcher = Dispatcher(context, network, self._local)
+        self.clients = Clients(context, self.dispatcher, clients_max)
+        self.owner = Owner(context, self._local, read_orders)
+        self._local_owner.accept = self.owner.accept
+        self._leaving = Leaving(self.clients, self._stop_listening)
+        self._inbound: set[SocketLink] = set()
+        self._server: asyncio.Server | None = None
+        self._report_at_ms = 0
+        network.on_renewal = self._renew_links
+
+    async def listen(self, for_clients: socket.socket, for_links: socket.socket | None) -> None:
+        """Start to accept clients, and links if this member has a server."""
+        self._server = await asyncio.get_running_loop().create_server(
+            lambda: Client(self.clients), sock=for_clients, backlog=ACCEPT_BACKLOG
+        )
+        if for_links is not None:
+            await self._network.listen(for_links, self._new_inbound_link)
+
+    async def close(self) -> None:
+        """Stop listening, and reset all connections."""
+        self._stop_listening()
+        await self._network.close()
+        for client in list(self.clients.open):
+            client.cut("stopping")
+        self.dispatcher.links.close()
+        for link in list(self._inbound):
+            link.close()
+        for end in list(self._local_owner.ends.values()):
+            end.on_link_lost()
+        self.owner.pool.close()
+
+    def apply(self, order: control.Order) -> None:
+        """Carry out one order of the sidecar."""
+        links = self.dispatcher.links
+        match order:
+            case control.Lease():
+                self.owner.gate.set_lease(order.until_ms)
+            case control.TableRows():
+                self.dispatcher.table.apply(order)
+                links.follow_sessions(order.sessions)
+                self.dispatcher.retry_waiting()
+            case control.Start():
+                self.owner.gate.start(order.partition, order.epoch)
+            case control.Revoke():
+                self.owner.revoke(order)
+            case control.Located():
+                links.located(order)
+            case control.Identity():
+                links.identity = order
+                links.up[order.member] = self._local
+            case control.Leave():
+                self._leaving.begin(self.context.now_ms())
+
+    def tick(self) -> None:
+        """Apply all deadlines; call it every `TICK_MS`."""
+        now_ms = self.context.now_ms()
+        self.owner.tick(now_ms)
+        self.dispatcher.retry_waiting()
+        for part in (self.dispatcher.links, self.clients, self.context.buffers):
+            part.tick(now_ms)
+        if self._leaving.tick(now_ms) and not any(map(SocketLink.unsent_bytes, self._inbound)):
+            self.context.notify(control.Left())
+        if now_ms >= self._report_at_ms:
+            self._report_at_ms = now_ms + limits.REPORT_MS
+            self.context.notify(self.take_report())
+
+    def take_report(self) -> control.Report:
+        """Return the counts since the previous call, and the current gauges."""
+        counts, self.context.counts = self.context.counts, Counts()
+        tunnels = self.clients.tunnels
+        return control.Report(
+            requests=dict(counts.requests),
+            cuts=dict(counts.cuts),
+            bytes={"in": counts.bytes_in, "out": counts.bytes_out},
+            connections={
+                "http": len(self.clients.open) - tunnels,
+                "websocket": tunnels,
+                "server": self.owner.streams,
+            },
+            waiting=len(self.dispatcher.waiting),
+            load=self.owner.gate.take_load(),
+            spans=counts.spans,
+            spans_dropped=counts.spans_dropped,
+        )
+
+    def _stop_listening(self) -> None:
+        if self._server is not None:
+            self._server.close()
+
+    def _new_inbound_link(self) -> SocketLink:
+        identity = self.dispatcher.links.identity
+        hello = hello_to(identity.member, identity) if identity is not None else None
+        link = SocketLink(self.context, hello, self._inbound_changed)
+        link.accept = self.owner.accept
+        return link
+
+    def _inbound_changed(self, link: SocketLink) -> None:
+        (self._inbound.add if link.is_up else self._inbound.discard)(link)
+
+    def _renew_links(self, will_be_rejected: bool) -> None:  # noqa: FBT001 - a callback
+        """Dial new links for new streams. WebSockets stay on the old ones if these may remain."""
+        for link in self.dispatcher.links.renew():
+            for end in list(link.ends.values()) if will_be_rejected else ():
+                if isinstance(end, Exchange):
+                    end.go_away()

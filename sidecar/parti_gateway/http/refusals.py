@@ -1,0 +1,68 @@
+"""The responses that the gateway gives itself. Each one closes the client's connection."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import Final
+
+# The label `outcome` of the requests' metric, by status.
+_OUTCOMES: Final = {
+    400: "invalid",
+    431: "invalid",
+    404: "no_route",
+    502: "lost",
+    503: "unavailable",
+}
+
+
+class RefusalError(Exception):
+    """A request that gets no response from the server. `text` never contains the client's input."""
+
+    def __init__(self, status: int, reason: str, text: str) -> None:
+        super().__init__(text)
+        self.status = status
+        self.reason = reason
+        self.text = text
+
+    @property
+    def outcome(self) -> str:
+        """The label under which the request is counted."""
+        return _OUTCOMES[self.status]
+
+    def response(self, *, maybe_executed: bool = False, with_body: bool = True) -> bytes:
+        """Return the encoded response."""
+        body = f"{self.text}\n".encode()
+        retry = "Retry-After: 1\r\n" if self.status == HTTPStatus.SERVICE_UNAVAILABLE else ""
+        head = (
+            f"HTTP/1.1 {self.status} {HTTPStatus(self.status).phrase}\r\n"
+            f"Parti-Reason: {self.reason}\r\n"
+            f"Parti-Executed: {'unknown' if maybe_executed else 'no'}\r\n{retry}"
+            "Content-Type: text/plain; charset=utf-8\r\nCache-Control: no-store\r\n"
+            f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"
+        )
+        return head.encode() + (body if with_body else b"")
+
+
+def invalid(text: str) -> RefusalError:
+    """Return the refusal of a malformed or ambiguous request."""
+    return RefusalError(400, "INVALID_ARGUMENT", text)
+
+
+def too_large(text: str) -> RefusalError:
+    """Return the refusal of an oversized request head."""
+    return RefusalError(431, "INVALID_ARGUMENT", text)
+
+
+def no_route() -> RefusalError:
+    """Return the refusal of a path that the gateway does not serve."""
+    return RefusalError(404, "INVALID_ARGUMENT", "the gateway has no route for this path")
+
+
+def unavailable(reason: str, text: str) -> RefusalError:
+    """Return the refusal of a request that the server has not received."""
+    return RefusalError(503, reason, text)
+
+
+def lost(reason: str, text: str) -> RefusalError:
+    """Return the failure of a request that the server may have executed."""
+    return RefusalError(502, reason, text)

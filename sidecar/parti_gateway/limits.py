@@ -1,0 +1,29 @@
+"""The gateway's fixed limits and timeouts."""
+
+from __future__ import annotations
+
+from typing import Final
+
+CLIENTS_MAX: Final = 10_000
+WAITING_MAX: Final = 4_096  # requests that wait for an owner
+BUFFERED_BYTES_MAX: Final = 128 << 20  # over all connections; beyond it, the slowest is reset
+EVICTED_KEYS_MAX: Final = 100_000
+SPANS_MAX: Final = 2_048  # per report
+
+KEY_BYTES_MAX: Final = 1 << 10
+HEAD_BYTES_MAX: Final = 32 << 10
+HEADERS_MAX: Final = 256
+RESPONSE_HEAD_BYTES_MAX: Final = 64 << 10
+HELD_BYTES: Final = 64 << 10  # what an origin reads of a request before the owner has admitted it
+WINDOW_BYTES: Final = 256 << 10  # per stream and direction
+WINDOW_UPDATE_BYTES: Final = 64 << 10  # consumed bytes are acknowledged in steps of this size
+
+HEAD_MS: Final = 10_000  # for a complete request head
+IDLE_MS: Final = 75_000  # between two requests
+STALL_MS: Final = 60_000  # without progress in a request body, or in writing to a socket
+LINGER_MS: Final = 2_000  # for a peer to close its side after the gateway has closed its own
+CLOSE_MS: Final = 1_000  # for a WebSocket client to answer Close 1012
+LEASE_MARGIN_MS: Final = 100  # the gateway treats the lease as ending this much earlier
+LONG_RESPONSE_MS: Final = 100  # an older response makes an announced move wait
+TICK_MS: Final = 50
+REPORT_MS: Final = 1_000

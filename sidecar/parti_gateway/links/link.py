@@ -1,0 +1,118 @@
+"""One side of a link: it batches the frames of its streams, and dispatches those that arrive.
+
+Requests for this member's own partitions use a pair of `LocalLink`s. So both cases run the same
+code, and an end of a stream is never called while it is sending.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Protocol
+
+from parti_gateway.limits import WINDOW_BYTES
+from parti_gateway.links.frames import Frame, Open
+
+
+class StreamEnd(Protocol):
+    """The origin's or the owner's end of a stream."""
+
+    def on_frame(self, kind: int, number: int, data: bytes) -> None:
+        """Handle a frame from the other end."""
+
+    def on_link_lost(self) -> None:
+        """Handle the loss of the link; the end has been removed from it."""
+
+    def on_link_drained(self) -> None:
+        """Resume reading, because the link is no longer congested."""
+
+
+class Link:
+    """The streams of one link. An end that finds it congested pauses, and joins `blocked`."""
+
+    def __init__(self) -> None:
+        self.ends: dict[int, StreamEnd] = {}
+        self.blocked: list[StreamEnd] = []
+        self.is_congested = False
+        self.accept: Callable[[Link, Open], None] | None = None  # set on the owner's side
+        self._call_soon = asyncio.get_running_loop().call_soon
+        self._opens: list[Open] = []
+        self._frames: list[Frame] = []
+        self._queued_bytes = 0
+        self._is_due = False
+        self._last_stream = 0
+
+    def open(self, end: StreamEnd, request: Open) -> int:
+        """Open a stream for the request, and return its id."""
+        stream = request.stream = self._last_stream = self._last_stream + 1
+        self.ends[stream] = end
+        self._opens.append(request)
+        self._queued(len(request.data))
+        return stream
+
+    def send(self, stream: int, kind: int, number: int = 0, data: bytes = b"") -> None:
+        """Queue a frame."""
+        self._frames.append((stream, kind, number, data))
+        self._queued(len(data))
+
+    def _queued(self, size: int) -> None:
+        self._queued_bytes += size
+        if not self._is_due:
+            self._is_due = True
+            self._call_soon(self._flush_due)
+        if self._queued_bytes > WINDOW_BYTES:
+            self._batch_full()
+
+    def _flush_due(self) -> None:
+        self._is_due = False
+        self._flush()
+
+    def _flush(self) -> None:
+        opens, frames = self._opens, self._frames
+        if opens or frames:
+            self._opens, self._frames, self._queued_bytes = [], [], 0
+            self._transmit(opens, frames)
+
+    def _batch_full(self) -> None:
+        raise NotImplementedError
+
+    def _transmit(self, opens: list[Open], frames: list[Frame]) -> None:
+        raise NotImplementedError
+
+    def receive(self, opens: list[Open], frames: list[Frame]) -> None:
+        """Dispatch a batch. Frames of streams that this side has finished are dropped."""
+        if self.accept is not None:
+            for request in opens:
+                self.accept(self, request)
+        ends = self.ends
+        for stream, kind, number, data in frames:
+            end = ends.get(stream)
+            if end is not None:
+                end.on_frame(kind, number, data)
+
+    def _drained(self) -> None:
+        self.is_congested = False
+        blocked, self.blocked = self.blocked, []
+        for end in blocked:
+            end.on_link_drained()
+
+
+class LocalLink(Link):
+    """One side of the link between this gateway's own origin and owner."""
+
+    other: LocalLink
+
+    @classmethod
+    def pair(cls) -> tuple[LocalLink, LocalLink]:
+        """Return two connected sides."""
+        first, second = cls(), cls()
+        first.other, second.other = second, first
+        return first, second
+
+    def _batch_full(self) -> None:
+        self.is_congested = True
+
+    def _transmit(self, opens: list[Open], frames: list[Frame]) -> None:
+        self.other.receive(opens, frames)
+        if self.is_congested:
+            self._drained()

@@ -1,0 +1,34 @@
+"""How links are dialled and accepted. The sidecar's package provides the form with TLS."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable
+
+Make = Callable[[], asyncio.Protocol]
+
+
+class Network:
+    """Plain TCP.
+
+    A subclass calls `on_renewal` when the credentials for dialling have changed, with True if
+    peers will soon reject the connections that used the old ones.
+    """
+
+    def __init__(self) -> None:
+        self.on_renewal: Callable[[bool], None] = lambda _rejected: None
+        self._server: asyncio.Server | None = None
+
+    async def listen(self, listening: socket.socket, make: Make) -> None:
+        """Start to accept links."""
+        self._server = await asyncio.get_running_loop().create_server(make, sock=listening)
+
+    async def dial(self, host: str, port: int, make: Make) -> None:
+        """Connect to a member. Raises OSError; the caller sets the timeout."""
+        await asyncio.get_running_loop().create_connection(make, host, port)
+
+    async def close(self) -> None:
+        """Stop accepting links."""
+        if self._server is not None:
+            self._server.close()

@@ -1,0 +1,124 @@
+"""The origin's links: one to each owner, dialled when a request first needs it."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Final
+
+from parti_common.logs import event
+from parti_gateway.context import Context
+from parti_gateway.control import Identity, Locate, Located
+from parti_gateway.deadlines import Deadlines
+from parti_gateway.links.frames import VERSION, Hello
+from parti_gateway.links.link import Link
+from parti_gateway.links.network import Network
+from parti_gateway.links.socket_link import HANDSHAKE_S, SocketLink
+
+REDIAL_MS: Final = 250
+# The table may report the end of a session before that member's last bytes have arrived.
+LAST_BYTES_MS: Final = 250
+
+_log = logging.getLogger(__name__)
+
+
+def hello_to(owner: int, identity: Identity) -> Hello:
+    """Return the handshake of a link to `owner`."""
+    return Hello(VERSION, identity.cluster_id, identity.incarnation, owner)
+
+
+class OutboundLinks:
+    """The links that this member has dialled. `up` has those that accept new streams, by owner."""
+
+    def __init__(self, context: Context, network: Network, on_up: Callable[[], None]) -> None:
+        self.up: dict[int, Link] = {}
+        self.identity: Identity | None = None
+        self._context = context
+        self._network = network
+        self._on_up = on_up
+        self._links: dict[SocketLink, int] = {}  # with their owners; includes replaced links
+        self._sessions: dict[int, int] = {}
+        self._dial_at_ms: dict[int, int] = {}
+        self._dials: dict[int, asyncio.Task[None] | None] = {}  # None while the sidecar locates it
+        self._failing: set[int] = set()
+        self._ending: Deadlines[SocketLink] = Deadlines(LAST_BYTES_MS, SocketLink.close)
+
+    def want(self, member: int, now_ms: int) -> None:
+        """Begin to dial a member, unless an attempt is running or has just failed."""
+        if member not in self._dials and now_ms >= self._dial_at_ms.get(member, 0):
+            self._dials[member] = None
+            self._context.notify(Locate(member))
+
+    def located(self, answer: Located) -> None:
+        """Dial the address that the sidecar has found."""
+        self._dials[answer.member] = asyncio.get_running_loop().create_task(self._dial(answer))
+
+    async def _dial(self, target: Located) -> None:
+        assert self.identity is not None, "it precedes the table"
+        member, settled = target.member, asyncio.Event()
+
+        def changed(link: SocketLink) -> None:
+            settled.set()
+            self._changed(link, member)
+
+        link = SocketLink(self._context, hello_to(member, self.identity), changed)
+        try:
+            if target.port:
+                async with asyncio.timeout(HANDSHAKE_S):
+                    await self._network.dial(target.host, target.port, lambda: link)
+                    await settled.wait()
+        except OSError as error:  # includes timeouts and TLS errors
+            if member not in self._failing:
+                self._failing.add(member)
+                address, why = f"{target.host}:{target.port}", str(error) or "timed out"
+                event(_log, "gateway link failed", level=logging.WARNING, to=address, why=why)
+        finally:
+            del self._dials[member]
+            if not link.is_up:
+                link.close()
+                self._dial_at_ms[member] = self._context.now_ms() + REDIAL_MS
+
+    def _changed(self, link: SocketLink, member: int) -> None:
+        if link.is_up:
+            self._failing.discard(member)
+            self._links[link] = member
+            self.up[member] = link
+            self._on_up()
+            return
+        self._links.pop(link, None)
+        if self.up.get(member) is link:
+            del self.up[member]
+
+    def follow_sessions(self, sessions: dict[int, int]) -> None:
+        """Close the links to members whose session has ended, since these may never answer."""
+        for link, member in self._links.items():
+            if sessions.get(member) != self._sessions.get(member):
+                self._retire(link, member)
+                self._ending.start(link, self._context.now_ms())
+        self._sessions = sessions
+
+    def renew(self) -> list[SocketLink]:
+        """Use new connections for new streams, and return the old ones, which close when empty."""
+        for link, member in self._links.items():
+            self._retire(link, member)
+        return list(self._links)
+
+    def _retire(self, link: SocketLink, member: int) -> None:
+        if self.up.get(member) is link:
+            del self.up[member]
+
+    def tick(self, now_ms: int) -> None:
+        """Close the replaced links that have no streams left."""
+        self._ending.tick(now_ms)
+        for link, member in self._links.items():
+            is_spare = self.up.get(member) is not link and not link.ends
+            if is_spare and link not in self._ending.due and not link.unsent_bytes():
+                self._ending.start(link, now_ms)
+
+    def close(self) -> None:
+        """Abort all links and dials."""
+        for task in filter(None, self._dials.values()):
+            task.cancel()
+        for link in list(self._links):
+            link.close()

@@ -1,0 +1,295 @@
+"""The connections of clients: one request at a time, with a timeout in every state."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from typing import cast
+
+from parti_common.formats.gateway_routes import MINTED_KEY_BYTES, routes_from_json
+from parti_gateway import limits
+from parti_gateway.context import Context, reset
+from parti_gateway.deadlines import Deadlines
+from parti_gateway.http.refusals import RefusalError, no_route, unavailable
+from parti_gateway.http.requests import Request, RequestReader
+from parti_gateway.http.routing import Routes, key_of
+from parti_gateway.origin.dispatch import Dispatcher
+from parti_gateway.origin.exchange import Exchange
+
+
+class Clients:
+    """All client connections, and what they share."""
+
+    def __init__(self, context: Context, dispatcher: Dispatcher, count_max: int) -> None:
+        settings = context.settings
+        self.context = context
+        self.dispatcher = dispatcher
+        hooks = (settings.evict_path, settings.partitions_path)
+        self.routes = Routes(routes_from_json(settings.routes), hooks)
+        self.open: set[Client] = set()
+        self.tunnels = 0
+        self.is_leaving = False  # this member is stopping
+        self.requests_begun = 0
+        self._count_max = count_max
+        self.heads: Deadlines[Client] = Deadlines(limits.HEAD_MS, lambda c: c.cut("slow_request"))
+        self.bodies: Deadlines[Client] = Deadlines(limits.STALL_MS, lambda c: c.cut("slow_request"))
+        self.idle: Deadlines[Client] = Deadlines(limits.IDLE_MS, Client.close)
+        self.lingering: Deadlines[Client] = Deadlines(limits.LINGER_MS, Client.close)
+        self.going: Deadlines[Client] = Deadlines(limits.CLOSE_MS, lambda c: c.cut("close_timeout"))
+
+    def make_room(self) -> bool:
+        """Return whether one more client fits, closing the oldest that has no request if needed.
+
+        Connections that send nothing therefore cannot lock other clients out.
+        """
+        if len(self.open) < self._count_max:
+            return True
+        for timer in (self.lingering, self.heads, self.idle):
+            for client in timer.due:
+                if not client.unsent_bytes():
+                    client.cut("crowded")
+                    return True
+        return False
+
+    def tick(self, now_ms: int) -> None:
+        """Apply the timeouts."""
+        for timer in (self.heads, self.bodies, self.idle, self.lingering, self.going):
+            timer.tick(now_ms)
+
+
+class Client(asyncio.Protocol):
+    """One client's connection."""
+
+    __slots__ = (
+        "_address",
+        "_all",
+        "_is_closing",
+        "_is_read_paused",
+        "_keeps_alive",
+        "_reader",
+        "_timer",
+        "_transport",
+        "exchange",
+        "is_write_paused",
+    )
+
+    def __init__(self, clients: Clients) -> None:
+        self._all = clients
+        self._reader = RequestReader()
+        self._timer: Deadlines[Client] | None = None
+        self.exchange: Exchange | None = None
+        self.is_write_paused = self._is_read_paused = self._is_closing = False
+        self._keeps_alive = True
+
+    # -- called by the transport
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        host = (transport.get_extra_info("peername") or ("unknown",))[0]
+        self._address = host.removeprefix("::ffff:").encode()
+        if self._all.make_room():
+            self._all.open.add(self)
+            self._set_timer(self._all.heads)
+            return
+        refusal = unavailable("OVERLOADED", "the gateway has too many clients")
+        self._all.context.counts.requests["", refusal.outcome] += 1
+        self._transport.write(refusal.response())
+        self.close()
+
+    def data_received(self, data: bytes) -> None:
+        self._all.context.counts.bytes_in += len(data)
+        exchange = self.exchange
+        if exchange is not None and exchange.tunnel is not None:
+            exchange.upload(data)
+        elif not self._is_closing:
+            self._reader.pending += data
+            self._advance()
+
+    def eof_received(self) -> None:
+        """Treat the end of the client's input as its departure, as other proxies do."""
+        self.close()
+
+    def connection_lost(self, _error: Exception | None) -> None:
+        self._stop_serving()
+        self._all.open.discard(self)
+        self._all.context.buffers.forget(self)
+
+    def pause_writing(self) -> None:
+        self.is_write_paused = True
+        self._watch()
+
+    def resume_writing(self) -> None:
+        self.is_write_paused = False
+        if self.exchange is not None:
+            self.exchange.acknowledge()
+        elif not self._is_closing:
+            self._await_request()
+
+    # -- requests
+
+    def _advance(self) -> None:
+        """Process as much of the pending input as the connection's state allows."""
+        reader, exchange = self._reader, self.exchange
+        try:
+            if exchange is None and not self.is_write_paused:
+                if (request := reader.read_head()) is not None:
+                    self._begin(request)
+                elif self._timer is not self._all.heads:
+                    self._set_timer(self._all.heads)
+            elif exchange is not None and reader.in_body:
+                exchange.upload(reader.read_body(), last=not reader.in_body)
+                self.update_reading()
+        except RefusalError as refusal:
+            if exchange is not None:
+                exchange.fail(refusal)
+            else:
+                self._refuse(refusal, "")
+        if reader.pending or self._is_read_paused:
+            self.update_reading()
+
+    def _begin(self, request: Request) -> None:
+        shared, reader, path = self._all, self._reader, ""
+        try:
+            bound, key = shared.routes.find(request.target)
+            path = bound.route.path
+            if bound.route.local and not shared.context.settings.server_host:
+                raise no_route()
+            key = key_of(bound, request, key)
+            body = reader.read_body() if reader.in_body else b""
+        except RefusalError as refusal:
+            self._refuse(refusal, path, with_body=request.method != b"HEAD")
+            return
+        extra_headers = b""
+        if not key and bound.route.mint:
+            key = secrets.token_hex(MINTED_KEY_BYTES).encode()
+            extra_headers = bound.minted_headers(key)
+        shared.requests_begun += 1
+        self._keeps_alive = request.keeps_alive
+        self._set_timer(None)
+        exchange = self.exchange = Exchange(shared.context, shared.dispatcher, self, request)
+        head = request.forwarded(self._address)
+        exchange.begin(path, key, head, body, extra_headers, last=not reader.in_body)
+        if request.length:
+            self.update_reading()
+
+    def _refuse(self, refusal: RefusalError, route: str, *, with_body: bool = True) -> None:
+        self._all.context.counts.requests[route, refusal.outcome] += 1
+        self.answer_and_close(refusal.response(with_body=with_body))
+
+    def _await_request(self) -> None:
+        self._set_timer(None if self.is_write_paused else self._all.idle)
+        if self._reader.pending:
+            self._advance()
+
+    def update_reading(self) -> None:
+        """Pause or resume reading, and run the body's timeout only while the client may send."""
+        exchange, reader = self.exchange, self._reader
+        if self._transport.is_closing():
+            return
+        is_blocked = exchange is not None and exchange.is_blocked
+        must_pause = is_blocked or len(reader.pending) >= limits.HEAD_BYTES_MAX
+        if must_pause != self._is_read_paused:
+            self._is_read_paused = must_pause
+            (self._transport.pause_reading if must_pause else self._transport.resume_reading)()
+        if exchange is not None and not exchange.is_answered:
+            self._set_timer(self._all.bodies if reader.in_body and not must_pause else None)
+        if self.held_bytes() > limits.KEY_BYTES_MAX:
+            self._watch()
+
+    def _set_timer(self, timer: Deadlines[Client] | None) -> None:
+        if self._timer is not None:
+            self._timer.due.pop(self, None)
+        self._timer = timer
+        if timer is not None:
+            timer.due[self] = self._all.context.now_ms() + timer.duration_ms
+
+    # -- responses
+
+    def write(self, data: bytes) -> None:
+        if not self._transport.is_closing():
+            self._all.context.counts.bytes_out += len(data)
+            self._transport.write(data)
+
+    def write_head(self, data: bytes, extra_headers: bytes) -> None:
+        """Write the start of a response, adding headers after its status line."""
+        reader = self._reader
+        if not self._keeps_alive or reader.in_body or reader.has_overrun or self._all.is_leaving:
+            self._keeps_alive = False
+            self._set_timer(None)
+            extra_headers += b"Connection: close\r\n"
+        self.write(data.replace(b"\r\n", b"\r\n" + extra_headers, 1) if extra_headers else data)
+
+    def tunnel_opened(self, head: bytes, extra_headers: bytes) -> None:
+        """Write the 101 response, and pass on what the client has sent since its request."""
+        assert self.exchange is not None
+        self._all.tunnels += 1
+        self.write(head.replace(b"\r\n", b"\r\n" + extra_headers, 1))
+        early, self._reader.pending = self._reader.pending, b""
+        self.exchange.upload(early)
+        self.update_reading()
+        if self._all.is_leaving:
+            self.go_away()
+
+    def go_away(self) -> None:
+        """Send Close 1012 if this is a WebSocket; the client's frames still reach the server."""
+        tunnel = self.exchange.tunnel if self.exchange is not None else None
+        if tunnel is not None and not tunnel.is_closing:
+            self.write(tunnel.close())
+            self._set_timer(self._all.going)
+
+    def exchange_ended(self) -> None:
+        """Continue with the next request, or close the connection."""
+        if self._keeps_alive:
+            self.exchange = None
+            self._await_request()
+        else:
+            self.answer_and_close(b"")
+
+    # -- closing
+
+    def answer_and_close(self, response: bytes) -> None:
+        """Write a last response and end the output.
+
+        Input is discarded for a while, because closing with unread input would reset the
+        connection, and the client might lose the response.
+        """
+        self._stop_serving()
+        self.write(response)
+        if not self._transport.is_closing():
+            self._transport.write_eof()
+            self._set_timer(self._all.lingering)
+            self.update_reading()
+
+    def close(self) -> None:
+        """Close the connection after writing what is buffered; reset it if a response is cut."""
+        exchange = self.exchange
+        if exchange is not None and exchange.is_answered and exchange.tunnel is None:
+            reset(self._transport)
+        self._stop_serving()
+        self._transport.close()
+        self._watch()
+
+    def cut(self, reason: str) -> None:
+        """Reset the connection, and count the reason."""
+        self._all.context.counts.cuts[reason] += 1
+        self._stop_serving()
+        self._all.open.discard(self)
+        reset(self._transport)
+
+    def _stop_serving(self) -> None:
+        exchange, self.exchange = self.exchange, None
+        self._is_closing, self._reader.pending = True, b""
+        self._set_timer(None)
+        if exchange is not None:
+            self._all.tunnels -= exchange.tunnel is not None
+            exchange.abandon()
+
+    def _watch(self) -> None:
+        self._all.context.buffers.watch(self, self._all.context.now_ms())
+
+    def unsent_bytes(self) -> int:
+        return self._transport.get_write_buffer_size() if self in self._all.open else 0
+
+    def held_bytes(self) -> int:
+        held = self.exchange.held if self.exchange is not None else None
+        return len(self._reader.pending) + len(held or b"")

@@ -1,0 +1,75 @@
+"""Sends each request to its owner's link, or holds it until there is an owner."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from parti_gateway.context import Context
+from parti_gateway.http.refusals import RefusalError, unavailable
+from parti_gateway.limits import WAITING_MAX
+from parti_gateway.links.frames import LOCAL
+from parti_gateway.links.link import Link
+from parti_gateway.links.network import Network
+from parti_gateway.links.outbound import OutboundLinks
+from parti_gateway.origin.table import Table
+
+
+class Routable(Protocol):
+    """A request that needs an owner."""
+
+    key: bytes  # empty on a local route
+    deadline_ms: int
+    # After a refusal, the request waits until `retry_ms`, unless its key gets another epoch.
+    epoch: int
+    retry_ms: int
+
+    def send_on(self, link: Link, partition: int, epoch: int) -> None:
+        """Open a stream for the request."""
+
+    def fail(self, refusal: RefusalError) -> None:
+        """Answer the client with an error."""
+
+
+class Dispatcher:
+    """Routes requests by the table. `waiting` has those that cannot be sent now, oldest first."""
+
+    def __init__(self, context: Context, network: Network, local: Link) -> None:
+        self.table = Table()
+        self.links = OutboundLinks(context, network, self.retry_waiting)
+        self.waiting: dict[Routable, None] = {}
+        self._context = context
+        self._local = local
+
+    def route(self, request: Routable, now_ms: int) -> None:
+        """Send the request, hold it, or fail it if too many are waiting."""
+        if self._send(request, now_ms):
+            return
+        if len(self.waiting) < WAITING_MAX:
+            self.waiting[request] = None
+        else:
+            text = f"{WAITING_MAX} requests are already waiting for an owner"
+            request.fail(unavailable("OVERLOADED", text))
+
+    def retry_waiting(self) -> None:
+        """Send the waiting requests that have an owner now, and fail the overdue ones."""
+        now_ms = self._context.now_ms()
+        for request in list(self.waiting):
+            if now_ms >= request.deadline_ms:
+                text = f"no owner accepted the request in {self._context.settings.wait_ms} ms"
+                request.fail(unavailable("DEADLINE_EXCEEDED", text))
+            elif self._send(request, now_ms):
+                del self.waiting[request]
+
+    def _send(self, request: Routable, now_ms: int) -> bool:
+        link: Link | None = self._local
+        partition, owner, epoch = self.table.find(request.key) if request.key else (LOCAL, 0, 0)
+        if now_ms < request.retry_ms and epoch == request.epoch:
+            return False
+        if request.key:
+            link = self.links.up.get(owner)
+        if link is None:
+            if owner:
+                self.links.want(owner, now_ms)
+            return False
+        request.send_on(link, partition, epoch)
+        return True

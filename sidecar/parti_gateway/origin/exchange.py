@@ -1,0 +1,284 @@
+"""The origin's end of a stream: one request with its response, or one WebSocket.
+
+The request is kept until the owner has admitted it, so that a refused request can be sent again.
+After an unknown outcome, only a safe method without a body is repeated, and only before any answer.
+"""
+
+from __future__ import annotations
+
+from typing import Final, Protocol
+from urllib.parse import quote_from_bytes
+
+from parti_gateway import spans
+from parti_gateway.context import Context
+from parti_gateway.http.refusals import RefusalError, lost, unavailable
+from parti_gateway.http.requests import Request
+from parti_gateway.http.responses import FOR_HEAD, FOR_HTTP10, FOR_UPGRADE, SWITCHING_PROTOCOLS
+from parti_gateway.http.websocket import ServerFrames
+from parti_gateway.limits import HELD_BYTES, WINDOW_BYTES, WINDOW_UPDATE_BYTES
+from parti_gateway.links import frames
+from parti_gateway.links.link import Link
+from parti_gateway.origin.dispatch import Dispatcher
+
+REPEATS_MAX: Final = 2  # after unknown outcomes; the request itself may be what kills servers
+BACKOFF_MS_FIRST: Final = 20
+BACKOFF_MS_LAST: Final = 320
+_SAFE_METHODS: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
+
+
+class ClientSide(Protocol):
+    """The client's connection, as its current exchange uses it."""
+
+    is_write_paused: bool
+
+    def write(self, data: bytes) -> None: ...
+    def write_head(self, data: bytes, extra_headers: bytes) -> None: ...
+    def update_reading(self) -> None: ...
+    def tunnel_opened(self, head: bytes, extra_headers: bytes) -> None: ...
+    def go_away(self) -> None: ...
+    def exchange_ended(self) -> None: ...
+    def answer_and_close(self, response: bytes) -> None: ...
+    def cut(self, reason: str) -> None: ...
+
+
+class Exchange:
+    """One request of a client, over all its attempts."""
+
+    __slots__ = (
+        "_attempts",
+        "_client",
+        "_context",
+        "_credit",
+        "_dispatcher",
+        "_extra_headers",
+        "_head",
+        "_link",
+        "_owed",
+        "_repeats",
+        "_request",
+        "_route",
+        "_span",
+        "_stream",
+        "deadline_ms",
+        "epoch",
+        "held",
+        "is_uploaded",
+        "key",
+        "retry_ms",
+        "tunnel",
+    )
+
+    def __init__(
+        self, context: Context, dispatcher: Dispatcher, client: ClientSide, request: Request
+    ) -> None:
+        self._context = context
+        self._dispatcher = dispatcher
+        self._client = client
+        self._request: Request | None = request  # None once the response has begun
+        self._link: Link | None = None
+        self._span: spans.OpenSpan | None = None
+        self.tunnel: ServerFrames | None = None
+        self._stream = self._owed = self._attempts = self._repeats = self.epoch = self.retry_ms = 0
+
+    def begin(
+        self, route: str, key: bytes, head: bytes, body: bytes, extra_headers: bytes, *, last: bool
+    ) -> None:
+        """Route the request, of which `body` has arrived so far; `last` if that is all of it."""
+        assert self._request is not None
+        settings, now_ms = self._context.settings, self._context.now_ms()
+        self._route, self.key, self._extra_headers = route, key, extra_headers
+        if settings.traces and spans.is_sampled(parent := self._request.traceparent):
+            self._span = spans.OpenSpan(spans.SEND, parent)
+            self._span.attributes["http.route"] = route
+            head = self._span.written_into(head)
+        self._head = head
+        self.held: bytes | None = body  # None once the request cannot be repeated
+        self.is_uploaded = last
+        self._credit = HELD_BYTES - len(body)
+        self.deadline_ms = now_ms + settings.wait_ms
+        self._dispatcher.route(self, now_ms)
+
+    @property
+    def is_answered(self) -> bool:
+        """Whether the final response has begun."""
+        return self._request is None
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether the client's bytes must wait, because the window or the link is full."""
+        link = self._link
+        if self.is_uploaded:
+            return False
+        return self._credit <= 0 or (link is not None and link.is_congested)
+
+    # -- towards the owner
+
+    def send_on(self, link: Link, partition: int, epoch: int) -> None:
+        request, key, held = self._request, self.key, self.held
+        assert request is not None
+        assert held is not None
+        if key:
+            key = key if key.isalnum() else quote_from_bytes(key, safe="").encode()
+            form = b"%bParti-Key: %b\r\nParti-Partition: %d\r\nParti-Epoch: %d\r\n\r\n%b"
+            data = form % (self._head, key, partition, epoch, held)
+        else:
+            data = b"%b\r\n%b" % (self._head, held)
+        flags = FOR_HEAD if request.method == b"HEAD" else FOR_UPGRADE if request.is_upgrade else 0
+        flags |= FOR_HTTP10 if request.is_http10 else 0
+        opening = frames.Open(0, partition, epoch, key, flags, data, self.is_uploaded)
+        if self._span is not None:
+            opening.traceparent = self._span.traceparent
+            self._span.attributes["parti.partition"] = partition
+        self._link, self.epoch = link, epoch
+        self._stream = link.open(self, opening)
+        if not self.is_uploaded:
+            self._credit = HELD_BYTES - len(data)
+            self._update_reading()
+
+    def upload(self, data: bytes, *, last: bool = False) -> None:
+        """Pass on bytes of the request's body or of the tunnel."""
+        link = self._link
+        if self.held is not None:
+            self.held += data
+        self.is_uploaded = last
+        self._credit -= len(data)
+        if link is not None and (data or last):
+            link.send(self._stream, frames.END if last else frames.DATA, 0, data)
+        if self._credit <= 0 or (link is not None and link.is_congested):
+            self._update_reading()
+
+    def _update_reading(self) -> None:
+        if self._link is not None and self._link.is_congested:
+            self._link.blocked.append(self)
+        self._client.update_reading()
+
+    def acknowledge(self) -> None:
+        """Reopen the owner's window by the bytes that the client has consumed."""
+        if self._owed and self._link is not None:
+            self._link.send(self._stream, frames.WINDOW, self._owed)
+            self._owed = 0
+
+    def abandon(self) -> None:
+        """End the exchange because the client's connection is gone."""
+        # A tunnel ends in order, so that the server still gets all that the client has sent.
+        self._detach(frames.RESET if self.tunnel is None else frames.END)
+        self._count("abandoned", error="CANCELLED")
+
+    def fail(self, refusal: RefusalError) -> None:
+        """Answer with the gateway's own error, or reset the client if the response has begun."""
+        request = self._request
+        maybe_executed = self._link is not None or self._repeats > 0
+        self._detach(frames.RESET)
+        if request is None:
+            self._client.cut("invalid" if refusal.status < 500 else "owner_lost")
+            return
+        if self._repeats and refusal.status == 503:
+            refusal = lost("OWNER_LOST", f"the first owner was lost, and {refusal.text}")
+        self._count(refusal.outcome, refusal.status, refusal.reason)
+        response = refusal.response(
+            maybe_executed=maybe_executed, with_body=request.method != b"HEAD"
+        )
+        # EventSource never reconnects after an error status, but does after a closed connection.
+        is_silent = refusal.status >= 500 and _is_event_source(request)
+        self._client.answer_and_close(b"" if is_silent else response)
+
+    def _detach(self, farewell: int | None = None) -> None:
+        """Leave the link, sending a last frame of kind `farewell`, or leave the waiting queue."""
+        link, self._link = self._link, None
+        if link is None:
+            self._dispatcher.waiting.pop(self, None)
+        elif link.ends.pop(self._stream, None) is not None and farewell is not None:
+            link.send(self._stream, farewell)
+
+    def _count(self, outcome: str, status: int = 0, error: str = "") -> None:
+        """Count the request, unless it has been counted, and release what a repeat would need."""
+        if self._request is not None:
+            counts = self._context.counts
+            counts.requests[self._route, outcome] += 1
+            if self._span is not None:
+                self._span.end(counts, status, error)
+            self._request = self.held = self._span = None
+            self._head = b""
+
+    # -- from the owner
+
+    def on_frame(self, kind: int, number: int, data: bytes) -> None:
+        if kind == frames.DATA:
+            self._repeats = REPEATS_MAX if self._request is not None else 0  # it is a 1xx response
+            self._client.write(data if self.tunnel is None else self.tunnel.feed(data))
+            self._consumed(len(data))
+        elif kind in (frames.RESPONSE, frames.HEAD):
+            self._on_head(number, data, last=kind == frames.RESPONSE)
+        elif kind == frames.END:
+            self._client.write(data)
+            self._detach()
+            self._client.exchange_ended()
+        elif kind == frames.WINDOW:
+            self.held = None
+            self._credit += number
+            self._update_reading()
+        elif kind == frames.REFUSE:
+            self._on_refusal(data.decode(), is_final=bool(number))
+        elif kind == frames.RESET:
+            self._on_loss(data.decode())
+        elif kind == frames.GO_AWAY:
+            self.go_away()
+
+    def go_away(self) -> None:
+        """Close the exchange with code 1012, if it is a WebSocket."""
+        self._client.go_away()
+
+    def on_link_lost(self) -> None:
+        self._on_loss("OWNER_LOST")
+
+    def on_link_drained(self) -> None:
+        if self._link is not None:
+            self._update_reading()
+
+    def _consumed(self, size: int) -> None:
+        self._owed += size
+        if self._owed >= WINDOW_UPDATE_BYTES and not self._client.is_write_paused:
+            self.acknowledge()
+
+    def _on_head(self, status: int, data: bytes, *, last: bool) -> None:
+        self._count("answered", status)
+        if status == SWITCHING_PROTOCOLS:
+            self.tunnel, self.is_uploaded, self._credit = ServerFrames(), False, WINDOW_BYTES
+            self._client.tunnel_opened(data, self._extra_headers)
+        else:
+            self._client.write_head(data, self._extra_headers)
+        if last:
+            self._detach()
+            self._client.exchange_ended()
+        else:
+            self._consumed(len(data))
+
+    def _on_refusal(self, reason: str, *, is_final: bool) -> None:
+        self._detach()
+        if is_final:
+            self.fail(unavailable(reason, "the server failed to evict the key (evictPath)"))
+        else:
+            self._try_again()
+
+    def _on_loss(self, reason: str) -> None:
+        request = self._request
+        is_safe = request is not None and request.method in _SAFE_METHODS and not request.length
+        if is_safe and self._repeats < REPEATS_MAX:
+            self._detach()
+            self._repeats += 1
+            self.deadline_ms = self._context.now_ms() + self._context.settings.wait_ms
+            self._try_again()
+        else:
+            self.fail(lost(reason, "the owner or its server was lost before it answered"))
+
+    def _try_again(self) -> None:
+        now_ms = self._context.now_ms()
+        self.retry_ms = now_ms + min(BACKOFF_MS_FIRST << min(self._attempts, 8), BACKOFF_MS_LAST)
+        self._attempts += 1
+        self._dispatcher.route(self, now_ms)
+        self._client.update_reading()
+
+
+def _is_event_source(request: Request) -> bool:
+    accepted = [value.lower() for folded, _, value in request.fields if folded == b"accept"]
+    return request.method == b"GET" and accepted == [b"text/event-stream"]

@@ -1,0 +1,53 @@
+"""Ends the service of clients when this member stops.
+
+A load balancer still sends requests for a moment after a pod has begun to stop. So the gateway
+keeps answering, with `Connection: close`, until requests stop arriving or `finish_ms` has passed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from parti_gateway.limits import CLOSE_MS
+from parti_gateway.origin.client import Clients
+
+QUIET_MS: Final = 1_000
+
+
+class Leaving:
+    """Decides when a stopping gateway closes its listener, and when it has finished."""
+
+    def __init__(self, clients: Clients, stop_listening: Callable[[], None]) -> None:
+        self._clients = clients
+        self._stop_listening = stop_listening
+        self._requests_seen = 0
+        self._quiet_at_ms = 0
+        self._until_ms = 0
+        self._is_listening = True
+
+    def begin(self, now_ms: int) -> None:
+        """Send Close 1012 to all WebSockets, and start the deadline."""
+        self._clients.is_leaving = True
+        self._until_ms = now_ms + self._clients.context.settings.finish_ms
+        for client in list(self._clients.open):
+            client.go_away()
+
+    def tick(self, now_ms: int) -> bool:
+        """Advance the shutdown, if it has begun; return whether no client is left."""
+        clients = self._clients
+        if clients.requests_begun != self._requests_seen:
+            self._requests_seen, self._quiet_at_ms = clients.requests_begun, now_ms + QUIET_MS
+        if not clients.is_leaving or now_ms < min(self._quiet_at_ms, self._until_ms):
+            return False
+        if self._is_listening:
+            self._is_listening = False
+            self._stop_listening()
+            return False  # connections that were just accepted get one tick to send their request
+        is_overdue = now_ms >= self._until_ms + CLOSE_MS
+        for client in list(clients.open):
+            if client.exchange is None and not client.unsent_bytes():
+                client.close()
+            elif is_overdue:
+                client.cut("stopping")
+        return not clients.open

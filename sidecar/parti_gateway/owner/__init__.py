@@ -1,0 +1,1 @@
+"""The half of the gateway that admits streams and delivers them to the local server."""

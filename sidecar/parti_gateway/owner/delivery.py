@@ -1,0 +1,297 @@
+"""The owner's end of a stream: it writes one request to the server and relays the response.
+
+A request counts as admitted when its first byte is written. Until then it can be refused, and the
+origin repeats it. The lease is checked again for every piece, in both directions.
+"""
+
+from __future__ import annotations
+
+import logging
+import socket
+from contextlib import suppress
+from typing import Protocol
+
+from parti_common.logs import event
+from parti_gateway import spans
+from parti_gateway.context import Context, reset
+from parti_gateway.deadlines import Deadlines
+from parti_gateway.http.responses import SWITCHING_PROTOCOLS, BadResponseError, ResponseReader
+from parti_gateway.limits import HELD_BYTES, WINDOW_BYTES, WINDOW_UPDATE_BYTES
+from parti_gateway.links import frames
+from parti_gateway.links.link import Link
+from parti_gateway.owner.gate import Gate, HeldEpoch
+from parti_gateway.owner.pool import Pool, ServerConnection
+
+_log = logging.getLogger(__name__)
+
+
+class OwnerSide(Protocol):
+    """The owner, as its deliveries use it."""
+
+    context: Context
+    gate: Gate[Delivery]
+    pool: Pool
+    responding: dict[Delivery, None]  # admitted streams with a key, except tunnels; oldest first
+    lingering: Deadlines[Delivery]
+
+    def confirm_lease(self) -> None:
+        """Reset all streams with a key, unless a renewal has arrived."""
+
+    def finished(self, delivery: Delivery, now_ms: int) -> None:
+        """Forget a stream that has closed."""
+
+
+class Delivery:
+    """One stream at its owner. `held` is its epoch; None on a local route."""
+
+    __slots__ = (
+        "_credit",
+        "_flags",
+        "_is_read_paused",
+        "_is_uploaded",
+        "_is_writable",
+        "_link",
+        "_owed",
+        "_owner",
+        "_queued",
+        "_server",
+        "_span",
+        "_stream",
+        "held",
+        "is_open",
+        "is_tunnel",
+        "key",
+        "started_ms",
+    )
+
+    def __init__(
+        self, owner: OwnerSide, link: Link, request: frames.Open, held: HeldEpoch[Delivery] | None
+    ) -> None:
+        self._owner = owner
+        self._link = link
+        self._stream = request.stream
+        self._flags = request.flags
+        self._queued = request.data  # what has arrived before admission
+        self._is_uploaded = request.is_complete
+        self._server: ServerConnection | None = None
+        self._span: spans.OpenSpan | None = None
+        self._credit, self._owed = WINDOW_BYTES, 0
+        self.key = request.key
+        self.held = held
+        self.started_ms = 0  # 0 until admission
+        self.is_open = self._is_writable = True
+        self.is_tunnel = self._is_read_paused = False
+        if request.traceparent and owner.context.settings.traces:
+            span = self._span = spans.OpenSpan(spans.DELIVER, request.traceparent)
+            span.attributes |= {"parti.partition": request.partition, "parti.epoch": request.epoch}
+            self._queued = span.written_into(request.data)
+
+    def _may_pass(self, now_ms: int) -> bool:
+        """Return whether bytes may pass now. If not, the stream has been closed."""
+        if self.held is not None and now_ms >= self._owner.gate.live_until_ms:
+            self._owner.confirm_lease()
+        return self.is_open
+
+    # -- towards the server
+
+    def on_connection(self, connection: ServerConnection) -> None:
+        """Admit the request and write it, if the gate is still open."""
+        owner, now_ms = self._owner, self._owner.context.now_ms()
+        if not self._may_pass(now_ms):
+            connection.transport.close()
+            return
+        assert connection.reader is not None
+        self._server, connection.user, self.started_ms = connection, self, now_ms
+        connection.reader.begin(self._flags)
+        if self.held is not None:
+            owner.responding[self] = None
+        data, self._queued = self._queued, b""
+        if not self._is_uploaded:
+            self._link.send(self._stream, frames.WINDOW, WINDOW_BYTES - HELD_BYTES)
+        self._write(connection, data)
+
+    def on_frame(self, kind: int, number: int, data: bytes) -> None:
+        if kind in (frames.DATA, frames.END):
+            self._is_uploaded = kind == frames.END
+            if self._server is None:
+                self._queued += data
+            elif self._may_pass(self._owner.context.now_ms()):
+                self._write(self._server, data)
+        elif kind == frames.WINDOW:
+            self._credit += number
+            self._update_reading()
+        elif kind == frames.RESET:
+            self._close(error="CANCELLED")
+
+    def _write(self, server: ServerConnection, data: bytes) -> None:
+        if server.transport.is_closing():  # `on_server_closed` follows
+            return
+        server.transport.write(data)
+        if not self._is_uploaded:
+            self._owed += len(data)
+            if self._owed >= WINDOW_UPDATE_BYTES and self._is_writable:
+                self._acknowledge()
+        elif self.is_tunnel:
+            # The client is gone. The stream stays in its epoch until the server has closed too.
+            server.transport.write_eof()
+            self._owner.lingering.start(self, self._owner.context.now_ms())
+            self._update_reading()
+
+    def _acknowledge(self) -> None:
+        if self._owed:
+            self._link.send(self._stream, frames.WINDOW, self._owed)
+            self._owed = 0
+
+    def on_server_writable(self, *, is_writable: bool) -> None:
+        self._is_writable = is_writable
+        if is_writable:
+            self._acknowledge()
+        else:
+            self._owner.context.buffers.watch(self, self._owner.context.now_ms())
+
+    def on_link_lost(self) -> None:
+        self._close(error="CANCELLED")
+
+    def on_link_drained(self) -> None:
+        self._update_reading()
+
+    # -- from the server
+
+    def on_server_data(self, data: bytes) -> None:
+        server = self._server
+        if server is None or not self._may_pass(self._owner.context.now_ms()):
+            return
+        if server.reader is None:
+            if not self._is_uploaded:
+                self._send(frames.DATA, 0, data)
+            return
+        try:
+            body = server.reader.feed(data)
+        except BadResponseError as error:
+            event(_log, "the server's response is invalid", level=logging.DEBUG, why=str(error))
+            self.cut("bad_response", "WORKER_LOST")
+        else:
+            self._relay(server, server.reader, body)
+
+    def _relay(self, server: ServerConnection, reader: ResponseReader, body: bytes) -> None:
+        if reader.interim:
+            self._send(frames.DATA, 0, reader.interim)
+        head, reader.head, reader.interim = reader.head, b"", b""
+        if head and self._span is not None:
+            self._span.end(self._owner.context.counts, reader.status)
+            self._span = None
+        if reader.status == SWITCHING_PROTOCOLS:
+            self._open_tunnel(server, head, body)
+        elif reader.is_complete:
+            kind = frames.RESPONSE if head else frames.END
+            self._link.send(self._stream, kind, reader.status, head + body)
+            self._close(is_clean=True, is_reusable=reader.is_reusable)
+        elif head:
+            _acknowledge_at_once(server)
+            self._send(frames.HEAD, reader.status, head + body)
+        elif body:
+            self._send(frames.DATA, 0, body)
+
+    def _open_tunnel(self, server: ServerConnection, head: bytes, first: bytes) -> None:
+        self.is_tunnel, self._is_uploaded = True, False
+        self._owner.responding.pop(self, None)
+        server.drop_reader()
+        self._send(frames.HEAD, SWITCHING_PROTOCOLS, head)
+        if first:
+            self._send(frames.DATA, 0, first)
+        if self.held is not None and self.held.revoke is not None:
+            self.wind_down()
+
+    def _send(self, kind: int, number: int, data: bytes) -> None:
+        self._link.send(self._stream, kind, number, data)
+        self._credit -= len(data)
+        if self._credit <= 0 or self._link.is_congested:
+            self._update_reading()
+
+    def _update_reading(self) -> None:
+        server, link = self._server, self._link
+        if server is None or server.transport.is_closing():
+            return
+        is_discarding = self.is_tunnel and self._is_uploaded
+        must_pause = not is_discarding and (self._credit <= 0 or link.is_congested)
+        if link.is_congested:
+            link.blocked.append(self)
+        if must_pause != self._is_read_paused:
+            self._is_read_paused = must_pause
+            (server.transport.pause_reading if must_pause else server.transport.resume_reading)()
+
+    def on_server_closed(self, *, is_clean: bool) -> None:
+        server = self._server
+        if server is None or not self._may_pass(self._owner.context.now_ms()):
+            return
+        ending = None
+        if server.reader is None:
+            ending = b""  # a WebSocket has its own closing handshake
+        elif is_clean:
+            with suppress(BadResponseError):
+                ending = server.reader.feed_eof()
+        if ending is None:
+            self.cut("server_lost", "WORKER_LOST")
+        else:
+            self._link.send(self._stream, frames.END, 0, ending)
+            self._close(is_clean=True)
+
+    # -- closing
+
+    def wind_down(self) -> None:
+        """React to a revocation: refuse a request that has not begun, and close a WebSocket."""
+        if self._server is None:
+            self.refuse("NOT_OWNER")
+        elif self.is_tunnel:
+            self._link.send(self._stream, frames.GO_AWAY)
+
+    def refuse(self, reason: str, *, is_final: bool = False) -> None:
+        """Return a request that has not been admitted to its origin."""
+        if self.is_open:
+            assert self._server is None, "the server has received nothing"
+            self._link.send(self._stream, frames.REFUSE, int(is_final), reason.encode())
+            self._close(error=reason)
+
+    def cut(self, reason: str, for_client: str = "OWNER_LOST") -> None:
+        """Reset the stream and count the reason; refuse it if it has not been admitted."""
+        if self._server is None:
+            self.refuse("NOT_OWNER")
+        else:
+            self._owner.context.counts.cuts[reason] += 1
+            self._link.send(self._stream, frames.RESET, 0, for_client.encode())
+            self._close(error=for_client)
+
+    def _close(self, *, is_clean: bool = False, is_reusable: bool = False, error: str = "") -> None:
+        if not self.is_open:
+            return
+        owner, server, now_ms = self._owner, self._server, self._owner.context.now_ms()
+        self.is_open, self._server = False, None
+        self._link.ends.pop(self._stream, None)
+        if self._span is not None:
+            self._span.end(owner.context.counts, error=error)
+        if server is None:
+            owner.pool.waiting.pop(self, None)
+            owner.finished(self, now_ms)
+            return
+        server.user, transport = None, server.transport
+        is_settled = (self._is_uploaded or self.is_tunnel) and not transport.get_write_buffer_size()
+        is_reusable = is_reusable and is_settled and not self._is_read_paused
+        if not is_reusable:
+            transport.abort() if is_clean and is_settled else reset(transport)
+        owner.finished(self, now_ms)
+        if is_reusable:
+            owner.pool.release(server, now_ms)
+
+    def unsent_bytes(self) -> int:
+        return self._server.transport.get_write_buffer_size() if self._server is not None else 0
+
+    def held_bytes(self) -> int:
+        return len(self._queued)
+
+
+def _acknowledge_at_once(server: ServerConnection) -> None:
+    """Send the TCP acknowledgement now: a server with Nagle's algorithm waits 40 ms for it."""
+    if hasattr(socket, "TCP_QUICKACK"):
+        with suppress(OSError):  # a unix socket has no TCP options
+            held = server.transport.get_extra_info("socket")
+            held.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)

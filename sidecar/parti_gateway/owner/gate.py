@@ -1,0 +1,89 @@
+"""Decides whether bytes may pass between clients and the server. No I/O or clock.
+
+A request is admitted only under an epoch that has been started and not revoked, while the lease
+is live. An admitted stream passes bytes only while the lease is live.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Generic, TypeVar
+
+from parti_gateway.control import Closed, Revoke
+from parti_gateway.limits import LEASE_MARGIN_MS
+
+Stream = TypeVar("Stream")
+
+
+@dataclass(slots=True, eq=False)
+class HeldEpoch(Generic[Stream]):
+    """One started epoch of a partition, with its open streams."""
+
+    partition: int
+    epoch: int
+    streams: dict[Stream, None] = field(default_factory=dict)
+    revoke: Revoke | None = None
+    used_ms: int = 0  # when a stream last closed
+    finished: int = 0  # streams that have closed since the previous report
+
+    def deadline_ms(self, started_ms: int, finish_ms: int, *, is_tunnel: bool) -> int:
+        """Return when a stream of this revoked epoch is reset.
+
+        A response gets `finish_ms` from the start of the move, or from its own start if that is
+        later. A WebSocket has until the end, because it only begins to close with the revocation.
+        """
+        assert self.revoke is not None
+        if is_tunnel:
+            return self.revoke.until_ms
+        return min(max(self.revoke.since_ms, started_ms) + finish_ms, self.revoke.until_ms)
+
+
+class Gate(Generic[Stream]):
+    """The epochs that this gateway serves, by partition, and its lease."""
+
+    def __init__(self) -> None:
+        self.held: dict[int, HeldEpoch[Stream]] = {}
+        self.closing: dict[HeldEpoch[Stream], None] = {}
+        self.live_until_ms = 0
+
+    def set_lease(self, until_ms: int) -> None:
+        """Record the lease's end, less a margin for closing all connections."""
+        self.live_until_ms = until_ms - LEASE_MARGIN_MS
+
+    def start(self, partition: int, epoch: int) -> None:
+        """Begin to admit requests under the epoch."""
+        assert partition not in self.held, "the previous epoch was revoked"
+        self.held[partition] = HeldEpoch(partition, epoch)
+
+    def admitting(self, partition: int, epoch: int) -> HeldEpoch[Stream] | None:
+        """Return the epoch if it accepts new requests. The caller checks the lease."""
+        held = self.held.get(partition)
+        return held if held is not None and held.epoch == epoch else None
+
+    def revoke(self, order: Revoke) -> HeldEpoch[Stream] | None:
+        """Stop admitting, or shorten an earlier revocation. Return None if the epoch has closed."""
+        held = self.admitting(order.partition, order.epoch)
+        if held is not None:
+            del self.held[order.partition]
+        else:
+            wanted = order.partition, order.epoch
+            held = next((e for e in self.closing if (e.partition, e.epoch) == wanted), None)
+        if held is not None:
+            held.revoke = order
+            self.closing[held] = None
+        return held
+
+    def confirm_closed(self, held: HeldEpoch[Stream]) -> Closed | None:
+        """Return the notice for a revoked epoch, once, when its last stream has closed."""
+        if held.streams or held not in self.closing:
+            return None
+        del self.closing[held]
+        return Closed(held.partition, held.epoch, held.used_ms)
+
+    def take_load(self) -> dict[int, int]:
+        """Return, by partition, the streams that are open or have closed since the last call."""
+        load = {}
+        for held in self.held.values():
+            if held.finished or held.streams:
+                load[held.partition], held.finished = held.finished + len(held.streams), 0
+        return load

@@ -1,0 +1,115 @@
+"""Accepts streams from origins, and closes them when their epoch or the lease ends."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from parti_gateway.context import Context
+from parti_gateway.control import Busy, Revoke
+from parti_gateway.deadlines import Deadlines
+from parti_gateway.limits import LINGER_MS, LONG_RESPONSE_MS
+from parti_gateway.links import frames
+from parti_gateway.links.link import Link, LocalLink
+from parti_gateway.owner.delivery import Delivery
+from parti_gateway.owner.evictions import Evictions
+from parti_gateway.owner.gate import Gate, HeldEpoch
+from parti_gateway.owner.pool import Pool
+
+
+class Owner:
+    """The owning half of a gateway. `read_orders` processes what the sidecar has already sent."""
+
+    def __init__(self, context: Context, local: Link, read_orders: Callable[[], None]) -> None:
+        self.context = context
+        self.gate: Gate[Delivery] = Gate()
+        self.pool = Pool(context)
+        self.responding: dict[Delivery, None] = {}
+        self.lingering: Deadlines[Delivery] = Deadlines(LINGER_MS, lambda d: d.cut("close_timeout"))
+        self.evictions = Evictions(context, local, self.pool.acquire)
+        self.streams = 0
+        self._read_orders = read_orders
+        self._evicts = bool(context.settings.evict_path)
+        self._busy: frozenset[int] = frozenset()
+
+    def accept(self, link: Link, request: frames.Open) -> None:
+        """Deliver a new stream, or refuse it. An owner never forwards."""
+        held = None
+        if request.partition != frames.LOCAL or not isinstance(link, LocalLink):
+            held = self.gate.admitting(request.partition, request.epoch)
+            if held is None:
+                link.send(request.stream, frames.REFUSE, 0, b"NOT_OWNER")
+                return
+        delivery = link.ends[request.stream] = Delivery(self, link, request, held)
+        self.streams += 1
+        if held is not None:
+            held.streams[delivery] = None
+        if self._evicts and request.key:
+            self.evictions.admit(delivery)
+        else:
+            self.pool.acquire(delivery)
+
+    def finished(self, delivery: Delivery, now_ms: int) -> None:
+        """Forget a stream that has closed, and report its epoch if that has closed with it."""
+        self.streams -= 1
+        if delivery.is_tunnel:
+            self.lingering.stop(delivery)
+        held = delivery.held
+        if held is None:
+            return
+        del held.streams[delivery]
+        if delivery.started_ms:
+            self.responding.pop(delivery, None)
+            held.used_ms = now_ms
+            held.finished += 1
+        if self._evicts and delivery.key:
+            self.evictions.finished(delivery)
+        if held.revoke is not None:
+            self._report_if_closed(held)
+
+    def revoke(self, order: Revoke) -> None:
+        """Stop admitting under an epoch, and begin to close its streams."""
+        held = self.gate.revoke(order)
+        if held is not None:
+            self._cut_overdue(held, self.context.now_ms())
+            for delivery in list(held.streams):
+                delivery.wind_down()
+            self._report_if_closed(held)
+
+    def confirm_lease(self) -> None:
+        """Reset all streams with a key, unless a renewal has arrived.
+
+        Under load, a renewal may be waiting behind thousands of ready sockets, so it is read first.
+        """
+        self._read_orders()
+        if self.context.now_ms() >= self.gate.live_until_ms:
+            for held in (*self.gate.held.values(), *self.gate.closing):
+                for delivery in list(held.streams):
+                    delivery.cut("lease_ended")
+
+    def tick(self, now_ms: int) -> None:
+        """Apply the deadlines, and report which partitions have long responses."""
+        if self.streams and now_ms >= self.gate.live_until_ms:
+            self.confirm_lease()
+        for held in list(self.gate.closing):
+            self._cut_overdue(held, now_ms)
+        for part in (self.lingering, self.pool, self.evictions):
+            part.tick(now_ms)
+        busy = set()
+        for delivery in self.responding:
+            if now_ms - delivery.started_ms < LONG_RESPONSE_MS:
+                break
+            assert delivery.held is not None
+            busy.add(delivery.held.partition)
+        if busy != self._busy:
+            self._busy = frozenset(busy)
+            self.context.notify(Busy(self._busy))
+
+    def _cut_overdue(self, held: HeldEpoch[Delivery], now_ms: int) -> None:
+        finish_ms = self.context.settings.finish_ms
+        for each in list(held.streams):
+            if now_ms >= held.deadline_ms(each.started_ms, finish_ms, is_tunnel=each.is_tunnel):
+                each.cut("move")
+
+    def _report_if_closed(self, held: HeldEpoch[Delivery]) -> None:
+        if (closed := self.gate.confirm_closed(held)) is not None:
+            self.context.notify(closed)

@@ -1,0 +1,204 @@
+"""Keeps a gateway process running, and supplies it with the table and the members' addresses.
+
+The sidecar owns the listening sockets. So their ports survive a restart of the process, and clients
+that connect meanwhile wait in the accept queue.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import Final
+
+from parti_common.formats.gateway_routes import routes_from_json
+from parti_common.formats.trace_context import read_parent
+from parti_common.logs import event
+from parti_common.net.addresses import split_address
+from parti_common.net.grpc_transport import bind_socket
+from parti_gateway import control
+from parti_proto import peer_pb2
+from parti_shard.errors import PartiError
+from parti_shard.ids import MemberId
+from parti_shard.member.member import Member
+from parti_shard.state_machine.table_state import OWNED, TableState
+from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.gateway.attachment import Attachment
+from parti_sidecar.gateway.child import Child, Launch
+from parti_sidecar.gateway.server import LocalServer
+from parti_sidecar.host.host import Host
+from parti_sidecar.metrics.meters import Meters
+from parti_sidecar.peer_api.dialling import ask_port
+from parti_sidecar.peer_api.handshake import LocalPeer
+from parti_sidecar.tracing.otlp import KIND_CLIENT, Span
+
+POLL_S: Final = 0.05
+RESTART_S: Final = 1.0  # the least time between two starts of the process
+LEAVE_MARGIN_S: Final = 3.0  # beyond `gateway_finish_ms`, for the process to report `Left`
+
+_log = logging.getLogger(__name__)
+
+
+def table_rows(table: TableState, partitions: Iterable[int]) -> control.TableRows:
+    """Return the order that brings these rows of the gateway's table up to date."""
+    unborn, owner, phase = table.splits.unborn, table.owner, table.phase
+    rows = [
+        (
+            each,
+            unborn.get(each, each),
+            owner[each] if phase[each] is OWNED else 0,
+            table.epoch[each],
+        )
+        for each in partitions
+    ]
+    sessions: dict[int, int] = {member: session for session, member in table.sessions.items()}
+    return control.TableRows(table.partitions, list(rows), sessions)
+
+
+class GatewayService:
+    """The gateway of one sidecar. Creating it binds its ports, and raises BindError."""
+
+    def __init__(self, config: SidecarConfig, host: Host, meters: Meters) -> None:
+        self.export_span: Callable[[Span], None] | None = None
+        self._config = config
+        self._host = host
+        self._meters = meters
+        self._server = LocalServer(config) if config.gateway_server_url else None
+        self._child: Child | None = None
+        self._attachment: Attachment | None = None
+        self._wanted: asyncio.Queue[MemberId] = asyncio.Queue()  # at most one entry per member
+        self._left: asyncio.Event | None = None
+        self._partitions_sent = 0
+        meters.gateway.routes = tuple(each.path for each in routes_from_json(config.gateway_routes))
+        for_clients, self.address = bind_socket(config.gateway_address)
+        self._listeners = [for_clients]
+        self.link_port = 0
+        if self._server is not None:
+            for_links, link_address = bind_socket(config.gateway_link_address)
+            self._listeners.append(for_links)
+            self.link_port = split_address(link_address)[1]
+
+    def ready_missing(self) -> tuple[str, ...]:
+        """Return the reason why the gateway cannot serve clients; empty if it can."""
+        is_serving = self._child is not None and self._child.is_serving
+        return () if is_serving else ("the gateway process is not running",)
+
+    async def run(self, advertised: str) -> None:
+        """Run gateway processes, one after the other, until cancelled."""
+        while True:
+            earliest = asyncio.get_running_loop().time() + RESTART_S
+            child = Child(self._on_notice)
+            await child.start(self._launch(), self._listeners)
+            self._child = child
+            async with asyncio.TaskGroup() as group:
+                supplying = group.create_task(self._supply(child, advertised))
+                group.create_task(self._attach(child))
+                try:
+                    await child.watch()
+                finally:
+                    code = await child.end()
+                supplying.cancel()
+            self._meters.gateway.process_exited()
+            event(_log, "the gateway process has exited", level=logging.ERROR, code=code)
+            if self._left is not None:
+                self._left.set()
+                return
+            await asyncio.sleep(earliest - asyncio.get_running_loop().time())
+
+    async def leave(self) -> None:
+        """Wait until the clients that pass through this member are served, or time is up."""
+        if self._child is None or not self._child.is_serving:
+            return
+        self._left = asyncio.Event()
+        self.close()  # so that the port closes when the process stops listening
+        self._child.send(control.Leave())
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._config.gateway_finish_ms / 1000 + LEAVE_MARGIN_S):
+                await self._left.wait()
+
+    def close(self) -> None:
+        """Close the sidecar's copies of the listening sockets."""
+        for listener in self._listeners:
+            listener.close()
+
+    def _launch(self) -> Launch:
+        config, endpoint = self._config, self._server.endpoint if self._server else None
+        settings = control.Settings(
+            routes=config.gateway_routes,
+            server_host=endpoint.host if endpoint else "",
+            server_port=endpoint.port if endpoint else 0,
+            server_socket=endpoint.socket if endpoint else "",
+            finish_ms=config.gateway_finish_ms,
+            wait_ms=config.gateway_wait_ms,
+            evict_path=config.gateway_evict_path,
+            partitions_path=config.gateway_partitions_path,
+            traces=self.export_span is not None,
+        )
+        return Launch(settings, config.tls_dir, config.log_format, config.log_level, config.name)
+
+    async def _supply(self, child: Child, advertised: str) -> None:
+        """Send the process the table and its changes, and locate members for it."""
+        host, self._partitions_sent, self._wanted = self._host, 0, asyncio.Queue()
+        while (member := host.member) is None or not member.table.partitions:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_S)
+        cluster_id, incarnation = host.membership.cluster_id, host.membership.incarnation
+        local = LocalPeer(cluster_id, host.me, advertised, incarnation, host.newest_level)
+        child.send(control.Identity(cluster_id, incarnation, host.me))
+        self._send_rows(child, member, ())
+        unsubscribe = host.on_table_changed(lambda changed: self._send_rows(child, member, changed))
+        try:
+            async with asyncio.TaskGroup() as group:
+                while True:
+                    group.create_task(self._locate(child, local, await self._wanted.get()))
+        finally:
+            unsubscribe()
+
+    def _send_rows(self, child: Child, member: Member, changed: Iterable[int]) -> None:
+        table = member.table
+        if table.partitions != self._partitions_sent:
+            self._partitions_sent, changed = table.partitions, range(table.partitions)
+        child.send(table_rows(table, changed))
+
+    async def _locate(self, child: Child, local: LocalPeer, member: MemberId) -> None:
+        address, host, port = self._host.address_of(member), "", 0
+        request = peer_pb2.StreamPortRequest(handshake=local.handshake(member))
+        if address:
+            with suppress(PartiError):  # the member's own links log why it is unreachable
+                reply = await ask_port(address, request, self._host.credentials)
+                host, port = split_address(address)[0], reply.gateway_port
+        child.send(control.Located(member, host, port))
+
+    async def _attach(self, child: Child) -> None:
+        """Attach the gateway as the worker whenever the server is healthy, until it exits."""
+        while self._server is not None and not child.exited.is_set():
+            if (member := self._host.member) is None or not child.is_serving:
+                await asyncio.sleep(POLL_S)
+            elif await self._server.poll_health():
+                self._attachment = Attachment(self._config, self._host, member, child, self._server)
+                await self._attachment.run()
+                self._attachment = None
+
+    def _on_notice(self, notice: control.Notice) -> None:
+        if isinstance(notice, control.Locate):
+            self._wanted.put_nowait(MemberId(notice.member))
+        elif isinstance(notice, control.Left) and self._left is not None:
+            self._left.set()
+        elif isinstance(notice, control.Report):
+            self._record(notice)
+        if self._attachment is not None:
+            self._attachment.on_notice(notice)
+
+    def _record(self, report: control.Report) -> None:
+        meter = self._meters.gateway
+        meter.requests.update(report.requests)
+        meter.cuts.update(report.cuts)
+        meter.bytes.update(report.bytes)
+        meter.connections, meter.waiting = report.connections, report.waiting
+        self._meters.spans.dropped += report.spans_dropped
+        for span in report.spans:
+            parent = read_parent(span.parent)
+            if parent is not None and self.export_span is not None:
+                times = span.start_unix_ns, span.end_unix_ns
+                ids = span.name, KIND_CLIENT, parent, span.span_id
+                self.export_span(Span(*ids, "", span.attributes, *times, span.error))

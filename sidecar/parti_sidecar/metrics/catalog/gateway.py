@@ -1,0 +1,74 @@
+"""Metrics of the gateway. They have no samples in a sidecar without one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from parti_sidecar.metrics.catalog.rows import Read, by_pair, counter, from_zero, gauge
+from parti_sidecar.metrics.exposition import Sample
+from parti_sidecar.metrics.meters import GatewayMeter
+
+OUTCOMES = ("answered", "abandoned", "invalid", "unavailable", "lost")
+CUT_REASONS = (
+    "move",
+    "lease_ended",
+    "owner_lost",
+    "server_lost",
+    "bad_response",
+    "invalid",
+    "slow_request",
+    "stalled",
+    "memory",
+    "crowded",
+    "close_timeout",
+    "stopping",
+)
+
+
+def _of(read: Callable[[GatewayMeter], Iterable[Sample]]) -> Read:
+    return lambda found: read(found.sources.gateway) if found.sources.gateway.routes else []
+
+
+def _requests(meter: GatewayMeter) -> Iterable[Sample]:
+    zeros = {(route, outcome): 0 for route in meter.routes for outcome in OUTCOMES}
+    return by_pair(zeros | {("", "invalid"): 0, ("", "no_route"): 0} | meter.requests)
+
+
+GATEWAY = (
+    counter(
+        "parti_gateway_requests_total",
+        "Requests of clients at this gateway: answered by the server with any status, abandoned by "
+        "the client, invalid (400, 431), no_route (404), lost (502) or unavailable (503).",
+        _of(_requests),
+        "route",
+        "outcome",
+    ),
+    gauge(
+        "parti_gateway_connections",
+        "Open connections: of clients (http, websocket), and in use to the local server (server).",
+        _of(lambda meter: from_zero(("http", "websocket", "server"), meter.connections)),
+        "kind",
+    ),
+    gauge(
+        "parti_gateway_waiting",
+        "Requests that wait at this gateway for an owner.",
+        _of(lambda meter: [((), meter.waiting)]),
+    ),
+    counter(
+        "parti_gateway_bytes_total",
+        "Bytes from (in) and to (out) the clients of this gateway.",
+        _of(lambda meter: from_zero(("in", "out"), meter.bytes)),
+        "direction",
+    ),
+    counter(
+        "parti_gateway_cut_total",
+        "Connections to clients or to the server that this gateway has reset.",
+        _of(lambda meter: from_zero(CUT_REASONS, meter.cuts)),
+        "reason",
+    ),
+    counter(
+        "parti_gateway_restarts_total",
+        "Times that the gateway process exited or hung, and was replaced.",
+        _of(lambda meter: [((), meter.restarts)]),
+    ),
+)

@@ -1,0 +1,101 @@
+"""A local cluster with gateways, whose servers share a store and a journal."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sys
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from itertools import count
+from pathlib import Path
+
+from parti_cli.dev.gateway import gateway_flags
+from parti_cli.dev.settings import sidecar_flags
+from parti_shard.keys import partition_of
+from tests.parti_gateway.wire import UPGRADE, Message, Peer
+from tests.process.harness import Harness, eventually
+
+PARTITIONS = 6
+ROUTES = ("/docs/{key}", "/static,local")
+
+
+class GatewayHarness(Harness):
+    """Runs `server.py` with `options` beside each sidecar."""
+
+    options: Sequence[str] = ()
+
+    @property
+    def worker_command(self) -> list[str]:
+        module = "tests.process.gateway.server"
+        path = f"PYTHONPATH={':'.join(filter(None, sys.path))}"
+        return ["/usr/bin/env", path, sys.executable, "-m", module, str(self.notes), *self.options]
+
+    async def connect(self, member: str) -> Peer:
+        peer = await Peer.connect(self.cluster.addresses(member).gateway)
+        self._stack.callback(peer.close)
+        return peer
+
+    async def ask(self, member: str, *arguments, **named) -> Message:
+        peer = await self.connect(member)
+        try:
+            return await peer.ask(*arguments, **named)
+        finally:
+            peer.close()
+
+    async def edit(self, member: str, key: str) -> tuple[Peer, str, int]:
+        """Open a document through a member; return the WebSocket, its owner and its epoch."""
+        peer = await self.connect(member)
+        assert (await peer.ask(f"/docs/{key}", headers=UPGRADE)).status == 101
+        owner, epoch = (await peer.read_frame())[1].decode().split()
+        return peer, owner, int(epoch)
+
+    async def key_at(self, member: str) -> tuple[str, int]:
+        """Return a key that the member owns, and its partition."""
+        partition = (await self.owned(member, member))[0]
+        keys = (f"k{number}" for number in count())
+        return next(k for k in keys if partition_of(k.encode(), PARTITIONS) == partition), partition
+
+    def journal(self, key: str) -> list[dict]:
+        """Return what the servers have done with the key, in order."""
+        path = self.notes / "journal"
+        lines = path.read_text().split("\n")[:-1] if path.exists() else []
+        return [each for each in map(json.loads, lines) if each["key"] == key]
+
+    def history(self, key: str) -> list[str]:
+        return [f"{each['member']} {each['what']}" for each in self.journal(key)]
+
+    async def wait_history(self, key: str, entry: str) -> None:
+        async def is_there() -> bool:
+            return entry in self.history(key)
+
+        await eventually(is_there, f"the journal of {key} has {entry}")
+
+    async def wait_metric(self, member: str, name: str, at_least: float) -> None:
+        async def has_risen() -> bool:
+            return await self.metric(member, name) >= at_least
+
+        await eventually(has_risen, f"{name} is at least {at_least} at {member}")
+
+    def gateway_pid(self, member: str) -> int:
+        """Return the id of the member's newest gateway process."""
+        lines = self.cluster.files.log(member, "sidecar").read_text().splitlines()
+        return int([line for line in lines if "gateway process started" in line][-1].split("=")[-1])
+
+
+@asynccontextmanager
+async def gateway_cluster(
+    folder: Path, members: int, *settings: str, options: Sequence[str] = ()
+) -> AsyncIterator[GatewayHarness]:
+    """Start a cluster with these `NAME=VALUE` settings; on failure, add the logs to the error."""
+    harness = GatewayHarness(folder)
+    harness.options = options
+    try:
+        await harness.open(members, gateway_flags(ROUTES) + sidecar_flags(settings), PARTITIONS)
+        yield harness
+    except BaseException as error:
+        error.add_note(harness.logs())
+        raise
+    finally:
+        await harness.close()
+        await asyncio.sleep(0)
