@@ -195,7 +195,7 @@ class StreamAddressReply(_message.Message):
     def __init__(self, port: _Optional[int] = ..., socket_name: _Optional[str] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("protocol_version", "cluster_id", "member_id", "member_name", "partitions", "payload_bytes_max", "in_flight_max", "key_bytes_max", "headers_bytes_max", "boottime_ms")
+    __slots__ = ("protocol_version", "cluster_id", "member_id", "member_name", "partitions", "payload_bytes_max", "in_flight_max", "key_bytes_max", "headers_bytes_max", "boottime_ms", "memory_bytes_max")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -206,6 +206,7 @@ class Welcome(_message.Message):
     KEY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     HEADERS_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     BOOTTIME_MS_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     cluster_id: str
     member_id: int
@@ -216,37 +217,68 @@ class Welcome(_message.Message):
     key_bytes_max: int
     headers_bytes_max: int
     boottime_ms: int
-    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., member_name: _Optional[str] = ..., partitions: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., key_bytes_max: _Optional[int] = ..., headers_bytes_max: _Optional[int] = ..., boottime_ms: _Optional[int] = ...) -> None: ...
+    memory_bytes_max: int
+    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., member_name: _Optional[str] = ..., partitions: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., key_bytes_max: _Optional[int] = ..., headers_bytes_max: _Optional[int] = ..., boottime_ms: _Optional[int] = ..., memory_bytes_max: _Optional[int] = ...) -> None: ...
 
 class WorkerFrame(_message.Message):
-    __slots__ = ("hello", "started", "results", "released", "closing")
+    __slots__ = ("hello", "started", "results", "released", "closing", "memory", "prepared")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     STARTED_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     RELEASED_FIELD_NUMBER: _ClassVar[int]
     CLOSING_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_FIELD_NUMBER: _ClassVar[int]
+    PREPARED_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     started: _containers.RepeatedCompositeFieldContainer[Started]
     results: Results
     released: _containers.RepeatedCompositeFieldContainer[Released]
     closing: bool
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., started: _Optional[_Iterable[_Union[Started, _Mapping]]] = ..., results: _Optional[_Union[Results, _Mapping]] = ..., released: _Optional[_Iterable[_Union[Released, _Mapping]]] = ..., closing: _Optional[bool] = ...) -> None: ...
+    memory: MemoryPiece
+    prepared: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., started: _Optional[_Iterable[_Union[Started, _Mapping]]] = ..., results: _Optional[_Union[Results, _Mapping]] = ..., released: _Optional[_Iterable[_Union[Released, _Mapping]]] = ..., closing: _Optional[bool] = ..., memory: _Optional[_Union[MemoryPiece, _Mapping]] = ..., prepared: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class MemoryPiece(_message.Message):
+    __slots__ = ("partition", "epoch", "size_bytes", "offset", "data")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    epoch: int
+    size_bytes: int
+    offset: int
+    data: bytes
+    def __init__(self, partition: _Optional[int] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ...) -> None: ...
+
+class Prepare(_message.Message):
+    __slots__ = ("partition", "abandoned")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    ABANDONED_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    abandoned: bool
+    def __init__(self, partition: _Optional[int] = ..., abandoned: _Optional[bool] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "name", "credits", "partition_credits", "follows_splits", "item_sets")
+    __slots__ = ("protocol_version", "name", "credits", "partition_credits", "follows_splits", "item_sets", "memory_format", "prepares")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     CREDITS_FIELD_NUMBER: _ClassVar[int]
     PARTITION_CREDITS_FIELD_NUMBER: _ClassVar[int]
     FOLLOWS_SPLITS_FIELD_NUMBER: _ClassVar[int]
     ITEM_SETS_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_FORMAT_FIELD_NUMBER: _ClassVar[int]
+    PREPARES_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     name: str
     credits: int
     partition_credits: int
     follows_splits: bool
     item_sets: ItemSets
-    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ..., follows_splits: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ...) -> None: ...
+    memory_format: str
+    prepares: bool
+    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ..., follows_splits: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ..., memory_format: _Optional[str] = ..., prepares: _Optional[bool] = ...) -> None: ...
 
 class Started(_message.Message):
     __slots__ = ("partition", "epoch")
@@ -277,7 +309,7 @@ class Results(_message.Message):
     def __init__(self, id: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., errors: _Optional[_Iterable[_Union[_errors_pb2.ItemError, _Mapping]]] = ...) -> None: ...
 
 class SidecarFrame(_message.Message):
-    __slots__ = ("welcome", "lease", "assign", "deliver", "cancel", "revoke", "closed", "closed_reason")
+    __slots__ = ("welcome", "lease", "assign", "deliver", "cancel", "revoke", "closed", "closed_reason", "memory", "prepare")
     WELCOME_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
     ASSIGN_FIELD_NUMBER: _ClassVar[int]
@@ -286,6 +318,8 @@ class SidecarFrame(_message.Message):
     REVOKE_FIELD_NUMBER: _ClassVar[int]
     CLOSED_FIELD_NUMBER: _ClassVar[int]
     CLOSED_REASON_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_FIELD_NUMBER: _ClassVar[int]
+    PREPARE_FIELD_NUMBER: _ClassVar[int]
     welcome: Welcome
     lease: Lease
     assign: _containers.RepeatedCompositeFieldContainer[Assign]
@@ -294,7 +328,9 @@ class SidecarFrame(_message.Message):
     revoke: _containers.RepeatedCompositeFieldContainer[Revoke]
     closed: str
     closed_reason: _errors_pb2.Reason
-    def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., lease: _Optional[_Union[Lease, _Mapping]] = ..., assign: _Optional[_Iterable[_Union[Assign, _Mapping]]] = ..., deliver: _Optional[_Union[Deliver, _Mapping]] = ..., cancel: _Optional[_Iterable[_Union[Cancel, _Mapping]]] = ..., revoke: _Optional[_Iterable[_Union[Revoke, _Mapping]]] = ..., closed: _Optional[str] = ..., closed_reason: _Optional[_Union[_errors_pb2.Reason, str]] = ...) -> None: ...
+    memory: MemoryPiece
+    prepare: _containers.RepeatedCompositeFieldContainer[Prepare]
+    def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., lease: _Optional[_Union[Lease, _Mapping]] = ..., assign: _Optional[_Iterable[_Union[Assign, _Mapping]]] = ..., deliver: _Optional[_Union[Deliver, _Mapping]] = ..., cancel: _Optional[_Iterable[_Union[Cancel, _Mapping]]] = ..., revoke: _Optional[_Iterable[_Union[Revoke, _Mapping]]] = ..., closed: _Optional[str] = ..., closed_reason: _Optional[_Union[_errors_pb2.Reason, str]] = ..., memory: _Optional[_Union[MemoryPiece, _Mapping]] = ..., prepare: _Optional[_Iterable[_Union[Prepare, _Mapping]]] = ...) -> None: ...
 
 class Lease(_message.Message):
     __slots__ = ("until_boottime_ms", "written_boottime_ms")
@@ -305,18 +341,20 @@ class Lease(_message.Message):
     def __init__(self, until_boottime_ms: _Optional[int] = ..., written_boottime_ms: _Optional[int] = ...) -> None: ...
 
 class Assign(_message.Message):
-    __slots__ = ("partition", "epoch", "partitions", "former_partitions", "ancestors")
+    __slots__ = ("partition", "epoch", "partitions", "former_partitions", "ancestors", "memory_follows")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     FORMER_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     ANCESTORS_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_FOLLOWS_FIELD_NUMBER: _ClassVar[int]
     partition: int
     epoch: int
     partitions: int
     former_partitions: _containers.RepeatedScalarFieldContainer[int]
     ancestors: _containers.RepeatedCompositeFieldContainer[Ancestor]
-    def __init__(self, partition: _Optional[int] = ..., epoch: _Optional[int] = ..., partitions: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., ancestors: _Optional[_Iterable[_Union[Ancestor, _Mapping]]] = ...) -> None: ...
+    memory_follows: bool
+    def __init__(self, partition: _Optional[int] = ..., epoch: _Optional[int] = ..., partitions: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., ancestors: _Optional[_Iterable[_Union[Ancestor, _Mapping]]] = ..., memory_follows: _Optional[bool] = ...) -> None: ...
 
 class Ancestor(_message.Message):
     __slots__ = ("partition", "epoch", "partitions")

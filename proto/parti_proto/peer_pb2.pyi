@@ -117,6 +117,44 @@ class SnapshotOffsetReply(_message.Message):
     level: int
     def __init__(self, offset: _Optional[int] = ..., level: _Optional[int] = ...) -> None: ...
 
+class PushMemoryRequest(_message.Message):
+    __slots__ = ("handshake", "partition", "epoch", "format", "size_bytes", "offset", "data", "crc32c")
+    HANDSHAKE_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    FORMAT_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    CRC32C_FIELD_NUMBER: _ClassVar[int]
+    handshake: Handshake
+    partition: int
+    epoch: int
+    format: str
+    size_bytes: int
+    offset: int
+    data: bytes
+    crc32c: int
+    def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., partition: _Optional[int] = ..., epoch: _Optional[int] = ..., format: _Optional[str] = ..., size_bytes: _Optional[int] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ..., crc32c: _Optional[int] = ...) -> None: ...
+
+class PushMemoryReply(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class PrepareRequest(_message.Message):
+    __slots__ = ("handshake", "partition", "table_index")
+    HANDSHAKE_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    TABLE_INDEX_FIELD_NUMBER: _ClassVar[int]
+    handshake: Handshake
+    partition: int
+    table_index: int
+    def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., partition: _Optional[int] = ..., table_index: _Optional[int] = ...) -> None: ...
+
+class PrepareReply(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class ForwardFrame(_message.Message):
     __slots__ = ("id", "partition", "epoch", "key", "payload", "timeout_ms", "headers_at", "headers", "ping_at")
     ID_FIELD_NUMBER: _ClassVar[int]

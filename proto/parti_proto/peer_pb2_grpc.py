@@ -54,6 +54,16 @@ class PeerStub:
                 request_serializer=parti_dot_v1_dot_peer__pb2.JoinRequest.SerializeToString,
                 response_deserializer=parti_dot_v1_dot_peer__pb2.JoinReply.FromString,
                 _registered_method=True)
+        self.PushMemory = channel.unary_unary(
+                '/parti.v1.Peer/PushMemory',
+                request_serializer=parti_dot_v1_dot_peer__pb2.PushMemoryRequest.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_peer__pb2.PushMemoryReply.FromString,
+                _registered_method=True)
+        self.Prepare = channel.unary_unary(
+                '/parti.v1.Peer/Prepare',
+                request_serializer=parti_dot_v1_dot_peer__pb2.PrepareRequest.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_peer__pb2.PrepareReply.FromString,
+                _registered_method=True)
 
 
 class PeerServicer:
@@ -87,6 +97,20 @@ class PeerServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PushMemory(self, request, context):
+        """One piece of the memory of a moving partition, from its owner to the target of the move.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Prepare(self, request, context):
+        """Returns when the worker of a move's target has prepared the partition, or will not.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_PeerServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -109,6 +133,16 @@ def add_PeerServicer_to_server(servicer, server):
                     servicer.Join,
                     request_deserializer=parti_dot_v1_dot_peer__pb2.JoinRequest.FromString,
                     response_serializer=parti_dot_v1_dot_peer__pb2.JoinReply.SerializeToString,
+            ),
+            'PushMemory': grpc.unary_unary_rpc_method_handler(
+                    servicer.PushMemory,
+                    request_deserializer=parti_dot_v1_dot_peer__pb2.PushMemoryRequest.FromString,
+                    response_serializer=parti_dot_v1_dot_peer__pb2.PushMemoryReply.SerializeToString,
+            ),
+            'Prepare': grpc.unary_unary_rpc_method_handler(
+                    servicer.Prepare,
+                    request_deserializer=parti_dot_v1_dot_peer__pb2.PrepareRequest.FromString,
+                    response_serializer=parti_dot_v1_dot_peer__pb2.PrepareReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -219,6 +253,60 @@ class Peer:
             '/parti.v1.Peer/Join',
             parti_dot_v1_dot_peer__pb2.JoinRequest.SerializeToString,
             parti_dot_v1_dot_peer__pb2.JoinReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PushMemory(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/parti.v1.Peer/PushMemory',
+            parti_dot_v1_dot_peer__pb2.PushMemoryRequest.SerializeToString,
+            parti_dot_v1_dot_peer__pb2.PushMemoryReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Prepare(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/parti.v1.Peer/Prepare',
+            parti_dot_v1_dot_peer__pb2.PrepareRequest.SerializeToString,
+            parti_dot_v1_dot_peer__pb2.PrepareReply.FromString,
             options,
             channel_credentials,
             insecure,

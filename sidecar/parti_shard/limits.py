@@ -71,6 +71,7 @@ class RouterLimits(msgspec.Struct, frozen=True):
     # A worker may be silent for this long, which exceeds the pauses of a garbage collector.
     worker_silence_ms: int = 5_000
     handover_ms: int = 10_000  # the epoch is cancelled if the worker takes longer to release it
+    memory_bytes_max: int = 64 << 20  # memory of moving partitions, incoming and outgoing together
     # Backoff before reassigning a partition that the worker failed to start; doubles each time.
     backoff_ms_first: int = 100
     backoff_ms_max: int = 10_000

@@ -19,7 +19,11 @@ from parti_proto import kv_pb2
 from parti_shard.ids import Epoch, LogIndex, PartitionId
 from parti_shard.kv.session_keeper import KvKeeper
 from parti_shard.kv.stats import KvStats
+from parti_shard.limits import RouterLimits
 from parti_shard.member.effects import Effects
+from parti_shard.messages.batches import MemoryPiece
+from parti_shard.owner.incoming_memory import why_cold
+from parti_shard.owner.memory import Memory
 from parti_shard.state_machine.splits import Splits, split_problem
 from parti_sidecar.app_api.stream_transports import Applications, Wire
 from parti_sidecar.app_api.table_messages import add_lineage
@@ -35,7 +39,10 @@ from parti_sidecar.rpc.socket_listener import StreamListener
 __all__ = [
     "EmbeddedStore",
     "Epoch",
+    "Memory",
+    "MemoryPiece",
     "PartitionId",
+    "RouterLimits",
     "Splits",
     "StreamListener",
     "Wire",
@@ -43,6 +50,7 @@ __all__ = [
     "checked_hello",
     "split_problem",
     "stream_listener",
+    "why_cold",
 ]
 
 HANDLERS_END_MS = 1_000

@@ -34,6 +34,8 @@ def of_member(member: Member) -> Counter[str]:
     for name in ("failed", "refused"):
         for reason, count in getattr(stats, name).items():
             counts[f"router {name}: {reason.name}"] += count
+    counts.update({f"cold start: {why}": count for why, count in stats.cold_starts.items()})
+    counts.update({f"memory dropped: {why}": count for why, count in stats.memory_dropped.items()})
     for limit, count in stats.limits_hit.items():
         counts[f"limit hit: {limit}"] += count
     for name in (

@@ -60,6 +60,7 @@ DISTURBING: Final = (*FAULTS, "full restart")
 AVAILABLE_SHARE: Final = 0.1  # of the seeds run in mode available, which gives up G1 for a time
 UPGRADED_SHARE: Final = 0.25  # of the seeds mix old and new programs
 QUIET_SHARE: Final = 0.08  # of the seeds: operations only, and then nothing may fail
+WARM_SEEDS_FROM: Final = 50_000_000  # from here on workers pass memory on and prepare
 SPLIT_SEEDS_FROM: Final = 10_000_000  # from here on each cluster multiplies its partitions twice
 # Most runs are short, because many short runs find more than a few long ones.
 DISRUPTION_FOR_US: Final = (1 * S, 2 * S, 2 * S, 3 * S, 3 * S, 5 * S, 8 * S, 15 * S)
@@ -91,6 +92,7 @@ class Plan(msgspec.Struct, frozen=True):
     # If set, each start picks an old or new version, and the level rises after this time.
     level_after_ms: int | None = None
     splits: tuple[int, ...] = ()  # the numbers that the partitions grow to
+    warm: bool = False  # workers pass memory on and prepare
 
     @property
     def slots(self) -> int:
@@ -104,6 +106,26 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 def make_plan(seed: int) -> Plan:
+    return _warm_plan(seed) if seed >= WARM_SEEDS_FROM else _cold_plan(seed)
+
+
+def _warm_plan(seed: int) -> Plan:
+    """Return a plan with frequent moves and a few faults; every fourth one also splits."""
+    rng = Random(f"warm {seed}")
+    plan = _drawn_plan(seed) if seed % 4 else _cold_plan(seed)
+    return replace(
+        plan,
+        warm=True,
+        disruptions=("pin", "intent", "worker crash", "reset streams", *rng.sample(FAULTS, 2)),
+        disruption_every_us=(20 * MS, 200 * MS),
+        disruption_for_us=3 * S,
+        router=replace(plan.router, handover_ms=2_000),
+        store_users=0,
+        level_after_ms=None,
+    )
+
+
+def _cold_plan(seed: int) -> Plan:
     plan = _drawn_plan(seed)
     if seed < SPLIT_SEEDS_FROM:
         return plan

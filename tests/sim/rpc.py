@@ -186,6 +186,9 @@ class SimChannel:
         return self
 
     async def __aexit__(self, *_error: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
         for end in self._ends:
             end.close()
 

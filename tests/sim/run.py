@@ -22,7 +22,7 @@ from parti_shard.state_machine.commands import Command, Intent, Pin, SetIntent, 
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Phase
 from parti_sidecar.membership import join
-from parti_sidecar.peer_api import member_calls, snapshot_transfer
+from parti_sidecar.peer_api import member_calls, move_calls, snapshot_transfer
 from tests.sim.coverage import gather
 from tests.sim.nemesis import Nemesis
 from tests.sim.plan import Plan, make_plan
@@ -31,6 +31,7 @@ from tests.sim.rpc import open_sim_channel
 from tests.sim.simulation import Simulation
 from tests.sim.splitting import Splitting
 from tests.sim.timeline import MS, S
+from tests.sim.warm_worker import PIECE_BYTES
 
 STEP_US: Final = 100 * MS
 HEALED_WITHIN_US: Final = 60 * S  # of virtual time: far above what healing takes
@@ -80,16 +81,16 @@ def run_plan(plan: Plan) -> Result:
 
 @contextmanager
 def _dialling_simulated() -> Iterator[None]:
-    """Route all gRPC channels into the simulation, and shrink snapshot chunks."""
-    chunk_bytes = snapshot_transfer.CHUNK_BYTES
-    dialling = (join, member_calls, snapshot_transfer)
+    """Route all gRPC channels into the simulation, and shrink snapshot and memory chunks."""
+    chunk_bytes, piece_bytes = snapshot_transfer.CHUNK_BYTES, move_calls.PIECE_BYTES
+    dialling = (join, member_calls, move_calls, snapshot_transfer)
     try:
         for module in dialling:
             setattr(module, _DIAL, open_sim_channel)
-        snapshot_transfer.CHUNK_BYTES = CHUNK_BYTES
+        snapshot_transfer.CHUNK_BYTES, move_calls.PIECE_BYTES = CHUNK_BYTES, PIECE_BYTES
         yield
     finally:
-        snapshot_transfer.CHUNK_BYTES = chunk_bytes
+        snapshot_transfer.CHUNK_BYTES, move_calls.PIECE_BYTES = chunk_bytes, piece_bytes
         for module in dialling:
             setattr(module, _DIAL, grpc_transport.open_channel)
 

@@ -43,6 +43,7 @@ from tests.sim.raft_checks import Canon, RaftChecks
 from tests.sim.store_checks import StoreChecks
 from tests.sim.store_user import StoreUser
 from tests.sim.timeline import MS, Timeline
+from tests.sim.warm_worker import Database, WarmWorker
 
 if TYPE_CHECKING:
     from tests.sim.actors import Actor
@@ -76,6 +77,7 @@ class Simulation:
         self.store_checks = StoreChecks()
         self.level_checks = LevelChecks()
         self.fence_checks = FenceChecks()
+        self.database = Database()
         self.table_watchers: list[Callable[[Table], None]] = []
         self.machines: list[Machine] = []
         self.loops: list[ActorLoop] = []
@@ -143,7 +145,8 @@ class Simulation:
     def new_worker(self, machine: Machine, behaviour: WorkerBehaviour | None = None) -> None:
         self._workers += 1
         name = f"w{self._workers}@{machine.name}"
-        machine.worker = Worker(machine, self.fork_rng(name), name, behaviour or WorkerBehaviour())
+        kind = WarmWorker if self.plan.warm else Worker
+        machine.worker = kind(machine, self.fork_rng(name), name, behaviour or WorkerBehaviour())
 
     def new_client(self, machine: Machine) -> None:
         self._workers += 1

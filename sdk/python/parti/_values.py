@@ -105,7 +105,7 @@ class WorkerCounts:
 
     attaches: int = 0  # connections to a sidecar
     handler_failures: int = 0
-    callback_failures: int = 0  # on_assigned or on_revoked raised
+    callback_failures: int = 0  # prepare, on_assigned or on_revoked raised
     item_failures: int = 0  # the coroutine of a named item raised
     given_back: int = 0  # a handler raised GiveBack
 

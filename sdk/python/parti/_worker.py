@@ -8,6 +8,7 @@ import os
 import socket
 import threading
 from collections.abc import Callable, Sequence
+from concurrent.futures import Executor
 from datetime import timedelta
 from types import TracebackType
 from typing import Any, Self, TypeVar
@@ -24,9 +25,19 @@ from parti._serving import partition_tasks
 from parti._serving.assignment_state import SERVING, Concurrency
 from parti._serving.assignments import Ownership
 from parti._serving.attachment import Attachment
-from parti._serving.handler import Callback, Handler, async_callback
-from parti._serving.lineage import Lineage, LineageCallback, async_on_assigned, takes_lineage
+from parti._serving.handler import Callback, Handler, OnRevoked, async_callback
+from parti._serving.lineage import (
+    Lineage,
+    LineageCallback,
+    OnAssigned,
+    WarmCallback,
+    async_on_assigned,
+    passed_by_name,
+    takes_lineage,
+)
 from parti._serving.loop_monitor import LoopWatch
+from parti._serving.memory import checked_format
+from parti._serving.preparations import Prepare, async_prepare
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar
 from parti._values import Message, WorkerCounts
@@ -77,8 +88,10 @@ class Worker:
         concurrency: Concurrency = "partition",
         credits: int = 1_024,  # noqa: A002 - the protocol's word
         partition_credits: int | None = None,
-        on_assigned: Callback | LineageCallback | None = None,
-        on_revoked: Callback | None = None,
+        on_assigned: Callback | LineageCallback | WarmCallback | None = None,
+        on_revoked: Callback | OnRevoked | None = None,
+        prepare: Prepare | None = None,
+        memory_format: str | None = None,
         name: str | None = None,
         drain_timeout: float | timedelta = 30.0,
         blocked_after: float | timedelta | None = 1.0,
@@ -94,41 +107,39 @@ class Worker:
             partition_credits: the same limit per partition; at most `credits`. The default is
                 256, or `credits` if that is less.
             on_assigned: called before the first message of an epoch. A parameter named `lineage`
-                receives the partition's `Lineage`; a split requires that parameter.
-            on_revoked: called after the last message of an epoch.
+                receives the partition's `Lineage`; a split requires that parameter. One named
+                `memory` receives the previous owner's memory or None, and one named `prepared`
+                the result of `prepare`.
+            on_revoked: called after the last message of an epoch. With `memory_format`, the bytes
+                that it returns are the next owner's `memory`.
+            prepare: called with a partition while its old owner still serves, or else just before
+                `on_assigned`. It may load only what cannot go stale.
+            memory_format: names the format of memory, which passes only between workers that name
+                the same one. A crash loses memory, so it must not be the only copy.
             name: shown in logs and status output; default host name and process id.
             drain_timeout: seconds that `stop` waits for partitions to be handed over.
             blocked_after: seconds after which a call that blocks the event loop is logged with
                 its stack; None turns this off.
         """
         check_function(handler, "handler")
-        for what, callback in (("on_assigned", on_assigned), ("on_revoked", on_revoked)):
-            if callback is not None:
-                check_function(callback, what)
         if concurrency not in ("partition", "key", "free"):
             raise ValueError(f"concurrency must be partition, key or free, not {concurrency!r}")
-        credits = checked_credits(credits)  # noqa: A001 - as above
-        if partition_credits is None:
-            partition_credits = min(limits.PARTITION_CREDITS, credits)
-        if not 1 <= whole(partition_credits, "number of partition_credits") <= credits:
-            raise ValueError("partition_credits must be at least 1 and at most credits")
+        self.credits = checked_credits(credits)
+        self.partition_credits = checked_partition_credits(partition_credits, self.credits)
         self.address = transport.resolve_address(address)
         self.name = as_text(name or "", "name") or f"{socket.gethostname()}:{os.getpid()}"
         self.concurrency: Concurrency = concurrency
-        self.credits = credits
-        self.partition_credits = partition_credits
         self._drain_timeout = seconds_or_none(drain_timeout, "drain_timeout")
         self._watch = LoopWatch(seconds_or_none(blocked_after, "blocked_after"))
         self._handler = handler
         self._threads = thread_pool(limits.HANDLER_THREADS, "parti-handler")
         # A separate pool, so that a partition's move never waits for other partitions' handlers.
         self._callback_threads = thread_pool(limits.CALLBACKS_MAX, "parti-callback")
-        self._ownership = Ownership(
-            on_assigned=async_on_assigned(on_assigned, self._callback_threads),
-            on_revoked=async_callback(on_revoked, self._callback_threads),
+        self._ownership = _ownership_with(
+            on_assigned, on_revoked, prepare, checked_format(memory_format), self._callback_threads
         )
         if sources:
-            feeds = Feeds(sources, concurrency, partition_credits)
+            feeds = Feeds(sources, concurrency, self.partition_credits)
             self._ownership.partition_tasks.append(feeds)
             self._ownership.check_key = feeds.check_key
         self._follows_splits = on_assigned is None or takes_lineage(on_assigned)
@@ -346,6 +357,8 @@ class Worker:
 
     def _hello(self) -> Any:
         hello = transport.hello(self.name, self.credits, self.partition_credits)
+        hello.memory_format = self._ownership.memory_format
+        hello.prepares = self._ownership.prepare is not None
         hello.follows_splits = self._follows_splits
         tasks = self._ownership.partition_tasks
         sets = [task.job.set_name for task in tasks if isinstance(task, Each)]
@@ -363,12 +376,42 @@ class Worker:
         self._stopping.set()
 
 
+def _ownership_with(
+    on_assigned: OnAssigned | None,
+    on_revoked: OnRevoked | None,
+    prepare: Prepare | None,
+    memory_format: str,
+    threads: Executor,
+) -> Ownership:
+    """Return the state of a new worker with these callbacks; plain ones run in `threads`."""
+    callbacks = {"on_assigned": on_assigned, "on_revoked": on_revoked, "prepare": prepare}
+    for what, callback in callbacks.items():
+        if callback is not None:
+            check_function(callback, what)
+    names = passed_by_name(on_assigned, memory=bool(memory_format), prepared=prepare is not None)
+    return Ownership(
+        on_assigned=async_on_assigned(on_assigned, threads, names),
+        on_revoked=async_callback(on_revoked, threads),
+        prepare=async_prepare(prepare, threads),
+        memory_format=memory_format,
+    )
+
+
 def checked_credits(given: object) -> int:
     """Return the credits as an int; raise ValueError if they do not fit into a `Hello`."""
     number = whole(given, "number of credits")
     if number > limits.CREDITS_MAX:
         raise ValueError(f"a worker can have at most 65,536 credits, not {number}")
     return number
+
+
+def checked_partition_credits(given: int | None, total: int) -> int:
+    """Return the credits per partition, or their default; raise ValueError if above `total`."""
+    if given is None:
+        given = min(limits.PARTITION_CREDITS, total)
+    if not 1 <= whole(given, "number of partition_credits") <= total:
+        raise ValueError("partition_credits must be at least 1 and at most credits")
+    return given
 
 
 def check_can_run_forever() -> None:

@@ -27,7 +27,9 @@ from parti_shard.origin.origin import Origin
 from parti_shard.owner.assignment_failures import AssignmentFailure
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.intake import Intake
+from parti_shard.owner.outgoing_memory import Transfer
 from parti_shard.owner.owner import Owner
+from parti_shard.owner.preparations import PrepareCall
 
 __all__ = ["Destination", "Router", "RouterStats"]
 
@@ -41,6 +43,7 @@ class Router:
         self._intake = Intake(self._core, self._gate)
         self._owner = Owner(self._core, self._gate, self._intake)
         self._origin = Origin(self._core)
+        self.warm = self._owner.warm
         self.worker_follows_splits = False  # as announced by the last worker that attached
         # The item sets that the newest worker serves; None if unknown.
         self.worker_item_sets: frozenset[str] | None = None
@@ -239,6 +242,11 @@ class Router:
         self._owner.tick(now_ms)
         self._run_local(now_ms)
         self._origin.tick(now_ms)
+        self._run_local(now_ms)
+
+    def move_call_ended(self, call: Transfer | PrepareCall, now_ms: int, *, ok: bool) -> None:
+        """Record the end of one of `warm.calls()`, and continue the moves that waited for it."""
+        self.warm.call_ended(call, now_ms, ok=ok)
         self._run_local(now_ms)
 
     def take_released(self) -> list[tuple[PartitionId, Epoch]]:

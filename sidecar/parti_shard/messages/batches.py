@@ -7,6 +7,7 @@ are remaining milliseconds at the moment the batch is made.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from parti_shard.errors import Failure, Reason
@@ -63,6 +64,18 @@ class WorkerResults:
 
 
 @dataclass(slots=True)
+class MemoryPiece:
+    """The part of an epoch's memory that begins at `offset`; the whole has `size_bytes`."""
+
+    partition: int
+    epoch: int
+    size_bytes: int
+    offset: int
+    data: bytes
+    format: str = ""  # empty from a worker: the format that it named when it attached
+
+
+@dataclass(slots=True)
 class WorkerInput:
     """One frame from a worker. Its fields are processed in declaration order."""
 
@@ -72,6 +85,8 @@ class WorkerInput:
     closing: bool = False
     # The error of each partition that the worker failed to start.
     errors: dict[int, str] = field(default_factory=dict)
+    memory: Sequence[MemoryPiece] = ()  # processed before `released`
+    prepared: Sequence[int] = ()
 
 
 @dataclass(slots=True)
@@ -87,3 +102,7 @@ class WorkerOutput:
     revoke: list[tuple[int, int, int]] = field(default_factory=list)
     closed: str = ""
     closed_reason: Reason = Reason.OK
+    memory_follows: Sequence[int] = ()  # the partitions of `assign` that start with memory
+    memory: MemoryPiece | None = None
+    # Partitions to prepare (True), and those whose preparation is to be dropped (False).
+    prepare: Sequence[tuple[int, bool]] = ()

@@ -99,6 +99,10 @@ class RouterStats:
     given_back: int = 0  # assignments that the worker released without a revoke
     intake_messages: int = 0  # gauge: messages waiting for delivery to the worker
     intake_bytes: int = 0  # gauge: the size of the messages waiting for delivery to the worker
+    warm_starts: int = 0  # assignments with memory
+    cold_starts: dict[str, int] = field(default_factory=dict)  # those without, by reason
+    memory_dropped: dict[str, int] = field(default_factory=dict)  # not passed on, by reason
+    memory_bytes: int = 0  # gauge: memory held for moves
     # How often each limit was hit, by name.
     limits_hit: dict[str, int] = field(default_factory=dict)
 

@@ -28,6 +28,7 @@ class Worker:
         "cut",
         "delivered",
         "destination",
+        "has_warm_output",
         "held",
         "id",
         "last_delivery",
@@ -57,6 +58,7 @@ class Worker:
         self.revoke: dict[PartitionId, Epoch] = {}
         # Partitions being revoked, until the worker releases them or the deadline passes.
         self.revoking: dict[PartitionId, Holding] = {}
+        self.has_warm_output = False  # memory or orders to prepare wait in `WarmMoves`
         self.closing = False
         self.closed = ""
         self.closed_reason = Reason.OK

@@ -21,6 +21,7 @@ from parti_shard.owner.delivery import Delivery
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.held_partition import WITH_WORKER, Holding, Stage
 from parti_shard.owner.intake import Intake
+from parti_shard.owner.warm_moves import WarmMoves
 from parti_shard.state_machine.table_state import OWNED, REVOKING
 
 
@@ -41,6 +42,7 @@ class Owner:
         # Partitions that the worker failed to start and that wait for a retry.
         self._backing_off: dict[PartitionId, Holding] = {}
         self.released: list[tuple[PartitionId, Epoch]] = []
+        self.warm = WarmMoves(core, self._report_release)
 
     @property
     def worker_ready(self) -> bool:
@@ -55,6 +57,7 @@ class Owner:
     def table_changed(self, partitions: Iterable[PartitionId], now_ms: int) -> None:
         for partition in partitions:
             self._review(partition, now_ms)
+        self.warm.review(now_ms)
         self._wake_worker()
 
     def _review(self, partition: PartitionId, now_ms: int) -> None:
@@ -124,8 +127,12 @@ class Owner:
 
     def _release(self, holding: Holding, now_ms: int) -> None:
         holding.move_to(Stage.OVER)
-        self.released.append((holding.partition, holding.epoch))
+        if not self.warm.holds_back(holding.partition, holding.epoch):
+            self._report_release(holding.partition, holding.epoch)
         self._core.note(holding.partition, now_ms, f"released, epoch {holding.epoch}")
+
+    def _report_release(self, partition: PartitionId, epoch: Epoch) -> None:
+        self.released.append((partition, epoch))
 
     # -- lease and shutdown
 
@@ -167,6 +174,7 @@ class Owner:
             worker_id, name, credits_, partition_credits
         )
         self._intake.partition_credits = partition_credits
+        self.warm.worker_changed(self.current)
         self._core.stats.workers_attached += 1
         self._backing_off.clear()
         for holding in self._intake.holdings.values():
@@ -196,6 +204,7 @@ class Owner:
         """Detach the current worker: fail its messages and stop admitting to its epochs."""
         self.current = None
         self._intake.partition_credits = 0
+        self.warm.worker_changed(None)
         self._delivery.lose(worker)
         for holding in list(worker.held.values()):
             if worker.take_back(holding):
@@ -225,6 +234,8 @@ class Owner:
             self._started(worker, PartitionId(partition), epoch)
         if frame.results is not None:
             self._delivery.results(worker, frame.results)
+        if frame.memory or frame.prepared:
+            self.warm.worker_input(worker, frame, now_ms)
         for partition, epoch in frame.released:
             error = frame.errors.get(partition, "")
             self._released_by(worker, PartitionId(partition), Epoch(epoch), error, now_ms)
@@ -257,7 +268,9 @@ class Owner:
             self._core.stats.worker_frames_stale += 1
             return
         self._delivery.free_epoch(worker, partition, epoch)
-        if holding.stage is not Stage.REVOKING:
+        if holding.stage is Stage.REVOKING:
+            self.warm.released_by_worker(holding, now_ms)
+        else:
             self._back_off(holding, now_ms)
             if not worker.closing:
                 self.assignment_failures.not_taken(partition, error, now_ms)
@@ -311,6 +324,9 @@ class Owner:
         out = WorkerOutput(taken_ms=now_ms)
         items_max = self._core.limits.frame_items_max
         found = worker.take_orders(out, self._gate.live_until_ms, items_max)
+        if out.assign or worker.has_warm_output:
+            worker.has_warm_output = False
+            found = self.warm.fill(out, now_ms) or found
         out.deliver = self._delivery.admit(worker, now_ms)
         for partition, epoch in worker.revoke.items():
             within_ms = max(1, worker.revoking[partition].revoke_by_ms - now_ms)
@@ -333,6 +349,7 @@ class Owner:
         if worker is not None:
             self._end_handovers(worker, now_ms)
             self._end_backoffs(worker, now_ms)
+        self.warm.review(now_ms)
         self._wake_worker()
 
     def _end_backoffs(self, worker: Worker, now_ms: int) -> None:

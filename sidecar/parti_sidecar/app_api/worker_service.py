@@ -18,6 +18,7 @@ from parti_shard.ids import WorkerId
 from parti_shard.limits import PROTOCOL_VERSION, RouterLimits
 from parti_shard.member.router import Router
 from parti_shard.messages.outboxes import WORKER, Destination
+from parti_shard.owner.memory import FORMAT_CHARACTERS_MAX, is_format
 from parti_sidecar.app_api.router_service import make_welcome
 from parti_sidecar.app_api.stream_transports import ATTACH, GrpcWire, Wire
 from parti_sidecar.app_api.table_messages import add_lineage, table_of
@@ -61,6 +62,7 @@ class WorkerService:
         if router is None:
             raise PartiError(NOT_READY)
         welcome = make_welcome(self._host, self._limits)
+        welcome.memory_bytes_max = self._limits.memory_bytes_max
         worker = AttachedWorker(self._host, router, self._meter, wire, welcome)
         worker.begin(hello)
         return worker
@@ -97,6 +99,7 @@ class AttachedWorker:
             now_ms,
             follows_splits=hello.follows_splits,
         )
+        self._router.warm.describe_worker(hello.memory_format, prepares=hello.prepares)
         if hello.HasField("item_sets") and hello.item_sets.ByteSize() <= ITEM_SETS_BYTES_MAX:
             self._router.worker_item_sets = frozenset(hello.item_sets.names)
         self._host.add_writer(self._destination, self._wire.wake)
@@ -161,6 +164,9 @@ def checked_hello(frame: app_pb2.WorkerFrame) -> app_pb2.Hello:
         _bad("partition_credits is above credits")
     if len(hello.name) > NAME_CHARACTERS_MAX:
         _bad(f"name is longer than {NAME_CHARACTERS_MAX} characters")
+    if hello.memory_format and not is_format(hello.memory_format):
+        given = hello.memory_format[: 2 * FORMAT_CHARACTERS_MAX]
+        _bad(f"memory_format {given!r} is not 1..{FORMAT_CHARACTERS_MAX} visible ASCII characters")
     return hello
 
 

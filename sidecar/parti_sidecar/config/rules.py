@@ -163,6 +163,12 @@ def _router_has_no_worker(config: SidecarConfig) -> str | None:
     return None
 
 
+def _prepare_has_path(config: SidecarConfig) -> str | None:
+    if config.worker_prepares and not config.worker_partitions_path:
+        return "worker_prepares needs worker_partitions_path"
+    return None
+
+
 def _voters_are_odd(config: SidecarConfig) -> str | None:
     if config.voters_max % 2:
         return None
@@ -192,6 +198,7 @@ RULES: tuple[Rule, ...] = (
     Rule(frozenset({"tls_dir"}), _tls_runs_on_linux),
     Rule(frozenset({"mode", "available_for_ms"}), _available_time_matches_mode),
     Rule(frozenset({"worker_url", "role"}), _router_has_no_worker),
+    Rule(frozenset({"worker_prepares", "worker_partitions_path"}), _prepare_has_path),
     Rule(frozenset({"voters_max"}), _voters_are_odd),
     *(
         Rule(frozenset({"gateway_routes", *names}), check)

@@ -248,6 +248,9 @@ class SidecarConfig(GatewaySettings):
     handover_ms: int = _ms(
         _ROUTER.handover_ms, "time for a worker to release a partition before it is cut off"
     )
+    memory_bytes_max: int = _size(
+        _ROUTER.memory_bytes_max, "limit of the memory of moving partitions that is held at once"
+    )
     worker_grace_ms: int = _ms(
         _ROUTER.worker_grace_ms, "how long partitions wait for a lost worker to return"
     )
@@ -289,6 +292,11 @@ class SidecarConfig(GatewaySettings):
         UrlPath(),
         "with worker_url: PUT and DELETE of PATH/7 assign and revoke partition 7",
         default="",
+    )
+    worker_prepares: bool = _setting(
+        Flag(),
+        "with worker_partitions_path: POST of PATH/7/prepare precedes a move of partition 7",
+        default=False,
     )
     payload_bytes_max: int = _setting(
         Number(1, PAYLOAD_BYTES_LIMIT, "BYTES"),
@@ -385,6 +393,7 @@ class SidecarConfig(GatewaySettings):
             parked_age_ms_max=self.parked_age_ms_max,
             worker_grace_ms=self.worker_grace_ms,
             handover_ms=self.handover_ms,
+            memory_bytes_max=self.memory_bytes_max,
             worker_silence_ms=self.worker_silence_ms,
         )
 

@@ -26,6 +26,7 @@ from parti_shard.member.effects import Effects
 from parti_shard.member.member import Member
 from parti_shard.member.observer import Observer
 from parti_shard.member.router import Destination, Router
+from parti_shard.owner.warm_moves import MOVE_CALLS
 from parti_shard.state_machine.command_codec import encode_batch
 from parti_shard.state_machine.commands import Command, Outcome, Require
 from parti_sidecar.config.settings import SidecarConfig
@@ -46,6 +47,7 @@ from parti_sidecar.metrics.exposition import MemberReading
 from parti_sidecar.metrics.meters import Meters, TableMeter
 from parti_sidecar.peer_api.address_book import AddressBook
 from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow, handshake_failure
+from parti_sidecar.peer_api.move_calls import MoveCalls
 from parti_sidecar.peer_api.outbound_links import MemberLinks, PeerLinks
 from parti_sidecar.process.supervisor import Supervisor
 from parti_sidecar.storage.base import Storage, StoredState
@@ -87,6 +89,7 @@ class Driver:
         self._meters = meters
         self._table_meter = TableMeter(self.me)
         self._engine: Engine | None = None
+        self._move_calls: MoveCalls | None = None
         self._streams = 0
         self._workers = 0
         self._writers: dict[Destination, Callable[[], None]] = {}
@@ -115,6 +118,8 @@ class Driver:
         member.router.observers += self.observers
         self._table_meter.attach(member.table, self.now_ms())
         self.links = self._new_links(member.router, local)
+        self._move_calls = MoveCalls(self, member.router, local, self.spawn)
+        self.add_writer(MOVE_CALLS, self._move_calls.review)
         self._engine = self._new_engine(member, self.links)
         self._engine.start()
         return member
@@ -130,6 +135,9 @@ class Driver:
                 # Close in a thread, so that the event loop can still handle a second signal.
                 await asyncio.to_thread(self._engine.close)
         finally:
+            self.remove_writer(MOVE_CALLS)
+            if self._move_calls is not None:
+                await self._move_calls.close()
             if links is not None:
                 await links.close()
 

@@ -35,6 +35,9 @@ class Answer(msgspec.Struct, frozen=True):
     status: int
     body: bytes
     retry_after_ms: int | None = None  # None without a Retry-After header
+    # Of an answer to DELETE that carries memory. `body` is empty if the size exceeds the limit.
+    memory_format: str = ""
+    memory_size_bytes: int = 0
 
     @property
     def text(self) -> str:

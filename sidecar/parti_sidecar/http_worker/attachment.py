@@ -13,6 +13,7 @@ from collections import Counter
 from parti_common.logs import event
 from parti_shard.member.member import Member
 from parti_shard.messages.outboxes import WORKER, Destination
+from parti_shard.owner.memory import ANY_FORMAT
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.host.host import Host
 from parti_sidecar.http_worker.pool import Pool
@@ -53,6 +54,8 @@ class Attachment:
         follows = not self._config.worker_partitions_path
         credits_ = credits_for(self._config)
         router.attach_worker(self._worker, url, *credits_, host.now_ms(), follows_splits=follows)
+        if self._config.worker_partitions_path:
+            router.warm.describe_worker(ANY_FORMAT, prepares=self._config.worker_prepares)
         host.add_writer(Destination(WORKER, self._worker), self._wake)
         event(_log, "worker attached", worker=url)
         self._tick()

@@ -42,8 +42,13 @@ class Connection(asyncio.Protocol):
     _parser: httptools.HttpResponseParser
 
     def __init__(
-        self, on_answer: Callable[[Connection, Answer | None], None], bytes_max: int
+        self,
+        on_answer: Callable[[Connection, Answer | None], None],
+        bytes_max: int,
+        memory_bytes_max: int = 0,
     ) -> None:
+        self._memory_bytes_max = memory_bytes_max
+        self._revokes = False  # the request is a DELETE, whose answer may carry memory
         self.is_open = False
         self.since_ms = 0  # when the connection became idle or busy; read by the pool
         self._on_answer = on_answer
@@ -58,9 +63,10 @@ class Connection(asyncio.Protocol):
         self._retry_after_ms: int | None = None
         self._parts: list[bytes] = []
         self._has_length = False
+        self._memory_format = ""
 
     def ask(self, request: bytes) -> None:
-        self._asked = True
+        self._asked, self._revokes = True, request.startswith(b"DELETE ")
         self._transport.write(request)
 
     def close(self) -> None:
@@ -134,6 +140,8 @@ class Connection(asyncio.Protocol):
             self._has_length = True
         elif name == b"retry-after":
             self._retry_after_ms = retry_after_ms(value, wall_clock_unix_ms())
+        elif name == b"parti-memory-format" and self._revokes:
+            self._memory_format = value.decode("latin-1").strip()
 
     def on_headers_complete(self) -> None:
         self._status, self._head_bytes = self._parser.get_status_code(), 0
@@ -142,7 +150,8 @@ class Connection(asyncio.Protocol):
         """Buffer the body up to the limit. The rest is read too, as the handler may still be
         running.
         """
-        if self._size_bytes <= self._bytes_max + ERROR_BYTES_MAX:
+        bytes_max = self._memory_bytes_max if self._memory_format else self._bytes_max
+        if self._size_bytes <= bytes_max + ERROR_BYTES_MAX:
             self._parts.append(part)
         self._size_bytes += len(part)
         self._head_bytes = 0
@@ -154,10 +163,22 @@ class Connection(asyncio.Protocol):
 
     def _build_answer(self) -> Answer:
         verdict = verdict_of(self._status)
+        if self._memory_format and verdict is Verdict.OK:
+            return self._memory_answer()
         if self._size_bytes > self._bytes_max and verdict is Verdict.OK:
             text = f"result of {self._size_bytes} bytes, limit {self._bytes_max}"
             return Answer(Verdict.TOO_LARGE, self._status, text.encode())
         return Answer(verdict, self._status, b"".join(self._parts), self._retry_after_ms)
+
+    def _memory_answer(self) -> Answer:
+        """Return a successful answer to DELETE. A body without a length is no memory, because a
+        crash would cut it short unnoticed.
+        """
+        size_bytes = self._size_bytes
+        if not self._has_length:
+            return Answer(Verdict.OK, self._status, b"")
+        body = b"".join(self._parts) if size_bytes <= self._memory_bytes_max else b""
+        return Answer(Verdict.OK, self._status, body, None, self._memory_format, size_bytes)
 
 
 async def dial(endpoint: WorkerEndpoint, make: Callable[[], Connection]) -> Connection:

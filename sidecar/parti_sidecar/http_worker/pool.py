@@ -116,7 +116,8 @@ class Pool(Generic[Tag]):
         self._wake()
 
     def _new_connection(self) -> Connection:
-        return Connection(self._on_answer, self._config.payload_bytes_max)
+        config = self._config
+        return Connection(self._on_answer, config.payload_bytes_max, config.memory_bytes_max)
 
     def _on_answer(self, connection: Connection, answer: Answer | None) -> None:
         if answer is None:

@@ -12,12 +12,13 @@ from parti_sidecar.config.worker_url import WorkerEndpoint
 class EpochRequests:
     """Encodes the requests for one partition and epoch. `splits` is read once, as it is mutable."""
 
-    __slots__ = ("_count", "_headers", "_partition", "_post")
+    __slots__ = ("_authority", "_count", "_headers", "_partition", "_post")
 
     def __init__(
         self, endpoint: WorkerEndpoint, partition: int, epoch: int, splits: Splits
     ) -> None:
         self._partition = PartitionId(partition)
+        self._authority = endpoint.authority
         self._count = splits.modulus(self._partition)
         self._headers = (
             f"Host: {endpoint.authority}\r\n"
@@ -38,14 +39,29 @@ class EpochRequests:
         parts = (self._post, header_lines, timeout_ms, len(payload), payload)
         return b"%b%bParti-Timeout-Ms: %d\r\nContent-Length: %d\r\n\r\n%b" % parts
 
-    def notice(self, method: str, partitions_path: str, timeout_ms: int) -> bytes:
+    def notice(
+        self, method: str, partitions_path: str, timeout_ms: int, header_lines: bytes, body: bytes
+    ) -> bytes:
         """Encode the PUT or DELETE request that assigns or revokes the partition."""
-        folder, mark, query = partitions_path.partition("?")
-        return (
-            f"{method} {folder.rstrip('/')}/{self._partition}{mark}{query} HTTP/1.1\r\n"
+        head = (
+            f"{method} {_target(partitions_path, self._partition)} HTTP/1.1\r\n"
             f"{self._headers}Parti-Partition-Count: {self._count}\r\n"
+            f"Parti-Timeout-Ms: {timeout_ms}\r\nContent-Length: {len(body)}\r\n"
+        )
+        return b"%b%b\r\n%b" % (head.encode(), header_lines, body)
+
+    def prepare(self, partitions_path: str, timeout_ms: int) -> bytes:
+        """Encode the request to prepare for the partition. It has no epoch: it grants nothing."""
+        return (
+            f"POST {_target(partitions_path, self._partition, '/prepare')} HTTP/1.1\r\n"
+            f"Host: {self._authority}\r\nParti-Partition: {self._partition}\r\n"
             f"Parti-Timeout-Ms: {timeout_ms}\r\nContent-Length: 0\r\n\r\n"
         ).encode()
+
+
+def _target(partitions_path: str, partition: int, suffix: str = "") -> str:
+    folder, mark, query = partitions_path.partition("?")
+    return f"{folder.rstrip('/')}/{partition}{suffix}{mark}{query}"
 
 
 def probe(endpoint: WorkerEndpoint, health_path: str) -> bytes:

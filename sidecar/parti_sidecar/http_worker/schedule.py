@@ -6,6 +6,7 @@ Invariants:
   epoch is closing, together with all unsent messages, so none can overtake it (G4).
 - An epoch is released only when each of its requests is answered or aborted. A timed-out request
   ends its epoch, so a handler that may still be running has an older epoch than later ones.
+- The answer to DELETE counts as memory only if no handler of the epoch may still be running.
 
 A sender's deadline does not abort a request that was already sent. Otherwise one short deadline
 would cost the partition its epoch and its in-memory state.
@@ -15,11 +16,19 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from dataclasses import dataclass, field
+from itertools import islice
 
 from google.protobuf.message import DecodeError
 
 from parti_shard.errors import Executed, Failure, Reason
-from parti_shard.messages.batches import ForwardBatch, WorkerInput, WorkerOutput, WorkerResults
+from parti_shard.messages.batches import (
+    ForwardBatch,
+    MemoryPiece,
+    WorkerInput,
+    WorkerOutput,
+    WorkerResults,
+)
+from parti_shard.owner.memory import is_format
 from parti_shard.state_machine.splits import Splits
 from parti_sidecar.config.settings import SidecarConfig, WorkerOrder
 from parti_sidecar.config.worker_url import worker_endpoint
@@ -31,7 +40,8 @@ PAUSE_MS_FIRST = 50
 PAUSE_MS_LAST = 1_000
 # Margin for "not executed" to reach the origin before its deadline makes the outcome unknown.
 REPLY_MARGIN_MS = 150
-POST, PUT, DELETE = "POST", "PUT", "DELETE"
+POST, PUT, DELETE, PREPARE = "POST", "PUT", "DELETE", "PREPARE"
+PREPARES_MAX = 4  # requests to prepare that run at once
 
 _GIVEN_BACK = Failure(
     Reason.DRAINING, Executed.NO, "the message was not delivered to the application"
@@ -57,6 +67,9 @@ class OwnedPartition:
     ending: bool = False
     owes_delete: bool = False
     error: str = ""  # the failure that ended the epoch, if it was not revoked
+    arriving: list[bytes] = field(default_factory=list)  # the pieces of memory for its PUT
+    # Until this time, a request whose outcome is unknown may still change the worker's memory.
+    doubtful_until_ms: int = 0
 
 
 @dataclass(slots=True, eq=False)
@@ -99,6 +112,7 @@ class Schedule:
         self._owned: dict[tuple[int, int], OwnedPartition] = {}
         self._ready: OrderedDict[Call, None] = OrderedDict()
         self._paused: dict[Call, int] = {}  # calls that back off, with their retry time
+        self._preparing: dict[int, Call] = {}  # by partition; the first PREPARES_MAX are started
         self._begin_input()
 
     def _begin_input(self) -> None:
@@ -107,7 +121,8 @@ class Schedule:
 
     @property
     def has_input(self) -> bool:
-        return bool(self._results.ids or self._input.started or self._input.released)
+        frame = self._input
+        return bool(self._results.ids or frame.started or frame.released or frame.prepared)
 
     def take_input(self) -> WorkerInput:
         """Return and clear the results and partition events to report to the router."""
@@ -122,7 +137,14 @@ class Schedule:
         self._lease_until_ms = output.lease_until_ms or self._lease_until_ms
         for partition, epoch in output.assign:
             requests = EpochRequests(self._endpoint, partition, epoch, splits)
-            self._assign(OwnedPartition(partition, epoch, requests), now_ms)
+            new = self._owned[partition, epoch] = OwnedPartition(partition, epoch, requests)
+            self._end_prepare(partition)
+            if partition not in output.memory_follows:
+                self._assign(new, now_ms)
+        if output.memory is not None:
+            self._add_memory(output.memory, now_ms)
+        for partition, wanted in output.prepare:
+            self._follow_prepare(partition, splits, wanted=wanted)
         if output.deliver is not None:
             self._deliver(output.deliver, now_ms)
         cut: set[Call] = set()
@@ -142,15 +164,15 @@ class Schedule:
             self._close_epoch(owned)
 
     def _assign(self, owned: OwnedPartition, now_ms: int) -> None:
-        self._owned[owned.partition, owned.epoch] = owned
         if self._config.worker_partitions_path:
             self._notify(PUT, owned, now_ms)
         else:
             self._input.started.append((owned.partition, owned.epoch))
 
-    def _notify(self, method: str, owned: OwnedPartition, now_ms: int) -> None:
+    def _notify(self, method: str, owned: OwnedPartition, now_ms: int) -> Call:
         call = Call(method, owned, now_ms + self._config.worker_timeout_ms)
         owned.calls[call] = self._ready[call] = None
+        return call
 
     def _deliver(self, batch: ForwardBatch, now_ms: int) -> None:
         for at, message_id in enumerate(batch.ids):
@@ -200,21 +222,31 @@ class Schedule:
             requests, left_ms = call.owned.requests, min(call.deadline_ms - now_ms, timeout_ms)
             call.running, call.sent_ms = True, now_ms
             if call.method != POST:
-                path = self._config.worker_partitions_path
-                return call, requests.notice(call.method, path, timeout_ms)
+                return call, self._notice(call)
             if left_ms > 0:
                 return call, requests.message(call.key, call.header_lines, call.payload, left_ms)
             self._drop(call, _LATE)
         return None
 
+    def _notice(self, call: Call) -> bytes:
+        path, timeout_ms = self._config.worker_partitions_path, self._config.worker_timeout_ms
+        requests = call.owned.requests
+        if call.method == PREPARE:
+            return requests.prepare(path, timeout_ms)
+        return requests.notice(call.method, path, timeout_ms, call.header_lines, call.payload)
+
     def ended(self, call: Call, answer: Answer, now_ms: int) -> Verdict:
         """Process the response to a request that was sent, and return its final verdict."""
+        if call.method == PREPARE:
+            self._prepared(call)
+            return answer.verdict
         if answer.verdict is Verdict.BUSY and call.method == POST:  # PUT and DELETE are idempotent
             config, elapsed_ms = self._config, now_ms - call.sent_ms
             timeout_ms = min(call.deadline_ms - call.sent_ms, config.worker_timeout_ms)
             answer = checked_refusal(answer, config.worker_busy_rule, elapsed_ms, timeout_ms)
         owned, verdict = call.owned, answer.verdict
         call.running = False
+        self._note_memory(call, answer, now_ms)
         if verdict is Verdict.BUSY and owned.ending and call.method != DELETE:
             self._drop(call, _GIVEN_BACK)
         elif verdict is Verdict.BUSY and self._pause(call, answer, now_ms):
@@ -278,6 +310,59 @@ class Schedule:
         results.failures[len(results.ids)] = failure
         results.ids.append(message_id)
         results.payloads.append(b"")
+
+    # -- warm moves
+
+    def _add_memory(self, piece: MemoryPiece, now_ms: int) -> None:
+        """Collect an assignment's memory, and send it as the body of the PUT."""
+        owned = self._owned.get((piece.partition, piece.epoch))
+        if owned is None:
+            return
+        owned.arriving.append(piece.data)
+        if piece.offset + len(piece.data) == piece.size_bytes:
+            call = self._notify(PUT, owned, now_ms)
+            call.payload, owned.arriving = b"".join(owned.arriving), []
+            call.header_lines = f"Parti-Memory-Format: {piece.format}\r\n".encode()
+
+    def _note_memory(self, call: Call, answer: Answer, now_ms: int) -> None:
+        """Pass on the memory in an answer to DELETE, unless an earlier request may still run."""
+        owned = call.owned
+        if answer.verdict is Verdict.LOST or answer.verdict is Verdict.TIMED_OUT:
+            owned.doubtful_until_ms = now_ms + self._config.worker_timeout_ms
+        elif answer.memory_format and call.sent_ms >= owned.doubtful_until_ms:
+            size_bytes, name = answer.memory_size_bytes, answer.memory_format
+            if is_format(name):
+                piece = MemoryPiece(owned.partition, owned.epoch, size_bytes, 0, answer.body, name)
+                self._input.memory = [*self._input.memory, piece]
+            else:
+                owned.error = f"DELETE: invalid Parti-Memory-Format {name[:100]!r}"
+
+    def _follow_prepare(self, partition: int, splits: Splits, *, wanted: bool) -> None:
+        if not wanted:
+            self._end_prepare(partition)
+        elif partition not in self._preparing:
+            requests = EpochRequests(self._endpoint, partition, 0, splits)
+            self._preparing[partition] = Call(PREPARE, OwnedPartition(partition, 0, requests), 0)
+            self._start_prepares()
+
+    def _prepared(self, call: Call) -> None:
+        """Report the end of a request to prepare; any outcome lets the move continue."""
+        call.running = False
+        self._input.prepared = [*self._input.prepared, call.owned.partition]
+        self._end_prepare(call.owned.partition)
+
+    def _end_prepare(self, partition: int) -> None:
+        """Forget the partition's request to prepare, unless it is running."""
+        call = self._preparing.get(partition)
+        if call is not None and not call.running:
+            del self._preparing[partition]
+            self._ready.pop(call, None)
+            self._start_prepares()
+
+    def _start_prepares(self) -> None:
+        for call in islice(self._preparing.values(), PREPARES_MAX):
+            if not call.running:
+                self._ready[call] = None
 
     # -- the end of an epoch
 

@@ -1,4 +1,4 @@
-"""`parti.v1.Peer`: the gRPC calls between members (stream port, snapshots and join).
+"""`parti.v1.Peer`: the gRPC calls between members (stream port, snapshots, moves and join).
 
 No snapshot data is used before its handshake is accepted. A new snapshot stream replaces an older
 one from the same member, whose connection may have died unnoticed.
@@ -31,6 +31,7 @@ from parti_sidecar.peer_api.handshake import (
     this_run,
 )
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
+from parti_sidecar.peer_api.move_calls import prepare_worker, receive_memory
 from parti_sidecar.peer_api.snapshot_transfer import SnapshotKey, SnapshotReceiver
 from parti_sidecar.rpc.grpc_streams import first_frame, read_within, stop_tasks
 from parti_sidecar.rpc.meter import RpcMeter
@@ -100,6 +101,22 @@ class PeerService:
         sender = accept_handshake(self._host, chunk).from_member
         await self._as_newest(sender, self._read_snapshot(context, sender, chunk))
         return peer_pb2.SnapshotReply()
+
+    async def push_memory(
+        self, request: peer_pb2.PushMemoryRequest, _context: grpc.aio.ServicerContext
+    ) -> peer_pb2.PushMemoryReply:
+        """Receive one piece of the memory of a partition that is moving here."""
+        await self._check_peer(request)
+        receive_memory(self._host, request)
+        return peer_pb2.PushMemoryReply()
+
+    async def prepare(
+        self, request: peer_pb2.PrepareRequest, _context: grpc.aio.ServicerContext
+    ) -> peer_pb2.PrepareReply:
+        """Return when the worker has prepared a partition that is moving here."""
+        await self._check_peer(request)
+        await prepare_worker(self._host, request)
+        return peer_pb2.PrepareReply()
 
     async def join(
         self, request: peer_pb2.JoinRequest, context: grpc.aio.ServicerContext

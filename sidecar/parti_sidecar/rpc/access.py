@@ -47,6 +47,8 @@ ROLES: Final[Mapping[str, Role]] = {
     "Peer.SnapshotOffset": Role.MEMBER,
     "Peer.Snapshot": Role.MEMBER,
     "Peer.Join": Role.MEMBER,
+    "Peer.PushMemory": Role.MEMBER,
+    "Peer.Prepare": Role.MEMBER,
 }
 _TARGET_CHARACTERS_MAX: Final = 300
 

@@ -20,6 +20,7 @@ from parti_shard.errors import Failure, MalformedFrameError
 from parti_shard.ids import BY_KEY
 from parti_shard.messages.batches import (
     ForwardBatch,
+    MemoryPiece,
     ResultBatch,
     SendBatch,
     WorkerInput,
@@ -105,7 +106,13 @@ def worker_input(frame: app_pb2.WorkerFrame) -> WorkerInput:
         released=[(item.partition, item.epoch) for item in released],
         closing=frame.closing,
         errors={item.partition: item.error for item in released if item.error},
+        memory=(_memory_piece(frame.memory),) if frame.HasField("memory") else (),
+        prepared=frame.prepared[:],
     )
+
+
+def _memory_piece(piece: app_pb2.MemoryPiece) -> MemoryPiece:
+    return MemoryPiece(piece.partition, piece.epoch, piece.size_bytes, piece.offset, piece.data)
 
 
 def _worker_results(results: app_pb2.Results) -> WorkerResults:
@@ -157,7 +164,12 @@ def sidecar_frame(output: WorkerOutput) -> app_pb2.SidecarFrame:
         frame.lease.until_boottime_ms = output.lease_until_ms
         frame.lease.written_boottime_ms = output.taken_ms
     for partition, epoch in output.assign:
-        frame.assign.add(partition=partition, epoch=epoch)
+        follows = partition in output.memory_follows
+        frame.assign.add(partition=partition, epoch=epoch, memory_follows=follows)
+    if output.memory is not None:
+        _fill_memory(frame.memory, output.memory)
+    for partition, wanted in output.prepare:
+        frame.prepare.add(partition=partition, abandoned=not wanted)
     if output.deliver is not None:
         _fill_messages(frame.deliver, output.deliver)
     for partition, epoch in output.cancel:
@@ -165,6 +177,11 @@ def sidecar_frame(output: WorkerOutput) -> app_pb2.SidecarFrame:
     for partition, epoch, within_ms in output.revoke:
         frame.revoke.add(partition=partition, epoch=epoch, within_ms=within_ms)
     return frame
+
+
+def _fill_memory(frame: app_pb2.MemoryPiece, piece: MemoryPiece) -> None:
+    frame.partition, frame.epoch = piece.partition, piece.epoch
+    frame.size_bytes, frame.offset, frame.data = piece.size_bytes, piece.offset, piece.data
 
 
 def _fill_messages(frame: app_pb2.Deliver | peer_pb2.ForwardFrame, batch: ForwardBatch) -> None:

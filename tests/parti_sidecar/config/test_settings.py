@@ -180,6 +180,7 @@ GATEWAY = {
     "gateway_server_url": "http://localhost:80",
 }
 CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
+    ({"worker_prepares": True}, "worker_prepares needs worker_partitions_path"),
     (
         {"worker_url": "127.0.0.1:8080", "role": Role.ROUTER},
         "worker_url needs role worker: a router owns no partitions",

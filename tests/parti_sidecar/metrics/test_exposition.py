@@ -221,7 +221,7 @@ async def test_failures_are_counted_from_zero() -> None:
     assert value(families, "parti_rpc_errors_total", rpc="Router/Send", reason="INTERNAL") == 0
     for row in CATALOG:
         if "reason" in row.labels:
-            assert len(families[row.name.removesuffix("_total")].samples) >= 7, row.name
+            assert len(families[row.name.removesuffix("_total")].samples) >= 5, row.name
 
 
 async def test_before_there_is_a_member_only_process_metrics_are_exported() -> None:

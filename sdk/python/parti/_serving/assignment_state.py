@@ -8,6 +8,7 @@ from collections import deque
 from typing import Final, Literal
 
 from parti._serving.lineage import Lineage
+from parti._serving.memory import ArrivingMemory
 from parti._serving.outbox import Outbox
 from parti._values import EpochEnd, Message
 from parti_common.formats import chains
@@ -39,6 +40,7 @@ class Assignment:
     """One epoch of one partition at this worker."""
 
     __slots__ = (
+        "arriving",
         "assigned",
         "end",
         "epoch",
@@ -47,6 +49,7 @@ class Assignment:
         "idle",
         "lanes",
         "lineage",
+        "memory",
         "open_count",
         "outbox",
         "partition",
@@ -70,6 +73,8 @@ class Assignment:
         # from the state, because a callback in a thread may return in any state.
         self.assigned = False
         self.error = ""  # the error that `on_assigned` raised
+        self.arriving: ArrivingMemory | None = None  # the previous epoch's memory, if it follows
+        self.memory: bytes | None = None  # what `on_revoked` returned for the next epoch
         # The task that waits for the partition's previous epoch to end and then runs `on_assigned`.
         self.starting: asyncio.Task[None] | None = None
         self.partition_tasks: tuple[asyncio.Task[None], ...] = ()

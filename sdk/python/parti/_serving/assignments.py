@@ -10,11 +10,13 @@ Invariants:
     - `on_revoked` is called exactly once for every `on_assigned` that returned, and only then.
     - When `on_assigned` raises, the epoch is released without starting, logged and counted;
       where the partition goes next is the cluster's decision.
+    - What `on_revoked` returns is passed on as memory only if the epoch was not cut off.
 """
 
 from __future__ import annotations
 
 import asyncio
+import functools
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
@@ -24,12 +26,14 @@ from google.protobuf.message import DecodeError
 from parti import _limits as limits
 from parti._errors import Executed, NotExecuted, Reason, UnknownOutcome
 from parti._serving.assignment_state import SERVING, Assignment, Concurrency, Lane, State
-from parti._serving.handler import AsyncCallback
+from parti._serving.handler import AsyncOnRevoked
 from parti._serving.lanes import Runners, text_of
 from parti._serving.lineage import AsyncOnAssigned, Lineage, lineage_of
+from parti._serving.memory import ArrivingMemory, MemoryOutbox, memory_from
 from parti._serving.outbox import Outbox
 from parti._serving.owned_partition import OwnedPartition
 from parti._serving.partition_tasks import PartitionTask
+from parti._serving.preparations import Ahead, AsyncPrepare, Preparations
 from parti._values import Message, WorkerCounts, boottime_ms
 from parti_common.formats import chains
 from parti_proto import app_pb2
@@ -46,8 +50,15 @@ class Ownership:
     """
 
     def __init__(
-        self, *, on_assigned: AsyncOnAssigned | None, on_revoked: AsyncCallback | None
+        self,
+        *,
+        on_assigned: AsyncOnAssigned | None,
+        on_revoked: AsyncOnRevoked | None,
+        prepare: AsyncPrepare | None = None,
+        memory_format: str = "",
     ) -> None:
+        self.prepare = prepare
+        self.memory_format = memory_format
         self.on_assigned = on_assigned
         self.on_revoked = on_revoked
         self.partition_tasks: list[PartitionTask] = []
@@ -92,7 +103,10 @@ class Assignments:
         runners: Runners,
         concurrency: Concurrency,
         credits_max: int,
+        wake: Callable[[], None],
     ) -> None:
+        self.preparations = Preparations(ownership.prepare, ownership.counts, wake)
+        self.memory_outbox = MemoryOutbox(wake)
         self.by_partition: dict[int, Assignment] = {}
         self.closing = False
         self._ownership = ownership
@@ -122,10 +136,21 @@ class Assignments:
         assignment.predecessor = predecessor
         self.by_partition[partition] = assignment
         self._ownership.unreleased[partition] = assignment
-        if predecessor is None and self._ownership.on_assigned is None:
+        if order.memory_follows:
+            assignment.arriving = ArrivingMemory()
+        if predecessor is None and not (self._ownership.on_assigned or self._ownership.prepare):
             self._accept(assignment)
-        else:
-            assignment.starting = self._spawn(self._start(assignment))
+            return
+        ahead = self.preparations.claim(partition)
+        assignment.starting = self._spawn(self._start(assignment, ahead))
+        if ahead is not None:
+            assignment.starting.add_done_callback(lambda _starting: ahead.cancel())
+
+    def add_memory(self, piece: app_pb2.MemoryPiece) -> None:
+        """Add a piece to the memory of an assignment, unless its epoch has ended."""
+        assignment = self._find(piece.partition, piece.epoch)
+        if assignment is not None and assignment.arriving is not None:
+            assignment.arriving.add(piece)
 
     def revoke(self, partition: int, epoch: int) -> None:
         """Let the epoch's running handlers finish, then release it."""
@@ -141,6 +166,7 @@ class Assignments:
 
     def cut_all(self) -> None:
         """Cut off all epochs, because the attachment has ended."""
+        self.preparations.close()
         for assignment in list(self.by_partition.values()):
             self._end(assignment, cut=True)
 
@@ -224,14 +250,30 @@ class Assignments:
         assignment = self.by_partition.get(partition)
         return assignment if assignment is not None and assignment.epoch == epoch else None
 
-    async def _start(self, assignment: Assignment) -> None:
+    async def _start(self, assignment: Assignment, ahead: Ahead | None) -> None:
         if assignment.predecessor is not None:
             await assignment.predecessor.wait_released()
-        on_assigned = self._ownership.on_assigned
-        if await self._call_back(on_assigned, assignment, "on_assigned", assignment.lineage):
+        load = functools.partial(self._load, assignment, ahead)
+        if await self._call_back(load, assignment, "on_assigned"):
             self._accept(assignment)
         else:
             self._end(assignment, cut=False)
+
+    async def _load(self, assignment: Assignment, ahead: Ahead | None) -> None:
+        """Call `on_assigned`, once the result of `prepare` and the memory are there."""
+        prepared = await self.preparations.result(assignment.partition, ahead)
+        if assignment.cut:  # `prepare` has absorbed the cancellation
+            raise asyncio.CancelledError
+        memory = None if assignment.arriving is None else await assignment.arriving.whole()
+        values = {"lineage": assignment.lineage, "memory": memory, "prepared": prepared}
+        if self._ownership.on_assigned is not None:
+            await self._ownership.on_assigned(assignment.partition, assignment.epoch, values)
+
+    async def _unload(self, assignment: Assignment, on_revoked: AsyncOnRevoked) -> None:
+        """Call `on_revoked`, and keep its result if this worker passes memory on."""
+        result = await on_revoked(assignment.partition, assignment.epoch)
+        if self._ownership.memory_format:
+            assignment.memory = memory_from(result)
 
     def _accept(self, assignment: Assignment) -> None:
         assignment.assigned = True
@@ -279,14 +321,19 @@ class Assignments:
         if assignment.partition_tasks:
             await asyncio.wait(assignment.partition_tasks)
         await assignment.wait_idle()
-        if assignment.assigned:
-            await self._call_back(self._ownership.on_revoked, assignment, "on_revoked")
+        if assignment.assigned and self._ownership.on_revoked is not None:
+            unload = functools.partial(self._unload, assignment, self._ownership.on_revoked)
+            await self._call_back(unload, assignment, "on_revoked")
         self._release(assignment)
 
     def _release(self, assignment: Assignment) -> None:
         assert assignment.open_count == 0
         partition = assignment.partition
-        self._outbox.release(partition, assignment.epoch, assignment.error)
+        memory, assignment.memory = assignment.memory, None
+        if memory is None or assignment.cut:
+            self._outbox.release(partition, assignment.epoch, assignment.error)
+        else:
+            self.memory_outbox.release(partition, assignment.epoch, memory)
         assignment.enter(State.RELEASED)
         self._runners.ending.discard((partition, assignment.epoch))
         assignment.predecessor = None
@@ -297,19 +344,13 @@ class Assignments:
             assignment.gone.set_result(None)
 
     async def _call_back(
-        self,
-        callback: Callable[..., Awaitable[None]] | None,
-        assignment: Assignment,
-        name: str,
-        *more: Lineage,
+        self, callback: Callable[[], Awaitable[None]], assignment: Assignment, name: str
     ) -> bool:
         """Run `on_assigned` or `on_revoked`; return False if it raised."""
-        if callback is None:
-            return True
         try:
             async with self._ownership.callbacks:
                 with self._runners.callers.calling(assignment):
-                    await callback(assignment.partition, assignment.epoch, *more)
+                    await callback()
         except (Exception, asyncio.CancelledError) as error:
             task = asyncio.current_task()
             if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():

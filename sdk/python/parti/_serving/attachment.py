@@ -44,7 +44,7 @@ class Attachment:
         self.outbox = Outbox(self._wake)
         self.runners = Runners(handler, threads, ownership.counts)
         self.assignments = Assignments(
-            ownership, self.outbox, self.runners, concurrency, hello.credits
+            ownership, self.outbox, self.runners, concurrency, hello.credits, self._wake
         )
         self._ownership = ownership
         self._hello = hello
@@ -88,6 +88,7 @@ class Attachment:
             raise UnknownOutcome("the first frame has no welcome", Reason.MALFORMED_FRAME)
         transport.check_welcome(frame.welcome)
         self.runners.payload_bytes_max = frame.welcome.payload_bytes_max
+        self.assignments.memory_outbox.bytes_max = frame.welcome.memory_bytes_max
         self._ownership.cluster_id = frame.welcome.cluster_id
         self._ownership.partition_count = frame.welcome.partitions
         self.welcomed = True
@@ -102,7 +103,13 @@ class Attachment:
         self._wake()
 
     def take(self) -> bytes | None:
-        frame = self.outbox.take()
+        assignments = self.assignments
+        # Memory comes last, so that results never wait behind it.
+        frame = (
+            self.outbox.take()
+            or assignments.preparations.take()
+            or assignments.memory_outbox.take()
+        )
         if frame is not None:
             return frame.SerializeToString()
         if self._handed_over() and not self._done:
@@ -152,6 +159,10 @@ class Attachment:
             assignments.cancel(cancel.partition, cancel.epoch)
         for revoke in frame.revoke[:]:
             assignments.revoke(revoke.partition, revoke.epoch)
+        if frame.HasField("memory"):
+            assignments.add_memory(frame.memory)
+        for order in frame.prepare[:]:
+            assignments.preparations.follow(order)
         if frame.closed and not assignments.closing:
             raise closed_error(frame)
 

@@ -19,8 +19,10 @@ from parti._values import Message
 HandlerResult = bytes | str | None
 AsyncHandler = Callable[[Message], Coroutine[Any, Any, HandlerResult]]
 Handler = AsyncHandler | Callable[[Message], HandlerResult]
-AsyncCallback = Callable[[int, int], Awaitable[None]]
-Callback = AsyncCallback | Callable[[int, int], None]
+Callback = Callable[[int, int], Awaitable[None]] | Callable[[int, int], None]
+# `on_revoked` may return memory.
+AsyncOnRevoked = Callable[[int, int], Awaitable[HandlerResult]]
+OnRevoked = AsyncOnRevoked | Callable[[int, int], HandlerResult]
 
 T = TypeVar("T")
 
@@ -105,15 +107,15 @@ def payload_of(result: object) -> bytes:
     return payload
 
 
-def async_callback(callback: Callback | None, threads: Executor) -> AsyncCallback | None:
+def async_callback(callback: OnRevoked | None, threads: Executor) -> AsyncOnRevoked | None:
     """Return the callback as an async function; a plain one runs in a thread."""
     if callback is None or is_async(callback):
-        return cast("AsyncCallback | None", callback)
-    plain = cast("Callable[[int, int], None]", callback)
+        return cast("AsyncOnRevoked | None", callback)
+    plain = cast("Callable[[int, int], HandlerResult]", callback)
 
-    async def in_thread(partition: int, epoch: int) -> None:
+    async def in_thread(partition: int, epoch: int) -> HandlerResult:
         call = functools.partial(plain, partition, epoch)
-        await run_in_thread(threads, call, cancellable=False)
+        return await run_in_thread(threads, call, cancellable=False)
 
     return in_thread
 

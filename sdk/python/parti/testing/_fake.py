@@ -23,6 +23,7 @@ from parti._values import boottime_ms
 from parti.testing._service import Server
 from parti.testing._store import FakeStore
 from parti.testing._streams import ClientStream, Routed, Sink, WorkerStream, error_detail
+from parti.testing._warm import MEMORY_BYTES_MAX, FakeMemories
 from parti_common.formats import chains
 from parti_proto import app_pb2, errors_pb2
 from parti_sidecar.embedding import Epoch, PartitionId, Splits, Wire, add_lineage, split_problem
@@ -74,7 +75,9 @@ class FakeSidecar:
             partitions=partitions,
             payload_bytes_max=payload_bytes_max,
             in_flight_max=in_flight_max,
+            memory_bytes_max=MEMORY_BYTES_MAX,
         )
+        self._memories = FakeMemories()
         self._epochs = [0] * partitions
         self.splits = Splits(self.partitions)
         self._free: set[int] = set()  # revoked, and not assigned again
@@ -193,7 +196,12 @@ class FakeSidecar:
         return self._epochs[partition]
 
     async def move(self, partition: int, timeout: float = 10.0) -> int:  # noqa: ASYNC109
-        """Revoke a partition and assign it again; return the new epoch."""
+        """Let the worker prepare a partition, revoke it and assign it again; return the epoch."""
+        self._check(partition)
+        worker = self._worker
+        if worker is not None and worker.hello.prepares:
+            worker.prepare(partition)
+            await self.wait_until(lambda: partition not in worker.preparing, timeout)
         await self.revoke(partition, timeout)
         return await self.assign(partition, timeout)
 
@@ -358,13 +366,13 @@ class FakeSidecar:
                 worker.started[started.partition] = started.epoch
                 self._unpark(started.partition)
         self._take_results(worker, frame.results)
+        self._memories.collect(worker, frame)
         for released in frame.released:
             if worker.held.get(released.partition) == released.epoch:
                 del worker.held[released.partition]
                 worker.started.pop(released.partition, None)
         if frame.closing and not worker.closing:
-            worker.closing = True
-            self._take_back(worker)
+            worker.revoke_all()
         self._changed.set()
 
     def locate(self, partition: int) -> app_pb2.PartitionState:
@@ -405,6 +413,7 @@ class FakeSidecar:
         assigns = [app_pb2.Assign(partition=one, epoch=self._epochs[one]) for one in partitions]
         for assign in assigns:
             add_lineage(assign, self.splits)
+            self._memories.hand_to(worker, assign)
         worker.send(app_pb2.SidecarFrame(assign=assigns))
         self._changed.set()
 
@@ -420,12 +429,6 @@ class FakeSidecar:
 
     def _put_back(self, message: Routed) -> None:
         insort(self._parked.setdefault(message.partition, deque()), message, key=attrgetter("seq"))
-
-    def _take_back(self, worker: WorkerStream) -> None:
-        held = worker.held.items()
-        revokes = [app_pb2.Revoke(partition=one, epoch=epoch) for one, epoch in held]
-        worker.revoking.update(worker.held)
-        worker.send(app_pb2.SidecarFrame(revoke=revokes))
 
     def _take_results(self, worker: WorkerStream, results: app_pb2.Results) -> None:
         errors = {error.position: error.detail for error in results.errors}

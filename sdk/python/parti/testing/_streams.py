@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
+from collections import deque
 from dataclasses import dataclass
 from typing import Generic, Protocol, TypeVar
 
@@ -166,6 +167,8 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         self.revoking: set[int] = set()
         self.outstanding: dict[int, Routed] = {}
         self.outstanding_of: dict[int, int] = {}
+        self.memory: deque[app_pb2.MemoryPiece] = deque()  # pieces to send, one per frame
+        self.preparing: set[int] = set()  # the partitions whose Prepare is unanswered
         self.closing = False
         self._next_id = 1
         self._frame = app_pb2.SidecarFrame()
@@ -173,6 +176,7 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
 
     def received(self, frame: app_pb2.WorkerFrame) -> None:
         """Process a frame from the worker."""
+        self.preparing.difference_update(frame.prepared)
         self._fake.worker_said(self, frame)
 
     def close(self) -> None:
@@ -183,6 +187,18 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         """Add to the next frame for the worker, which processes a frame's parts in field order."""
         self._frame.MergeFrom(frame)
         self.touch()
+
+    def prepare(self, partition: int) -> None:
+        """Ask the worker to prepare for a partition."""
+        self.preparing.add(partition)
+        self.send(app_pb2.SidecarFrame(prepare=[app_pb2.Prepare(partition=partition)]))
+
+    def revoke_all(self) -> None:
+        """Revoke every partition, because the worker is closing."""
+        self.closing = True
+        self.revoking.update(self.held)
+        revokes = [app_pb2.Revoke(partition=one, epoch=epoch) for one, epoch in self.held.items()]
+        self.send(app_pb2.SidecarFrame(revoke=revokes))
 
     def has_credit(self, partition: int) -> bool:
         """Return whether the worker has credit for another message of a partition."""
@@ -212,6 +228,8 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         frame, self._frame = self._frame, app_pb2.SidecarFrame()
         if self._deliver:
             frame.deliver.CopyFrom(self._take_deliver())
+        if self.memory:
+            frame.memory.CopyFrom(self.memory.popleft())
         return frame if frame.ByteSize() else None
 
     def _take_deliver(self) -> app_pb2.Deliver:

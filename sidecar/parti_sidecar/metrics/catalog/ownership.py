@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from parti_shard.owner.memory import COLD_REASONS, DROP_REASONS
 from parti_shard.state_machine.commands import Rejection
 from parti_sidecar.metrics.catalog.rows import (
     counter,
@@ -54,6 +55,28 @@ OWNERSHIP = (
             lambda member: [((cause.label,), n) for cause, n in member.table.moves.items()]
         ),
         "cause",
+    ),
+    counter(
+        "parti_warm_starts_total",
+        "Partitions that the worker started with the memory of their previous owner.",
+        of_member(lambda member: member.router.warm_starts),
+    ),
+    counter(
+        "parti_cold_starts_total",
+        "Partitions that a worker which uses memory started without it.",
+        of_member_by(lambda member: from_zero(COLD_REASONS, member.router.cold_starts)),
+        "reason",
+    ),
+    counter(
+        "parti_move_memory_dropped_total",
+        "Partitions whose memory this member got from its worker but did not pass on.",
+        of_member_by(lambda member: from_zero(DROP_REASONS, member.router.memory_dropped)),
+        "reason",
+    ),
+    gauge(
+        "parti_move_memory_bytes",
+        "Memory of moving partitions that this member holds.",
+        of_member(lambda member: member.router.memory_bytes),
     ),
     gauge("parti_partitions", "Partitions of the cluster.", of_member(lambda m: m.partitions)),
     gauge(
