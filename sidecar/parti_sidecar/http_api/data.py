@@ -60,7 +60,8 @@ class DataPaths:
             "/get": {"GET": self._guarded(store.query_get)},
             "/send": {"GET": self._direct(sending.get)},
         }
-        self._sends = sends
+        # Called when this sidecar is stopping and no other member can answer its messages.
+        self.on_stranded: list[Callable[[Failure], None]] = [sends.give_up]
         self._unanswered = 0
         self._unanswered_max = unanswered_max
         self._store_waits: set[asyncio.Timeout] = set()
@@ -73,6 +74,12 @@ class DataPaths:
             path: {method: self._guarded(answer) for method, answer in methods.items()}
             for path, methods in answers.items()
         }
+
+    def guard_direct(
+        self, send: Callable[[HttpRequest, Respond], None], depth: Callable[[HttpRequest], int]
+    ) -> Direct:
+        """Guard a callback handler whose requests may be waited for by `depth` other requests."""
+        return self._direct(send, depth)
 
     async def leave(self, stranded: Callable[[], Awaitable[object]]) -> None:
         """Refuse new requests and wait until all accepted ones are answered.
@@ -89,31 +96,37 @@ class DataPaths:
 
     async def _give_up_after(self, stranded: Callable[[], Awaitable[object]]) -> None:
         await stranded()
-        self._sends.give_up(_STRANDED)
+        for give_up in self.on_stranded:
+            give_up(_STRANDED)
         for timeout in self._store_waits:
             timeout.reschedule(asyncio.get_running_loop().time())
 
-    def _admit(self, request: HttpRequest) -> HttpResponse | None:
+    def _admit(self, request: HttpRequest, depth: int = 0) -> HttpResponse | None:
         """Count the request as pending and return None, or return the response that refuses it."""
         reason = why_not_local(request)
         if reason:
             return json_response(HTTPStatus.FORBIDDEN, {"message": reason})
         if self._leaving:
             return failure_response(LEAVING)
-        if self._unanswered >= self._unanswered_max:
+        # Each depth has further places, so that callers cannot use up those of their callees.
+        if self._unanswered >= self._unanswered_max + depth * (self._unanswered_max // 24):
             text = f"{self._unanswered_max} requests are already pending: retry later"
             return failure_response(Failure(Reason.OVERLOADED, Executed.NO, text))
         self._unanswered += 1
         return None
 
-    def _direct(self, send: Callable[[HttpRequest, Respond], None]) -> Direct:
+    def _direct(
+        self,
+        send: Callable[[HttpRequest, Respond], None],
+        depth: Callable[[HttpRequest], int] | None = None,
+    ) -> Direct:
         def take(request: HttpRequest, respond: Respond) -> None:
             def answered(response: HttpResponse) -> None:
                 self._unanswered -= 1
                 respond(response)
                 self._check_left()
 
-            refusal = self._admit(request)
+            refusal = self._admit(request, depth(request) if depth else 0)
             if refusal is not None:
                 respond(refusal)
                 return

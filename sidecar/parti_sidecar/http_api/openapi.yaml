@@ -57,6 +57,48 @@ paths:
           description: One reply or failure for each line, in order.
           content: {application/x-ndjson: {}}
         <<: *failures
+  /v1/entities/{kind}/{method}:
+    parameters:
+      - {name: kind, in: path, required: true, schema: {type: string, minLength: 1}}
+      - {name: method, in: path, required: true, schema: {type: string, minLength: 1}}
+      - {name: key, in: query, required: true, schema: {type: string, minLength: 1}}
+      - name: id
+        in: query
+        description: Calls with one id have one effect. The header Parti-Call-Id works too.
+        schema: {type: string, minLength: 1, maxLength: 256}
+      - *timeout
+    post:
+      operationId: callEntity
+      summary: Call a method of an entity, and repeat the call until it is answered.
+      parameters:
+        - name: depth
+          in: query
+          description: How many shared methods wait for this call.
+          schema: {type: integer, minimum: 0, maximum: 7}
+        - name: generated
+          in: query
+          description: The id is random, and is not repeated after the timeout.
+          schema: {type: boolean}
+      requestBody:
+        description: The arguments. Python entities also accept an object of named arguments.
+        content: {application/json: {schema: {type: [array, object]}}}
+      responses:
+        "200":
+          description: The result, saved once.
+          headers: &call_id {Parti-Call-Id: {required: true, schema: {type: string}}}
+          content: {application/json: {schema: {}}}
+        "404": *failure
+        "409": *failure
+        "422":
+          description: The method raised an EntityError, and changed nothing.
+          headers: *call_id
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [error, args]
+                properties: {error: {type: string}, args: {type: array}, attributes: {type: object}}
+        <<: *failures
   /v1/kv:
     parameters:
       - {name: key, in: query, required: true, schema: &name {type: string, minLength: 1}}

@@ -18,6 +18,7 @@ from parti_sidecar.config.settings import Role, SidecarConfig
 from parti_sidecar.host.host import Host
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.drain_hook import DrainHook
+from parti_sidecar.http_api.entities.calls import EntityCalls
 from parti_sidecar.http_api.kv.routes import kv_routes
 from parti_sidecar.http_api.live.routes import LivePage
 from parti_sidecar.http_api.pages import SidecarView, sidecar_routes
@@ -240,6 +241,7 @@ class Sidecar:
         live = LivePage(self._driver, self._driver.cluster_page, self._survey, controls=controls)
         server.add_routes(live.routes)
         server.add_routes(self._data_paths.routes)
+        server.add_routes(EntityCalls(self._data_paths, lambda: UnarySends(self._driver)).routes)
         server.add_routes(self._data_paths.guard(kv_routes(KvCalls(self._driver), self._watches)))
         hook = DrainHook(self._driver.membership, self._config.drain_ms, server.spawn)
         server.add_routes(hook.routes)

@@ -1,0 +1,1 @@
+"""The HTTP route that calls entities, whichever language they are written in."""

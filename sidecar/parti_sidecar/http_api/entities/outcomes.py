@@ -1,0 +1,98 @@
+"""Decides what the outcome of one attempt means, and which HTTP response reports it."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import Final
+
+import msgspec
+from msgspec import Raw
+
+from parti_common.formats import entity_calls
+from parti_shard.errors import Executed, Failure, Reason
+from parti_sidecar.app_api.unary_sends import Outcome
+from parti_sidecar.http_api.exchange import HttpResponse, failure_response, json_response
+
+_JSON: Final = "application/json"
+_EXECUTED: Final = (("parti-executed", "yes"),)
+_LOST: Final = frozenset({Reason.CONNECTION_LOST, Reason.OWNER_LOST, Reason.WORKER_LOST})
+
+
+class Answer(msgspec.Struct, frozen=True):
+    """An entity worker's reply to a JSON call."""
+
+    ok: Raw = Raw()
+    error: tuple[str, Raw] | None = None
+    attributes: Raw = Raw()
+    refused: str | None = None
+    code: str = ""
+    busy: str | None = None
+    unknown: str | None = None
+
+
+_answer: Final = msgspec.json.Decoder(Answer).decode
+
+
+def interpret(outcome: Outcome | Failure) -> Answer | Failure:
+    """Return the worker's result, error or refusal; anything else becomes a failure."""
+    if isinstance(outcome, Failure):
+        return outcome
+    try:
+        answer = _answer(outcome.payload)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        answer = Answer()
+    if answer.ok or answer.error is not None or answer.refused is not None:
+        return answer
+    if answer.busy is not None:
+        return Failure(Reason.OVERLOADED, Executed.NO, answer.busy)
+    if answer.unknown is not None:
+        return Failure(Reason.WORKER_LOST, Executed.UNKNOWN, answer.unknown)
+    text = f"the worker replied {outcome.payload[:80]!r}: does this cluster serve entities?"
+    return Failure(Reason.HANDLER_FAILED, Executed.YES, text)
+
+
+def may_pass(failure: Failure) -> bool:
+    """Return whether another attempt may succeed."""
+    transient = Reason.NOT_OWNER <= failure.reason < Reason.DEADLINE_EXCEEDED
+    return failure.reason in _LOST or (transient and failure.executed is Executed.NO)
+
+
+def response_for(result: Answer | Failure, doubt: Failure | None = None) -> HttpResponse:
+    """Return the response for a call's last attempt. `doubt` is an attempt that may have run.
+
+    Only the entity's own answer removes a doubt: a refusal describes the last attempt alone.
+    """
+    if isinstance(result, Answer):
+        if result.refused is None:
+            return _answered(result)
+        if doubt is None and result.code == entity_calls.NOT_FOUND:
+            return not_found(result.refused)
+        reused = result.code == entity_calls.CONFLICT
+        reason = Reason.CONFLICT if reused else Reason.INVALID_ARGUMENT
+        result = Failure(reason, Executed.NO, result.refused)
+    if doubt is not None and result.executed is not Executed.UNKNOWN:
+        texts = [each.message or each.reason.name for each in (doubt, result)]
+        result = Failure(result.reason, Executed.UNKNOWN, "; then: ".join(texts))
+    response = failure_response(result)
+    if result.executed is Executed.UNKNOWN:
+        return msgspec.structs.replace(response, status=HTTPStatus.GATEWAY_TIMEOUT)
+    if result.executed is Executed.NO and response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        return msgspec.structs.replace(response, status=HTTPStatus.SERVICE_UNAVAILABLE)
+    return response
+
+
+def not_found(text: str) -> HttpResponse:
+    """Return the response for a kind or method that does not exist."""
+    fields = {"reason": entity_calls.NOT_FOUND, "executed": "NO", "message": text}
+    headers = (("parti-reason", entity_calls.NOT_FOUND), ("parti-executed", "no"))
+    return json_response(HTTPStatus.NOT_FOUND, fields, headers)
+
+
+def _answered(answer: Answer) -> HttpResponse:
+    if answer.error is None:
+        return HttpResponse(HTTPStatus.OK, b"%b\n" % answer.ok, _JSON, _EXECUTED)
+    fields = {"error": answer.error[0], "args": answer.error[1]}
+    if answer.attributes:
+        fields["attributes"] = answer.attributes
+    body = msgspec.json.encode(fields) + b"\n"
+    return HttpResponse(HTTPStatus.UNPROCESSABLE_ENTITY, body, _JSON, _EXECUTED)

@@ -1,0 +1,115 @@
+"""Reads a request of the call route, and builds the message that an entity worker expects."""
+
+from __future__ import annotations
+
+import json
+import os
+from functools import lru_cache
+from typing import Final
+from urllib.parse import unquote
+
+import msgspec
+from msgspec import Raw
+
+from parti_common.clocks import wall_clock_unix_ms
+from parti_common.formats.entity_calls import ROUTE_HEADER
+from parti_proto import app_pb2
+from parti_shard.errors import Reason, refuse
+from parti_sidecar.http_api import queries
+from parti_sidecar.http_api.exchange import HttpRequest
+from parti_sidecar.http_api.message_headers import from_http
+from parti_sidecar.http_api.sending import TIMEOUT_MS_MAX
+
+PATH: Final = "/v1/entities/"
+ID_HEADER: Final = "parti-call-id"
+TIMEOUT_MS: Final = 30_000
+ID_BYTES_MAX: Final = 256
+DEPTH_MAX: Final = 7  # shared methods nest 6 deep, and the deepest may call a turn
+
+_PARAMETERS: Final = frozenset({"key", "id", "timeout_ms", "depth", "generated"})
+_MARK: Final = app_pb2.Headers(values={ROUTE_HEADER: "1"}).SerializeToString()
+_arguments: Final = msgspec.json.Decoder(list[Raw] | dict[str, Raw]).decode
+
+
+class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The payload of a call. It has only fields that workers of 0.2 accept."""
+
+    call: str
+    id: str
+    until_ms: int
+    args: list[Raw] = []
+    kwargs: dict[str, Raw] = {}
+    generated: bool = False
+    depth: int = 0
+
+
+class EntityCall(msgspec.Struct, frozen=True):
+    """A checked call."""
+
+    key: bytes
+    envelope: Envelope
+    timeout_ms: int
+    headers: bytes  # the message's headers as a serialized protobuf
+
+
+def read_call(request: HttpRequest) -> EntityCall | None:
+    """Return the call, or None if the path is not `{Kind}/{method}`. Raises PartiError."""
+    title = _title(request.path)
+    if not title:
+        return None
+    query = queries.parse_query(request.query)
+    key = queries.as_bytes(queries.required(query, "key"))
+    # A misspelt `id` would silently let a repeated call run twice.
+    if unknown := query.keys() - _PARAMETERS - {""}:
+        known = ", ".join(sorted(_PARAMETERS))
+        refuse(Reason.INVALID_ARGUMENT, f"the query has {min(unknown)!r}, which is none of {known}")
+    timeout_ms = queries.timeout_ms(query, TIMEOUT_MS_MAX) if "timeout_ms" in query else TIMEOUT_MS
+    depth = queries.number(query.get("depth", "0"), "depth")
+    if depth > DEPTH_MAX:
+        refuse(Reason.INVALID_ARGUMENT, f"depth must be at most {DEPTH_MAX}, not {depth}")
+    arguments = _read_arguments(request.body)
+    envelope = Envelope(
+        title,
+        _given_id(request, query) or os.urandom(12).hex(),
+        wall_clock_unix_ms() + timeout_ms,
+        arguments if isinstance(arguments, list) else [],
+        arguments if isinstance(arguments, dict) else {},
+        queries.flag(query, "generated"),
+        depth,
+    )
+    # Concatenating two serialized protobufs merges them.
+    return EntityCall(key, envelope, timeout_ms, from_http(request.headers) + _MARK)
+
+
+@lru_cache(128)
+def _title(path: str) -> str:
+    """Return `Kind.method` for a path, or "" if it has another form."""
+    names = [unquote(segment) for segment in path.removeprefix(PATH).split("/")]
+    return ".".join(names) if len(names) == 2 and all(names) and "." not in names[1] else ""
+
+
+def _given_id(request: HttpRequest, query: queries.Query) -> str:
+    given = query.get("id")
+    if ID_HEADER in request.headers:
+        in_header = unquote(request.headers[ID_HEADER].encode("latin-1"), errors="surrogateescape")
+        if given not in (None, in_header):
+            refuse(Reason.INVALID_ARGUMENT, f"id is {given!r}, but Parti-Call-Id is {in_header!r}")
+        given = in_header
+    if given is None:
+        return ""
+    try:
+        size_bytes = len(given.encode())
+    except UnicodeEncodeError:
+        refuse(Reason.INVALID_ARGUMENT, f"id must be UTF-8, not {given!r}")
+    if not 0 < size_bytes <= ID_BYTES_MAX:
+        refuse(Reason.INVALID_ARGUMENT, f"id must have 1 to {ID_BYTES_MAX} bytes, not {size_bytes}")
+    return given
+
+
+def _read_arguments(body: bytes) -> list[Raw] | dict[str, Raw]:
+    try:
+        text = body.decode(json.detect_encoding(body)).strip()
+        arguments: list[Raw] | dict[str, Raw] = _arguments(text.encode() or b"[]")
+    except (ValueError, msgspec.DecodeError, RecursionError) as error:
+        refuse(Reason.INVALID_ARGUMENT, f"the body must be a JSON array of arguments: {error}")
+    return arguments
