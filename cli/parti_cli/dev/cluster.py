@@ -23,7 +23,7 @@ from types import TracebackType
 from typing import Self
 
 from parti_cli.connection import AdminConnection
-from parti_cli.dev import launching
+from parti_cli.dev import entity_host, launching
 from parti_cli.dev.certificates import make_certificate
 from parti_cli.dev.gateway import has_gateway
 from parti_cli.dev.member_processes import (
@@ -96,6 +96,7 @@ class DevCluster:
         http_path: str = "",
         reload: bool = False,
         base_port: int = 0,
+        entity_store: str = "",
         sidecar_arguments: Sequence[str] = (),
         tls: bool = False,
         timeout_s: float = START_TIMEOUT_S,
@@ -119,7 +120,7 @@ class DevCluster:
                 make_certificate(self.files.certificates)
                 arguments += ["--tls-dir", str(self.files.certificates)]
             state = ClusterState(partitions, arguments, list(worker), base_port)
-            state.http_path = http_path
+            state.http_path, state.entity_store = http_path, entity_store
             state.worker_directory = str(current_folder())
             self.files.save(state)
         try:
@@ -181,7 +182,7 @@ class DevCluster:
         """
         deadline = time.monotonic() + timeout_s
         member = self.member(name)
-        parts = (Part.WORKER, Part.SIDECAR)
+        parts = (Part.WORKER, Part.HOST, Part.SIDECAR)
         # An HTTP worker cannot hand over its partitions, so its sidecar stops first.
         for part in reversed(parts) if member.worker_port else parts:
             signal_parts(self.files, member, part, signal.SIGTERM)
@@ -415,6 +416,8 @@ class DevCluster:
                 member = state.members[name]
                 if state.worker_command and not runs(member.worker):
                     member.worker = launching.start_worker(self.files, state, member)
+                if state.entity_store and not runs(member.host):
+                    member.host = entity_host.start_host(self.files, state, member)
             # Restart the reloader if it has exited, as after a reboot or a move of the directory.
             if state.reloader is not None and not runs(state.reloader):
                 state.reloader = launching.start_reloader(self.files)

@@ -55,7 +55,7 @@ def planned_addresses(base_port: int, number: int, *, gateway: bool = False) -> 
 
 def planned_worker_port(state: ClusterState) -> int:
     """Choose the port for the newest member's HTTP worker; return 0 for other kinds of worker."""
-    if not (state.http_path or has_gateway(state)):
+    if not (state.http_path or state.entity_store or has_gateway(state)):
         return 0
     if state.base_port:
         return state.base_port + _PORTS_PER_MEMBER * (state.members_ever - 1) + 4
@@ -95,7 +95,7 @@ def start_sidecar(
     flags += ["--admin-address", addresses.admin, "--http-address", addresses.http]
     if has_gateway(state):
         flags += member_gateway_flags(state, member)
-    elif member.worker_port:
+    elif state.http_path:
         flags += ["--worker-url", f"localhost:{member.worker_port}{state.http_path}"]
     if founding:
         flags += ["--bootstrap", "--partitions", str(state.partitions)]

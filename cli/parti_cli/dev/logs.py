@@ -17,7 +17,7 @@ from parti_cli.errors import DevClusterError
 
 __all__ = ["PARTS", "check_members", "show_logs"]
 
-PARTS = ("sidecar", "worker")
+PARTS = ("sidecar", "worker", "host")
 _FOLLOW_POLL_S = 0.2
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+")  # the timestamp that starts a sidecar's line
 

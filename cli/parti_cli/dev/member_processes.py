@@ -27,6 +27,7 @@ class Part(StrEnum):
     ALL = "all"
     SIDECAR = "sidecar"
     WORKER = "worker"
+    HOST = "host"
 
 
 def runs(process: Process | None) -> bool:
@@ -41,10 +42,10 @@ def answers(process: Process | None) -> bool:
 
 def processes_of(member: MemberState, part: Part) -> list[tuple[Part, Process]]:
     """Return the selected processes, worker first: it may need its sidecar while shutting down."""
-    both = ((Part.WORKER, member.worker), (Part.SIDECAR, member.sidecar))
+    every = ((Part.WORKER, member.worker), (Part.HOST, member.host), (Part.SIDECAR, member.sidecar))
     return [
         (kind, process)
-        for kind, process in both
+        for kind, process in every
         if process is not None and part in {kind, Part.ALL}
     ]
 
@@ -56,7 +57,7 @@ def signal_parts(
     # Signal the known processes before the slow search for orphans, so that a sidecar killed with
     # its worker does not see the worker exit first.
     reached = {each.pid for _, each in processes_of(member, part) if send_signal(each, number)}
-    if part is not Part.SIDECAR:
+    if part in (Part.ALL, Part.WORKER):
         # Skip process groups that were already signalled, because a second SIGTERM often forces an
         # exit.
         for group in _worker_groups(files, member) - reached:

@@ -5,6 +5,7 @@
     DIR/lock                     held while a command changes the cluster
     DIR/tls                      the certificate of `up --tls`
     DIR/reload.log               errors of the `up --reload` process
+    DIR/members/entities.db      the database of `up --entities`
     DIR/members/NAME/data        the data directory of the sidecar
     DIR/members/NAME/*.log       the output of the sidecar and the worker
     DIR/members/NAME/worker.mark the variable by which the worker's children are recognised
@@ -74,6 +75,7 @@ class MemberState:
     addresses: Addresses
     sidecar: Process | None = None
     worker: Process | None = None
+    host: Process | None = None  # the entity host of `up --entities`
     worker_port: int = 0  # 0 unless the worker is an HTTP server
 
 
@@ -90,6 +92,7 @@ class ClusterState:
     worker_directory: str = ""  # working directory of all processes; empty: the current one
     reloader: Process | None = None  # restarts the workers when their source changes
     http_path: str = ""  # the path to which messages are posted, if the workers are HTTP servers
+    entity_store: str = ""  # the database, if the workers serve entities over HTTP
 
     def tls_dir(self, member: MemberState) -> str:
         """Return the certificate folder for this member's admin API, or "" if it has no TLS."""
@@ -192,6 +195,11 @@ class ClusterFiles:
         return self.directory / _CERTIFICATES
 
     @property
+    def entity_database(self) -> Path:
+        """The default database of `up --entities`."""
+        return self.directory / _MEMBERS / "entities.db"
+
+    @property
     def reload_log(self) -> Path:
         """The log file of the reloader process."""
         return self.directory / _RELOAD_LOG
@@ -290,6 +298,8 @@ class ClusterFiles:
         """
         self.reload_log.unlink(missing_ok=True)
         try:
+            for suffix in ("", "-wal", "-shm"):
+                Path(f"{self.entity_database}{suffix}").unlink(missing_ok=True)
             for name in self.logged():
                 with contextlib.suppress(FileNotFoundError):
                     shutil.rmtree(self.member_directory(name))
@@ -366,12 +376,13 @@ def _disown(copy: ClusterState, original: ClusterState | None) -> None:
         ours, theirs = copy.members[name], original.members[name]
         ours.sidecar = None if ours.sidecar == theirs.sidecar else ours.sidecar
         ours.worker = None if ours.worker == theirs.worker else ours.worker
+        ours.host = None if ours.host == theirs.host else ours.host
 
 
 def _member(item: dict[str, object]) -> MemberState:
     values = dict(item)
     addresses = Addresses(**values.pop("addresses"))  # type: ignore[arg-type]  # JSON
-    processes = {part: _process(values.pop(part)) for part in ("sidecar", "worker")}
+    processes = {part: _process(values.pop(part, None)) for part in ("sidecar", "worker", "host")}
     return MemberState(**values, **processes, addresses=addresses)  # type: ignore[arg-type]  # JSON
 
 

@@ -1,0 +1,289 @@
+"""Sends jobs to the application in batches, repeats lost ones, and detects when it is gone.
+
+After any broken connection nothing is sent until the manifest has been read again. So a job never
+reaches a process that is exiting, or a new version that the host does not know yet.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import logging
+import math
+from collections import deque
+from dataclasses import dataclass
+from http import HTTPStatus
+
+from parti_common.logs import event
+from parti_host import limits
+from parti_host.connection import Connection, Endpoint, dial, fetch_manifest
+from parti_host.lines import Job, Line, Request
+from parti_host.manifest import Manifest
+
+_log = logging.getLogger(__name__)
+_CHANGED = "the application has a new manifest"
+
+
+@dataclass(slots=True)
+class HostCounts:
+    """The host's counters since its start."""
+
+    attaches: int = 0
+    requests: int = 0
+    lines: int = 0
+    lost_turns: int = 0
+    timed_out_turns: int = 0
+
+
+class AbandonedError(Exception):
+    """The host has given up on this version of the application before the job was answered."""
+
+
+class Application:
+    """The application that serves one manifest, from its discovery until `close`."""
+
+    def __init__(self, endpoint: Endpoint, manifest: Manifest, counts: HostCounts) -> None:
+        self.manifest = manifest
+        self.is_up = True  # false from a broken connection until the next good probe
+        self._endpoint = endpoint
+        self._counts = counts
+        self._loop = asyncio.get_running_loop()
+        self._head = _request_head(endpoint, manifest)
+        self._numbers = itertools.count(1)
+        self._queue: deque[Job] = deque()
+        self._suspects: list[Job] = []  # jobs that wait to run alone
+        self._suspect: Job | None = None  # the one that is running
+        self._requests: set[Request] = set()
+        self._idle: list[Connection] = []  # oldest first
+        self._dials: set[asyncio.Task[None]] = set()
+        self._flush_scheduled = False
+        self._in_doubt = asyncio.Event()
+        self._closed = ""  # the reason, once it is closed
+
+    async def run(self, job: Job) -> Line:
+        """Return a job's answer, which is `failed` after its timeout; raise AbandonedError."""
+        if self._closed:
+            raise AbandonedError(self._closed)
+        job.number, job.deadline_s = next(self._numbers), self._loop.time() + job.timeout_s
+        timer = self._loop.call_later(job.timeout_s, self._expire, job)
+        self._queue.append(job)
+        self._schedule_flush()
+        try:
+            return await job.answer
+        finally:
+            timer.cancel()
+            self._withdraw(job)
+
+    async def watch(self) -> str:
+        """Probe the application until it is down or has changed; then close and return why."""
+        failures, refusing_since_s = 0, math.inf
+        while not self._closed:
+            await self._until_next_probe()
+            try:
+                manifest = await fetch_manifest(self._endpoint)
+            except ConnectionError as error:
+                self._doubt()
+                refusing_since_s = min(refusing_since_s, self._loop.time())
+                if self._loop.time() - refusing_since_s >= limits.GRACE_S:
+                    self.close(f"the application does not accept connections: {error}")
+            except (OSError, ValueError) as error:
+                failures += 1
+                if failures >= limits.PROBE_FAILURES_MAX:
+                    self.close(f"the application failed {failures} probes: {error!r}")
+            else:
+                failures, refusing_since_s = 0, math.inf
+                self._probed(manifest)
+        return self._closed
+
+    def close(self, why: str) -> None:
+        """Close all connections, and raise AbandonedError in all current and future jobs."""
+        self._closed, self.is_up = self._closed or why, False
+        self._in_doubt.set()
+        jobs = [*self._queue, *self._suspects]
+        for request in self._requests:
+            request.connection.close()
+            jobs += self._lose(request)
+        for job in jobs:
+            if not job.answer.done():
+                job.answer.set_exception(AbandonedError(why))
+        for task in self._dials:
+            task.cancel()
+        self._queue, self._suspects, self._requests = deque(), [], set()
+        self._close_idle(math.inf)
+
+    # -- sending
+
+    def _schedule_flush(self) -> None:
+        if not self._flush_scheduled:
+            self._flush_scheduled = True
+            self._loop.call_soon(self._flush_when_complete, 0)
+
+    def _flush_when_complete(self, count: int) -> None:
+        """Flush once the queue stops growing: a frame's messages start one per loop iteration."""
+        if count < len(self._queue) < self.manifest.batch:
+            self._loop.call_soon(self._flush_when_complete, len(self._queue))
+        else:
+            self._flush_scheduled = False
+            self._flush()
+
+    def _flush(self) -> None:
+        self._close_idle(self._loop.time() - limits.IDLE_S)
+        while self.is_up and (self._queue or (self._suspects and self._suspect is None)):
+            if not self._idle:
+                self._open_connections()
+                return
+            if not self._idle[-1].is_open:
+                self._idle.pop()
+            elif jobs := self._next_jobs():
+                self._send(self._idle.pop(), jobs)
+
+    def _next_jobs(self) -> list[Job]:
+        if self._suspects and self._suspect is None:
+            self._suspect = min(self._suspects, key=lambda job: job.rank)
+            self._suspects.remove(self._suspect)
+            return [self._suspect]
+        jobs: list[Job] = []
+        room_bytes = limits.REQUEST_BYTES_TARGET
+        while self._queue and len(jobs) < self.manifest.batch and room_bytes > 0:
+            job = self._queue.popleft()
+            if not job.answer.done():
+                jobs.append(job)
+                room_bytes -= len(job.fields)
+        return jobs
+
+    def _send(self, connection: Connection, jobs: list[Job]) -> None:
+        now_s = self._loop.time()
+        body = b"".join(
+            b'{"n":%d,%b,"timeout_ms":%d}\n'
+            % (job.number, job.fields, max(1, round((job.deadline_s - now_s) * 1000)))
+            for job in jobs
+        )
+        request = Request(connection, jobs, self._ended, by_line=self.manifest.batch > 1)
+        self._requests.add(request)
+        self._counts.requests += 1
+        self._counts.lines += len(jobs)
+        connection.ask(b"%b%d\r\n\r\n%b" % (self._head, len(body), body), request)
+
+    def _open_connections(self) -> None:
+        wanted = min(limits.DIALS_MAX, max(1, math.ceil(len(self._queue) / self.manifest.batch)))
+        for _ in range(wanted - len(self._dials)):
+            task = self._loop.create_task(self._dial(), name="dialling the application")
+            self._dials.add(task)
+            task.add_done_callback(self._dialled)
+
+    async def _dial(self) -> None:
+        try:
+            async with asyncio.timeout(limits.PROBE_TIMEOUT_S):
+                connection = await dial(self._endpoint)
+        except OSError:
+            self._doubt()
+        else:
+            connection.acknowledges_at_once = self.manifest.batch == 1
+            self._keep(connection)
+
+    def _dialled(self, task: asyncio.Task[None]) -> None:
+        self._dials.discard(task)
+        self._flush()
+
+    def _keep(self, connection: Connection) -> None:
+        connection.idle_since_s = self._loop.time()
+        self._idle.append(connection)
+
+    def _close_idle(self, before_s: float) -> None:
+        while self._idle and self._idle[0].idle_since_s < before_s:
+            self._idle.pop(0).close()
+
+    # -- outcomes
+
+    def _ended(self, request: Request, status: int) -> None:
+        self._requests.discard(request)
+        if request.connection.is_open:
+            self._keep(request.connection)
+        if status == HTTPStatus.CONFLICT:
+            self._queue.extend(request.jobs.values())
+            self.close(_CHANGED)
+        elif not status:
+            self._doubt()
+            for job in reversed(self._lose(request)):
+                self._repeat(job)
+        elif self._queue:
+            self._schedule_flush()
+
+    def _lose(self, request: Request) -> list[Job]:
+        """Count a loss for each unanswered job of a request, and return those jobs."""
+        jobs = list(request.jobs.values())
+        self._counts.lost_turns += len(jobs)
+        for job in jobs:
+            job.losses, job.request = job.losses + 1, None
+        return jobs
+
+    def _repeat(self, job: Job) -> None:
+        if job.losses >= limits.LOSSES_MAX:
+            text = f"the connection to the application broke {job.losses} times during this call"
+            job.resolve(Line(failed=f"{text}: does it crash the application?"))
+        elif job.losses >= limits.LOSSES_BEFORE_ALONE:
+            self._suspects.append(job)
+        else:
+            self._queue.appendleft(job)
+
+    def _expire(self, job: Job) -> None:
+        if not job.answer.done():
+            self._counts.timed_out_turns += 1
+            text = f"the application did not answer within {job.timeout_s:g} s"
+            job.answer.set_result(Line(failed=text))
+
+    def _withdraw(self, job: Job) -> None:
+        """Forget a job that has ended, and hang up if its request has no other unanswered job."""
+        if (request := job.request) is not None:
+            request.jobs.pop(job.number, None)
+            if not request.jobs:
+                self._hang_up(request)
+        if job is self._suspect:
+            self._suspect = None
+            self._schedule_flush()
+        elif job.losses and job in self._suspects:
+            self._suspects.remove(job)
+
+    def _hang_up(self, request: Request) -> None:
+        if request in self._requests:  # otherwise its connection may carry another request
+            self._requests.remove(request)
+            request.connection.close()
+
+    # -- probing
+
+    def _doubt(self) -> None:
+        if self.is_up:
+            event(_log, "connection to the application failed", level=logging.WARNING)
+        self.is_up = False
+        self._in_doubt.set()
+        self._close_idle(math.inf)
+
+    async def _until_next_probe(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(limits.PROBE_EVERY_S):
+                await self._in_doubt.wait()
+                await asyncio.sleep(limits.RETRY_S)  # an exiting process may still answer at first
+        self._in_doubt.clear()
+        self._close_idle(self._loop.time() - limits.IDLE_S)
+        for request in [request for request in self._requests if not request.jobs]:
+            if request.overdue:
+                self._hang_up(request)
+            request.overdue = True
+
+    def _probed(self, manifest: Manifest) -> None:
+        if manifest != self.manifest:
+            self.close(_CHANGED)
+        elif not self._in_doubt.is_set():
+            self.is_up = True
+            self._flush()
+
+
+def _request_head(endpoint: Endpoint, manifest: Manifest) -> bytes:
+    """Return the head of a request for turns, up to the value of its Content-Length."""
+    lines = [f"content-type: application/{'x-ndjson' if manifest.batch > 1 else 'json'}"]
+    if manifest.digest:
+        lines.append(f"parti-manifest: {manifest.digest}")
+    return (
+        endpoint.head("POST", "/parti/turns") + "\r\n".join([*lines, "content-length: "]).encode()
+    )

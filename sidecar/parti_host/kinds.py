@@ -1,0 +1,79 @@
+"""The kinds and methods of a manifest, in the form that the entity runtime needs.
+
+A `Cell.state` of these kinds is the two fields `"version":1,"state":{...}` of a request line. So
+the host never parses a state, and the application learns under which version it was saved.
+"""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec import Raw
+
+from parti.entities._model.json_forms import (
+    is_json_state,
+    json_digest,
+    state_as_json,
+    value_as_json,
+)
+from parti.entities._model.wire import Call, Plan, to_json
+from parti_host.manifest import KindEntry, Mode
+
+_items = msgspec.json.Decoder(list[Raw]).decode
+_NO_LINE_BREAKS = bytes.maketrans(b"\r\n", b"  ")
+
+
+def one_line(json: bytes) -> bytes:
+    """Replace line breaks, which valid JSON has only between its tokens."""
+    return json.translate(_NO_LINE_BREAKS) if b"\n" in json or b"\r" in json else json
+
+
+def state_fields(version: int, state: bytes) -> bytes:
+    """Return the `Cell.state` for a JSON state."""
+    return b'"version":%d,"state":%b' % (version, one_line(state))
+
+
+class RemoteMethod:
+    """A method of the application. Its arguments are one JSON array."""
+
+    def __init__(self, kind: str, name: str, mode: Mode) -> None:
+        self.name = name
+        self.title = f"{kind}.{name}"
+        self.mode = mode
+        self.shared = mode in ("shared", "watch")
+        self.fields = b'"kind":%b,"method":%b' % (to_json(kind), to_json(name))
+
+    def read(self, call: Call | Plan, *, packed: bool) -> bytes:
+        """Return the arguments as a JSON array; raise TypeError if they have no such form."""
+        if call.kwargs:
+            text = f"{self.title} is not written in Python and has no named arguments"
+            raise TypeError(f"{text}: pass {min(call.kwargs)} by position")
+        if call.exact:
+            text = f"an argument of {self.title} has a type that only Python can restore"
+            raise TypeError(f"{text}: pass plain values")
+        if packed:
+            title = f"an argument of {self.title}"
+            return b"[%b]" % b",".join(value_as_json(one, title) for one in call.args)
+        return one_line(b"[%b]" % b",".join(call.args))
+
+    def digest(self, arguments: bytes) -> bytes:
+        """Return the hash that the same arguments have in a JSON call."""
+        return json_digest(_items(arguments), {})
+
+
+class RemoteKind:
+    """A kind of the application."""
+
+    def __init__(self, name: str, entry: KindEntry) -> None:
+        self.name = name
+        self.version = entry.version
+        self.methods = {x: RemoteMethod(name, x, mode) for x, mode in entry.methods.items()}
+        self._initial = state_fields(entry.version, b"null")
+
+    def initial(self) -> bytes:
+        """Return the state of an entity that has not been saved."""
+        return self._initial
+
+    def restored(self, version: int, data: bytes) -> tuple[bytes, bytes]:
+        """Return a saved state in JSON. The application upgrades it and keeps unknown fields."""
+        json = data if is_json_state(data) else state_as_json(data, self.name)
+        return state_fields(version, json), b""

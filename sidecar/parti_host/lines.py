@@ -1,0 +1,166 @@
+"""The lines of an application's response, and their assignment to the jobs of one request.
+
+A wrong line fails only the job that it names. A line that names no waiting job is ignored.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import Final
+
+import msgspec
+from msgspec import Raw
+
+from parti_host import limits
+from parti_host.connection import Connection
+
+
+class Reminder(msgspec.Struct, frozen=True):
+    """A reminder that a turn sets, or cancels if it has no method."""
+
+    name: str | None = None
+    method: str | None = None
+    args: list[Raw] | None = None
+    at_ms: float | None = None
+    every_ms: float | None = None
+    cron: str | None = None
+    timezone: str | None = None
+
+
+class Tell(msgspec.Struct, frozen=True):
+    """A tell that a turn sends."""
+
+    kind: str
+    method: str
+    key: str
+    args: list[Raw] | None = None
+
+
+class Line(msgspec.Struct, frozen=True):
+    """The answer to one job. An empty `Raw` is a field that was left out."""
+
+    n: int | None = None
+    ok: Raw = Raw()
+    error: str | None = None
+    args: list[Raw] | None = None  # the arguments of the error
+    failed: str | None = None
+    refused: str | None = None
+    busy: str | None = None
+    state: Raw = Raw()
+    reminders: list[Reminder] | None = None
+    tells: list[Tell] | None = None
+
+
+_decode: Final = msgspec.json.Decoder(Line).decode
+_NUMBER: Final = re.compile(rb'\s*\{\s*"n"\s*:\s*(\d{1,18})')
+_BUSY: Final = (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE)
+
+
+@dataclass(slots=True, eq=False)
+class Job:
+    """One turn or shared call for the application."""
+
+    fields: bytes  # the fields of its line, except `n` and `timeout_ms`
+    timeout_s: float
+    answer: asyncio.Future[Line]
+    # Among jobs that must run alone, the lowest rank is first: a job may wait for lower ranks.
+    rank: int = 0
+    number: int = 0
+    deadline_s: float = 0.0
+    losses: int = 0  # how often it was sent, and its connection ended before its answer
+    request: Request | None = None
+
+    def resolve(self, line: Line) -> None:
+        """Pass the answer to the caller, unless the job has ended."""
+        self.request = None
+        if not self.answer.done():
+            self.answer.set_result(line)
+
+
+class Request:
+    """One `POST /parti/turns`. `on_end` gets it with its status and its unanswered `jobs`."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        jobs: list[Job],
+        on_end: Callable[[Request, int], None],
+        *,
+        by_line: bool,
+    ) -> None:
+        self.connection = connection
+        self.jobs = {job.number: job for job in jobs}
+        self.overdue = False  # it had no jobs left at the last sweep, but has not ended
+        self._on_end = on_end
+        self._by_line = by_line  # otherwise the whole body is the answer of the only job
+        self._rest = bytearray()
+        self._skipping = False  # the current line is too long, and its job has failed
+        self._stray = b""  # the start of the last line that belonged to no job
+        for job in jobs:
+            job.request = self
+
+    def received(self, status: int, part: bytes) -> None:
+        if status != HTTPStatus.OK:
+            self._rest += part[: limits.EXCERPT_BYTES - len(self._rest)]
+            return
+        if self._by_line:
+            *ends, part = part.split(b"\n")
+            for end in ends:
+                self._end_line(end)
+        if part and not self._skipping:
+            self._rest += part
+            if len(self._rest) > limits.LINE_BYTES_MAX:
+                self._reject(self._rest, f"has more than {limits.LINE_BYTES_MAX} bytes")
+                self._rest, self._skipping = bytearray(), True
+
+    def ended(self, status: int) -> None:
+        if status == HTTPStatus.OK:
+            self._end_line(b"")
+        if self.jobs and status not in (0, HTTPStatus.CONFLICT):
+            line = self._unanswered(status)
+            while self.jobs:
+                self.jobs.popitem()[1].resolve(line)
+        self._on_end(self, status)
+
+    def _unanswered(self, status: int) -> Line:
+        if status == HTTPStatus.OK:
+            stray = f"; it has the line {_excerpt(self._stray)}" if self._stray else ""
+            return Line(failed=f"the application's response has no answer with this `n`{stray}")
+        text = f"the application answered with status {status}: {_excerpt(self._rest)}"
+        return Line(busy=text) if status in _BUSY else Line(failed=text)
+
+    def _end_line(self, data: bytes) -> None:
+        if self._rest:
+            data, self._rest = bytes(self._rest + data), bytearray()
+        if self._skipping or not data or data.isspace():
+            self._skipping = False
+            return
+        try:
+            if not data.isascii():
+                data.decode()  # `Raw` fields are not checked for UTF-8
+            line = _decode(data)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            self._reject(data, f"cannot be read ({error})")
+        else:
+            self._resolve(line.n, line, data)
+
+    def _reject(self, data: bytes | bytearray, why: str) -> None:
+        found = _NUMBER.match(data)
+        line = Line(failed=f"the application's answer {why}: {_excerpt(data)}")
+        self._resolve(int(found[1]) if found else None, line, data)
+
+    def _resolve(self, number: int | None, line: Line, data: bytes | bytearray) -> None:
+        if number is None and not self._by_line:
+            number = next(iter(self.jobs), None)
+        if number is not None and number in self.jobs:
+            self.jobs.pop(number).resolve(line)
+        else:
+            self._stray = bytes(data[: limits.EXCERPT_BYTES])
+
+
+def _excerpt(data: bytes | bytearray) -> str:
+    return repr(data[: limits.EXCERPT_BYTES].decode(errors="replace"))

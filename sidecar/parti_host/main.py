@@ -1,0 +1,85 @@
+"""The `parti-host` command: read the settings, serve the probes, and run the host until SIGTERM."""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import os
+import sys
+
+from parti._errors import PartiError
+from parti._runtime.loop import run_with_best_loop
+from parti._runtime.signals import on_stop_signals
+from parti._transport.calls import resolve_address
+from parti.entities._limits import YOUNG_OBJECTS
+from parti_common.extras import why_not_imported
+from parti_common.logs import LogLevel, set_up_logs
+from parti_common.version import VERSION
+
+EXIT_FAILED = 1
+EXIT_CANNOT_START = 2
+
+_HELP = """\
+Runs entities whose code is an HTTP server in any language, beside a sidecar.
+
+environment:
+  PARTI_ADDRESS                 the sidecar; default 127.0.0.1:5100
+  PARTI_HOST_APP_URL            the application, as http://127.0.0.1:PORT
+  PARTI_HOST_STORE              postgresql://... or sqlite:///file.db
+  PARTI_HOST_HTTP_ADDRESS       /healthz, /readyz and /metrics; default 127.0.0.1:5107
+  PARTI_HOST_TURN_TIMEOUT_MS    a longer turn fails; default 60000
+  PARTI_HOST_SLEEP_AFTER_MS     an idle entity leaves memory; default 300000
+  PARTI_HOST_REMEMBER_CALLS_MS  how long a call's id is recognized; default 300000
+  PARTI_HOST_AWAKE_MAX          the most idle entities in memory; default 100000
+  PARTI_HOST_LOG_FORMAT         json or human; default json
+"""
+
+
+def main() -> None:
+    """Run the command and exit with its code."""
+    parser = argparse.ArgumentParser(
+        "parti-host", description=_HELP, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--version", action="version", version=f"parti-host {VERSION}")
+    parser.parse_args()
+    gc.set_threshold(YOUNG_OBJECTS)  # as `EntityWorker.run_forever` does
+    sys.exit(run_with_best_loop(_run()))
+
+
+async def _run() -> int:
+    try:
+        # Imported here, so that a missing extra is reported without a traceback.
+        from parti_host.host import Host  # noqa: PLC0415
+        from parti_host.pages import routes  # noqa: PLC0415
+        from parti_host.settings import read_settings  # noqa: PLC0415
+        from parti_sidecar.http_api.server import HttpBindError, HttpServer  # noqa: PLC0415
+        from parti_sidecar.process.open_files import raise_limit  # noqa: PLC0415
+    except ImportError as error:
+        return _report(why_not_imported("sidecar", error), EXIT_CANNOT_START)
+    server = HttpServer()
+    try:
+        settings, address = read_settings(os.environ), resolve_address(None)
+        host = Host(settings.endpoint, address=address, store=settings.store, **settings.options)
+        server.add_routes(routes(host))
+        await server.start(settings.http_address)
+    except (ValueError, HttpBindError) as error:
+        return _report(error, EXIT_CANNOT_START)
+    set_up_logs(settings.log_format, LogLevel.INFO, context={})
+    raise_limit()  # an application without batches needs a connection for each running turn
+    on_stop_signals(host.stop)
+    try:
+        await host.run()
+    except PartiError as error:
+        return _report(error, EXIT_FAILED)
+    finally:
+        await server.stop()
+    return 0
+
+
+def _report(problem: object, code: int) -> int:
+    sys.stderr.write(f"parti-host: {problem}\n")
+    return code
+
+
+if __name__ == "__main__":
+    main()

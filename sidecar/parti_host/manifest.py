@@ -1,0 +1,46 @@
+"""The manifest in which an application lists its kinds and methods."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+import msgspec
+from msgspec import Meta
+
+from parti.entities._model.wire import checked_name
+from parti_host import limits
+
+Mode = Literal["turn", "shared", "stream", "watch"]
+
+
+class KindEntry(msgspec.Struct, frozen=True):
+    """One kind of a manifest."""
+
+    methods: dict[str, Mode]
+    version: Annotated[int, Meta(ge=1, le=limits.VERSION_MAX)] = 1
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """What an application serves."""
+
+    protocol: int
+    kinds: Annotated[dict[str, KindEntry], Meta(min_length=1)]
+    batch: Annotated[int, Meta(ge=1, le=limits.BATCH_MAX)] = 1  # the most lines in a request
+    digest: Annotated[str, Meta(pattern=r"\A[A-Za-z0-9._-]{0,128}\Z")] = ""
+
+
+def read_manifest(body: bytes) -> Manifest:
+    """Decode and check a manifest; raise ValueError with the cause if it is wrong."""
+    try:
+        manifest = msgspec.json.decode(body, type=Manifest)
+    except msgspec.DecodeError as error:
+        raise ValueError(f"the manifest is wrong: {error}") from None
+    if manifest.protocol != limits.PROTOCOL:
+        text = f"the manifest has protocol {manifest.protocol}, and this host has {limits.PROTOCOL}"
+        raise ValueError(f"{text}: update parti")
+    for kind, entry in manifest.kinds.items():
+        checked_name(kind, "name of a kind")
+        for name in entry.methods:
+            if {".", "|"} & set(checked_name(name, "name of a method")):
+                raise ValueError(f"the method {name!r} of {kind} has . or | in its name: rename it")
+    return manifest

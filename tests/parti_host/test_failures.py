@@ -1,0 +1,242 @@
+"""An application that crashes, hangs, is absent, or answers wrongly."""
+
+from __future__ import annotations
+
+import asyncio
+from asyncio import ensure_future, gather
+
+import pytest
+
+import parti
+from parti_host import limits
+from parti_host.manifest import read_manifest
+from parti_host.settings import read_settings
+from tests.parti.entities.kinds import GATES, Log, lines_of
+from tests.parti.entities.tapped import until
+from tests.parti_host.application import call, plain
+from tests.parti_host.hosted import Hosted
+
+KEYS = [f"k{number}" for number in range(20)]
+batched_or_not = pytest.mark.parametrize("app", [1, 64], indirect=True)
+
+
+def poison(app, line: str = "poison") -> None:
+    """Make the application crash whenever it shall add this line."""
+
+    async def add(turn, given="x"):
+        if given == line:
+            app.crash()
+            await asyncio.Event().wait()
+        return await app.add(turn, given)
+
+    app.turns["add"] = add
+
+
+@batched_or_not
+async def test_a_slow_turn_delays_no_neighbor(box, app):
+    slow = ensure_future(box.entity(Log, "slow").add_slowly("g"))
+    assert await gather(*(box.entity(Log, key).add() for key in KEYS)) == [1] * len(KEYS)
+    GATES["g"].open.set()
+    assert await slow == 1
+    assert max(map(len, app.requests)) <= app.batch
+
+
+@batched_or_not
+async def test_a_turn_that_a_crash_interrupts_counts_once(box, app):
+    turn = ensure_future(box.entity(Log, "a").add_slowly("g"))
+    for count in (1, 2):
+        await until(lambda count=count: len(app.seen) == count)
+        app.crash()
+    await until(lambda: len(app.seen) == 3)
+    GATES["g"].open.set()
+    assert await turn == 1
+    assert (box.host.counts.lost_turns, box.host.counts.attaches) == (2, 1)
+
+
+async def test_a_poison_call_fails_alone(box, app):
+    poison(app)
+    innocent = gather(*(box.entity(Log, key).add_slowly("g") for key in KEYS))
+    await until(lambda: len(app.seen) == len(KEYS))
+    deadly = ensure_future(box.entity(Log, "bad").add("poison"))
+    await until(lambda: box.host.counts.lost_turns >= 2 * len(KEYS) + 2)
+    GATES["g"].open.set()
+    with pytest.raises(parti.HandlerFailed, match="broke 3 times"):
+        await deadly
+    assert await innocent == [1] * len(KEYS)
+    assert await lines_of(box, ["bad"]) == [[]]
+
+
+async def test_a_poison_reminder_backs_off_and_runs_once_it_is_harmless(box, app):
+    poison(app)
+    await box.entity(Log, "a").add_later("poison", 10)
+    await box.advance(10)
+    assert (box.worker.entity_counts.due_failures, box.host.counts.lost_turns) == (1, 3)
+    assert await box.entity(Log, "a").add() == 1
+    app.turns["add"] = app.add
+    await box.advance(1)
+    assert await lines_of(box, ["a"]) == [["x", "poison"]]
+
+
+async def test_a_reminder_that_ends_the_application_for_good_backs_off(box, app, monkeypatch):
+    monkeypatch.setattr(limits, "PROBE_EVERY_S", 0.01)
+    counts = box.worker.entity_counts
+    reminder = {"method": "add_slowly", "args": ["g"], "at_ms": 0}
+    await call(app.url, "Log.answer", "a", {"ok": 0, "reminders": [reminder]})
+    await GATES["g"].reached.wait()
+    app.manifest_status = 500
+    app.crash()
+    await until(lambda: box.host.worker is None)
+    assert counts.due_failures == 1
+
+
+async def test_calls_wait_for_an_application_that_restarts(box, app):
+    await app.stop()
+    calls = gather(*map(box.entity(Log, "a").add, "123"))
+    await until(lambda: not box.host.application.is_up)
+    await app.start()
+    assert await calls == [1, 2, 3]
+    assert box.host.counts.attaches == 1
+
+
+async def test_partitions_leave_an_absent_application_and_return(box, app, monkeypatch):
+    monkeypatch.setattr(limits, "GRACE_S", 0)
+    await app.stop()
+    turn = ensure_future(box.entity(Log, "a").add())
+    await until(lambda: box.host.worker is None)
+    assert not box.host.is_ready
+    await app.start()
+    assert await turn == 1
+
+
+async def test_a_frozen_application_is_given_up_after_three_probes(box, app, monkeypatch):
+    monkeypatch.setattr(limits, "PROBE_EVERY_S", 0.01)
+    turn = ensure_future(box.entity(Log, "a").add_slowly("g"))
+    await GATES["g"].reached.wait()
+    monkeypatch.setattr(limits, "PROBE_TIMEOUT_S", 0)
+    await until(lambda: box.host.worker is None)
+    monkeypatch.setattr(limits, "PROBE_TIMEOUT_S", 60)
+    GATES["g"].open.set()
+    assert await turn == 1
+
+
+async def test_a_lost_shared_call_is_never_reported_as_not_executed(box, app):
+    chain = ensure_future(call(app.url, "Log.chain", "a", ["b"], "g"))
+    await GATES["g"].reached.wait()
+
+    async def refuse(*_):
+        return {"refused": "no longer"}
+
+    app.shared["chain"] = refuse
+    app.crash()
+    assert (await chain).status == 504
+    assert await lines_of(box, ["b"]) == [["x"]]
+
+
+async def test_a_turn_that_times_out_fails_and_the_host_hangs_up(app):
+    async with Hosted(app, turn_timeout=0.5) as box:
+        with pytest.raises(parti.HandlerFailed, match=r"within 0\.5 s"):
+            await box.entity(Log, "a").add_slowly("g")
+        await until(lambda: app.hangups == len(app.seen))
+        assert await lines_of(box, ["a"]) == [[]]
+
+
+async def test_a_late_or_doubled_answer_is_ignored(box, app):
+    async def thrice(turn, _line):
+        earlier = b'{"n":%d,"ok":0,"state":{"lines":["late"]}}\n' % (turn["n"] - 1)
+        return earlier + b"\n".join(b'{"n":%d,"ok":%d}' % (turn["n"], ok) for ok in (7, 8))
+
+    assert await box.entity(Log, "a").add() == 1
+    app.turns["add"] = thrice
+    assert await box.entity(Log, "a").add("y") == 7
+    assert await lines_of(box, ["a"]) == [["x"]]
+
+
+WRONG_LINES = {
+    "cannot be read": b'"ok":tru}',
+    "truncated": b'"ok":1,"state":{',
+    "ud800": rb'"ok":1,"state":{"lines":["\ud800"]}}',
+    "utf-8": b'"ok":1,"state":{"lines":["\xff"]}}',
+    "exactly one of": b'"state":{}}',
+    "exactly one of ok": b'"ok":1,"failed":"both"}',
+    "must be a JSON object": b'"ok":1,"state":[]}',
+    "state has 1048": b'"ok":1,"state":{"a":"%b"}}' % (b"x" * (1 << 20)),
+    "answer has 1048": b'"ok":"%b"}' % (b"x" * (1 << 20)),
+    "has more than": b'"ok":"%b"}' % (b"x" * (3 << 20)),
+    "kind 'Nope'": b'"ok":1,"state":{},"tells":[{"kind":"Nope","method":"add","key":"b"}]}',
+    "Log.read, which": b'"ok":1,"tells":[{"kind":"Log","method":"read","key":"b"}]}',
+    "character NUL": rb'"ok":1,"tells":[{"kind":"Log","method":"add","key":"\u0000"}]}',
+    "needs `at_ms`": b'"ok":1,"reminders":[{"method":"add"}]}',
+    "1,000 years": b'"ok":1,"reminders":[{"method":"add","at_ms":1e300}]}',
+    "at least a millisecond": b'"ok":1,"reminders":[{"method":"add","every_ms":-1}]}',
+    "needs a `timezone`": b'"ok":1,"reminders":[{"method":"add","cron":"0 9 * * *"}]}',
+}
+
+
+async def test_a_wrong_line_fails_only_its_own_turn(box, app, monkeypatch):
+    async def add(turn, line="x"):
+        if line in WRONG_LINES:
+            return b'{"n":%d,%b' % (turn["n"], WRONG_LINES[line])
+        return await app.add(turn, line)
+
+    monkeypatch.setattr(limits, "LINE_BYTES_MAX", 2 << 20)
+    app.turns["add"] = add
+    lines = [*WRONG_LINES, "good"]
+    calls = (box.entity(Log, line).add(line) for line in lines)
+    *errors, good = await gather(*calls, return_exceptions=True)
+    for cause, error in zip(WRONG_LINES, errors, strict=True):
+        assert isinstance(error, parti.HandlerFailed), cause
+        assert cause in str(error)
+    assert good == 1
+    assert await box._options["store"].keys("Log") == ["good"]
+
+
+@pytest.mark.parametrize(
+    ("response", "cause"),
+    [(plain(500, b"oops"), "status 500: 'oops'"), (plain(200, b"<html>"), "the line '<html>'")],
+)
+async def test_a_response_without_answers_fails_the_turn(box, app, response, cause):
+    app.response = response
+    with pytest.raises(parti.HandlerFailed, match=cause):
+        await box.entity(Log, "a").add()
+
+
+@pytest.mark.parametrize("response", [plain(503), b"no HTTP\r\n\r\n"])
+async def test_a_turn_is_repeated_after_a_refusal_or_a_broken_response(box, app, response):
+    app.response = response
+    assert await box.entity(Log, "a").add() == 1
+
+
+async def test_a_shared_method_cannot_change_the_state(box, app):
+    app.shared["read"] = app.add
+    with pytest.raises(parti.HandlerFailed, match="only a turn can change"):
+        await box.entity(Log, "a").read()
+
+
+@pytest.mark.parametrize(
+    ("kinds", "cause"),
+    [
+        ('{"A":{"methods":{}}},"protocol":2', "protocol 2"),
+        ("{}", "length >= 1"),
+        ('{"A":{"methods":{"a.b":"turn"}}}', "'a.b'"),
+        ('{"A":{"methods":{"a":"Turn"}}}', "'Turn'"),
+        (r'{"A":{"methods":{}}},"digest":"a\r\nb: c"', "digest"),
+    ],
+)
+def test_a_wrong_manifest_is_refused_with_its_cause(kinds, cause):
+    with pytest.raises(ValueError, match=cause):
+        read_manifest(b'{"protocol":1,"kinds":%b}' % kinds.encode())
+
+
+def test_settings_accept_units_and_name_the_variable_that_is_wrong(tmp_path):
+    good = {"APP_URL": "http://localhost:80/", "STORE": f"sqlite:///{tmp_path}/a.db"}
+
+    def read(**more):
+        return read_settings({f"PARTI_HOST_{x}": y for x, y in (good | more).items()})
+
+    assert read().endpoint == ("127.0.0.1", 80)
+    options = read(TURN_TIMEOUT_MS="2 s", AWAKE_MAX="0").options
+    assert options == {"turn_timeout": 2, "awake_max": 0}
+    wrong = {"APP_URL": "https://localhost:80", "STORE": "", "REMEMBER_CALLS_MS": "5"}
+    for name, value in wrong.items():
+        with pytest.raises(ValueError, match=f"PARTI_HOST_{name}"):
+            read(**{name: value})
