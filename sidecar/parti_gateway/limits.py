@@ -13,8 +13,10 @@ SPANS_MAX: Final = 2_048  # per report
 KEY_BYTES_MAX: Final = 1 << 10
 HEAD_BYTES_MAX: Final = 32 << 10
 HEADERS_MAX: Final = 256
+PARAMETERS_MAX: Final = 1_000  # in a query or cookie with the key; PHP and Express ignore more
 RESPONSE_HEAD_BYTES_MAX: Final = 64 << 10
 HELD_BYTES: Final = 64 << 10  # what an origin reads of a request before the owner has admitted it
+SMALL_BYTES: Final = 4 << 10  # what a client may hold without counting against the total
 WINDOW_BYTES: Final = 256 << 10  # per stream and direction
 WINDOW_UPDATE_BYTES: Final = 64 << 10  # consumed bytes are acknowledged in steps of this size
 

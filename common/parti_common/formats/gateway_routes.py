@@ -29,7 +29,7 @@ _MINTED_SAMPLES: Final = ("0123456789abcdef" * 2, "fedcba9876543210" * 2)
 # The gateway removes or rewrites these headers, so the server could not read the key from them.
 _RESERVED_HEADER: Final = re.compile(
     r"parti-.*|connection|content-length|cookie|expect|keep-alive|proxy-connection|te|trailer"
-    r"|transfer-encoding|upgrade|x-forwarded-for"
+    r"|traceparent|transfer-encoding|upgrade|x-forwarded-for"
 )
 # A comma ends a pattern only before another option, because `{2,8}` contains one.
 _AFTER_PATTERN: Final = re.compile(r",\s*(?=(?:header|query|cookie)=|(?:mint|local)(?:[,=]|$))")

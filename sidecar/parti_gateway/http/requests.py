@@ -26,6 +26,7 @@ HOP_BY_HOP: Final = frozenset(
 _FRAMING: Final = frozenset((b"content-length", b"transfer-encoding", b"host"))
 _SPECIAL: Final = HOP_BY_HOP | _FRAMING | {b"x-forwarded-for", b"traceparent"}
 _NEVER_IN_A_HEAD: Final = re.compile(rb"(?<!\r)\n|[\x00-\x08\x0b\x0c\x0e-\x1f]")
+_EMPTY_LINES: Final = re.compile(rb"(?:\r\n)++")
 _TARGET: Final = re.compile(rb"/[\x21\x22\x24-\x7e]*")  # printable ASCII without '#'
 _CHUNKED_HEAD: Final = b"PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 # Maps a header name to the form in which servers that build CGI-style variables compare it.
@@ -58,15 +59,16 @@ class Request:
         self.special: dict[bytes, list[bytes]] = {}  # the headers that the gateway interprets
         if head.count(b"\n") > HEADERS_MAX + 2:
             raise too_large(f"the request has more than {HEADERS_MAX} headers")
+        parser = httptools.HttpRequestParser(self)
         try:
-            httptools.HttpRequestParser(self).feed_data(head)
+            parser.feed_data(head)
         except httptools.HttpParserUpgrade:
             pass
         except httptools.HttpParserError as error:
             raise invalid(f"the request is malformed: {error.__context__ or error}") from None
         if b"\n " in head or b"\n\t" in head:
             raise invalid("the request has a folded header line")
-        self._read_request_line(head[: head.index(b"\r\n")])
+        self._read_request_line(head[: head.index(b"\r\n")], parser.get_method())
         self._read_framing()
         self._read_connection()
 
@@ -81,9 +83,10 @@ class Request:
         elif not folded.startswith(b"parti-"):
             self.fields.append((folded, name, value.strip(b" \t")))
 
-    def _read_request_line(self, line: bytes) -> None:
+    def _read_request_line(self, line: bytes, method: bytes) -> None:
+        """Check the line's exact form: httptools tolerates stray line feeds and spaces."""
         words = line.split(b" ")
-        if len(words) != 3 or words[2] not in (b"HTTP/1.1", b"HTTP/1.0"):
+        if len(words) != 3 or words[0] != method or words[2] not in (b"HTTP/1.1", b"HTTP/1.0"):
             raise invalid("the request line must have the form: METHOD /path HTTP/1.1")
         self.method, self.target, self.is_http10 = words[0], words[1], words[2] == b"HTTP/1.0"
         if self.method == b"CONNECT" or not _TARGET.fullmatch(self.target):
@@ -207,11 +210,9 @@ class RequestReader:
     def read_head(self) -> Request | None:
         """Return the next request, or None if its head is incomplete. Raises RefusalError."""
         data = self.pending
-        if data.startswith(b"\r\n"):  # some clients send an empty line after a body
-            data = self.pending = data[2:]
+        if empty := _EMPTY_LINES.match(data):  # some clients send one after a body
+            data = self.pending = data[empty.end() :]
             self._checked = 0
-            if data.startswith(b"\r\n"):
-                raise invalid("the request begins with empty lines")
         end = data.find(b"\r\n\r\n", max(self._checked - 3, 0), HEAD_BYTES_MAX)
         if end < 0:
             if _NEVER_IN_A_HEAD.search(data, self._checked, HEAD_BYTES_MAX):

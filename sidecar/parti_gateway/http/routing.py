@@ -7,14 +7,14 @@ decoded before matching, and every spelling that common servers read differently
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
 from parti_common.formats.gateway_routes import KEY, Route, key_pattern
 from parti_gateway.http.refusals import invalid, no_route
 from parti_gateway.http.requests import FOLD_NAME, Request
-from parti_gateway.limits import KEY_BYTES_MAX
+from parti_gateway.limits import KEY_BYTES_MAX, PARAMETERS_MAX
 
 _NEEDS_CHECKS: Final = re.compile(rb"[%\\;]|/[/.]")
 _AMBIGUOUS_PATH: Final = re.compile(rb"[\\;]|//|%(?:2f|5c|[01][0-9a-f]|7f)", re.IGNORECASE)
@@ -22,6 +22,7 @@ _BAD_ESCAPE: Final = re.compile(rb"%(?![0-9a-fA-F]{2})")
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f]")
 _COOKIE_NAME: Final = re.compile(rb"(?:^|[;,\s])([^;,\s=]+)\s*(?==)")
 _AMBIGUOUS_COOKIE: Final = re.compile(rb'[\s",\\]')
+_LEAVES_SEGMENT: Final = re.compile(rb"%2F|%5C|^\.\.?$")
 _KEY: Final = KEY.encode()
 
 
@@ -53,22 +54,33 @@ class BoundRoute:
         return lines
 
 
-class Routes:
-    """The gateway's routes. Clients never reach `hidden`, the paths of the server's hooks."""
+class Hooks:
+    """Keeps clients away from the server's hooks. The owner checks, as senders know no hooks."""
 
-    def __init__(self, routes: Sequence[Route], hidden: Iterable[str] = ()) -> None:
+    def __init__(self, evict_path: str, partitions_path: str) -> None:
+        paths = filter(None, (evict_path, partitions_path))
+        self.prefixes = [Prefix(path.partition("?")[0]) for path in paths]
+        self._evicts = bool(evict_path)
+
+    def check(self, head: bytes, encoded_key: bytes) -> None:
+        """Raise RefusalError if the request, or the eviction of its key, has a forbidden path."""
+        start = head.index(b" ") + 1
+        _, folded = _paths(head[start : head.index(b" ", start)])
+        if any(prefix.match_any_case(folded) for prefix in self.prefixes):
+            raise no_route()
+        if self._evicts and _LEAVES_SEGMENT.search(encoded_key):
+            raise invalid("the key must fit into one path segment, since the server evicts by path")
+
+
+class Routes:
+    """The gateway's routes."""
+
+    def __init__(self, routes: Sequence[Route]) -> None:
         self._routes = [BoundRoute(route) for route in routes]
-        self._hidden = [Prefix(path.partition("?")[0]) for path in hidden if path]
 
     def find(self, target: bytes) -> tuple[BoundRoute, bytes]:
         """Return the route, and the decoded key if it is in the path. Raises RefusalError."""
-        path = folded = target.partition(b"?")[0]
-        if _NEEDS_CHECKS.search(path):
-            path = _decoded_path(path)
-            folded = path.decode(errors="replace").upper().casefold().encode()
-        for prefix in self._hidden:
-            if prefix.match_any_case(folded):
-                raise no_route()
+        path, folded = _paths(target)
         for bound in self._routes:
             if found := bound.prefix.match(path):
                 return bound, found[1] if found.lastindex else b""
@@ -78,13 +90,17 @@ class Routes:
         raise no_route()
 
 
-def _decoded_path(path: bytes) -> bytes:
+def _paths(target: bytes) -> tuple[bytes, bytes]:
+    """Return the decoded path, and the same with its case folded if it may be beyond ASCII."""
+    path = target.partition(b"?")[0]
+    if not _NEEDS_CHECKS.search(path):
+        return path, path
     if _AMBIGUOUS_PATH.search(path):
         raise invalid(r"the path contains //, \, ;, an encoded slash or a control character")
     decoded = _decoded(path)
     if not {b".", b".."}.isdisjoint(decoded.split(b"/")):
         raise invalid("the path contains a dot segment")
-    return decoded
+    return decoded, decoded.decode(errors="replace").upper().casefold().encode()
 
 
 def _decoded(text: bytes) -> bytes:
@@ -139,7 +155,7 @@ def _in_header(bound: BoundRoute, request: Request) -> list[bytes]:
         if folded == bound.folded_name:
             if name.lower() != bound.name.lower():
                 raise invalid(f"another name resembles {_source(bound)}")
-            values += map(_decoded, value.split(b","))  # a proxy joins repeated headers by commas
+            values += map(_decoded, value.split(b",", 1))  # proxies join repeated headers
     return values
 
 
@@ -147,7 +163,9 @@ def _in_query(bound: BoundRoute, request: Request) -> list[bytes]:
     query = request.target.partition(b"?")[2]
     if b";" in query:
         raise invalid("the query contains ;, at which some servers split it")
-    values: list[bytes] = []
+    if query.count(b"&") >= PARAMETERS_MAX:
+        raise invalid(f"the query has more than {PARAMETERS_MAX} parameters")
+    values = []
     for pair in query.replace(b"+", b" ").split(b"&"):
         name, _, value = pair.partition(b"=")
         if _is_named(bound, name, unquote_to_bytes(name)):
@@ -160,6 +178,8 @@ def _in_cookie(bound: BoundRoute, request: Request) -> list[bytes]:
     if len(lines) > 1 or b"cookie" in request.options:
         raise invalid("the Cookie header is repeated, or named in the Connection header")
     line = lines[0] if lines else b""
+    if line.count(b"=") + line.count(b";") > 2 * PARAMETERS_MAX:
+        raise invalid(f"the request has more than {PARAMETERS_MAX} cookies")
     pairs = (pair.strip(b" \t").partition(b"=") for pair in line.split(b";"))
     values = [_decoded(value) for name, _, value in pairs if name == bound.name]
     # Some servers also split cookies at commas and spaces, or decode their names.
@@ -173,6 +193,8 @@ def _is_named(bound: BoundRoute, raw: bytes, name: bytes) -> bool:
     """Return whether `name` is the key's name. Raises RefusalError if `raw` merely resembles it."""
     if name == bound.name:
         return True
+    if len(raw) < len(bound.name):
+        return False
     # PHP and Express read `a[]`, `[a]` and ` a` as `a`; PHP also reads a space or `[` as `_`.
     loose = unquote_to_bytes(raw).partition(b"\0")[0].strip(b" []").translate(FOLD_NAME)
     if bound.folded_name in (re.split(rb"[\[\]]", loose)[0], re.sub(rb"[ \[]", b"-", loose)):

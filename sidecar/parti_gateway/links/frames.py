@@ -20,7 +20,9 @@ WINDOW: Final = 2  # allows `number` more bytes; the owner's first one also conf
 RESET: Final = 3  # aborts the stream; the owner's `data` is a reason, the request may have run
 HEAD: Final = 4  # the response's head with status `number`, and the start of its body
 RESPONSE: Final = 5  # HEAD and END in one frame
-REFUSE: Final = 6  # the server has received nothing; `data` is a reason, `number` 1 if it is final
+# The server has received nothing. With `number` 0, the origin tries again; any other is the status
+# for the client, and `data` is "REASON text".
+REFUSE: Final = 6
 GO_AWAY: Final = 7  # asks the origin to close the WebSocket with code 1012
 
 Frame = tuple[int, int, int, bytes]

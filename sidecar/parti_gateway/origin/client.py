@@ -21,11 +21,9 @@ class Clients:
     """All client connections, and what they share."""
 
     def __init__(self, context: Context, dispatcher: Dispatcher, count_max: int) -> None:
-        settings = context.settings
         self.context = context
         self.dispatcher = dispatcher
-        hooks = (settings.evict_path, settings.partitions_path)
-        self.routes = Routes(routes_from_json(settings.routes), hooks)
+        self.routes = Routes(routes_from_json(context.settings.routes))
         self.open: set[Client] = set()
         self.tunnels = 0
         self.is_leaving = False  # this member is stopping
@@ -85,6 +83,7 @@ class Client(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
+        self._transport.set_write_buffer_limits(limits.SMALL_BYTES)
         host = (transport.get_extra_info("peername") or ("unknown",))[0]
         self._address = host.removeprefix("::ffff:").encode()
         if self._all.make_room():
@@ -193,7 +192,7 @@ class Client(asyncio.Protocol):
             (self._transport.pause_reading if must_pause else self._transport.resume_reading)()
         if exchange is not None and not exchange.is_answered:
             self._set_timer(self._all.bodies if reader.in_body and not must_pause else None)
-        if self.held_bytes() > limits.KEY_BYTES_MAX:
+        if self.held_bytes() > limits.SMALL_BYTES:
             self._watch()
 
     def _set_timer(self, timer: Deadlines[Client] | None) -> None:

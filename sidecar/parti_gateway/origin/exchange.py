@@ -11,7 +11,7 @@ from urllib.parse import quote_from_bytes
 
 from parti_gateway import spans
 from parti_gateway.context import Context
-from parti_gateway.http.refusals import RefusalError, lost, unavailable
+from parti_gateway.http.refusals import RefusalError, lost
 from parti_gateway.http.requests import Request
 from parti_gateway.http.responses import FOR_HEAD, FOR_HTTP10, FOR_UPGRADE, SWITCHING_PROTOCOLS
 from parti_gateway.http.websocket import ServerFrames
@@ -170,7 +170,7 @@ class Exchange:
         maybe_executed = self._link is not None or self._repeats > 0
         self._detach(frames.RESET)
         if request is None:
-            self._client.cut("invalid" if refusal.status < 500 else "owner_lost")
+            self._client.cut("invalid" if refusal.status < 500 else "upstream")
             return
         if self._repeats and refusal.status == 503:
             refusal = lost("OWNER_LOST", f"the first owner was lost, and {refusal.text}")
@@ -214,11 +214,12 @@ class Exchange:
             self._detach()
             self._client.exchange_ended()
         elif kind == frames.WINDOW:
-            self.held = None
+            if self._request is not None and self._request.length:
+                self.held = None
             self._credit += number
             self._update_reading()
         elif kind == frames.REFUSE:
-            self._on_refusal(data.decode(), is_final=bool(number))
+            self._on_refusal(number, data.decode())
         elif kind == frames.RESET:
             self._on_loss(data.decode())
         elif kind == frames.GO_AWAY:
@@ -253,10 +254,10 @@ class Exchange:
         else:
             self._consumed(len(data))
 
-    def _on_refusal(self, reason: str, *, is_final: bool) -> None:
+    def _on_refusal(self, status: int, why: str) -> None:
         self._detach()
-        if is_final:
-            self.fail(unavailable(reason, "the server failed to evict the key (evictPath)"))
+        if status:
+            self.fail(RefusalError(status, *why.split(" ", 1)))
         else:
             self._try_again()
 

@@ -15,8 +15,9 @@ from parti_common.logs import event
 from parti_gateway import spans
 from parti_gateway.context import Context, reset
 from parti_gateway.deadlines import Deadlines
+from parti_gateway.http.refusals import RefusalError
 from parti_gateway.http.responses import SWITCHING_PROTOCOLS, BadResponseError, ResponseReader
-from parti_gateway.limits import HELD_BYTES, WINDOW_BYTES, WINDOW_UPDATE_BYTES
+from parti_gateway.limits import HELD_BYTES, SMALL_BYTES, WINDOW_BYTES, WINDOW_UPDATE_BYTES
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
 from parti_gateway.owner.gate import Gate, HeldEpoch
@@ -106,7 +107,7 @@ class Delivery:
         if self.held is not None:
             owner.responding[self] = None
         data, self._queued = self._queued, b""
-        if not self._is_uploaded:
+        if not self._is_uploaded or len(data) > SMALL_BYTES:  # the origin can drop its copy
             self._link.send(self._stream, frames.WINDOW, WINDOW_BYTES - HELD_BYTES)
         self._write(connection, data)
 
@@ -241,21 +242,21 @@ class Delivery:
     def wind_down(self) -> None:
         """React to a revocation: refuse a request that has not begun, and close a WebSocket."""
         if self._server is None:
-            self.refuse("NOT_OWNER")
+            self.refuse()
         elif self.is_tunnel:
             self._link.send(self._stream, frames.GO_AWAY)
 
-    def refuse(self, reason: str, *, is_final: bool = False) -> None:
-        """Return a request that has not been admitted to its origin."""
+    def refuse(self, final: RefusalError | None = None) -> None:
+        """Return a request that has not been admitted; its origin repeats it unless `final`."""
         if self.is_open:
             assert self._server is None, "the server has received nothing"
-            self._link.send(self._stream, frames.REFUSE, int(is_final), reason.encode())
-            self._close(error=reason)
+            send_refusal(self._link, self._stream, final)
+            self._close(error=final.reason if final else "NOT_OWNER")
 
     def cut(self, reason: str, for_client: str = "OWNER_LOST") -> None:
         """Reset the stream and count the reason; refuse it if it has not been admitted."""
         if self._server is None:
-            self.refuse("NOT_OWNER")
+            self.refuse()
         else:
             self._owner.context.counts.cuts[reason] += 1
             self._link.send(self._stream, frames.RESET, 0, for_client.encode())
@@ -287,6 +288,14 @@ class Delivery:
 
     def held_bytes(self) -> int:
         return len(self._queued)
+
+
+def send_refusal(link: Link, stream: int, final: RefusalError | None = None) -> None:
+    """Refuse a stream. Its origin repeats the request, unless there is a `final` answer."""
+    if final is None:
+        link.send(stream, frames.REFUSE)
+    else:
+        link.send(stream, frames.REFUSE, final.status, f"{final.reason} {final.text}".encode())
 
 
 def _acknowledge_at_once(server: ServerConnection) -> None:

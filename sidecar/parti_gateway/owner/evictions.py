@@ -13,11 +13,13 @@ from parti_common.formats.gateway_routes import KEY
 from parti_common.net.addresses import join_address
 from parti_gateway.context import Context
 from parti_gateway.deadlines import Deadlines
+from parti_gateway.http.refusals import unavailable
 from parti_gateway.limits import EVICTED_KEYS_MAX
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
 from parti_gateway.owner.delivery import Delivery
 
+_FAILED = "the server did not answer the eviction of the key with 2xx or 404"
 _Name = tuple[int, int, bytes]  # partition, epoch and key
 
 
@@ -101,7 +103,9 @@ class Evictions:
             self._idle[eviction.name] = None
         for delivery in eviction.waiting:
             if not succeeded:
-                delivery.refuse("HANDLER_FAILED", is_final=succeeded is not None)
+                delivery.refuse(
+                    None if succeeded is None else unavailable("HANDLER_FAILED", _FAILED)
+                )
             elif delivery.is_open:
                 self.admit(delivery)
         if eviction.name in self._idle:
@@ -114,12 +118,10 @@ class Evictions:
 
     def _begin(self, name: _Name) -> _Eviction:
         partition, epoch, key = name
-        # A key such as `..` would otherwise be a dot segment, and address another resource.
-        segment = key if key.strip(b".") else key.replace(b".", b"%2E")
         head = (
             b"DELETE %b HTTP/1.1\r\nHost: %b\r\nParti-Key: %b\r\nParti-Partition: %d\r\n"
             b"Parti-Epoch: %d\r\n\r\n"
-        ) % (self._path.replace(KEY.encode(), segment), self._host, key, partition, epoch)
+        ) % (self._path.replace(KEY.encode(), key), self._host, key, partition, epoch)
         eviction = _Eviction(self, self._link, name)
         request = frames.Open(0, partition, epoch, b"", 0, head, is_complete=True)
         eviction.stream = self._link.open(eviction, request)

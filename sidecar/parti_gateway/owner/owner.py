@@ -7,10 +7,12 @@ from collections.abc import Callable
 from parti_gateway.context import Context
 from parti_gateway.control import Busy, Revoke
 from parti_gateway.deadlines import Deadlines
+from parti_gateway.http.refusals import RefusalError
+from parti_gateway.http.routing import Hooks
 from parti_gateway.limits import LINGER_MS, LONG_RESPONSE_MS
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link, LocalLink
-from parti_gateway.owner.delivery import Delivery
+from parti_gateway.owner.delivery import Delivery, send_refusal
 from parti_gateway.owner.evictions import Evictions
 from parti_gateway.owner.gate import Gate, HeldEpoch
 from parti_gateway.owner.pool import Pool
@@ -29,15 +31,23 @@ class Owner:
         self.streams = 0
         self._read_orders = read_orders
         self._evicts = bool(context.settings.evict_path)
+        self._hooks = Hooks(context.settings.evict_path, context.settings.partitions_path)
         self._busy: frozenset[int] = frozenset()
 
     def accept(self, link: Link, request: frames.Open) -> None:
         """Deliver a new stream, or refuse it. An owner never forwards."""
-        held = None
-        if request.partition != frames.LOCAL or not isinstance(link, LocalLink):
-            held = self.gate.admitting(request.partition, request.epoch)
+        held, is_local = None, request.partition == frames.LOCAL and isinstance(link, LocalLink)
+        if self._hooks.prefixes and (request.key or is_local):  # an eviction has neither
+            try:
+                self._hooks.check(request.data, request.key)
+            except RefusalError as refusal:
+                send_refusal(link, request.stream, refusal)
+                return
+        if not is_local:
+            if self._has_lease():
+                held = self.gate.admitting(request.partition, request.epoch)
             if held is None:
-                link.send(request.stream, frames.REFUSE, 0, b"NOT_OWNER")
+                send_refusal(link, request.stream)
                 return
         delivery = link.ends[request.stream] = Delivery(self, link, request, held)
         self.streams += 1
@@ -76,19 +86,22 @@ class Owner:
             self._report_if_closed(held)
 
     def confirm_lease(self) -> None:
-        """Reset all streams with a key, unless a renewal has arrived.
-
-        Under load, a renewal may be waiting behind thousands of ready sockets, so it is read first.
-        """
-        self._read_orders()
-        if self.context.now_ms() >= self.gate.live_until_ms:
+        """Reset all streams with a key, unless a renewal has arrived."""
+        if not self._has_lease():
             for held in (*self.gate.held.values(), *self.gate.closing):
                 for delivery in list(held.streams):
                     delivery.cut("lease_ended")
 
+    def _has_lease(self) -> bool:
+        """Return whether the lease is live. A renewal may wait behind thousands of sockets."""
+        if self.context.now_ms() >= self.gate.live_until_ms:
+            self._read_orders()
+            return self.context.now_ms() < self.gate.live_until_ms
+        return True
+
     def tick(self, now_ms: int) -> None:
         """Apply the deadlines, and report which partitions have long responses."""
-        if self.streams and now_ms >= self.gate.live_until_ms:
+        if self.streams:
             self.confirm_lease()
         for held in list(self.gate.closing):
             self._cut_overdue(held, now_ms)

@@ -25,7 +25,7 @@ class User(Protocol):
     def on_server_data(self, data: bytes) -> None: ...
     def on_server_closed(self, *, is_clean: bool) -> None: ...
     def on_server_writable(self, *, is_writable: bool) -> None: ...
-    def refuse(self, reason: str, *, is_final: bool = False) -> None: ...
+    def refuse(self) -> None: ...
 
 
 class ServerConnection(asyncio.Protocol):
@@ -131,7 +131,7 @@ class Pool:
             if isinstance(error, ConnectionRefusedError | FileNotFoundError):
                 self._context.notify(ServerGone())
             for user in list(self.waiting):
-                user.refuse("NO_WORKER")
+                user.refuse()
         else:
             self.release(connection, self._context.now_ms())
 

@@ -85,8 +85,6 @@ class Epochs:
     def revoke(self, owned: Owned, now_ms: int, within_ms: int | None = None) -> None:
         """Wind an epoch down. `within_ms` is the time until the router cuts it off, if it does."""
         settings, owned.is_revoked = self._settings, True
-        if owned.stage is Stage.WAITING:
-            self._release(owned)
         if owned.stage not in (Stage.SERVING, Stage.CLOSING):
             return
         until_ms = now_ms + max(settings.gateway_finish_ms, 2 * CLOSE_MS)
@@ -134,7 +132,9 @@ class Epochs:
         """End the waits that are over; return whether a confirmation is overdue."""
         due = [owned for owned in self._timed if now_ms >= owned.due_ms]
         for owned in due:
-            if owned.stage is Stage.WAITING:
+            if owned.stage is Stage.WAITING and owned.is_revoked:
+                self._release(owned)  # only now, because the next owner will not wait
+            elif owned.stage is Stage.WAITING:
                 self._prepare(owned)
             elif owned.stage is Stage.SAVING:
                 self._finish(owned)

@@ -8,11 +8,11 @@ from parti_sidecar.metrics.catalog.rows import Read, by_pair, counter, from_zero
 from parti_sidecar.metrics.exposition import Sample
 from parti_sidecar.metrics.meters import GatewayMeter
 
-OUTCOMES = ("answered", "abandoned", "invalid", "unavailable", "lost")
+OUTCOMES = ("answered", "abandoned", "invalid", "no_route", "unavailable", "lost")
 CUT_REASONS = (
     "move",
     "lease_ended",
-    "owner_lost",
+    "upstream",
     "server_lost",
     "bad_response",
     "invalid",
@@ -62,7 +62,8 @@ GATEWAY = (
     ),
     counter(
         "parti_gateway_cut_total",
-        "Connections to clients or to the server that this gateway has reset.",
+        "Connections to clients or to the server that this gateway has reset; upstream: the "
+        "client's, because the owner has reset the stream or was lost.",
         _of(lambda meter: from_zero(CUT_REASONS, meter.cuts)),
         "reason",
     ),

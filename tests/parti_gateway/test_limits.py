@@ -1,0 +1,144 @@
+"""Slow, silent and numerous clients are dropped without harm to the others."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from parti_gateway import limits
+from parti_gateway.origin import dispatch
+from tests.parti_gateway.rig import running_rig
+from tests.parti_gateway.wire import frame, request, response
+
+pytestmark = pytest.mark.usefixtures("connections_end")
+
+LARGE = 32 << 20  # more than the kernel's buffers hold
+# A stream's window, the reads that overshoot it, and the step of its acknowledgements.
+STREAM_BYTES_MAX = limits.WINDOW_BYTES + (512 << 10) + limits.WINDOW_UPDATE_BYTES
+
+
+async def stalled_download(rig):
+    """Start a download that its client does not read; return when the owner has stopped reading."""
+    client = await rig.origin.send("/docs/a")
+    server, _ = await rig.owner.receive()
+    (delivery,) = list(rig.owner.gateway.owner.responding)[-1:]
+    server.send(response(bytes(LARGE)))
+    (stalled,) = (
+        each
+        for each in rig.origin.gateway.clients.open
+        if each.exchange and not each.exchange.is_answered
+    )
+    await rig.until(lambda: stalled.is_write_paused and delivery._credit <= 0)
+    return client, stalled
+
+
+async def round_trips(rig, count: int = 20) -> None:
+    client, server = await rig.websocket()
+    for _ in range(count):
+        server.send(frame(b"ping"))
+        assert (await client.read_frame())[1] == b"ping"
+
+
+async def test_a_slow_reader_holds_up_no_other_stream_and_loses_nothing(either_rig):
+    client, stalled = await stalled_download(either_rig)
+    await round_trips(either_rig)
+    assert stalled.unsent_bytes() <= STREAM_BYTES_MAX
+    assert (await client.read_response()).body == bytes(LARGE)
+
+
+async def test_a_slow_server_holds_up_no_other_stream_and_loses_nothing(either_rig):
+    rig = either_rig
+    await rig.origin.send("/docs/a", "PUT", body=bytes(LARGE))
+    server = await rig.owner.accept()
+    await rig.until(lambda: any(each.unsent_bytes() for each in rig.owner.gateway.owner.responding))
+    (delivery,) = rig.owner.gateway.owner.responding
+    await round_trips(rig, 200)
+    assert delivery.unsent_bytes() <= STREAM_BYTES_MAX
+    assert (await server.read_request()).body == bytes(LARGE)
+
+
+async def test_beyond_the_memory_limit_the_reader_that_stalled_first_is_reset(rig):
+    slowest, _ = await stalled_download(rig)
+    await round_trips(rig, 200)
+    await rig.advance()
+    other, stalled = await stalled_download(rig)
+    await round_trips(rig, 200)
+    rig.origin.gateway.context.buffers.bytes_max = stalled.unsent_bytes()
+    await rig.advance()
+    assert rig.origin.cuts() == {"memory": 1}
+    assert (await slowest.ending())[1] == "reset"
+    assert len((await other.read_response()).body) == LARGE
+
+
+async def test_a_head_must_be_complete_in_time_however_it_trickles(rig):
+    silent, slow = await rig.origin.connect(), await rig.origin.connect()
+    await rig.until(lambda: len(rig.origin.gateway.clients.open) == 2)
+    await rig.advance(limits.HEAD_MS - 1)
+    slow.send(b"GET /docs/a HT")
+    await rig.until(lambda: rig.origin.gateway.context.counts.bytes_in)
+    assert len(rig.origin.gateway.clients.open) == 2
+    await rig.advance(1)
+    assert await silent.ending() == await slow.ending() == (b"", "reset")
+
+
+async def test_a_body_must_make_progress_but_a_response_may_take_any_time(rig):
+    uploading = await rig.origin.send("/docs/a", "PUT", "Content-Length: 9\r\n")
+    await (await rig.owner.accept()).read_until(b"\r\n\r\n")
+    waiting = await rig.origin.send("/docs/a", "PUT", body=b"all")
+    server, _ = await rig.owner.receive()
+    await rig.advance(limits.STALL_MS)
+    assert await uploading.ending() == (b"", "reset")
+    await rig.advance(10 * limits.IDLE_MS)
+    server.send(response())
+    assert (await waiting.read_response()).status == 200
+    await rig.advance(limits.IDLE_MS)
+    assert await waiting.ending() == (b"", "closed")
+
+
+async def test_an_oversized_head_gets_431_although_the_client_keeps_sending(rig):
+    client = await rig.origin.send("/docs/a", headers=f"X: {'x' * (4 << 20)}\r\n")
+    assert (await client.read_response()).failure == (431, "INVALID_ARGUMENT", "no")
+
+
+async def test_pipelined_input_is_not_read_without_bound(rig):
+    client = await rig.origin.connect()
+    client.send(request("/docs/a") * (LARGE // 64))
+    await rig.owner.receive()
+    (flooding,) = rig.origin.gateway.clients.open
+    await round_trips(rig, 200)
+    assert flooding.held_bytes() <= limits.HEAD_BYTES_MAX + (256 << 10)
+
+
+async def test_at_the_limit_silent_clients_make_room_and_busy_ones_do_not():
+    async with running_rig(clients_max=2) as rig:
+        silent = await rig.origin.connect()
+        await rig.websocket()
+        await rig.websocket()
+        assert await silent.ending() == (b"", "reset")
+        refused = await rig.origin.connect()
+        assert (await refused.read_response()).failure == (503, "OVERLOADED", "no")
+
+
+async def test_requests_beyond_the_waiting_limit_are_refused_at_once(rig, monkeypatch):
+    monkeypatch.setattr(dispatch, "WAITING_MAX", 1)
+    rig.publish(None)
+    first = await rig.origin.send("/docs/a")
+    await rig.until_waiting()
+    second = await rig.origin.send("/docs/a")
+    assert (await second.read_response()).failure == (503, "OVERLOADED", "no")
+    first.close()
+    await rig.until_waiting(0)
+
+
+async def test_many_large_streams_share_a_congested_link(either_rig):
+    rig, body = either_rig, bytes(range(256)) * 4096
+
+    async def echo() -> None:
+        server, received = await rig.owner.receive()
+        server.send(response(received.body, headers="Connection: close\r\n"))
+
+    clients = [await rig.origin.send("/docs/a", "PUT", body=body) for _ in range(24)]
+    await asyncio.gather(*(echo() for _ in clients))
+    answers = await asyncio.gather(*(client.read_response() for client in clients))
+    assert [answer.body == body for answer in answers] == [True] * len(clients)

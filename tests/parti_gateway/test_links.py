@@ -1,0 +1,101 @@
+"""Who may open a link, and what a change of certificates does to open WebSockets."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from parti_gateway.links.frames import LOCAL, REFUSE, VERSION, Batch, Hello, Open
+from parti_gateway.packets import PacketReader, packet
+from parti_sidecar.gateway.tls_network import TlsNetwork
+from parti_sidecar.tls.reloading import Tls
+from tests.parti_gateway.rig import empty_rig
+from tests.parti_gateway.wire import CLOSE, Peer, frame, request
+from tests.support.certificates import authority, folder
+
+pytestmark = pytest.mark.usefixtures("connections_end")
+
+
+def encoded(message) -> bytes:
+    return packet(msgspec.msgpack.encode(message))
+
+
+async def dial(rig) -> Peer:
+    rig.peers.append(await Peer.connect(f"127.0.0.1:{rig.owner.link_port}"))
+    return rig.peers[-1]
+
+
+@pytest.mark.parametrize(
+    "opening",
+    [
+        encoded(Hello(VERSION + 1, "test", 0, 2)),
+        encoded(Hello(VERSION, "other", 0, 2)),
+        encoded(Hello(VERSION, "test", 1, 2)),
+        encoded(Hello(VERSION, "test", 0, 1)),
+        request("/docs/a"),
+    ],
+)
+async def test_a_link_for_another_version_cluster_or_member_is_closed(rig, opening):
+    peer = await dial(rig)
+    peer.send(opening)
+    assert (await peer.ending())[0] == b""
+
+
+async def test_another_member_cannot_use_a_local_route(rig):
+    peer, hello = await dial(rig), encoded(Hello(VERSION, "test", 0, 2))
+    peer.send(hello)
+    assert await peer.read(len(hello)) == hello
+    peer.send(encoded(Batch([Open(1, LOCAL, 0, b"", 0, request("/docs/a"), True)], [])))
+    refusal = encoded(Batch([], [(1, REFUSE, 0, b"")]))
+    assert await peer.read(len(refusal)) == refusal
+
+
+def test_packets_survive_every_cut():
+    payloads = [b"", b"a", bytes(300)]
+    data = b"".join(map(packet, payloads))
+    for at in range(len(data)):
+        reader = PacketReader()
+        assert [bytes(each) for each in reader.feed(data[:at]) + reader.feed(data[at:])] == payloads
+
+
+async def start_with_tls(rig, origin: Tls, owner: Tls) -> None:
+    rig.origin = await rig.add(TlsNetwork(origin))
+    rig.grant(await rig.add(TlsNetwork(owner)))
+
+
+@pytest.mark.parametrize("mode", ["accept", "require"])
+async def test_a_link_needs_tls_and_the_role_member(tmp_path, mode):
+    ca = authority()
+    role = "admin" if mode == "require" else "member"
+    origin, owner = (
+        Tls(folder(tmp_path / "a", ca, role=role, mode=mode)),
+        Tls(folder(tmp_path / "b", ca)),
+    )
+    async with empty_rig() as rig:
+        await start_with_tls(rig, origin, owner)
+        await rig.origin.send("/docs/a")
+        refused = rig.owner.gateway._network._listener._stats.refused
+        await rig.until(lambda: refused["role" if mode == "require" else "plain"])
+        assert rig.owner.accepted.empty()
+
+
+async def test_a_renewed_certificate_closes_no_websocket_but_a_removed_ca_does(tmp_path):
+    ca, old_ca = authority(), authority("old")
+    both = ca.certificate + old_ca.certificate
+    origin, owner = (Tls(folder(tmp_path / name, ca, trusted=both)) for name in "ab")
+    async with empty_rig() as rig:
+        await start_with_tls(rig, origin, owner)
+        client, server = await rig.websocket()
+        for tls in (origin, owner):
+            folder(tls.directory, ca, trusted=both)
+            tls.reload_if_changed()
+        await rig.websocket()
+        assert len(rig.owner.gateway._inbound) == 2, "a new stream uses the new certificate"
+        for _ in range(2):
+            await rig.advance(60_000)
+        server.send(frame(b"still open"))
+        assert (await client.read_frame())[1] == b"still open"
+
+        folder(origin.directory, ca)
+        origin.reload_if_changed()
+        assert await client.read_frame() == (CLOSE, (1012).to_bytes(2, "big"))

@@ -1,0 +1,137 @@
+"""When the gateway starts and releases an epoch."""
+
+from __future__ import annotations
+
+import pytest
+
+from parti_gateway.control import Closed, Revoke, Start
+from parti_gateway.origin.table import Table
+from parti_shard.state_machine.commands import Cause
+from parti_shard.state_machine.history import Change, PartitionChange
+from parti_shard.state_machine.policy import Policy
+from parti_shard.state_machine.table_state import Phase, TableState
+from parti_sidecar.config.gateway_settings import GatewaySettings
+from parti_sidecar.gateway.epochs import EXPIRY_MARGIN_MS, Epochs, Stage, follows_a_release
+from parti_sidecar.gateway.service import table_rows
+
+HOOKS = {"gateway_partitions_path": "/partitions"}
+NOW, HANDOVER_MS = 100_000, 10_000
+
+
+def assigned(*, was_released: bool = True, **settings):
+    epochs = Epochs(GatewaySettings(**settings))
+    epochs.assign(7, 3, NOW, was_released=was_released)
+    return epochs, epochs.owned[7, 3]
+
+
+@pytest.mark.parametrize(
+    ("save_ms", "used_ms", "waits_ms"),
+    [(500, NOW, 500), (500, NOW - 200, 300), (500, NOW - 500, 0), (500, 0, 0), (0, NOW, 0)],
+)
+def test_the_release_follows_the_last_connection_by_the_save_time(save_ms, used_ms, waits_ms):
+    epochs, owned = assigned(gateway_save_ms=save_ms)
+    epochs.revoke(owned, NOW, HANDOVER_MS)
+    assert epochs.orders == [Start(7, 3), Revoke(7, 3, NOW, NOW + 5_000)]
+    assert not epochs.report.released
+    epochs.closed(Closed(7, 3, used_ms), NOW)
+    epochs.tick(NOW + waits_ms - 1)
+    assert bool(epochs.report.released) == (not waits_ms)
+    epochs.tick(NOW + waits_ms)
+    assert epochs.report.released == [(7, 3)]
+
+
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_after_an_expiry_no_member_serves_until_the_former_server_has_saved(is_revoked):
+    epochs, owned = assigned(was_released=False)
+    if is_revoked:
+        epochs.revoke(owned, NOW, HANDOVER_MS)
+    epochs.tick(NOW + 500 + EXPIRY_MARGIN_MS - 1)
+    assert epochs.orders == epochs.report.released == []
+    epochs.tick(NOW + 500 + EXPIRY_MARGIN_MS)
+    assert (epochs.report.released if is_revoked else epochs.report.started) == [(7, 3)]
+
+
+@pytest.mark.parametrize("within_ms", [HANDOVER_MS, 5_600, 400])
+def test_a_missing_confirmation_is_overdue_before_the_router_releases_the_epoch(within_ms):
+    epochs, owned = assigned()
+    epochs.revoke(owned, NOW, within_ms)
+    assert not epochs.tick(epochs.orders[-1].until_ms + 400)
+    assert epochs.tick(NOW + within_ms - 100)
+    assert not epochs.report.released
+
+
+def test_the_finish_time_counts_from_the_announcement():
+    epochs, owned = assigned()
+    owned.announced_ms = NOW
+    epochs.revoke(owned, NOW + 5_000, HANDOVER_MS)
+    assert epochs.orders[-1].since_ms == NOW
+
+
+def test_the_hooks_enclose_all_requests():
+    epochs, owned = assigned(**HOOKS)
+    assert (owned.stage, epochs.hooks, epochs.orders) == (Stage.PUTTING, [owned], [])
+    epochs.hook_ended(owned, "")
+    assert epochs.report.started == [(7, 3)]
+    epochs.revoke(owned, NOW, HANDOVER_MS)
+    epochs.closed(Closed(7, 3, NOW), NOW)
+    assert len(epochs.hooks) == 1
+    epochs.tick(NOW + 500)
+    assert (owned.stage, len(epochs.hooks), epochs.report.released) == (Stage.DELETING, 2, [])
+    epochs.hook_ended(owned, "")
+    assert epochs.report.released == [(7, 3)]
+
+
+def test_a_failed_put_gives_the_partition_up():
+    epochs, owned = assigned(**HOOKS)
+    epochs.hook_ended(owned, "PUT: HTTP 500")
+    assert (epochs.orders, epochs.report.errors) == ([], {7: "PUT: HTTP 500"})
+    assert epochs.report.released == [(7, 3)]
+
+
+def test_an_epoch_that_is_revoked_during_its_put_never_starts():
+    epochs, owned = assigned(**HOOKS)
+    epochs.revoke(owned, NOW, HANDOVER_MS)
+    epochs.hook_ended(owned, "")
+    assert (owned.stage, epochs.orders) == (Stage.DELETING, [])
+
+
+def test_a_cancelled_epoch_is_reset_at_once_and_gets_no_delete():
+    epochs, owned = assigned(**HOOKS)
+    epochs.hook_ended(owned, "")
+    epochs.cancel(owned, NOW)
+    assert (epochs.orders[-1], epochs.report.released) == (Revoke(7, 3, 0, 0), [])
+    epochs.closed(Closed(7, 3, NOW), NOW)
+    assert (epochs.report.released, epochs.hooks) == ([(7, 3)], [owned])
+
+
+def split_table(before: int, after: int) -> TableState:
+    table = TableState("test", after, Policy(), 3_000)
+    table.splits.counts = [before]
+    table.splits.begin(after)
+    return table
+
+
+@pytest.mark.parametrize("ending", [Change.RELEASED, Change.EXPIRED, Change.CLOSED])
+def test_a_partition_and_its_new_child_know_how_the_previous_epoch_ended(ending):
+    def change(kind: Change, epoch: int) -> PartitionChange:
+        return PartitionChange(0, 0, kind, 1, epoch, Cause.SPLIT)
+
+    table = split_table(1, 2)
+    table.epoch[0], table.history[0] = 1, (change(Change.GRANTED, 1),)
+    assert follows_a_release(table, 0)
+    table.splits.divide(0, 2)
+    table.epoch = [2, 2]
+    table.history[0] += (change(ending, 1), change(Change.GRANTED, 2))
+    table.history[1] = (change(Change.GRANTED, 2),)
+    assert [follows_a_release(table, each) for each in (0, 1)] == [ending is Change.RELEASED] * 2
+
+
+def test_the_gateway_finds_the_same_partition_as_messages_do_during_a_split():
+    table, copy = split_table(4, 12), Table()
+    table.splits.divide(1, 5)
+    table.owner, table.epoch = [9] * 12, list(range(100, 112))
+    table.phase = [Phase.REVOKING] + [Phase.OWNED] * 11
+    copy.apply(table_rows(table, range(12)))
+    for key in (b"%d" % number for number in range(200)):
+        partition = table.partition_of(key)
+        assert copy.find(key) == (partition, 9 if partition else 0, 100 + partition)

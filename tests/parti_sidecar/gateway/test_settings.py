@@ -1,0 +1,50 @@
+"""The values of the gateway's settings, and what its process imports."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from parti_cli.dev.launching import import_path_environment
+from parti_sidecar.config.gateway_settings import EvictPath, Routes, ServerUrl
+from parti_sidecar.config.kinds import BadValueError
+
+ROUTE = '[{"path":"/a","header":"X"}]'
+
+
+@pytest.mark.parametrize(
+    ("kind", "raw", "value"),
+    [
+        (Routes(), '[ {"header": "X", "path": "/a/", "mint": false} ]', ROUTE),
+        (Routes(), "/a,header=X", ROUTE),
+        (Routes(), ["/a,header=X"], ROUTE),
+        (Routes(), "[]", ""),
+        (ServerUrl(), "HTTP://127.0.0.1:8080/", "http://127.0.0.1:8080"),
+        (ServerUrl(), "localhost:8080", "http://localhost:8080"),
+        (ServerUrl(), "unix:/run/app.sock", "unix:/run/app.sock"),
+        (EvictPath(), "", ""),
+    ],
+)
+def test_a_value_has_one_form_that_parses_to_itself(kind, raw, value):
+    assert kind.parse(raw) == kind.parse(value) == value
+
+
+@pytest.mark.parametrize(
+    ("kind", "raw", "named"),
+    [
+        (Routes(), "docs", "not JSON"),
+        (ServerUrl(), "http://127.0.0.1:8080/app", "no path"),
+        (ServerUrl(), "10.0.0.1:8080", "loopback"),
+        (EvictPath(), "/cache", "{key}"),
+    ],
+)
+def test_an_invalid_value_is_refused_with_its_cause(kind, raw, named):
+    with pytest.raises(BadValueError, match=named):
+        kind.parse(raw)
+
+
+def test_the_gateway_process_does_not_import_grpc():
+    script = "import sys, parti_sidecar.gateway_main; sys.exit('grpc' in sys.modules)"
+    subprocess.run([sys.executable, "-c", script], env=import_path_environment(), check=True)
