@@ -132,7 +132,7 @@ async def test_a_transaction_may_be_saved_by_a_windows_editor(api, encoding):
 
 
 async def test_the_new_routes_refuse_pages_of_other_sites(api):
-    await api.ask("POST", "/v1/txn", {}, 403, headers={"Origin": "https://example.com"})
+    await api.ask("POST", "/v1/txn", {}, 403, headers={"Origin": "http://localhost:1"})
 
 
 async def test_a_watch_resumes_after_its_last_event(api):
