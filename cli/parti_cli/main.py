@@ -32,6 +32,7 @@ _COMMANDS = {
     "watch": ("messages", "watch", "Print every change of ownership until Ctrl-C."),
     "kv": ("kv", "kv", "Read and change the replicated key-value store."),
     "items": ("items", "items", "Add, remove and find named items."),
+    "entities": ("entities", "entities", "List, show and call entities; list their reminders."),
     "lock": ("lock", "lock", "Run a command while holding a lock of the cluster."),
     "feeds": ("feeds", "feeds", "How far workers have read their streams; set positions."),
     "nats": ("nats", "nats", "Prepare a NATS JetStream stream for workers to read."),
@@ -123,7 +124,7 @@ def root() -> None:
 
     MEMBER is a name, a member id, or the beginning of an id as `parti members` prints it.
     --addr is the admin API of any member (or PARTI_ADMIN, port 5102), but for send, locate, watch,
-    kv, items and lock the app API of a sidecar (or PARTI_ADDRESS, port 5100).
+    kv, items, entities and lock the app API of a sidecar (or PARTI_ADDRESS, port 5100).
 
     `-o json` prints one JSON document on stdout (send, ping, watch, kv watch and lists: one per
     line); member ids in it are strings of 16 hex digits. Progress and errors go to stderr.

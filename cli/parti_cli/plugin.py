@@ -43,6 +43,7 @@ _FORWARDED = {
 }
 _FORWARDED_TO_APP_API = {
     "items": "Add, remove and find named items.",
+    "entities": "List, show and call entities; list their reminders.",
     "feeds": "How far the streams of brokers are read; set their positions.",
 }
 _Command = Callable[..., None]

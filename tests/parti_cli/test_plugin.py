@@ -176,6 +176,7 @@ async def test_items_and_feeds_go_to_the_app_port(run: Run, kubectl: Kubectl) ->
             ("items orders", "tenants"),
             ("items orders add --help", "--weight"),
             ("items --help", "explain"),
+            ("entities orders show --help", "KIND KEY"),
             ("feeds orders list", "feed"),
         ]:
             result = await asyncio.to_thread(run, *line.split())

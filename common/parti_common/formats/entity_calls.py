@@ -1,11 +1,15 @@
-"""Names that the sidecar's HTTP call route and entity workers share."""
+"""Names that sidecars, the CLI and entity workers share."""
 
 from __future__ import annotations
 
 from typing import Final
 
-# A message header that marks a call from the route. Workers of 0.2 ignore it, whereas they would
-# refuse a new field of the call. Newer workers add a `code` to a refusal, and refuse a reused id.
+# A message header that marks a call from the HTTP call route or the CLI. Workers of 0.2 ignore it,
+# whereas they would refuse a new field of the call. Newer workers add a `code` to a refusal, and
+# refuse a reused id.
 ROUTE_HEADER: Final = "parti-entity-route"
 NOT_FOUND: Final = "NOT_FOUND"  # the worker has no such kind or method
 CONFLICT: Final = "CONFLICT"  # the call's id was used with other arguments
+
+# The fields of the message `EntityCounts` that are current values. The others are increases.
+ENTITY_GAUGES: Final = ("awake", "receipt_bytes")

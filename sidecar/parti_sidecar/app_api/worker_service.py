@@ -83,7 +83,7 @@ class AttachedWorker:
         self._welcome: app_pb2.Welcome | None = welcome
         self._worker: WorkerId = host.new_worker_id()
         self._destination = Destination(WORKER, self._worker)
-        self._dismissed = False
+        self._dismissed = self._serves_entities = False
         self._name = ""
         self._left_because = "its stream ended"
 
@@ -112,6 +112,9 @@ class AttachedWorker:
         decoded_input = worker_input(frame)
         results = decoded_input.results
         self._meter.frame_in(ATTACH, len(results.ids) if results is not None else 0)
+        if frame.HasField("entity_counts"):
+            self._serves_entities = True
+            self._meter.entities_reported(frame.entity_counts)
         self._router.worker_input(self._worker, decoded_input, self._host.now_ms())
         self._host.settle()
 
@@ -144,6 +147,8 @@ class AttachedWorker:
     def close(self) -> None:
         """Detach the worker from the router after its stream has ended."""
         self._host.remove_writer(self._destination)
+        if self._serves_entities:
+            self._meter.entities_reported(app_pb2.EntityCounts())  # sets the gauges to 0
         self._router.detach_worker(self._worker, self._host.now_ms())
         event(_log, "worker left", worker=self._name, reason=self._left_because)
         self._host.settle()

@@ -20,6 +20,7 @@ from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.drain_hook import DrainHook
 from parti_sidecar.http_api.entities.calls import EntityCalls
 from parti_sidecar.http_api.kv.routes import kv_routes
+from parti_sidecar.http_api.live.entities import EntitiesSection
 from parti_sidecar.http_api.live.routes import LivePage
 from parti_sidecar.http_api.pages import SidecarView, sidecar_routes
 from parti_sidecar.http_api.server import HttpServer
@@ -218,6 +219,16 @@ class Sidecar:
             self._unauthenticated_max,
         )
 
+    def _add_entity_routes(self, server: HttpServer) -> None:
+        calls = EntityCalls(self._data_paths, lambda: UnarySends(self._driver))
+        section = EntitiesSection(
+            UnarySends(self._driver),
+            calls.post,
+            lambda: bool(self._meters.rpc.entities),
+            controls=self._config.page_accepts_commands,
+        )
+        server.add_routes({**calls.routes, **section.routes})
+
     def _add_routes(self, server: HttpServer) -> None:
         # The server counts its answers, and the page that shows them is one of its routes.
         sources = Sources(
@@ -241,7 +252,7 @@ class Sidecar:
         live = LivePage(self._driver, self._driver.cluster_page, self._survey, controls=controls)
         server.add_routes(live.routes)
         server.add_routes(self._data_paths.routes)
-        server.add_routes(EntityCalls(self._data_paths, lambda: UnarySends(self._driver)).routes)
+        self._add_entity_routes(server)
         server.add_routes(self._data_paths.guard(kv_routes(KvCalls(self._driver), self._watches)))
         hook = DrainHook(self._driver.membership, self._config.drain_ms, server.spawn)
         server.add_routes(hook.routes)

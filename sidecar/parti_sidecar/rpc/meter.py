@@ -11,6 +11,9 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
+from parti_common.formats.entity_calls import ENTITY_GAUGES
+from parti_proto import app_pb2
+
 BUCKET_BOUNDS_SECONDS = (
     0.0005,
     0.001,
@@ -55,6 +58,14 @@ class RpcMeter:
         # How often the built-in gRPC server reached each limit, by name.
         self.limits_reached: dict[str, int] = Counter()
         self.bugs = 0  # handlers that raised an unexpected exception
+        # What entity workers have reported, by field of `EntityCounts`; empty for other workers.
+        self.entities: dict[str, int] = {}
+
+    def entities_reported(self, counts: app_pb2.EntityCounts) -> None:
+        """Add the increases of an entity worker's counters, and replace its gauges."""
+        for name in counts.DESCRIPTOR.fields_by_name:
+            before = 0 if name in ENTITY_GAUGES else self.entities.get(name, 0)
+            self.entities[name] = before + getattr(counts, name)
 
     def begin(self, rpc: str) -> float:
         """Count a request and return its start time, for `finish`."""

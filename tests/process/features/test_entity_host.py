@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from playwright.async_api import async_playwright, expect
 
 from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.launching import import_path_environment
-from tests.parti_host.application import call
+from tests.parti_host.application import call, http
 from tests.process.ports import claimed_base_port
+from tests.programs import program
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 WAIT_S = 120
@@ -33,6 +36,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
     with claimed_base_port() as port, DevCluster(folder) as cluster:
         options = ["--dir", str(folder), "--base-port", str(port), "-n", "2", "--partitions", "4"]
         worker = f"{sys.executable} -m tests.parti_host.application"
+        options += ["--set", "page_controls=on"]
         done = parti("dev", "up", *options, "--entities", "--worker", worker)
         assert done.returncode == 0, done.stderr
         assert not cluster.workers_ended(timeout_s=WAIT_S)
@@ -59,6 +63,54 @@ async def test_state_and_ids_outlive_the_application_and_the_host(cluster):
     assert (await call(url, "Log.add", "a", "y", id="1", **PATIENT)).status == 409
     assert (await call(url, "Log.add", "a", "y", **PATIENT)).body == 2
     assert (await call(url, "Log.nope", "a", **PATIENT)).status == 404
+
+
+async def metric(cluster: DevCluster, name: str) -> float:
+    """Return the sum of a metric over all members."""
+    pages = [await http(url_of(cluster, one), "/metrics", method="GET") for one in ("m1", "m2")]
+    return sum(float(x) for page in pages for x in re.findall(f"(?m)^{name} (.*)", page.body))
+
+
+async def test_sidecars_export_the_counters_of_their_workers(cluster):
+    for _ in range(2):
+        await call(url_of(cluster), "Log.add", "metrics", id="twice", **PATIENT)
+    async with asyncio.timeout(WAIT_S):
+        for name in ("turns_total", "repeats_total", "awake"):
+            while not await metric(cluster, f"parti_entity_{name}"):  # noqa: ASYNC110
+                await asyncio.sleep(0.2)
+
+
+async def test_only_the_page_itself_may_inspect(cluster):
+    url, body = url_of(cluster), b'{"action": "kinds"}'
+    head = "content-type: application/json\r\n"
+    assert (await http(url, "/live/entities", body, head=head)).status == 403
+
+
+@pytest.mark.external
+async def test_the_live_page_lists_shows_and_calls_entities(cluster):
+    key = "<img src=x>"
+    await call(url_of(cluster), "Log.add", key, 2**53 + 1, **PATIENT)
+    expect.set_options(timeout=WAIT_S * 1000)
+    async with async_playwright() as driver:
+        only_loopback = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+        browser = await driver.chromium.launch(
+            executable_path=program("chromium"), args=[only_loopback]
+        )
+        page = await browser.new_page()
+        page.set_default_timeout(WAIT_S * 1000)
+        page.on("dialog", lambda dialog: dialog.accept())
+        await page.goto(url_of(cluster))
+        section, answer = page.locator("#entities"), page.locator("#entity-answer")
+        await section.get_by_role("button", name="List").press("Enter")
+        await answer.get_by_role("link", name=key).press("Enter")
+        await expect(answer).to_contain_text(str(2**53 + 1))
+        await section.get_by_label("Method").select_option("add_later")
+        await section.get_by_label("Arguments").fill('["from the page", 3600]')
+        await section.get_by_role("button", name="Call").press("Enter")
+        await expect(answer).to_have_text("null")
+        await section.get_by_role("button", name="Reminders").press("Enter")
+        await expect(answer).to_contain_text("from the page")
+        await browser.close()
 
 
 async def test_nested_calls_finish_through_a_drain(cluster):

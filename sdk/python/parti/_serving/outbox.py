@@ -65,6 +65,11 @@ class Outbox:
         self._released.append(app_pb2.Released(partition=partition, epoch=epoch, error=text))
         self._wake()
 
+    def report(self, counts: app_pb2.EntityCounts) -> None:
+        """Queue the counters of an entity worker."""
+        self._full.append(app_pb2.WorkerFrame(entity_counts=counts))
+        self._wake()
+
     def close(self) -> None:
         """Queue the request that the sidecar revoke all partitions."""
         self._closing = True

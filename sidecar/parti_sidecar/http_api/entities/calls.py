@@ -39,7 +39,8 @@ class EntityCalls:
     """The call route. Each depth has its own stream, so that no call queues behind its callers."""
 
     def __init__(self, paths: DataPaths, new_sends: Callable[[], UnarySends]) -> None:
-        self.routes: MixedRoutes = {PATH: {"POST": paths.guard_direct(self._post, _depth)}}
+        self.post = paths.guard_direct(self._post, _depth)
+        self.routes: MixedRoutes = {PATH: {"POST": self.post}}
         self._sends = [new_sends() for _ in range(DEPTH_MAX + 1)]
         self._given_up = False
         paths.on_stranded.append(self._give_up)

@@ -21,6 +21,7 @@ from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, json_resp
 from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 
+CONTROLS_OFF: Final = "the controls are off: see the setting page_controls"
 _INTENTS: Final = {"drain": admin_pb2.INTENT_DRAIN, "uncordon": admin_pb2.INTENT_NONE}
 
 _log = logging.getLogger(__name__)
@@ -47,7 +48,7 @@ class Controls:
         self._leader = LeaderCalls(host)
 
     async def answer(self, request: HttpRequest) -> HttpResponse:
-        why = self._refusal_reason(request)
+        why = why_not_own_page(request) or ("" if self.enabled else CONTROLS_OFF)
         if why:
             return _message_response(HTTPStatus.FORBIDDEN, why)
         try:
@@ -63,16 +64,6 @@ class Controls:
                 HTTPStatus.GATEWAY_TIMEOUT, f"outcome unknown: {error.failure.message}"
             )
         return _message_response(HTTPStatus.OK, "accepted")
-
-    def _refusal_reason(self, request: HttpRequest) -> str:
-        headers = dict(request.headers)
-        origin = headers.pop("origin", "")
-        if why := why_not_local(msgspec.structs.replace(request, headers=headers)):
-            return why
-        own = f"http://{headers['host']}"
-        if origin != own or headers.get("content-type") != "application/json":
-            return "only the sidecar's own page may send commands: use the `parti` CLI"
-        return "" if self.enabled else "the controls are off: see the setting page_controls"
 
     async def _execute(self, order: Order, caller: str) -> None:
         method, request, reply = _admin_call(order)
@@ -93,6 +84,18 @@ class Controls:
                 target=target,
                 outcome=outcome,
             )
+
+
+def why_not_own_page(request: HttpRequest) -> str:
+    """Return why a request does not come from this sidecar's page, or "" if it does."""
+    headers = dict(request.headers)
+    origin = headers.pop("origin", "")
+    if why := why_not_local(msgspec.structs.replace(request, headers=headers)):
+        return why
+    own = f"http://{headers['host']}"
+    if origin != own or headers.get("content-type") != "application/json":
+        return "only the sidecar's own page may send commands: use the `parti` CLI"
+    return ""
 
 
 def _admin_call(order: Order) -> tuple[str, Message, type[Message]]:

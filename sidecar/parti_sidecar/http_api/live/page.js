@@ -113,6 +113,6 @@ async function order(action) {
   }
 }
 
-for (const button of document.querySelectorAll("button")) button.onclick = () => order(button.value);
+for (const button of document.querySelectorAll("#controls button")) button.onclick = () => order(button.value);
 document.addEventListener("visibilitychange", connect);
 connect();

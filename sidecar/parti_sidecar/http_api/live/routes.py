@@ -51,6 +51,7 @@ class LivePage:
         return {
             "/live/page.css": {"GET": _file("page.css", "text/css")},
             "/live/page.js": {"GET": _file("page.js", "text/javascript")},
+            "/live/entities.js": {"GET": _file("entities.js", "text/javascript")},
             "/live/events": {"GET": self._watch},
             "/live/order": {"POST": self._controls.answer},
         }

@@ -9,6 +9,7 @@ first appears with a failure, so an alert would miss it.
 
 from __future__ import annotations
 
+from parti_sidecar.metrics.catalog.entities import ENTITIES
 from parti_sidecar.metrics.catalog.feeds import FEEDS
 from parti_sidecar.metrics.catalog.gateway import GATEWAY
 from parti_sidecar.metrics.catalog.messages import GATE, MESSAGES
@@ -25,6 +26,7 @@ CATALOG: tuple[MetricDefinition, ...] = (
     *GATE,
     *STORE,
     *FEEDS,
+    *ENTITIES,
     *GATEWAY,
     *RAFT,
     *PROCESS,

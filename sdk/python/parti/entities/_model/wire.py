@@ -38,6 +38,7 @@ class Call(msgspec.Struct, omit_defaults=True):
     # Set to notify another worker that a reminder or tell with this due time was stored.
     bell_ms: int | None = None
     exact: ExactForms = {}
+    inspect: str | None = None  # what to read about the kind `call`, instead of running a method
 
 
 class Plan(msgspec.Struct, omit_defaults=True):

@@ -27,6 +27,7 @@ from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due_runner import DueRunner
 from parti.entities._runtime.holdings import Holdings
+from parti.entities._runtime.inspection import inspect
 from parti.entities._runtime.memory import Memory, NewerStateError
 from parti.entities._runtime.receipts import arguments_id, receipt_id
 from parti.entities._runtime.records import Cell, Effect, Outcome
@@ -57,6 +58,8 @@ class Calls:
         packed = wire.is_packed(message.payload)
         try:
             call, key, target = self._read(message, packed=packed)
+            if call.inspect is not None:
+                return await inspect(self.common, self.kinds, call)
         except (ValueError, TypeError, RecursionError, msgspec.DecodeError) as error:
             return _refusal(message, error, packed=packed)
         holding = self.holdings.of(message.partition)
@@ -81,7 +84,7 @@ class Calls:
         if not message.key:
             raise ValueError("send a call of an entity by key, not by partition")
         call, key = wire.read_call(message.payload), wire.entity_key(message.key)
-        if call.due is not None or call.bell_ms is not None:
+        if call.due is not None or call.bell_ms is not None or call.inspect is not None:
             return call, key, None
         # Reject a call long past its deadline. It may be a duplicate that waited in a frozen
         # process until the record of the first answer expired.

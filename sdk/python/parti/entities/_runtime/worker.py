@@ -30,6 +30,8 @@ from parti.entities._runtime.python_code import PythonCode
 from parti.entities._runtime.scheduler import Scheduler
 from parti.entities._runtime.turns import Turns
 from parti.entities.stores import Store, store_at
+from parti_common.formats.entity_calls import ENTITY_GAUGES
+from parti_proto import app_pb2
 
 
 class EntityWorker(Worker):
@@ -87,6 +89,7 @@ class EntityWorker(Worker):
         # stopped.
         self._clients: dict[int, Client] | None = {}
         self._kinds_checked = False
+        self._reported: dict[str, int] = {}  # the counters at the last report to the sidecar
         self._bug: BaseException | None = None
         super().__init__(
             self._calls.handle,
@@ -144,12 +147,25 @@ class EntityWorker(Worker):
         while True:
             await asyncio.sleep(limits.TIDY_EVERY_S)
             self._calls.scheduler.rescan()
+            self._report_counts()
             await self._calls.holdings.tidy()
+
+    def _report_counts(self) -> None:
+        """Send the counters to the sidecar, which exports them as metrics."""
+        attachment = self._attachment
+        if attachment is None or not attachment.welcomed or attachment.assignments.closing:
+            return
+        names = app_pb2.EntityCounts.DESCRIPTOR.fields_by_name
+        now = {name: getattr(self._common.counts, name) for name in names}
+        report = {name: value - self._reported.get(name, 0) for name, value in now.items()}
+        self._reported = {name: now[name] for name in now.keys() - ENTITY_GAUGES}
+        attachment.outbox.report(app_pb2.EntityCounts(**report))
 
     async def _take(self, partition: int, epoch: int, lineage: Lineage) -> None:
         await self._calls.holdings.take(lineage.partitions, partition, epoch)
         if not self._kinds_checked:
             self._kinds_checked = True
+            self._report_counts()
             self._common.spawn(warn_of_unserved_kinds(self._common.store, self._calls.kinds))
 
     async def _release(self, partition: int, _epoch: int) -> None:

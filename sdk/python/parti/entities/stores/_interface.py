@@ -151,6 +151,7 @@ class Store(Protocol):
     A store may also have `async def identity(self, cluster_id: str) -> str`, which returns a
     constant, unique id of its database. The cluster then rejects workers with another database.
     With `async def kinds(self) -> list[str]`, workers warn of saved kinds that no class serves.
+    With `pending`, as the built-in stores define it, `parti entities reminders` works.
     """
 
     async def take(self, cluster_id: str, fences: Sequence[Fence]) -> Taken:

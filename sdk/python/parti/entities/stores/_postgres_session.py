@@ -32,7 +32,7 @@ SELECT current_setting('transaction_read_only')::bool, pg_backend_pid(),
 """
 _SCHEMAS: Final = """
 SELECT quote_ident(name), to_regproc(quote_ident(name) || '.parti_commit') IS NOT NULL,
-    to_regproc(quote_ident(name) || '.parti_run_commit') IS NOT NULL
+    to_regproc(quote_ident(name) || '.parti_pending') IS NOT NULL
 FROM unnest(current_schemas(false)) AS name
 """
 

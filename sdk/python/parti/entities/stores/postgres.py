@@ -98,6 +98,11 @@ class PostgresStore:
         """Return the names of all kinds that have saved state."""
         return [kind for (kind,) in await self._fetch("SELECT {}.parti_kinds($1)")]
 
+    async def pending(self, kind: str, *, after: tuple[str, str], limit: int) -> list[Due]:
+        """Return the next reminders and tells of a kind, ordered by key and name."""
+        query = "SELECT * FROM {}.parti_pending($1, $2, $3, $4, $5)"
+        return [Due(*row) for row in await self._fetch(query, kind, *after, limit)]
+
     async def adopt(self, cluster_id: str) -> None:
         await self._fetch("CALL {}.parti_run_adopt($1, $2)", cluster_id)
 

@@ -46,6 +46,17 @@ BEGIN
     ORDER BY key LIMIT rows_max;
 END $$;
 
+CREATE OR REPLACE FUNCTION parti_pending(
+    home text, of_kind text, after_key text, after_name text, rows_max bigint)
+RETURNS SETOF parti_due LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM set_config('search_path', home, true);
+    PERFORM parti_begin();
+    RETURN QUERY SELECT * FROM parti_due
+    WHERE kind = of_kind AND (key, name) > (after_key, after_name)
+    ORDER BY key, name LIMIT rows_max;
+END $$;
+
 -- One index lookup per kind, however many entities there are.
 CREATE OR REPLACE FUNCTION parti_kinds(home text) RETURNS SETOF text LANGUAGE plpgsql AS $$
 BEGIN

@@ -142,6 +142,13 @@ class _Tables(ABC):
         """Return the names of all kinds that have saved state."""
         return await self._column(_KINDS, ())
 
+    async def pending(self, kind: str, *, after: tuple[str, str], limit: int) -> list[Due]:
+        """Return the next reminders and tells of a kind, ordered by key and name."""
+        query = "SELECT * FROM parti_due WHERE kind = ? AND (key, name) > (?, ?)"
+        query += " ORDER BY key, name LIMIT ?"
+        values = (kind, *after, limit)
+        return await self._run(lambda database: [*map(Due._make, database.execute(query, values))])
+
     async def adopt(self, cluster_id: str) -> None:
         def change(database: sqlite3.Connection) -> None:
             if not database.execute("UPDATE parti_cluster SET id = ?", (cluster_id,)).rowcount:

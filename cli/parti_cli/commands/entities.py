@@ -1,0 +1,222 @@
+"""`parti entities`: inspect and call entities through their workers, not through the database."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from itertools import islice
+from typing import Any, NoReturn
+
+import click
+
+from parti_cli import output
+from parti_cli.connection import AppConnection
+from parti_cli.errors import CliError, UsageError
+from parti_cli.params.numbers import Whole
+from parti_cli.params.options import Settings, app_options
+from parti_common.formats.entity_calls import ROUTE_HEADER
+from parti_proto import app_pb2
+
+__all__ = ["entities"]
+
+_BUSY_PAUSE_S = 0.2
+_NO_ENTITIES = "Do the workers of this cluster serve entities?"
+
+_limit_option = click.option(
+    "--limit", type=Whole(min=0), default=1_000, show_default=True, help="The most rows; 0 for all."
+)
+
+
+@click.group()
+def entities() -> None:
+    """Inspect and call entities, in whichever language they are written."""
+
+
+@entities.command("list")
+@click.argument("kind", required=False)
+@_limit_option
+@app_options
+def list_(settings: Settings, kind: str | None, limit: int) -> None:
+    """List the keys of KIND that have saved state; without KIND, list the kinds.
+
+    JSON, one line each: {key}, or {kind, version, methods}.
+    """
+    with settings.app() as app:
+        if kind is not None:
+            for row in _rows(app, settings, kind, "keys", limit):
+                click.echo(_json(row) if settings.as_json else _text(row["key"]))
+            return
+        kinds = _inspect(app, settings, "kinds", "kinds")
+    if settings.as_json:
+        for row in kinds:
+            output.line(row)
+    else:
+        rows = [(_text(x["kind"]), x["version"], _text(", ".join(x["methods"]))) for x in kinds]
+        output.table(("kind", "version", "methods"), rows)
+
+
+@entities.command()
+@click.argument("kind")
+@click.argument("key")
+@app_options
+def show(settings: Settings, kind: str, key: str) -> None:
+    """Show the saved state of an entity; exit with 1 if it has none.
+
+    JSON: {version, state}. Bytes are base64.
+    """
+    with settings.app() as app:
+        saved = _inspect(app, settings, kind, "state", key=key)
+    if saved is None:
+        raise CliError(f"{kind} {key!r} has no saved state")
+    output.document(saved if settings.as_json else saved["state"])
+
+
+@entities.command()
+@click.argument("kind")
+@click.argument("key", required=False)
+@_limit_option
+@app_options
+def reminders(settings: Settings, kind: str, key: str | None, limit: int) -> None:
+    """List the reminders and waiting tells of KIND, or of one entity. Tells are named ~...
+
+    JSON, one line each: {key, name, method, args, kwargs, at_ms, every_ms, cron, timezone,
+    failures}.
+    """
+    with settings.app() as app:
+        rows = _rows(app, settings, kind, "reminders", limit, key=key)
+        if settings.as_json:
+            for row in rows:
+                output.line(row)
+        else:
+            columns = ("key", "name", "call", "due", "repeats", "failures")
+            output.table(columns, [*map(_reminder_cells, rows)])
+
+
+@entities.command()
+@click.argument("kind")
+@click.argument("key")
+@click.argument("method")
+@click.argument("arguments", nargs=-1, metavar="[ARGUMENT]...")
+@click.option("--id", "call_id", help="Calls with one id have one effect; default: a new one.")
+@app_options
+def call(
+    settings: Settings,
+    kind: str,
+    key: str,
+    method: str,
+    arguments: tuple[str, ...],
+    call_id: str | None,
+) -> None:
+    """Call a method and print its result as JSON; exit with 1 unless it succeeds.
+
+    An ARGUMENT is JSON, or else text: 2, '"2"', '[1, 2]', alice. Put -- before a negative number.
+    """
+    name = call_id or os.urandom(12).hex()
+    payload = {"call": f"{kind}.{method}", "args": [*map(_argument, arguments)], "id": name}
+    with settings.app() as app:
+        try:
+            output.document(_ask(app, settings, key, payload))
+        except CliError as error:
+            repeat = f"Repeat it with --id {name}, so that it cannot run twice."
+            error.hint = error.hint or (repeat if "may have been executed" in error.message else "")
+            raise
+
+
+def _argument(text: str) -> object:
+    def no_constant(name: str) -> NoReturn:
+        raise ValueError(f"JSON has no {name}")
+
+    try:
+        return json.loads(text, parse_constant=no_constant)
+    except ValueError as error:
+        if text.lstrip()[:1] in ("[", "{", '"'):
+            hint = "To pass it as text, write it as a JSON string."
+            raise UsageError(f"{text} is not JSON: {error}", hint=hint) from None
+        return text
+
+
+def _ask(app: AppConnection, settings: Settings, key: str, payload: object) -> Any:
+    """Send a call until it is no longer answered "busy", and return its result."""
+    request = app_pb2.SendRequest(
+        key=key.encode(),
+        payload=_json(payload).encode(),
+        headers=app_pb2.Headers(values={ROUTE_HEADER: "1"}),
+    )
+    deadline = time.monotonic() + settings.timeout_s - _BUSY_PAUSE_S
+    while "busy" in (answer := _decoded(app.call(app.stub.Send, request).payload)):
+        if time.monotonic() >= deadline:
+            raise CliError(f"not executed: {answer['busy']}")
+        time.sleep(_BUSY_PAUSE_S)
+    if "ok" in answer:
+        return answer["ok"]
+    if "error" in answer:
+        name, args = answer["error"]
+        raise CliError(f"the method raised {_signature(name, args, {})}")
+    if "unknown" in answer:
+        raise CliError(f"{answer['unknown']} (it may have been executed)")
+    hint = "Update the workers to parti 0.3." if "not 'inspect'" in answer["refused"] else ""
+    raise CliError(f"refused: {answer['refused']}", hint=hint)
+
+
+def _decoded(payload: bytes) -> dict[str, Any]:
+    try:
+        answer = json.loads(payload)
+    except ValueError:
+        answer = None
+    if not isinstance(answer, dict) or not {"ok", "error", "refused", "busy", "unknown"} & {
+        *answer
+    }:
+        raise CliError(f"the worker replied {payload[:80]!r}", hint=_NO_ENTITIES)
+    return answer
+
+
+def _inspect(app: AppConnection, settings: Settings, kind: str, what: str, **query: Any) -> Any:
+    payload = {"call": kind, "inspect": what, "kwargs": query}
+    return _ask(app, settings, query.get("key") or kind, payload)
+
+
+def _rows(
+    app: AppConnection, settings: Settings, kind: str, what: str, limit: int, **query: Any
+) -> Iterator[Any]:
+    """Yield the rows of all pages, up to the limit."""
+
+    def every_row() -> Iterator[Any]:
+        after = ["", ""]
+        while after:
+            page = _inspect(app, settings, kind, what, after=after, **query)
+            yield from page["items"]
+            after = page["after"]
+
+    rows = every_row()
+    yield from islice(rows, limit or None)
+    if next(rows, None) is not None:
+        output.note(f"there are more than {limit}: --limit 0 lists all")
+
+
+def _reminder_cells(row: dict[str, Any]) -> tuple[object, ...]:
+    repeats = f"every {row['every_ms'] / 1000:g} s" if row["every_ms"] else "-"
+    return (
+        _text(row["key"]),
+        _text(row["name"]),
+        _signature(row["method"], row["args"], row["kwargs"]),
+        datetime.fromtimestamp(row["at_ms"] / 1000, UTC).isoformat(timespec="seconds"),
+        f"{row['cron']} {row['timezone']}" if row["cron"] else repeats,
+        row["failures"],
+    )
+
+
+def _signature(name: str, args: Sequence[object], kwargs: dict[str, object]) -> str:
+    named = (f"{key}={_json(value)}" for key, value in kwargs.items())
+    return _text(f"{name}({', '.join([*map(_json, args), *named])})")
+
+
+def _json(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False)
+
+
+def _text(text: str) -> str:
+    """Return text for a terminal: quoted and escaped if it has control characters."""
+    return text if text.isprintable() else json.dumps(text)

@@ -1,0 +1,138 @@
+"""Answers `Call.inspect`: lists kinds, keys and reminders, and shows a saved state.
+
+Everything is read from the store, so any worker can answer, no entity wakes, and only committed
+data is shown. Answers are JSON. Exact forms are left out, because they hold secrets in plain text.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Any, Final
+
+import msgspec
+from msgspec import Raw
+
+from parti.entities._model.answers import answer
+from parti.entities._model.json_forms import EXACT_KEY, is_json_state
+from parti.entities._model.wire import ANY, PLANS, Call, Plan, to_json
+from parti.entities._runtime.code import RefusedError, ServedKind
+from parti.entities._runtime.common import Common, StoreUnavailableError
+from parti.entities.stores import Due, Saved
+
+PAGE_ROWS: Final = 100
+PAGE_BYTES_MAX: Final = 768 << 10  # leaves room below the limit of an answer
+ARGUMENT_BYTES_MAX: Final = 4 << 10  # of a reminder's argument, only the size is shown above this
+
+_Name = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z")]
+
+
+class Query(msgspec.Struct, forbid_unknown_fields=True):
+    """The named arguments of an inspection. A page continues after a key and a reminder's name."""
+
+    key: _Name | None = None
+    after: tuple[_Name, _Name] = ("", "")
+
+
+async def inspect(common: Common, kinds: Mapping[str, ServedKind], call: Call) -> bytes:
+    """Return the answer to an inspection of the kind `call.call`; raise RefusedError."""
+    try:
+        query = msgspec.json.decode(to_json(call.kwargs), type=Query)
+    except msgspec.DecodeError as error:
+        raise RefusedError(f"the arguments of the inspection are wrong: {error}") from None
+    if call.inspect == "kinds":
+        return answer(packed=False, ok=[_kind(kind) for kind in kinds.values()])
+    if call.call not in kinds:
+        raise RefusedError(f"this worker has no kind {call.call!r}, only {', '.join(kinds)}")
+    try:
+        return answer(packed=False, ok=await _read(common, call.inspect, call.call, query))
+    except StoreUnavailableError as error:
+        return answer(packed=False, busy=str(error))
+
+
+async def _read(common: Common, what: str | None, kind: str, query: Query) -> object:
+    store = common.store
+    if what == "keys":
+        keys = await common.ask(store.keys(kind, after=query.after[0], limit=PAGE_ROWS))
+        return _page(({"key": key}, (key, "")) for key in keys)
+    if what == "state" and query.key is not None:
+        saved = (await common.ask(store.load([(kind, query.key)]))).get((kind, query.key))
+        return saved and {"version": saved.version, "state": _state(saved)}
+    if what != "reminders":
+        raise RefusedError(f"inspect must be kinds, keys, reminders, or state with a key: {what!r}")
+    # A store written by the application need not implement `pending`.
+    pending = getattr(store, "pending", None)
+    if pending is None:
+        raise RefusedError(f"{type(store).__name__} cannot list reminders: implement `pending`")
+    after = max(query.after, (query.key or "", ""))
+    rows: list[Due] = await common.ask(pending(kind, after=after, limit=PAGE_ROWS))
+    return _page((_reminder(row), row[1:3]) for row in rows if query.key in (None, row.key))
+
+
+def _page(rows: Iterable[tuple[object, tuple[str, str]]]) -> dict[str, object]:
+    """Return the rows that fit into an answer, and the `after` of the next page if there is one."""
+    items: list[Raw] = []
+    size_bytes = 0
+    for row, position in rows:
+        items.append(Raw(to_json(row)))
+        size_bytes += len(items[-1])
+        if len(items) == PAGE_ROWS or size_bytes > PAGE_BYTES_MAX:
+            return {"items": items, "after": position}
+    return {"items": items, "after": None}
+
+
+def _kind(kind: ServedKind) -> dict[str, object]:
+    methods = {name: "shared" if one.shared else "turn" for name, one in kind.methods.items()}
+    return {"kind": kind.name, "version": kind.version, "methods": methods}
+
+
+def _state(saved: Saved) -> dict[str, Raw]:
+    packed = not is_json_state(saved.data)
+    decode = msgspec.msgpack.decode if packed else msgspec.json.decode
+    fields, room_bytes = {}, PAGE_BYTES_MAX
+    for name, data in decode(saved.data, type=dict[str, Raw]).items():
+        if name != EXACT_KEY:
+            fields[name] = _shown(data, room_bytes, packed=packed)
+            room_bytes -= len(fields[name])
+    return fields
+
+
+def _reminder(row: Due) -> dict[str, object]:
+    plan: Plan = PLANS.unpack(row.call).unwrapped()
+    cron, timezone = plan.method.split("|")[1:] or (None, None)
+
+    def shown(data: Raw) -> Raw:
+        return _shown(data, ARGUMENT_BYTES_MAX, packed=plan.packed)
+
+    return {
+        "key": row.key,
+        "name": row.name,
+        "method": plan.name,
+        "args": [*map(shown, plan.args)],
+        "kwargs": {name: shown(data) for name, data in plan.kwargs.items()},
+        "at_ms": row.at_ms,
+        "every_ms": plan.every_ms or None,
+        "cron": cron,
+        "timezone": timezone,
+        "failures": plan.failures,
+    }
+
+
+def _shown(data: Raw, room_bytes: int, *, packed: bool) -> Raw:
+    """Return a value as JSON, or a text with its size if it is too large or cannot be decoded."""
+    try:
+        json = Raw(to_json(_displayable(ANY.unpack(data)))) if packed else data
+        if len(json) <= room_bytes:
+            return json
+    except (msgspec.MsgspecError, TypeError, RecursionError):
+        pass  # for example, a dict whose keys are records needs its annotation
+    return Raw(to_json(f"<{len(data)} bytes that cannot be shown>"))
+
+
+def _displayable(value: Any) -> Any:
+    """Replace what JSON lacks by text: NaN, infinity, and keys that are not strings."""
+    if isinstance(value, dict):
+        return {str(key): _displayable(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [*map(_displayable, value)]
+    return str(value) if isinstance(value, float) and not math.isfinite(value) else value
