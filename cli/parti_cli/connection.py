@@ -89,10 +89,23 @@ class _Connection:
         try:
             return method(request, timeout=self._timeout_s)
         except grpc.RpcError as error:
-            failure = self._translate(error)
-            if isinstance(request, _UNSAFE_TO_REPEAT) and _is_unanswered(error):
-                failure.message += _UNKNOWN
-            raise failure from error
+            raise self._call_failed(request, error) from error
+
+    def call_streamed(self, method: Callable[..., Any], request: object) -> Iterator[Any]:
+        """Yield the items of a server stream that must end within the connection's timeout."""
+        call = method(request, timeout=self._timeout_s)
+        try:
+            yield from call
+        except grpc.RpcError as error:
+            raise self._call_failed(request, error) from error
+        finally:
+            call.cancel()
+
+    def _call_failed(self, request: object, error: grpc.RpcError) -> CliError:
+        failure = self._translate(error)
+        if isinstance(request, _UNSAFE_TO_REPEAT) and _is_unanswered(error):
+            failure.message += _UNKNOWN
+        return failure
 
     def stream(self, method: Callable[..., Any], request: object) -> Iterator[Any]:
         """Yield the items of a server stream. The timeout applies only to the first item."""

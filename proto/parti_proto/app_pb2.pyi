@@ -54,8 +54,32 @@ class SendReply(_message.Message):
     epoch: int
     def __init__(self, payload: _Optional[bytes] = ..., partition: _Optional[int] = ..., epoch: _Optional[int] = ...) -> None: ...
 
+class Chunk(_message.Message):
+    __slots__ = ("payload",)
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    payload: bytes
+    def __init__(self, payload: _Optional[bytes] = ...) -> None: ...
+
+class Streams(_message.Message):
+    __slots__ = ("at", "window_id", "window_bytes")
+    AT_FIELD_NUMBER: _ClassVar[int]
+    WINDOW_ID_FIELD_NUMBER: _ClassVar[int]
+    WINDOW_BYTES_FIELD_NUMBER: _ClassVar[int]
+    at: _containers.RepeatedScalarFieldContainer[int]
+    window_id: _containers.RepeatedScalarFieldContainer[int]
+    window_bytes: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, at: _Optional[_Iterable[int]] = ..., window_id: _Optional[_Iterable[int]] = ..., window_bytes: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class Chunks(_message.Message):
+    __slots__ = ("id", "payload")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    id: _containers.RepeatedScalarFieldContainer[int]
+    payload: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, id: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
 class SendFrame(_message.Message):
-    __slots__ = ("id", "partition", "key", "payload", "timeout_ms", "idempotent_at", "headers_at", "headers")
+    __slots__ = ("id", "partition", "key", "payload", "timeout_ms", "idempotent_at", "headers_at", "headers", "streams")
     ID_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -64,6 +88,7 @@ class SendFrame(_message.Message):
     IDEMPOTENT_AT_FIELD_NUMBER: _ClassVar[int]
     HEADERS_AT_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
+    STREAMS_FIELD_NUMBER: _ClassVar[int]
     id: _containers.RepeatedScalarFieldContainer[int]
     partition: _containers.RepeatedScalarFieldContainer[int]
     key: _containers.RepeatedScalarFieldContainer[bytes]
@@ -72,23 +97,26 @@ class SendFrame(_message.Message):
     idempotent_at: _containers.RepeatedScalarFieldContainer[int]
     headers_at: _containers.RepeatedScalarFieldContainer[int]
     headers: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, id: _Optional[_Iterable[int]] = ..., partition: _Optional[_Iterable[int]] = ..., key: _Optional[_Iterable[bytes]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., idempotent_at: _Optional[_Iterable[int]] = ..., headers_at: _Optional[_Iterable[int]] = ..., headers: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    streams: Streams
+    def __init__(self, id: _Optional[_Iterable[int]] = ..., partition: _Optional[_Iterable[int]] = ..., key: _Optional[_Iterable[bytes]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., idempotent_at: _Optional[_Iterable[int]] = ..., headers_at: _Optional[_Iterable[int]] = ..., headers: _Optional[_Iterable[bytes]] = ..., streams: _Optional[_Union[Streams, _Mapping]] = ...) -> None: ...
 
 class ResultFrame(_message.Message):
-    __slots__ = ("id", "epoch", "payload", "errors", "welcome", "draining")
+    __slots__ = ("id", "epoch", "payload", "errors", "welcome", "draining", "chunks")
     ID_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     ERRORS_FIELD_NUMBER: _ClassVar[int]
     WELCOME_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
+    CHUNKS_FIELD_NUMBER: _ClassVar[int]
     id: _containers.RepeatedScalarFieldContainer[int]
     epoch: _containers.RepeatedScalarFieldContainer[int]
     payload: _containers.RepeatedScalarFieldContainer[bytes]
     errors: _containers.RepeatedCompositeFieldContainer[_errors_pb2.ItemError]
     welcome: Welcome
     draining: bool
-    def __init__(self, id: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., errors: _Optional[_Iterable[_Union[_errors_pb2.ItemError, _Mapping]]] = ..., welcome: _Optional[_Union[Welcome, _Mapping]] = ..., draining: _Optional[bool] = ...) -> None: ...
+    chunks: Chunks
+    def __init__(self, id: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., errors: _Optional[_Iterable[_Union[_errors_pb2.ItemError, _Mapping]]] = ..., welcome: _Optional[_Union[Welcome, _Mapping]] = ..., draining: _Optional[bool] = ..., chunks: _Optional[_Union[Chunks, _Mapping]] = ...) -> None: ...
 
 class LocateRequest(_message.Message):
     __slots__ = ("partition", "key")
@@ -195,7 +223,7 @@ class StreamAddressReply(_message.Message):
     def __init__(self, port: _Optional[int] = ..., socket_name: _Optional[str] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("protocol_version", "cluster_id", "member_id", "member_name", "partitions", "payload_bytes_max", "in_flight_max", "key_bytes_max", "headers_bytes_max", "boottime_ms", "memory_bytes_max")
+    __slots__ = ("protocol_version", "cluster_id", "member_id", "member_name", "partitions", "payload_bytes_max", "in_flight_max", "key_bytes_max", "headers_bytes_max", "streams_max", "boottime_ms", "memory_bytes_max")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -205,6 +233,7 @@ class Welcome(_message.Message):
     IN_FLIGHT_MAX_FIELD_NUMBER: _ClassVar[int]
     KEY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     HEADERS_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
+    STREAMS_MAX_FIELD_NUMBER: _ClassVar[int]
     BOOTTIME_MS_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
@@ -216,9 +245,10 @@ class Welcome(_message.Message):
     in_flight_max: int
     key_bytes_max: int
     headers_bytes_max: int
+    streams_max: int
     boottime_ms: int
     memory_bytes_max: int
-    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., member_name: _Optional[str] = ..., partitions: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., key_bytes_max: _Optional[int] = ..., headers_bytes_max: _Optional[int] = ..., boottime_ms: _Optional[int] = ..., memory_bytes_max: _Optional[int] = ...) -> None: ...
+    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., member_name: _Optional[str] = ..., partitions: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., key_bytes_max: _Optional[int] = ..., headers_bytes_max: _Optional[int] = ..., streams_max: _Optional[int] = ..., boottime_ms: _Optional[int] = ..., memory_bytes_max: _Optional[int] = ...) -> None: ...
 
 class WorkerFrame(_message.Message):
     __slots__ = ("hello", "started", "results", "released", "closing", "memory", "prepared", "entity_counts")
@@ -325,14 +355,16 @@ class Released(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., epoch: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
 
 class Results(_message.Message):
-    __slots__ = ("id", "payload", "errors")
+    __slots__ = ("id", "payload", "errors", "chunks")
     ID_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     ERRORS_FIELD_NUMBER: _ClassVar[int]
+    CHUNKS_FIELD_NUMBER: _ClassVar[int]
     id: _containers.RepeatedScalarFieldContainer[int]
     payload: _containers.RepeatedScalarFieldContainer[bytes]
     errors: _containers.RepeatedCompositeFieldContainer[_errors_pb2.ItemError]
-    def __init__(self, id: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., errors: _Optional[_Iterable[_Union[_errors_pb2.ItemError, _Mapping]]] = ...) -> None: ...
+    chunks: Chunks
+    def __init__(self, id: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., errors: _Optional[_Iterable[_Union[_errors_pb2.ItemError, _Mapping]]] = ..., chunks: _Optional[_Union[Chunks, _Mapping]] = ...) -> None: ...
 
 class SidecarFrame(_message.Message):
     __slots__ = ("welcome", "lease", "assign", "deliver", "cancel", "revoke", "closed", "closed_reason", "memory", "prepare")
@@ -411,7 +443,7 @@ class Cancel(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., epoch: _Optional[int] = ...) -> None: ...
 
 class Deliver(_message.Message):
-    __slots__ = ("id", "partition", "epoch", "key", "payload", "timeout_ms", "headers_at", "headers")
+    __slots__ = ("id", "partition", "epoch", "key", "payload", "timeout_ms", "headers_at", "headers", "streams")
     ID_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -420,6 +452,7 @@ class Deliver(_message.Message):
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     HEADERS_AT_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
+    STREAMS_FIELD_NUMBER: _ClassVar[int]
     id: _containers.RepeatedScalarFieldContainer[int]
     partition: _containers.RepeatedScalarFieldContainer[int]
     epoch: _containers.RepeatedScalarFieldContainer[int]
@@ -428,4 +461,5 @@ class Deliver(_message.Message):
     timeout_ms: _containers.RepeatedScalarFieldContainer[int]
     headers_at: _containers.RepeatedScalarFieldContainer[int]
     headers: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, id: _Optional[_Iterable[int]] = ..., partition: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., key: _Optional[_Iterable[bytes]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., headers_at: _Optional[_Iterable[int]] = ..., headers: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    streams: Streams
+    def __init__(self, id: _Optional[_Iterable[int]] = ..., partition: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., key: _Optional[_Iterable[bytes]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., headers_at: _Optional[_Iterable[int]] = ..., headers: _Optional[_Iterable[bytes]] = ..., streams: _Optional[_Union[Streams, _Mapping]] = ...) -> None: ...

@@ -39,6 +39,11 @@ class RouterStub:
                 request_serializer=parti_dot_v1_dot_app__pb2.SendRequest.SerializeToString,
                 response_deserializer=parti_dot_v1_dot_app__pb2.SendReply.FromString,
                 _registered_method=True)
+        self.Stream = channel.unary_stream(
+                '/parti.v1.Router/Stream',
+                request_serializer=parti_dot_v1_dot_app__pb2.SendRequest.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_app__pb2.Chunk.FromString,
+                _registered_method=True)
         self.SendStream = channel.stream_stream(
                 '/parti.v1.Router/SendStream',
                 request_serializer=parti_dot_v1_dot_app__pb2.SendFrame.SerializeToString,
@@ -71,6 +76,14 @@ class RouterServicer:
 
     def Send(self, request, context):
         """One message, any language. Failures are gRPC statuses with an ErrorDetail.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Stream(self, request, context):
+        """One message whose reply arrives in chunks. The status is its outcome; cancelling the call cancels
+        the handler.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -119,6 +132,11 @@ def add_RouterServicer_to_server(servicer, server):
                     servicer.Send,
                     request_deserializer=parti_dot_v1_dot_app__pb2.SendRequest.FromString,
                     response_serializer=parti_dot_v1_dot_app__pb2.SendReply.SerializeToString,
+            ),
+            'Stream': grpc.unary_stream_rpc_method_handler(
+                    servicer.Stream,
+                    request_deserializer=parti_dot_v1_dot_app__pb2.SendRequest.FromString,
+                    response_serializer=parti_dot_v1_dot_app__pb2.Chunk.SerializeToString,
             ),
             'SendStream': grpc.stream_stream_rpc_method_handler(
                     servicer.SendStream,
@@ -173,6 +191,33 @@ class Router:
             '/parti.v1.Router/Send',
             parti_dot_v1_dot_app__pb2.SendRequest.SerializeToString,
             parti_dot_v1_dot_app__pb2.SendReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Stream(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/parti.v1.Router/Stream',
+            parti_dot_v1_dot_app__pb2.SendRequest.SerializeToString,
+            parti_dot_v1_dot_app__pb2.Chunk.FromString,
             options,
             channel_credentials,
             insecure,

@@ -34,6 +34,7 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_STORE_FULL: _ClassVar[Reason]
     REASON_SESSION_OVER: _ClassVar[Reason]
     REASON_DEADLINE_EXCEEDED: _ClassVar[Reason]
+    REASON_CANCELLED: _ClassVar[Reason]
     REASON_CONNECTION_LOST: _ClassVar[Reason]
     REASON_OWNER_LOST: _ClassVar[Reason]
     REASON_WORKER_LOST: _ClassVar[Reason]
@@ -71,6 +72,7 @@ REASON_PROPOSAL_DROPPED: Reason
 REASON_STORE_FULL: Reason
 REASON_SESSION_OVER: Reason
 REASON_DEADLINE_EXCEEDED: Reason
+REASON_CANCELLED: Reason
 REASON_CONNECTION_LOST: Reason
 REASON_OWNER_LOST: Reason
 REASON_WORKER_LOST: Reason

@@ -12,6 +12,10 @@ PARTITIONS_MAX = 65_536
 LEASE_TTL_MS_MIN = 200
 LEASE_TTL_MS_MAX = 3_600_000
 LEVEL_AFTER_MS = 3_600_000  # how long all members must support the next level before it is used
+STREAMS_LEVEL = 3  # the level from which replies may be streamed
+# Flow control of a streamed reply, fixed by the protocol: see `Streams` in app.proto.
+STREAM_WINDOW_BYTES = 64 << 10
+CHUNK_OVERHEAD_BYTES = 64
 CLOCK_RATE_ERROR = 0.02  # largest difference of monotonic clock rates that G1 tolerates
 
 
@@ -51,6 +55,9 @@ class RouterLimits(msgspec.Struct, frozen=True):
     # Origin: unanswered messages of one client stream, and of one partition at its owner.
     client_in_flight_max: int = 4_096
     client_in_flight_bytes_max: int = 64 << 20
+    # Origin: open streamed replies of all clients. Half of `client_in_flight_max`, so that a client
+    # can still send plain messages.
+    streamed_replies_max: int = 2_048
     # A client with more unread answers than this on a stream is disconnected.
     answers_unread_max: int = 65_536
     # Origin: buffer space for unread answers, per stream and in total.

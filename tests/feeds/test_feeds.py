@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import AsyncIterator
 from datetime import datetime
 from typing import Any
 
@@ -44,6 +45,19 @@ async def test_moves_splits_and_a_failing_broker_lose_and_repeat_nothing(concurr
         await seen.wait(800)
     assert seen.by_key() == {str(key): list(range(80)) for key in range(10)}
     assert seen.messages[-1].partition == parti.partition_of(seen.messages[-1].key, 8)
+
+
+async def test_a_generator_handles_a_record_to_its_end(sidecar: FakeSidecar) -> None:
+    source, seen = Memory(), Seen()
+    source.add("a", 1, 2)
+
+    async def handle(message: parti.Message) -> AsyncIterator[bytes]:
+        yield b"dropped"
+        await seen(message)
+
+    async with parti.Worker(handle, sidecar.address, sources=[source]):
+        await seen.wait(2)
+    assert seen.by_key() == {"a": [1, 2]}
 
 
 async def test_the_position_waits_for_the_first_unfinished_record(sidecar: FakeSidecar) -> None:

@@ -61,6 +61,7 @@ RUN: dict[str, dict[str, str]] = {
     "docs/security.md": {"bash": "parti_cli/test_tls.py"},
     "docs/senders.md": {"yaml": "parti_operator/injection/test_review.py"},
     "docs/split.md": {"python": "parti/test_split.py"},
+    "docs/streaming.md": dict.fromkeys(("python", "console"), "process/features/test_streaming.py"),
     "docs/streams.md": {
         "python": "feeds/test_pages.py",
         "sql": "feeds/test_pages.py",

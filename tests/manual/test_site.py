@@ -24,7 +24,7 @@ FIRST_RESULTS = {
     "debugger": "getting-started",
     "macOS": "getting-started",
     "autoscaling": "faq",
-    "streaming": "faq",
+    "streaming": "streaming",
     "WebSocket": "faq",
     "agent": "faq",
 }

@@ -194,6 +194,10 @@ class FakeCluster(admin_pb2_grpc.AdminServicer, app_pb2_grpc.RouterServicer):
             refuse(context, grpc.StatusCode.UNKNOWN, detail)
         return app_pb2.SendReply(payload=request.payload[::-1], partition=5, epoch=9)
 
+    def Stream(self, request: Any, context: Any) -> Iterator[app_pb2.Chunk]:  # noqa: N802
+        yield app_pb2.Chunk(payload=b"first")
+        yield app_pb2.Chunk(payload=self.Send(request, context).payload)
+
     def Locate(self, request: Any, context: Any) -> app_pb2.LocateReply:  # noqa: N802
         self._answer(request, context)
         return app_pb2.LocateReply(partition=state(5, M1, 9), owner_name="m1", table_index=42)

@@ -30,6 +30,13 @@ def test_send_by_partition_zero_reads_standard_input(run: Run, cluster: FakeClus
     assert request.HasField("partition")
 
 
+def test_send_prints_the_chunks_of_a_stream_and_then_its_failure(run: Run) -> None:
+    result = run("send", "--key", "k", "--stream", "ab", "bad")
+    assert result.stdout.splitlines() == ["first", "ba", "first"]
+    assert result.exit_code == 1
+    assert "the owner died" in result.stderr
+
+
 def test_key_and_message_may_be_any_bytes(run: Run, cluster: FakeCluster) -> None:
     assert run("send", "--key", "\udcff", "\udcfe").exit_code == 0
     assert run("locate", "--key", "\udcff").exit_code == 0

@@ -17,6 +17,7 @@ from parti_shard.ids import (
     StreamId,
     WorkerId,
 )
+from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import RouterLimits
 from parti_shard.member.router import Router
 from parti_shard.messages.batches import (
@@ -55,6 +56,7 @@ class FakeTable:
     applied_index: LogIndex = LogIndex(1)
     members: dict[MemberId, FakeMember] = field(default_factory=dict)
     policy: Policy = field(default_factory=Policy)
+    level: int = NEWEST_LEVEL
 
     def __post_init__(self) -> None:
         count = self.partitions

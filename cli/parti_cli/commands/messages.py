@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import sys
+from collections.abc import Iterable
 from typing import Any
 
 import click
@@ -24,6 +25,7 @@ _STDIN = "-"
 @click.option("--key", help="Route by the hash of this text.")
 @click.option("--partition", type=PARTITION, help="Route to this partition.")
 @click.option("--idempotent", is_flag=True, help="Resend a message if its outcome is unknown.")
+@click.option("--stream", is_flag=True, help="Print each chunk of the reply as it arrives.")
 @click.argument("messages", nargs=-1, required=True, metavar="MESSAGE...")
 @app_options
 def send(
@@ -33,12 +35,13 @@ def send(
     messages: tuple[str, ...],
     *,
     idempotent: bool,
+    stream: bool,
 ) -> None:
     """Send messages, one after the other, and print the replies.
 
     MESSAGE `-` sends standard input as one message. Stops at the first that fails.
     JSON, one line each: {partition, epoch, payload} with the payload as text, or payload_base64
-    instead if it is not UTF-8.
+    instead if it is not UTF-8; with --stream, only the payload of each chunk.
     """
     target = _target(key, partition)
     with settings.app() as app:
@@ -46,19 +49,35 @@ def send(
             payload = sys.stdin.buffer.read() if message == _STDIN else as_bytes(message)
             request = app_pb2.SendRequest(payload=payload, idempotent=idempotent, **target)
             try:
-                reply = app.call(app.stub.Send, request)
+                if stream:
+                    _print_chunks(settings, app.call_streamed(app.stub.Stream, request))
+                else:
+                    _print_reply(settings, app.call(app.stub.Send, request))
             except CliError as error:
                 if position:
                     output.note(f"{position} of {len(messages)} messages were sent before")
                 raise error from None
-            _print_reply(settings, reply)
+
+
+def _payload_field(payload: bytes) -> dict[str, str]:
+    try:
+        return {"payload": payload.decode()}
+    except UnicodeDecodeError:
+        return {"payload_base64": base64.b64encode(payload).decode()}
+
+
+def _print_chunks(settings: Settings, chunks: Iterable[app_pb2.Chunk]) -> None:
+    for chunk in chunks:
+        field = _payload_field(chunk.payload)
+        if settings.as_json:
+            output.line(field)
+        else:
+            click.echo(next(iter(field.values())))
+        sys.stdout.flush()
 
 
 def _print_reply(settings: Settings, reply: app_pb2.SendReply) -> None:
-    try:
-        text = {"payload": reply.payload.decode()}
-    except UnicodeDecodeError:
-        text = {"payload_base64": base64.b64encode(reply.payload).decode()}
+    text = _payload_field(reply.payload)
     if settings.as_json:
         output.line({"partition": reply.partition, "epoch": reply.epoch, **text})
     else:

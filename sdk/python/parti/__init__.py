@@ -32,8 +32,10 @@ from parti._items.runs import Item
 from parti._keys import partition_of
 from parti._kv.item_sets import ItemSet
 from parti._kv.locks import Election, Lock, LockLost
+from parti._sending.chunks import ReplyStream
 from parti._serving.handler import GiveBack
 from parti._serving.lineage import Ancestor, Lineage
+from parti._sync.chunks import SyncReplyStream
 from parti._sync.client import SyncClient
 from parti._sync.item_sets import SyncItemSet
 from parti._sync.kv import SyncElection, SyncKv, SyncLock
@@ -88,11 +90,13 @@ __all__ = [
     "Phase",
     "Reason",
     "Reply",
+    "ReplyStream",
     "SyncClient",
     "SyncElection",
     "SyncItemSet",
     "SyncKv",
     "SyncLock",
+    "SyncReplyStream",
     "TableChange",
     "UnknownOutcome",
     "Worker",

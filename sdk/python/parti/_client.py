@@ -24,6 +24,7 @@ from parti._errors import NotExecuted, PartiError, Reason
 from parti._kv.client import Kv
 from parti._kv.item_sets import ItemSet
 from parti._kv.locks import Election, Lock
+from parti._sending.chunks import ChunkBuffer, ReplyStream
 from parti._sending.pending import Item
 from parti._sending.stream import Link, target_of
 from parti._transport import calls as transport
@@ -203,6 +204,27 @@ class Client:
         link = self._link or self._open_link()
         future = link.send(key, partition, payload, headers, timeout, idempotent)
         return await future
+
+    def stream(
+        self,
+        *,
+        key: bytes | str | None = None,
+        partition: int | None = None,
+        payload: bytes | str = b"",
+        headers: Mapping[str, str] | None = None,
+        timeout: float | timedelta = 30.0,
+        idempotent: bool = False,
+    ) -> ReplyStream:
+        """Send one message and read its reply in chunks: `async with client.stream(...) as chunks`.
+
+        The arguments and errors are those of `send`; `timeout` covers the whole stream. Iteration
+        ends normally only if the handler returned and every chunk has arrived. After its first
+        chunk, a message is never sent again.
+        """
+        link = self._open_link()
+        deadline = link.loop.time() + send_timeout(timeout)
+        item = link.make_item(key, partition, payload, headers, idempotent, deadline)
+        return ReplyStream(ChunkBuffer(link, item))
 
     async def send_many(
         self,

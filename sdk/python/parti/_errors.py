@@ -42,6 +42,7 @@ class Reason(enum.IntEnum):
     STORE_FULL = 30
     SESSION_OVER = 31
     DEADLINE_EXCEEDED = 40
+    CANCELLED = 41
     CONNECTION_LOST = 50
     OWNER_LOST = 51
     WORKER_LOST = 52

@@ -23,6 +23,9 @@ TIMEOUT_MS_MAX: Final = 3_600_000
 # `send_many` may use this fraction of the limits on pending messages; the rest is for `send`.
 BULK_SHARE: Final = 7 / 8
 SEND_MANY_WINDOW: Final = 8_192  # messages of one send_many that are unsettled at once
+# Flow control of a streamed reply, fixed by the protocol: see `Streams` in app.proto.
+STREAM_WINDOW_BYTES: Final = 64 << 10
+CHUNK_OVERHEAD_BYTES: Final = 64
 
 # The key-value store.
 KV_VALUE_BYTES_MAX: Final = 1 << 20

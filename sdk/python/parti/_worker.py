@@ -64,6 +64,7 @@ class Worker:
     The handler gets a `Message` and returns the reply: bytes, str or None. Any exception except
     `GiveBack` reaches the sender as `HandlerFailed`. Plain functions run in threads. Messages run
     one at a time per partition (the default), one at a time per key, or all concurrently ("free").
+    A generator as handler streams its reply; see `Client.stream`.
     A handler may send messages. If its own task awaits a reply from its own partition, or from one
     that waits for it, `send` raises `NotExecuted` at once instead of deadlocking.
 

@@ -22,7 +22,14 @@ from parti_shard.messages.batches import (
     WorkerOutput,
 )
 from parti_shard.messages.context import Core, RouterStats, TableView
-from parti_shard.messages.outboxes import CLIENT, INBOUND, WORKER, Destination, ResultOutbox
+from parti_shard.messages.outboxes import (
+    CLIENT,
+    INBOUND,
+    LOCAL_STREAM,
+    WORKER,
+    Destination,
+    ResultOutbox,
+)
 from parti_shard.origin.origin import Origin
 from parti_shard.owner.assignment_failures import AssignmentFailure
 from parti_shard.owner.gate import Gate
@@ -30,6 +37,7 @@ from parti_shard.owner.intake import Intake
 from parti_shard.owner.outgoing_memory import Transfer
 from parti_shard.owner.owner import Owner
 from parti_shard.owner.preparations import PrepareCall
+from parti_shard.owner.streams import OwnerStreams
 
 __all__ = ["Destination", "Router", "RouterStats"]
 
@@ -44,6 +52,7 @@ class Router:
         self._owner = Owner(self._core, self._gate, self._intake)
         self._origin = Origin(self._core)
         self.warm = self._owner.warm
+        self._streams = OwnerStreams(self._core, self._intake)
         self.worker_follows_splits = False  # as announced by the last worker that attached
         # The item sets that the newest worker serves; None if unknown.
         self.worker_item_sets: frozenset[str] | None = None
@@ -61,14 +70,22 @@ class Router:
         This terminates because a refusal pauses its lane until a delay passes or the table changes.
         """
         dispatch, outbox = self._origin.dispatch, self._intake.local.outbox
-        while dispatch.local.queue or outbox.ids:
+        local = dispatch.local
+        while local.queue or outbox.ids or local.windows:
             messages = dispatch.take_local(now_ms)
             if messages:
                 self._intake.put_local(messages, now_ms)
                 self._owner.wake_for_messages()
+            if local.windows:
+                windows, local.windows = local.windows, {}
+                self._pass_windows(LOCAL_STREAM, windows)
             batch = self._take(outbox)
             if batch is not None:
                 self._origin.results(self._core.me, batch, now_ms)
+
+    def _pass_windows(self, stream: StreamId, windows: dict[int, int]) -> None:
+        self._streams.pass_windows(self._owner.current, stream, windows)
+        self._owner.wake_for_messages()
 
     def _take(self, outbox: ResultOutbox) -> ResultBatch | None:
         limits = self._core.limits
@@ -105,7 +122,7 @@ class Router:
             return None
         unread_bytes = client.outbox.size_bytes
         batch = self._take(client.outbox)
-        if batch is not None:
+        if batch is not None and batch.ids:
             client.answers_taken(len(batch.ids), unread_bytes - client.outbox.size_bytes)
             for observer in self.observers:
                 observer.answered(CLIENT, stream, batch.ids, batch.failures)
@@ -143,11 +160,13 @@ class Router:
 
     def open_inbound(self, stream: StreamId, origin: MemberId) -> None:
         self._intake.open_stream(stream, origin)
+        self._streams.cancel_orphans(self._owner.current)
         self._owner.wake_for_messages()
 
     # `now_ms` is unused; it keeps the signature the same as that of `close_client`.
     def close_inbound(self, stream: StreamId, now_ms: int) -> None:  # noqa: ARG002
         self._intake.close_stream(stream)
+        self._streams.cancel_orphans(self._owner.current)
         for observer in self.observers:
             observer.closed(INBOUND, stream)
         self._owner.wake_for_messages()
@@ -157,6 +176,8 @@ class Router:
         for observer in self.observers:
             observer.passing(INBOUND, stream, batch)
         self._intake.arrive(stream, batch, now_ms)
+        if batch.windows:
+            self._pass_windows(stream, batch.windows)
         self._owner.wake_for_messages()
 
     def take_inbound(self, stream: StreamId) -> ResultBatch | None:

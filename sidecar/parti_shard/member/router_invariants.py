@@ -19,7 +19,10 @@ def check_origin(origin: Origin, core: Core, now_ms: int) -> None:
         assert message in message.timer, f"message {message.seq} has no deadline"
     assert all(message.state == DONE for message in places), "a message without a client waits"
     assert len(origin.ingress.wheel) == len(in_flight), "the wheel and the clients disagree"
+    assert core.stats.streams_open == sum(message.flow is not None for message in in_flight)
     for client in origin.clients.values():
+        flows = [message.flow for message in client.in_flight.values()]
+        assert client.streaming == sum(flow is not None and flow.relayed for flow in flows)
         size_bytes = sum(message.size_bytes for message in client.in_flight.values())
         assert size_bytes == client.in_flight_bytes
         assert len(client.in_flight) <= core.limits.client_in_flight_max
@@ -107,6 +110,9 @@ def check_intake(intake: Intake, owner: Owner, core: Core) -> None:
     assert messages <= core.limits.intake_messages_max
     assert size_bytes <= core.limits.intake_bytes_max
     _check_credits(intake, owner)
+    delivered = set(worker.delivered.values()) if worker is not None and intake.streamed else ()
+    for item in intake.streamed.values():
+        assert item.intake_timer is not None or item in delivered, "an answered stream is kept"
 
 
 def _check_credits(intake: Intake, owner: Owner) -> None:

@@ -15,12 +15,27 @@ if TYPE_CHECKING:
     from parti_shard.messages.outboxes import InboundStream
 
 
+class Flow:
+    """The state of a message that asked for a streamed reply."""
+
+    __slots__ = ("cancelled", "delivery_id", "produced", "relayed", "room_bytes")
+
+    def __init__(self) -> None:
+        self.relayed = False  # at the origin: a chunk was passed to the client
+        # At the owner, from the delivery to the worker on:
+        self.delivery_id = 0
+        self.room_bytes = 0  # what is left of the window
+        self.produced = False  # the worker has sent a chunk
+        self.cancelled = False
+
+
 class Arrival:
     """A message at the owner. `stream` is None once it is answered."""
 
     __slots__ = (
         "deadline_ms",
         "epoch",
+        "flow",
         "headers",
         "id",
         "intake_timer",
@@ -51,5 +66,6 @@ class Arrival:
         self.headers = b""
         self.deadline_ms = deadline_ms
         self.ping = False
+        self.flow: Flow | None = None
         self.size_bytes = len(payload) + len(key)
         self.intake_timer: dict[Arrival, None] | None = None

@@ -9,8 +9,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from parti_shard.errors import Failure, Reason
+
+CANCEL: Final = 0  # as a value of `windows`: cancel the streamed reply
+
+
+@dataclass(slots=True)
+class Chunks:
+    """Chunks of streamed replies, in order. They precede the outcomes of their batch."""
+
+    ids: list[int]
+    payloads: list[bytes]
 
 
 @dataclass(slots=True)
@@ -27,6 +38,8 @@ class SendBatch:
     # Position -> {partition that waits for its reply: error text if it is addressed to that one}.
     waiting: dict[int, dict[int, str]] = field(default_factory=dict)
     ping_at: list[int] = field(default_factory=list)
+    stream_at: list[int] = field(default_factory=list)  # positions that ask for a streamed reply
+    windows: dict[int, int] = field(default_factory=dict)  # id -> bytes returned, or CANCEL
 
 
 @dataclass(slots=True)
@@ -41,6 +54,8 @@ class ForwardBatch:
     timeouts_ms: list[int]
     headers: dict[int, bytes] = field(default_factory=dict)
     ping_at: list[int] = field(default_factory=list)
+    stream_at: list[int] = field(default_factory=list)
+    windows: dict[int, int] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -51,6 +66,7 @@ class ResultBatch:
     epochs: list[int]
     payloads: list[bytes]
     failures: dict[int, Failure] = field(default_factory=dict)  # position -> failure
+    chunks: Chunks | None = None
 
 
 @dataclass(slots=True)
@@ -61,6 +77,7 @@ class WorkerResults:
     payloads: list[bytes]
     failures: dict[int, Failure] = field(default_factory=dict)
     by_sidecar: bool = False  # the sidecar created the failures, so they are passed on unchanged
+    chunks: Chunks | None = None
 
 
 @dataclass(slots=True)
@@ -106,3 +123,4 @@ class WorkerOutput:
     memory: MemoryPiece | None = None
     # Partitions to prepare (True), and those whose preparation is to be dropped (False).
     prepare: Sequence[tuple[int, bool]] = ()
+    windows: dict[int, int] = field(default_factory=dict)  # processed together with `deliver`

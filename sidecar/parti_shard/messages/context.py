@@ -42,6 +42,8 @@ class TableView(Protocol):
     @property
     def applied_index(self) -> LogIndex: ...
     @property
+    def level(self) -> int: ...
+    @property
     def members(self) -> Mapping[MemberId, MemberView]: ...
     @property
     def policy(self) -> Policy: ...
@@ -63,12 +65,14 @@ LIMITS: Final = (
     "intake_messages_per_partition",
     "intake_messages_max",
     "intake_bytes_max",
+    "streamed_replies_max",
+    "stream_window_bytes",
 )
 
 
 @dataclass(slots=True)
 class RouterStats:
-    """Message counters since the process started, and four gauges of queued messages."""
+    """Message counters since the process started, and gauges of queued messages and streams."""
 
     # Counted at the origin, the sidecar that accepts a message from a client.
     accepted: int = 0  # messages from clients
@@ -83,6 +87,10 @@ class RouterStats:
     results_late: int = 0  # results for messages that timed out or were abandoned
     parked_messages: int = 0  # gauge: messages waiting for an available owner
     parked_bytes: int = 0  # gauge: the size of the messages waiting for an available owner
+    streams_opened: int = 0  # messages that asked for a streamed reply
+    streams_cancelled: int = 0  # streamed replies that were cancelled, abandoned or timed out
+    streams_open: int = 0  # gauge
+    chunks: int = 0  # chunks passed to clients
     # Counted at the owner of the message's partition.
     arrived: int = 0
     admitted: int = 0

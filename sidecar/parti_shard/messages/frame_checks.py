@@ -29,6 +29,8 @@ def check_send(batch: SendBatch, in_flight: Mapping[int, object]) -> None:
     _require(equal=(not timeouts_ms or len(timeouts_ms) == count))
     if batch.headers or batch.idempotent_at or batch.ping_at:
         _require_positions((*batch.headers, *batch.idempotent_at, *batch.ping_at), count)
+    if batch.stream_at:
+        _require_positions(batch.stream_at, count)
     if len(set(ids)) != count or not in_flight.keys().isdisjoint(ids):
         raise MalformedFrameError("an id is used twice among unanswered messages")
 
@@ -42,8 +44,8 @@ def check_forward(batch: ForwardBatch, last_id: int) -> list[int]:
     _require(equal=(not keys or len(keys) == count))
     _require(equal=(not timeouts_ms or len(timeouts_ms) == count))
     _require(equal=(not epochs or len(epochs) == count))
-    if batch.headers or batch.ping_at:
-        _require_positions((*batch.headers, *batch.ping_at), count)
+    if batch.headers or batch.ping_at or batch.stream_at:
+        _require_positions((*batch.headers, *batch.ping_at, *batch.stream_at), count)
     if ids == list(range(last_id + 1, last_id + 1 + count)):
         return []
     gaps = []

@@ -6,11 +6,12 @@ size copies nothing.
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import NO_EPOCH, Epoch, MemberId, PartitionId, StreamId
-from parti_shard.messages.batches import ResultBatch
+from parti_shard.limits import CHUNK_OVERHEAD_BYTES
+from parti_shard.messages.batches import Chunks, ResultBatch
 
 CLIENT = "client"
 PEER = "peer"
@@ -18,6 +19,7 @@ INBOUND = "inbound"
 WORKER = "worker"
 # The stream of this member's own messages. Drivers number theirs from 1.
 LOCAL_STREAM = StreamId(0)
+_CHUNK: Final = -1  # in place of an epoch, marks a chunk in an outbox
 
 
 class Destination(NamedTuple):
@@ -28,11 +30,25 @@ class Destination(NamedTuple):
 
 
 class ResultOutbox:
-    """Answers that wait for the writer of one stream."""
+    """Answers that wait for the writer of one stream.
 
-    __slots__ = ("epochs", "failures", "ids", "payloads", "size_bytes")
+    Chunks of streamed replies wait in the same lists, so that no outcome overtakes them. They count
+    in `chunk_bytes` instead of `size_bytes`, so that they never displace a plain answer.
+    """
+
+    __slots__ = (
+        "chunk_bytes",
+        "chunk_count",
+        "epochs",
+        "failures",
+        "ids",
+        "payloads",
+        "size_bytes",
+    )
 
     def __init__(self) -> None:
+        self.chunk_count = 0
+        self.chunk_bytes = 0
         self._reset()
 
     def _reset(self) -> None:
@@ -55,9 +71,21 @@ class ResultOutbox:
         self.epochs.append(epoch if failure.executed is Executed.YES else NO_EPOCH)
         self.payloads.append(b"")
 
+    def add_chunk(self, item_id: int, payload: bytes) -> None:
+        self.ids.append(item_id)
+        self.epochs.append(_CHUNK)
+        self.payloads.append(payload)
+        self.chunk_count += 1
+        self.chunk_bytes += len(payload) + CHUNK_OVERHEAD_BYTES
+
+    def outcome_count(self) -> int:
+        return len(self.ids) - self.chunk_count
+
     def take(self, items_max: int, bytes_target: int) -> ResultBatch | None:
         if not self.ids:
             return None
+        if self.chunk_count:
+            return self._separate_chunks(self._take_part(items_max, bytes_target))
         if len(self.ids) <= items_max and self.size_bytes <= bytes_target:
             batch = ResultBatch(self.ids, self.epochs, self.payloads, self.failures)
             self._reset()
@@ -78,6 +106,27 @@ class ResultOutbox:
         self.size_bytes -= size_bytes
         return batch
 
+    def _separate_chunks(self, mixed: ResultBatch) -> ResultBatch:
+        """Return the batch with its chunks moved to `chunks`, and correct the counters for them."""
+        batch, chunks = ResultBatch([], [], []), Chunks([], [])
+        for at, epoch in enumerate(mixed.epochs):
+            if epoch == _CHUNK:
+                chunks.ids.append(mixed.ids[at])
+                chunks.payloads.append(mixed.payloads[at])
+                continue
+            if at in mixed.failures:
+                batch.failures[len(batch.ids)] = mixed.failures[at]
+            batch.ids.append(mixed.ids[at])
+            batch.epochs.append(epoch)
+            batch.payloads.append(mixed.payloads[at])
+        if chunks.ids:
+            batch.chunks = chunks
+            size_bytes = sum(map(len, chunks.payloads))
+            self.size_bytes += size_bytes
+            self.chunk_count -= len(chunks.ids)
+            self.chunk_bytes -= size_bytes + len(chunks.ids) * CHUNK_OVERHEAD_BYTES
+        return batch
+
 
 def answer_dropped(size_bytes: int, unread_bytes: int) -> Failure:
     """Return the failure that replaces an answer which no longer fits into the outbox."""
@@ -86,6 +135,12 @@ def answer_dropped(size_bytes: int, unread_bytes: int) -> Failure:
         f"{unread_bytes} bytes of answers before it are not read"
     )
     return Failure(Reason.OVERLOADED, Executed.YES, text)
+
+
+def chunks_unread(unread_bytes: int) -> Failure:
+    """Return the failure of a streamed reply whose next chunk no longer fits into the outbox."""
+    text = f"the stream was cancelled: {unread_bytes} bytes of chunks are not read"
+    return Failure(Reason.OVERLOADED, Executed.UNKNOWN, text)
 
 
 class InboundStream:

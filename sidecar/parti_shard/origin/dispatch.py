@@ -244,10 +244,10 @@ class Dispatch:
         if link is None:
             return None
         messages = self._take_messages(link, now_ms)
-        if not messages:
+        if not messages and not link.windows:
             return None
         self._core.stats.forwarded += len(messages)
-        ids = self._number(link, messages)
+        ids = self._number(link, messages) if messages else []
         batch = ForwardBatch(
             ids,
             [message.partition for message in messages],
@@ -261,6 +261,11 @@ class Dispatch:
                 batch.headers[position] = message.headers
             if message.ping:
                 batch.ping_at.append(position)
+            if message.flow is not None:
+                message.id = ids[position]
+                batch.stream_at.append(position)
+        if link.windows:
+            batch.windows, link.windows = link.windows, {}
         if link.queue:
             self._core.dirty[link.destination] = None
         return batch

@@ -21,7 +21,7 @@ from parti_shard.ids import (
     SessionId,
     StreamId,
 )
-from parti_shard.messages.arrival import Arrival
+from parti_shard.messages.arrival import Arrival, Flow
 from parti_shard.messages.outboxes import CLIENT, PEER, Destination, ResultOutbox
 
 # The states of a message at its origin.
@@ -81,6 +81,7 @@ class Outgoing(Arrival):
         self.headers = headers
         self.deadline_ms = deadline_ms
         self.ping = False
+        self.flow = None
         self.size_bytes = len(payload) + len(key) + len(headers)
         self.intake_timer = None
 
@@ -94,6 +95,7 @@ class Outgoing(Arrival):
         again.id, again.epoch, again.state = self.id, self.epoch, self.state
         again.parked_ms, again.idempotent, again.ping = self.parked_ms, self.idempotent, self.ping
         again.uncertain = True
+        again.flow = None if self.flow is None else Flow()
         del self.timer[self]
         again.timer[again] = None
         again.client.in_flight[again.client_id] = again
@@ -110,6 +112,7 @@ class ClientStream:
         "in_flight",
         "in_flight_bytes",
         "outbox",
+        "streaming",
         "waiting",
         "window",
     )
@@ -121,6 +124,7 @@ class ClientStream:
         self.outbox = ResultOutbox()
         self.waiting: deque[Outgoing] = deque()
         self.window = window  # limit on sent messages until the answer size is known
+        self.streaming = 0  # messages in flight that have received a chunk
         self.answer_bytes = 0  # estimated size of an answer; 0 if unknown
 
     def answers_taken(self, count: int, size_bytes: int) -> None:
@@ -139,6 +143,7 @@ class OwnerLink:
         "restarts",
         "session",
         "unanswered",
+        "windows",
     )
 
     def __init__(self, member: MemberId) -> None:
@@ -151,6 +156,7 @@ class OwnerLink:
         self.last_id = 0
         # Queued messages that test whether an owner accepts an epoch that it refused earlier.
         self.restarts: set[Outgoing] = set()
+        self.windows: dict[int, int] = {}  # for the next frame; see `ForwardBatch.windows`
 
     def forget_unqueued(self) -> None:
         """Remove the messages that are no longer QUEUED from the queue."""

@@ -35,6 +35,7 @@ from parti_shard.origin.lanes import (
 )
 from parti_shard.origin.outcomes import Outcomes
 from parti_shard.origin.pace import Pace
+from parti_shard.origin.streams import OriginStreams
 from parti_shard.origin.validation import Ingress
 
 # Refusals after which a message is tried again.
@@ -79,6 +80,7 @@ class Origin:
         self.dispatch = Dispatch(core, self._outcomes, self.ingress)
         self.parking = self.dispatch.parking
         self.pace = Pace(core)
+        self._streams = OriginStreams(core, self._outcomes, self._remove)
 
     def open_client(self, stream: StreamId) -> None:
         assert stream not in self.clients, f"client stream {stream} is open"
@@ -108,11 +110,15 @@ class Origin:
         """Accept a client's frame; send its messages if the client has room for the answers."""
         client = self.clients[stream]
         messages = self.ingress.messages_of(client, batch, now_ms)
+        if batch.stream_at:
+            messages = self._streams.begin(client, batch, messages)
         if client.waiting or self.pace.room(client) < 0:
             self.pace.hold(client, messages, now_ms)
             self._send_held(client, now_ms)
         else:
             self._send(messages, now_ms)
+        if batch.windows:
+            self._streams.pass_windows(client, batch.windows, now_ms)
 
     def _send_held(self, client: ClientStream, now_ms: int) -> None:
         """Send held-back messages that now fit. They are ordered after all messages sent so far."""
@@ -166,6 +172,8 @@ class Origin:
         if link is None:
             self._core.stats.results_late += len(batch.ids)
             return
+        if batch.chunks is not None:
+            self._streams.relay(link, batch.chunks, now_ms)
         if batch.failures or not batch.epochs:
             self._mixed_results(link, batch, now_ms)
         else:
@@ -195,6 +203,8 @@ class Origin:
             client.in_flight_bytes -= message.size_bytes
             del client.in_flight[message.client_id]
             del message.timer[message]
+            if message.flow is not None:
+                self._outcomes.stream_ended(client, message.flow)
             outbox = client.outbox
             if not outbox.ids:
                 dirty[client.destination] = None
@@ -287,11 +297,15 @@ class Origin:
         self._remove(messages, states, now_ms)
 
     def _remove(self, messages: list[Outgoing], states: list[int], now_ms: int) -> None:
-        """Remove completed messages from all queues. Sent ones still count in their lanes."""
+        """Remove completed messages from all queues. Sent ones still count in their lanes,
+        and are cancelled at their owners if their replies are streamed.
+        """
         parked: dict[Lane, None] = {}
         queued: dict[Lane, None] = {}
         waiting: dict[ClientStream, None] = {}
         for message, state in zip(messages, states, strict=True):
+            if message.flow is not None:
+                self._streams.cancel(message, state)
             if state == PARKED:
                 parked[message.lane] = None
             elif state == QUEUED:

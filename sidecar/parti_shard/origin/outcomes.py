@@ -6,8 +6,9 @@ from msgspec.structs import replace
 
 from parti_shard.errors import Executed, Failure
 from parti_shard.ids import NO_EPOCH, Epoch
+from parti_shard.messages.arrival import Flow
 from parti_shard.messages.context import Core
-from parti_shard.origin.lanes import DONE, Outgoing
+from parti_shard.origin.lanes import DONE, ClientStream, Outgoing
 
 
 class Outcomes:
@@ -25,6 +26,13 @@ class Outcomes:
         client.in_flight_bytes -= message.size_bytes
         del client.in_flight[message.client_id]
         del message.timer[message]
+        if message.flow is not None:
+            self.stream_ended(client, message.flow)
+
+    def stream_ended(self, client: ClientStream, flow: Flow) -> None:
+        self._core.stats.streams_open -= 1
+        if flow.relayed:
+            client.streaming -= 1
 
     def fail(self, message: Outgoing, failure: Failure, epoch: int = NO_EPOCH) -> None:
         """Fail the message, with an unknown outcome if an earlier attempt may have run."""

@@ -34,7 +34,8 @@ class Pace:
             answer_bytes = max(client.answer_bytes, outbox.size_bytes // len(outbox.ids))
         else:
             answer_bytes = client.answer_bytes
-        on_the_way = len(client.in_flight) - len(client.waiting)
+        # Streamed replies that have begun are bounded by their windows instead.
+        on_the_way = len(client.in_flight) - len(client.waiting) - client.streaming
         if not answer_bytes:
             return client.window - on_the_way
         free_bytes = limits.answers_bytes_max - self._unread_bytes

@@ -36,7 +36,7 @@ class Ingress:
     def messages_of(self, client: ClientStream, batch: SendBatch, now_ms: int) -> list[Outgoing]:
         """Return the frame's valid messages, now registered as in flight; refuse the others."""
         check_send(batch, client.in_flight)
-        if len(client.outbox.ids) > self._core.limits.answers_unread_max:
+        if client.outbox.outcome_count() > self._core.limits.answers_unread_max:
             self._core.stats.hit("answers_unread_max")
             raise MalformedFrameError("the client keeps sending without reading its answers")
         if not self._core.table.partitions:

@@ -37,6 +37,7 @@ class Worker:
         "partition_credits",
         "revoke",
         "revoking",
+        "windows",
     )
 
     def __init__(self, worker: WorkerId, name: str, credits_: int, partition_credits: int) -> None:
@@ -59,6 +60,7 @@ class Worker:
         # Partitions being revoked, until the worker releases them or the deadline passes.
         self.revoking: dict[PartitionId, Holding] = {}
         self.has_warm_output = False  # memory or orders to prepare wait in `WarmMoves`
+        self.windows: dict[int, int] = {}  # not yet sent; see `WorkerOutput.windows`
         self.closing = False
         self.closed = ""
         self.closed_reason = Reason.OK
@@ -101,6 +103,8 @@ class Worker:
         for partition in list(self.assign)[:items_max]:
             out.assign.append((partition, self.assign.pop(partition)))
         out.cancel, self.cancel = self.cancel, []
+        if self.windows:
+            out.windows, self.windows = self.windows, {}
         out.closed, out.closed_reason = self.closed, self.closed_reason
         self.close_with(Reason.OK, "")
-        return bool(out.lease_until_ms or out.assign or out.cancel or out.closed)
+        return bool(out.lease_until_ms or out.assign or out.cancel or out.closed or out.windows)

@@ -21,6 +21,7 @@ from parti_shard.owner.attached_worker import Worker
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.held_partition import Holding, Stage
 from parti_shard.owner.intake import LATE, Intake
+from parti_shard.owner.streams import OwnerStreams
 
 QUANTUM: Final = 16
 ERROR_TEXT_MAX: Final = 1_000  # characters kept of an application's error text
@@ -47,6 +48,7 @@ class Delivery:
         self._core = core
         self._gate = gate
         self._intake = intake
+        self._streams = OwnerStreams(core, intake)
 
     def admit(self, worker: Worker, now_ms: int) -> ForwardBatch | None:
         """Return a frame of the messages that pass the gate now; None if there are none."""
@@ -119,15 +121,20 @@ class Delivery:
             [item.deadline_ms - now_ms for item in items],
             {position: item.headers for position, item in enumerate(items) if item.headers},
         )
-        for item in items:
+        for position, item in enumerate(items):
+            if item.flow is not None:
+                self._streams.delivered(item.flow, ids[position])
+                batch.stream_at.append(position)
             # Free the payload of a message from another member: only that member resends it.
             if type(item) is Arrival:
                 item.payload = b""
         return batch
 
-    def results(self, worker: Worker, results: WorkerResults) -> None:
+    def results(self, worker: Worker, results: WorkerResults) -> None:  # noqa: C901 - hot path
         """Return each result's credit and pass the result on, even if its epoch has ended."""
         check_results(results)
+        if results.chunks is not None:
+            self._streams.relay(worker, results.chunks)
         failures, payload_max = results.failures, self._core.limits.payload_bytes_max
         delivered, intake, dirty = worker.delivered, self._intake, self._core.dirty
         holdings, unread_max = intake.holdings, self._core.limits.answers_unread_bytes_max
@@ -145,6 +152,8 @@ class Delivery:
                 if holding.queue and not holding.ready:
                     intake.make_ready(holding)
             stream = item.stream
+            if item.flow is not None and stream is not None:
+                intake.streamed.pop((stream.id, item.id), None)
             if stream is None or not stream.open:
                 self._count_unwanted(item)
             elif position in failures or len(payload) > payload_max:
@@ -179,6 +188,9 @@ class Delivery:
         elif not results.by_sidecar:
             over = holding.epoch != item.epoch or holding.stage is Stage.OVER
             failure = _of_application(failure, epoch_is_over=over)
+        if failure.executed is Executed.NO and item.flow is not None and item.flow.produced:
+            # G3: a message that has produced a chunk has run, and must not be sent again.
+            failure = Failure(Reason.HANDLER_FAILED, Executed.YES, failure.message)
         if failure.reason is not Reason.LEASE_EXPIRED:
             self._intake.answer_failure(item, failure)
             return

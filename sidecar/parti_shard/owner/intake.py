@@ -18,7 +18,7 @@ from typing import Final, cast
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import NO_EPOCH, Epoch, MemberId, PartitionId, StreamId
 from parti_shard.limits import PARTITIONS_MAX
-from parti_shard.messages.arrival import Arrival
+from parti_shard.messages.arrival import Arrival, Flow
 from parti_shard.messages.batches import ForwardBatch
 from parti_shard.messages.context import Core
 from parti_shard.messages.deadline_wheel import DeadlineWheel
@@ -45,6 +45,8 @@ class Intake:
         # How many messages per partition the attached worker accepts at a time.
         self.partition_credits = 0
         self.wheel: DeadlineWheel[Arrival] = DeadlineWheel()
+        # The unanswered messages that asked for a streamed reply, by inbound stream and id.
+        self.streamed: dict[tuple[StreamId, int], Arrival] = {}
 
     # -- streams
 
@@ -79,7 +81,7 @@ class Intake:
     def arrive(self, stream_id: StreamId, batch: ForwardBatch, now_ms: int) -> None:
         stream = self.streams[stream_id]
         gaps = check_forward(batch, stream.last_id)
-        if len(stream.outbox.ids) > self._core.limits.answers_unread_max:
+        if stream.outbox.outcome_count() > self._core.limits.answers_unread_max:
             self._core.stats.hit("answers_unread_max")
             raise MalformedFrameError("the origin keeps sending without reading its answers")
         if batch.ids:
@@ -88,6 +90,9 @@ class Intake:
             self._core.stats.frames_superseded += 1
             return
         items = _arrivals(stream, batch, self._core.limits.default_timeout_ms, now_ms)
+        for position in batch.stream_at:
+            items[position].flow = Flow()
+            self.streamed[stream.id, items[position].id] = items[position]
         if stream.fenced:
             self._arrive_fenced(stream, items, frozenset(gaps), now_ms)
         else:
@@ -108,6 +113,8 @@ class Intake:
         local = self.local
         for message in messages:
             message.stream = local
+            if message.flow is not None:
+                self.streamed[local.id, message.id] = message
         self.put(messages, now_ms)
 
     def _arrive_fenced(
@@ -258,6 +265,8 @@ class Intake:
     def waiting_stream(self, item: Arrival) -> InboundStream | None:
         """Detach and return the message's stream, so that it is answered once; None if closed."""
         stream, item.stream = item.stream, None
+        if item.flow is not None and stream is not None:
+            self.streamed.pop((stream.id, item.id), None)
         if stream is None or not stream.open:
             self._core.stats.answers_dropped += 1
             return None

@@ -12,6 +12,7 @@ from parti_shard.errors import Failure, PartiError, Reason, refuse
 from parti_shard.ids import BY_KEY
 from parti_shard.limits import PROTOCOL_VERSION, RouterLimits
 from parti_sidecar.app_api.call_headers import headers_of
+from parti_sidecar.app_api.reply_stream import ReplyStream
 from parti_sidecar.app_api.send_stream import LEAVING, ClientStream
 from parti_sidecar.app_api.stream_transports import GrpcWire, Wire
 from parti_sidecar.app_api.table_messages import (
@@ -71,6 +72,19 @@ class RouterService:
         self._sending += 1
         try:
             return reply_to(await self._sends.send(message))
+        finally:
+            self._send_ended()
+
+    async def stream(self, request: app_pb2.SendRequest, context: grpc.aio.ServicerContext) -> None:
+        """Route one message and write the chunks of its reply."""
+        message, _ = self._accept(request, context)
+        del request
+        self._sending += 1
+        try:
+            with ReplyStream(self._sends, message) as reply:
+                while chunks := await reply.read():
+                    for payload in chunks:
+                        await context.write(app_pb2.Chunk(payload=payload))
         finally:
             self._send_ended()
 
@@ -212,5 +226,6 @@ def make_welcome(host: Host, limits: RouterLimits) -> app_pb2.Welcome:
         in_flight_max=limits.client_in_flight_max,
         key_bytes_max=limits.key_bytes_max,
         headers_bytes_max=limits.headers_bytes_max,
+        streams_max=limits.streamed_replies_max,
         boottime_ms=host.now_ms(),
     )

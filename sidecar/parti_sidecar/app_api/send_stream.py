@@ -13,6 +13,7 @@ from parti_proto import app_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import StreamId
 from parti_shard.member.router import Router
+from parti_shard.messages.batches import SendBatch
 from parti_shard.messages.outboxes import CLIENT, Destination
 from parti_sidecar.app_api.stream_transports import SEND_STREAM, Wire
 from parti_sidecar.host.host import Host
@@ -68,9 +69,10 @@ class ClientStream:
 
     def received(self, frame: app_pb2.SendFrame) -> None:
         """Route the messages of a frame."""
-        if not self._accepting:
-            return
         batch = send_batch(frame)
+        if not self._accepting:
+            # Streamed replies that are still open need their windows.
+            batch = SendBatch([], [], [], [], [], windows=batch.windows)
         self._unanswered += len(batch.ids)
         self._meter.frame_in(SEND_STREAM, len(batch.ids))
         self._router.client_frame(self._stream, batch, self._host.now_ms())

@@ -15,7 +15,7 @@ import msgspec
 from parti_shard.errors import Failure, PartiError
 from parti_shard.ids import StreamId
 from parti_shard.member.router import Router
-from parti_shard.messages.batches import SendBatch
+from parti_shard.messages.batches import Chunks, SendBatch
 from parti_shard.messages.outboxes import CLIENT, Destination
 from parti_sidecar.host.host import NOT_READY, Host
 from parti_sidecar.rpc.frame_codec import waiting_for
@@ -50,6 +50,9 @@ class UnarySends:
         self._last_id = 0
         self._waiting: dict[int, Callable[[Outcome | Failure], None]] = {}
         self._batch = SendBatch([], [], [], [], [])
+        # The receivers of the chunks of streamed replies, by message id.
+        self._readers: dict[int, Callable[[bytes], None]] = {}
+        self.unread_chunk_bytes = 0  # buffered by all `ReplyStream`s of this object
 
     async def send(self, message: SendRequest) -> Outcome:
         """Route one message. Raises PartiError with its failure."""
@@ -78,6 +81,32 @@ class UnarySends:
         self._append(message_id, message)
         self._waiting[message_id] = on_done
         return message_id
+
+    def submit_streamed(
+        self,
+        message: SendRequest,
+        on_chunk: Callable[[bytes], None],
+        on_done: Callable[[Outcome | Failure], None],
+    ) -> int:
+        """Route a message like `submit`, with a streamed reply. End with `close_streamed`."""
+        message_id = self.submit(message, on_done)
+        self._batch.stream_at.append(len(self._batch.ids) - 1)
+        self._readers[message_id] = on_chunk
+        return message_id
+
+    def return_window(self, message_id: int, size_bytes: int) -> None:
+        """Return the bytes of consumed chunks to the window of a streamed reply."""
+        windows = self._batch.windows
+        if not windows:
+            asyncio.get_running_loop().call_soon(self._flush)
+        windows[message_id] = windows.get(message_id, 0) + size_bytes
+
+    def close_streamed(self, message_id: int) -> None:
+        """Stop receiving a streamed reply, and cancel it unless it has ended."""
+        if self._readers.pop(message_id, None) is not None and message_id in self._waiting:
+            if message_id in self._batch.ids:
+                self._flush()  # the router can only cancel a message that it knows
+            self._abandon(message_id)
 
     def cancel(self, message_id: int) -> bool:
         """Drop a submitted message without calling `on_done`; return whether it was pending."""
@@ -145,6 +174,8 @@ class UnarySends:
         """Deliver the router's results to the callers that are still waiting."""
         assert self._router is not None
         while (batch := self._router.take_client(self._stream)) is not None:
+            if batch.chunks is not None:
+                self._pass_chunks(batch.chunks)
             for position, message_id in enumerate(batch.ids):
                 on_done = self._waiting.pop(message_id, None)
                 if on_done is None:
@@ -155,3 +186,9 @@ class UnarySends:
                     on_done(Outcome(epoch, batch.payloads[position]))
                 else:
                     on_done(failure)
+
+    def _pass_chunks(self, chunks: Chunks) -> None:
+        for message_id, payload in zip(chunks.ids, chunks.payloads, strict=True):
+            on_chunk = self._readers.get(message_id)
+            if on_chunk is not None:
+                on_chunk(payload)

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import aclosing
+from functools import partial
 from http import HTTPStatus
 
 from parti_shard.errors import Executed, Failure, PartiError, Reason
@@ -20,8 +22,10 @@ from parti_sidecar.http_api.exchange import (
     HttpRequest,
     HttpResponse,
     MixedRoutes,
+    Pieces,
     Respond,
     Routes,
+    Streaming,
     failure_response,
     json_response,
 )
@@ -29,6 +33,7 @@ from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.http_api.queries import Query, parse_query
 from parti_sidecar.http_api.sending import Sending
 from parti_sidecar.http_api.store import KV_PATH, StorePaths
+from parti_sidecar.http_api.streaming import stream_reply
 from parti_sidecar.kv_api.calls import KvCalls
 
 _STRANDED = Failure(
@@ -56,6 +61,7 @@ class DataPaths:
             KV_PATH.rstrip("/"): one_key,
             "/v1/send": {"POST": self._direct(sending.post)},
             "/v1/send-many": {"POST": self._direct(Batches(sends).post)},
+            "/v1/stream": {"POST": self.streamed(partial(stream_reply, sends))},
             "/set": {"GET": self._guarded(store.query_set)},
             "/get": {"GET": self._guarded(store.query_get)},
             "/send": {"GET": self._direct(sending.get)},
@@ -140,6 +146,29 @@ class DataPaths:
                 raise
 
         return Direct(take)
+
+    def streamed(self, serve: Callable[[HttpRequest], Pieces]) -> Streaming:
+        """Return a handler under the same access control, limit and shutdown as the other routes.
+
+        `serve` may raise PartiError until it has yielded its response.
+        """
+
+        async def handler(request: HttpRequest) -> Pieces:
+            refusal = self._admit(request)
+            if refusal is not None:
+                yield refusal
+                return
+            try:
+                async with aclosing(serve(request)) as pieces:
+                    async for piece in pieces:
+                        yield piece
+            except PartiError as error:
+                yield failure_response(error.failure)
+            finally:
+                self._unanswered -= 1
+                self._check_left()
+
+        return Streaming(handler)
 
     def _guarded(self, answer: Answer) -> Handler:
         async def handler(request: HttpRequest) -> HttpResponse:

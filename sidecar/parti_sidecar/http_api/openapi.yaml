@@ -33,6 +33,20 @@ paths:
           "502": *failure
           "503": *failure
           "504": *failure
+  /v1/stream:
+    post:
+      operationId: stream
+      summary: Send the body like /v1/send, and answer with the chunks of the reply.
+      parameters: *message
+      requestBody: *bytes
+      responses:
+        "200":
+          description: >-
+            One event for each chunk, with data or data_base64. The last event is `end`, with partition
+            and epoch, or `error`, with a failure. Without either, the outcome is unknown.
+          content: {text/event-stream: {}}
+        "409": *failure
+        <<: *failures
   /v1/send-many:
     post:
       operationId: sendMany

@@ -34,7 +34,7 @@ class Sending:
         self._sends = sends
 
     def post(self, request: HttpRequest, respond: Respond) -> None:
-        partition, key, timeout_ms, idempotent = _send_options(request.query)
+        partition, key, timeout_ms, idempotent = send_options(request.query)
 
         def answer(outcome: Outcome | Failure) -> None:
             if isinstance(outcome, Failure):
@@ -51,7 +51,7 @@ class Sending:
     def get(self, request: HttpRequest, respond: Respond) -> None:
         query = queries.parse_query(request.query)
         queries.required(query, "partition")
-        partition, key, timeout_ms, idempotent = _send_options(request.query)
+        partition, key, timeout_ms, idempotent = send_options(request.query)
 
         def answer(outcome: Outcome | Failure) -> None:
             if isinstance(outcome, Failure):
@@ -67,7 +67,7 @@ class Sending:
 
 
 @lru_cache(128)
-def _send_options(text: str) -> tuple[int, bytes, int, bool]:
+def send_options(text: str) -> tuple[int, bytes, int, bool]:
     """Parse a query string into partition, key, timeout and the idempotent flag."""
     query = queries.parse_query(text)
     if ("key" in query) == ("partition" in query):

@@ -26,6 +26,7 @@ class Verdict(StrEnum):
     TOO_LARGE = "too_large"
     LOST = "lost"  # the connection broke, or a proxy or middleware gave up waiting
     TIMED_OUT = "timed_out"
+    CANCELLED = "cancelled"  # the sidecar hung up on a streamed reply that its reader cancelled
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -66,6 +67,7 @@ _FAILURES = {
     Verdict.TOO_LARGE: (Reason.PAYLOAD_TOO_LARGE, Executed.YES),
     Verdict.LOST: (Reason.WORKER_LOST, Executed.UNKNOWN),
     Verdict.TIMED_OUT: (Reason.WORKER_LOST, Executed.UNKNOWN),
+    Verdict.CANCELLED: (Reason.CANCELLED, Executed.UNKNOWN),
 }
 _RETRY_AFTER_S_MAX = 3_600  # Caps the Retry-After header, because no message has a longer deadline.
 

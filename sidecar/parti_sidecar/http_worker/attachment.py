@@ -18,6 +18,7 @@ from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.host.host import Host
 from parti_sidecar.http_worker.pool import Pool
 from parti_sidecar.http_worker.schedule import Call, Schedule, credits_for
+from parti_sidecar.http_worker.streamed_calls import StreamedCalls
 
 TICK_S = 0.05
 # Time for a stopping worker to finish its requests after it has closed its listener.
@@ -40,6 +41,9 @@ class Attachment:
         self._member = member
         self._verdicts = verdicts
         self._schedule = Schedule(config)
+        self._streams = StreamedCalls(
+            self._schedule, self.pool, config.payload_bytes_max, self._wake
+        )
         self._worker = host.new_worker_id()
         self._loop = asyncio.get_running_loop()
         self._over: asyncio.Future[None] = self._loop.create_future()
@@ -116,6 +120,9 @@ class Attachment:
             cut = self._schedule.follow(output, member.table.splits, now_ms)
             if cut:
                 pool.abort(cut)
+                self._streams.forget(cut)
+            if output.windows:
+                self._streams.pass_windows(output.windows)
         if pool.refused:
             self.leave("it refuses connections")
         if not self._detach_reason:
@@ -128,7 +135,12 @@ class Attachment:
 
     def _take_answers(self, now_ms: int) -> None:
         for call, answer in self.pool.take_ended():
-            self._verdicts[self._schedule.ended(call, answer, now_ms)] += 1
+            if call.streamed:
+                self._streams.answered(call, answer)
+            else:
+                self._verdicts[self._schedule.ended(call, answer, now_ms)] += 1
+        for verdict in self._streams.advance(now_ms):
+            self._verdicts[verdict] += 1
 
     def _report(self, now_ms: int) -> None:
         if not self._schedule.has_input:
@@ -145,5 +157,7 @@ class Attachment:
             request = schedule.next_request(now_ms)
             if request is None:
                 break
-            pool.send(*request, now_ms)
+            connection = pool.send(*request, now_ms)
+            if request[0].streamed:
+                self._streams.sent(request[0], connection)
         pool.provide(schedule.waiting(now_ms))

@@ -23,6 +23,7 @@ from parti_sidecar.http_worker.answers import (
     retry_after_ms,
     verdict_of,
 )
+from parti_sidecar.http_worker.event_stream import EventStream
 
 HEAD_BYTES_MAX = 64 << 10
 # The connect errors that prove that no process is listening. Others are inconclusive.
@@ -51,6 +52,8 @@ class Connection(asyncio.Protocol):
         self._revokes = False  # the request is a DELETE, whose answer may carry memory
         self.is_open = False
         self.since_ms = 0  # when the connection became idle or busy; read by the pool
+        self.events: EventStream | None = None  # set while the request accepts an event stream
+        self._paused = False
         self._on_answer = on_answer
         self._bytes_max = bytes_max
         self._asked = False
@@ -62,12 +65,19 @@ class Connection(asyncio.Protocol):
         self._status = self._size_bytes = self._head_bytes = 0
         self._retry_after_ms: int | None = None
         self._parts: list[bytes] = []
-        self._has_length = False
+        self._has_length = self._is_event_stream = False
         self._memory_format = ""
 
     def ask(self, request: bytes) -> None:
         self._asked, self._revokes = True, request.startswith(b"DELETE ")
         self._transport.write(request)
+
+    def follow_window(self) -> None:
+        """Pause reading while the window of the event stream is full; otherwise resume."""
+        full = self.events is not None and self.events.is_full
+        if full != self._paused and self.is_open:
+            self._paused = full
+            (self._transport.pause_reading if full else self._transport.resume_reading)()
 
     def close(self) -> None:
         if self.is_open:
@@ -100,6 +110,10 @@ class Connection(asyncio.Protocol):
             self._end(self._answer or no_answer(Verdict.LOST, text))
             return
         answer, self._answer = self._answer, None
+        if self.events is not None:
+            if answer is not None:
+                self.events = None
+            self.follow_window()
         if answer is None:
             self._part_received()
         elif self._keep and not self._transport.get_write_buffer_size():
@@ -142,19 +156,26 @@ class Connection(asyncio.Protocol):
             self._retry_after_ms = retry_after_ms(value, wall_clock_unix_ms())
         elif name == b"parti-memory-format" and self._revokes:
             self._memory_format = value.decode("latin-1").strip()
+        elif name == b"content-type" and self.events is not None:
+            self._is_event_stream = value.lower().startswith(b"text/event-stream")
 
     def on_headers_complete(self) -> None:
         self._status, self._head_bytes = self._parser.get_status_code(), 0
+        if self.events and self._is_event_stream and verdict_of(self._status) is Verdict.OK:
+            self.events.begin()
 
     def on_body(self, part: bytes) -> None:
         """Buffer the body up to the limit. The rest is read too, as the handler may still be
         running.
         """
+        self._head_bytes = 0
+        if self.events is not None and self.events.begun:
+            self.events.feed(part)
+            return
         bytes_max = self._memory_bytes_max if self._memory_format else self._bytes_max
         if self._size_bytes <= bytes_max + ERROR_BYTES_MAX:
             self._parts.append(part)
         self._size_bytes += len(part)
-        self._head_bytes = 0
 
     def on_message_complete(self) -> None:
         if self._status >= _FIRST_FINAL_STATUS:
@@ -162,6 +183,8 @@ class Connection(asyncio.Protocol):
         self._begin_answer()
 
     def _build_answer(self) -> Answer:
+        if self.events is not None and self.events.begun:
+            self.events.finish(framed=self._has_length)
         verdict = verdict_of(self._status)
         if self._memory_format and verdict is Verdict.OK:
             return self._memory_answer()

@@ -53,11 +53,12 @@ class Pool(Generic[Tag]):
             idle.pop(0).close()
         return len(idle)
 
-    def send(self, tag: Tag, request: bytes, now_ms: int) -> None:
+    def send(self, tag: Tag, request: bytes, now_ms: int) -> Connection:
         connection = self._idle.pop()
         connection.since_ms = now_ms
         self.busy[connection] = tag
         connection.ask(request)
+        return connection
 
     def take_ended(self) -> list[tuple[Tag, Answer]]:
         ended, self._ended = self._ended, []

@@ -22,6 +22,7 @@ from google.protobuf.message import DecodeError
 
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.messages.batches import (
+    Chunks,
     ForwardBatch,
     MemoryPiece,
     WorkerInput,
@@ -50,6 +51,8 @@ _CUT_OFF = Failure(
     Reason.OWNER_LOST, Executed.UNKNOWN, "the epoch ended while the message was running"
 )
 _LATE = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO, "the deadline passed before delivery")
+_WITHDRAWN = Failure(Reason.CANCELLED, Executed.NO, "cancelled before delivery")
+_ACCEPT_EVENTS = b"Accept: text/event-stream, */*;q=0.5\r\n"
 _BAD_HEADERS = Failure(
     Reason.INVALID_ARGUMENT, Executed.NO, "the message's headers cannot be decoded"
 )
@@ -83,6 +86,7 @@ class Call:
     key: bytes = b""
     payload: bytes = b""
     header_lines: bytes = b""
+    streamed: bool = False
     running: bool = False
     pause_ms: int = 0
     sent_ms: int = 0  # when the latest attempt was sent
@@ -113,6 +117,7 @@ class Schedule:
         self._ready: OrderedDict[Call, None] = OrderedDict()
         self._paused: dict[Call, int] = {}  # calls that back off, with their retry time
         self._preparing: dict[int, Call] = {}  # by partition; the first PREPARES_MAX are started
+        self.streamed: dict[int, Call] = {}  # calls that ask for a streamed reply, by message id
         self._begin_input()
 
     def _begin_input(self) -> None:
@@ -121,8 +126,9 @@ class Schedule:
 
     @property
     def has_input(self) -> bool:
-        frame = self._input
-        return bool(self._results.ids or frame.started or frame.released or frame.prepared)
+        results, frame = self._results, self._input
+        events = frame.started or frame.released or frame.prepared
+        return bool(results.ids or results.chunks or events)
 
     def take_input(self) -> WorkerInput:
         """Return and clear the results and partition events to report to the router."""
@@ -188,6 +194,9 @@ class Schedule:
             key, deadline_ms = batch.keys[at], now_ms + batch.timeouts_ms[at]
             call = Call(POST, owned, deadline_ms, message_id, key, batch.payloads[at], lines)
             owned.calls[call] = None
+            if at in batch.stream_at:
+                call.streamed, call.header_lines = True, lines + _ACCEPT_EVENTS
+                self.streamed[message_id] = call
             if key in owned.lanes:
                 owned.lanes[key].append(call)
                 continue
@@ -262,6 +271,23 @@ class Schedule:
             self._release_if_done(owned, now_ms)
         return verdict
 
+    def add_chunks(self, call: Call, payloads: list[bytes]) -> None:
+        """Report chunks of a call's streamed reply."""
+        if payloads:
+            chunks = self._results.chunks = self._results.chunks or Chunks([], [])
+            chunks.ids += [call.message_id] * len(payloads)
+            chunks.payloads += payloads
+
+    def withdraw(self, call: Call) -> None:
+        """Drop a streamed call that was cancelled while it waited to be sent."""
+        behind = call.owned.lanes.get(call.key)
+        if behind and call in behind:
+            behind.remove(call)
+            del call.owned.calls[call], self.streamed[call.message_id]
+            self._fail(call.message_id, _WITHDRAWN)
+        else:
+            self._drop(call, _WITHDRAWN)
+
     def tick(self, now_ms: int) -> None:
         """Make the calls whose backoff has elapsed ready again."""
         for call in [call for call, until_ms in self._paused.items() if until_ms <= now_ms]:
@@ -299,6 +325,8 @@ class Schedule:
         """Remove a finished call, and make the next call with the same key ready."""
         owned = call.owned
         del owned.calls[call]
+        if call.streamed:
+            del self.streamed[call.message_id]
         behind = owned.lanes.get(call.key)
         if behind:
             self._ready[behind.popleft()] = None

@@ -19,6 +19,8 @@ from parti_proto import app_pb2, errors_pb2, peer_pb2
 from parti_shard.errors import Failure, MalformedFrameError
 from parti_shard.ids import BY_KEY
 from parti_shard.messages.batches import (
+    CANCEL,
+    Chunks,
     ForwardBatch,
     MemoryPiece,
     ResultBatch,
@@ -49,7 +51,7 @@ def send_batch(frame: app_pb2.SendFrame) -> SendBatch:
     ids = frame.id[:]
     count = len(ids)
     headers = _headers(frame, count)
-    return SendBatch(
+    batch = SendBatch(
         ids=ids,
         partitions=_full(frame.partition[:], count, BY_KEY, "partition"),
         keys=_checked(frame.key[:], count, "key"),
@@ -59,6 +61,9 @@ def send_batch(frame: app_pb2.SendFrame) -> SendBatch:
         headers=headers,
         waiting=waiting_for(headers) if headers else {},
     )
+    if frame.HasField("streams"):
+        batch.stream_at, batch.windows = _streams(frame.streams, count)
+    return batch
 
 
 def waiting_for(headers: Mapping[int, bytes]) -> dict[int, dict[int, str]]:
@@ -71,7 +76,7 @@ def forward_batch(frame: peer_pb2.ForwardFrame) -> ForwardBatch:
     """Read messages an origin sends to this owner."""
     ids = frame.id[:]
     count = len(ids)
-    return ForwardBatch(
+    batch = ForwardBatch(
         ids=ids,
         partitions=_exact(frame.partition[:], count, "partition"),
         epochs=_checked(frame.epoch[:], count, "epoch"),
@@ -81,6 +86,9 @@ def forward_batch(frame: peer_pb2.ForwardFrame) -> ForwardBatch:
         headers=_headers(frame, count),
         ping_at=_positions(frame.ping_at[:], count, "ping_at"),
     )
+    if frame.HasField("streams"):
+        batch.stream_at, batch.windows = _streams(frame.streams, count)
+    return batch
 
 
 def result_batch(frame: peer_pb2.ForwardResults) -> ResultBatch:
@@ -92,6 +100,7 @@ def result_batch(frame: peer_pb2.ForwardResults) -> ResultBatch:
         epochs=_checked(frame.epoch[:], count, "epoch"),
         payloads=_full(frame.payload[:], count, b"", "payload"),
         failures=_failures(frame.errors, count),
+        chunks=_chunks(frame.chunks) if frame.HasField("chunks") else None,
     )
 
 
@@ -122,7 +131,25 @@ def _worker_results(results: app_pb2.Results) -> WorkerResults:
         ids=ids,
         payloads=_full(results.payload[:], count, b"", "results.payload"),
         failures=_failures(results.errors, count),
+        chunks=_chunks(results.chunks) if results.HasField("chunks") else None,
     )
+
+
+def _streams(streams: app_pb2.Streams, count: int) -> tuple[list[int], dict[int, int]]:
+    """Return a frame's `stream_at` and `windows`. A cancellation overrides other updates."""
+    ids = streams.window_id[:]
+    sizes = _exact(streams.window_bytes[:], len(ids), "streams.window_bytes")
+    windows: dict[int, int] = {}
+    for item_id, size_bytes in zip(ids, sizes, strict=True):
+        earlier = windows.get(item_id)
+        cancelled = CANCEL in (earlier, size_bytes)
+        windows[item_id] = CANCEL if cancelled else size_bytes + (earlier or 0)
+    return _positions(streams.at[:], count, "streams.at"), windows
+
+
+def _chunks(chunks: app_pb2.Chunks) -> Chunks:
+    ids = chunks.id[:]
+    return Chunks(ids, _full(chunks.payload[:], len(ids), b"", "chunks.payload"))
 
 
 # --- to the wire -----------------------------------------------------------------------------
@@ -131,6 +158,8 @@ def _worker_results(results: app_pb2.Results) -> WorkerResults:
 def result_frame(batch: ResultBatch) -> app_pb2.ResultFrame:
     """Write outcomes for a client."""
     frame = app_pb2.ResultFrame(id=batch.ids, epoch=batch.epochs, payload=batch.payloads)
+    if batch.chunks is not None:
+        _fill_chunks(frame.chunks, batch.chunks)
     if batch.failures:
         frame.errors.extend(_item_errors(batch.failures))
     return frame
@@ -139,6 +168,8 @@ def result_frame(batch: ResultBatch) -> app_pb2.ResultFrame:
 def forward_results(batch: ResultBatch) -> peer_pb2.ForwardResults:
     """Write outcomes for an origin."""
     frame = peer_pb2.ForwardResults(id=batch.ids, epoch=batch.epochs, payload=batch.payloads)
+    if batch.chunks is not None:
+        _fill_chunks(frame.chunks, batch.chunks)
     if batch.failures:
         frame.errors.extend(_item_errors(batch.failures))
     return frame
@@ -150,6 +181,8 @@ def forward_frame(batch: ForwardBatch) -> peer_pb2.ForwardFrame:
     _fill_messages(frame, batch)
     if batch.ping_at:
         frame.ping_at.extend(batch.ping_at)
+    if batch.windows:
+        _fill_windows(frame.streams, batch.windows)
     return frame
 
 
@@ -172,6 +205,8 @@ def sidecar_frame(output: WorkerOutput) -> app_pb2.SidecarFrame:
         frame.prepare.add(partition=partition, abandoned=not wanted)
     if output.deliver is not None:
         _fill_messages(frame.deliver, output.deliver)
+    if output.windows:
+        _fill_windows(frame.deliver.streams, output.windows)
     for partition, epoch in output.cancel:
         frame.cancel.add(partition=partition, epoch=epoch)
     for partition, epoch, within_ms in output.revoke:
@@ -194,6 +229,18 @@ def _fill_messages(frame: app_pb2.Deliver | peer_pb2.ForwardFrame, batch: Forwar
     if batch.headers:
         frame.headers_at.extend(batch.headers.keys())
         frame.headers.extend(batch.headers.values())
+    if batch.stream_at:
+        frame.streams.at.extend(batch.stream_at)
+
+
+def _fill_windows(streams: app_pb2.Streams, windows: dict[int, int]) -> None:
+    streams.window_id.extend(windows.keys())
+    streams.window_bytes.extend(windows.values())
+
+
+def _fill_chunks(wire: app_pb2.Chunks, chunks: Chunks) -> None:
+    wire.id.extend(chunks.ids)
+    wire.payload.extend(chunks.payloads)
 
 
 def _item_errors(failures: dict[int, Failure]) -> Iterable[errors_pb2.ItemError]:

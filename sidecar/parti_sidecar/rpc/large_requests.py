@@ -34,6 +34,7 @@ class LargeRequests:
         self._writes = Budget(PENDING_WRITES_BYTES_MAX, "pending writes")
         self.readers: dict[str, Reader] = {
             "Router.Send": self._read_send,
+            "Router.Stream": self._read_send,
             "KV.Put": self._read_write,
             "KV.CompareAndSet": self._read_write,
             "KV.Txn": self._read_write,

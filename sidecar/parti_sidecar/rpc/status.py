@@ -54,6 +54,7 @@ CODES: dict[Reason, grpc.StatusCode] = {
     Reason.STORE_FULL: _Code.RESOURCE_EXHAUSTED,
     Reason.SESSION_OVER: _Code.FAILED_PRECONDITION,
     Reason.DEADLINE_EXCEEDED: _Code.DEADLINE_EXCEEDED,
+    Reason.CANCELLED: _Code.CANCELLED,
     Reason.CONNECTION_LOST: _Code.UNKNOWN,
     Reason.OWNER_LOST: _Code.UNKNOWN,
     Reason.WORKER_LOST: _Code.UNKNOWN,

@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple, Protocol
 
 from parti import _limits as limits
@@ -55,11 +55,11 @@ class MessageLimits(NamedTuple):
 
 
 class Batch(Protocol):
-    """Receives the outcomes of one `send_many`."""
+    """Receives the outcomes of one `send_many`, or of a streamed reply."""
 
     abandoned: bool
 
-    def settle(self, index: int, outcome: Reply | PartiError) -> None: ...
+    def settle(self, index: int, outcome: Reply | PartiError, /) -> None: ...
 
 
 class Item:
@@ -78,6 +78,7 @@ class Item:
         "key",
         "last_refusal",
         "maybe_ran",
+        "on_chunk",
         "partition",
         "payload",
         "size_bytes",
@@ -110,6 +111,7 @@ class Item:
         self.done = False
         self.maybe_ran = False
         self.last_refusal: PartiError | None = None
+        self.on_chunk: Callable[[bytes], None] | None = None  # set if the reply is streamed
 
     def abandoned(self) -> bool:
         """Return whether the caller has stopped waiting (its task was cancelled)."""
@@ -141,6 +143,8 @@ class Pending:
         self.sent: dict[int, Item] = {}
         self.waiting: set[Item] = set()  # refused, to be sent again after a pause
         self.limits = MessageLimits()  # defaults until the sidecar reports its limits
+        self.can_stream = True  # False while the sidecar is too old for streamed replies
+        self.windows: dict[int, int] = {}  # id -> bytes to return to its window; 0 cancels
         self.items_count = 0
         self.bytes_count = 0
         self.overloads_count = 0
@@ -193,6 +197,10 @@ class Pending:
             if len(item.payload) > self.limits.payload_bytes_max:
                 self.settle_error(item, payload_too_large(len(item.payload), self))
                 continue
+            if not self.can_stream and item.on_chunk is not None:
+                text = "streamed replies need a sidecar of parti 0.3 or later"
+                self.settle_error(item, NotExecuted(text, Reason.CONFLICT))
+                continue
             item.id = self._next_id
             self._next_id += 1
             item.attempts += 1
@@ -211,6 +219,8 @@ class Pending:
             raise UnknownOutcome(
                 "the sidecar sent results with arrays of different length", Reason.MALFORMED_FRAME
             )
+        if frame.HasField("chunks"):
+            self._pass_chunks(frame.chunks)
         failed = {error.position: error.detail for error in frame.errors[:]}
         again: list[tuple[Item, float]] = []
         for position, item_id in enumerate(ids):
@@ -229,6 +239,30 @@ class Pending:
             item.deliver(_NEW_TUPLE(Reply, (payloads[position], epochs[position])))
         return again
 
+    def _pass_chunks(self, chunks: app_pb2.Chunks) -> None:
+        ids = chunks.id[:]
+        for item_id, payload in zip(ids, chunks.payload[:] or [b""] * len(ids), strict=True):
+            item = self.sent.get(item_id)
+            if item is not None and item.on_chunk is not None and not item.done:
+                # The message has run, so it is never sent again.
+                item.maybe_ran, item.idempotent = True, False
+                item.on_chunk(payload)
+
+    def return_window(self, item: Item, size_bytes: int) -> None:
+        """Queue a window update for a streamed reply that is in flight; 0 bytes cancel it."""
+        if item.id in self.sent:
+            self.windows[item.id] = size_bytes and self.windows.get(item.id, 0) + size_bytes
+
+    def add_windows(self, frame: app_pb2.SendFrame) -> None:
+        """Move the queued window updates into the frame."""
+        frame.streams.window_id.extend(self.windows.keys())
+        frame.streams.window_bytes.extend(self.windows.values())
+        self.windows.clear()
+
+    def has_streams(self) -> bool:
+        """Return whether a streamed reply is in flight."""
+        return any(item.on_chunk is not None for item in self.sent.values())
+
     def requeue(self, item: Item) -> None:
         """Queue a refused message again after its pause."""
         self.waiting.discard(item)
@@ -243,6 +277,7 @@ class Pending:
         """
         lost = list(self.sent.values())
         self.sent.clear()
+        self.windows.clear()
         refused = error.executed is Executed.NO and error.reason is Reason.DRAINING
         again: list[Item] = []
         for item in lost:
@@ -365,4 +400,6 @@ def build_frame(items: list[Item], now: float) -> app_pb2.SendFrame:
         if item.headers:
             frame.headers_at.append(position)
             frame.headers.append(item.headers)
+        if item.on_chunk is not None:
+            frame.streams.at.append(position)
     return frame

@@ -135,14 +135,21 @@ class Link(StreamKeeper):
         assert frame.welcome.in_flight_max > 0
         self.welcome = frame.welcome
         self.pending.limits = MessageLimits.of(frame.welcome)
+        self.pending.can_stream = frame.welcome.streams_max > 0
         self.connects_count += 1
         self._draining = False
         self._changed.set()
 
     def take(self) -> bytes | None:
-        if self._draining or self.welcome is None:
+        if self.welcome is None:
             return None
-        frame = self.pending.take_frame(self.loop.time(), self.welcome.in_flight_max)
+        frame: app_pb2.SendFrame | None = None
+        if not self._draining:
+            frame = self.pending.take_frame(self.loop.time(), self.welcome.in_flight_max)
+        if self.pending.windows:
+            if frame is None:
+                frame = app_pb2.SendFrame()
+            self.pending.add_windows(frame)
         return None if frame is None else frame.SerializeToString()
 
     def received(self, body: bytes) -> None:
@@ -152,9 +159,10 @@ class Link(StreamKeeper):
         if frame.draining and not self._draining:
             self._draining = True
             assert self.stream is not None
-            self.stream.send_frame(
-                FrameKind.DONE
-            )  # the sidecar ends the stream when all is answered
+            # The sidecar ends the stream when all is answered. DONE lets it do so a second earlier,
+            # but would rule out the window updates that streamed replies need.
+            if not self.pending.has_streams():
+                self.stream.send_frame(FrameKind.DONE)
         elif self.pending.queued:
             self.wake()
 

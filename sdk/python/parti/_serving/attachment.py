@@ -17,6 +17,7 @@ from parti._errors import (
 )
 from parti._serving.assignment_state import Concurrency
 from parti._serving.assignments import Assignments, Ownership
+from parti._serving.generators import control_streams
 from parti._serving.handler import Handler
 from parti._serving.lanes import Runners
 from parti._serving.outbox import Outbox
@@ -154,7 +155,10 @@ class Attachment:
         for assign in frame.assign[:]:  # iterating over a copy is faster
             assignments.assign(assign)
         if frame.HasField("deliver"):
-            assignments.deliver(frame.deliver)
+            deliver = frame.deliver
+            if deliver.HasField("streams"):
+                control_streams(deliver, self.outbox, assignments.by_partition)
+            assignments.deliver(deliver)
         for cancel in frame.cancel[:]:
             assignments.cancel(cancel.partition, cancel.epoch)
         for revoke in frame.revoke[:]:

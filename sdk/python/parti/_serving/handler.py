@@ -7,7 +7,7 @@ import contextvars
 import functools
 import inspect
 import types
-from collections.abc import Awaitable, Callable, Coroutine, Generator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterator
 from concurrent.futures import Executor
 from datetime import timedelta
 from typing import Any, TypeVar, cast
@@ -17,8 +17,9 @@ from parti._context.call_chain import CALLER, ThreadCaller, current_chain
 from parti._values import Message
 
 HandlerResult = bytes | str | None
-AsyncHandler = Callable[[Message], Coroutine[Any, Any, HandlerResult]]
-Handler = AsyncHandler | Callable[[Message], HandlerResult]
+HandlerOutput = HandlerResult | AsyncIterator[bytes | str] | Iterator[bytes | str]
+AsyncHandler = Callable[[Message], Coroutine[Any, Any, HandlerOutput]]
+Handler = AsyncHandler | Callable[[Message], HandlerOutput]
 Callback = Callable[[int, int], Awaitable[None]] | Callable[[int, int], None]
 # `on_revoked` may return memory.
 AsyncOnRevoked = Callable[[int, int], Awaitable[HandlerResult]]
@@ -60,14 +61,20 @@ def async_handler(
     """
     if is_async(handler):
         return cast("AsyncHandler", handler)
-    plain = cast("Callable[[Message], HandlerResult]", handler)
+    plain = cast("Callable[[Message], HandlerOutput]", handler)
 
-    def start(message: Message) -> HandlerResult:
+    async def in_loop(message: Message) -> HandlerOutput:
+        return plain(message)
+
+    if inspect.isasyncgenfunction(handler) or inspect.isasyncgenfunction(type(handler).__call__):
+        return in_loop
+
+    def start(message: Message) -> HandlerOutput:
         if not may_start(message):
             raise NotStartedError
         return plain(message)
 
-    async def in_thread(message: Message) -> HandlerResult:
+    async def in_thread(message: Message) -> HandlerOutput:
         return await run_in_thread(threads, functools.partial(start, message), cancellable=True)
 
     return in_thread
@@ -126,14 +133,28 @@ async def run_in_thread(threads: Executor, function: Callable[[], T], *, cancell
     return cast("T", await result) if inspect.iscoroutine(result) else result
 
 
-async def _in_thread(threads: Executor, function: Callable[[], T], *, cancellable: bool) -> T:
+async def in_thread_context(
+    threads: Executor, context: contextvars.Context, function: Callable[[], T]
+) -> T:
+    """Run a plain function in a thread and in `context`, which keeps variables between calls."""
+    return await _in_thread(threads, function, cancellable=True, context=context)
+
+
+async def _in_thread(
+    threads: Executor,
+    function: Callable[[], T],
+    *,
+    cancellable: bool,
+    context: contextvars.Context | None = None,
+) -> T:
     """Run a function in a thread. If cancelled, still wait for a function that has started.
 
     A thread cannot be stopped, and a partition is released only when none of its work runs. Unless
     `cancellable`, the function's result then overrides the cancellation, so that an `on_assigned`
     that completed gets its `on_revoked`.
     """
-    job = threads.submit(contextvars.copy_context().run, _call, function, current_chain())
+    context = contextvars.copy_context() if context is None else context
+    job = threads.submit(context.run, _call, function, current_chain())
     running = asyncio.wrap_future(job)
     try:
         return await asyncio.shield(running)

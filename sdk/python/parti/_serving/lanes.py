@@ -31,6 +31,7 @@ from parti._context.call_chain import CALLER, Callers
 from parti._context.tracing import join_trace
 from parti._errors import Executed, Reason
 from parti._serving.assignment_state import SERVING, Assignment, Lane
+from parti._serving.generators import StreamCancelledError, is_generator, run_generator
 from parti._serving.handler import (
     GiveBack,
     Handler,
@@ -86,6 +87,7 @@ class Runners:
         # The (partition, epoch) pairs that are ending, for which no new handler may start.
         self.ending: set[tuple[int, int]] = set()
         self._handler = async_handler(handler, threads, self._may_start)
+        self._threads = threads
         self.offer_ids = itertools.count(-1, -1)
         # The outcome callbacks of messages that feeds submitted, by message id.
         self.offered: dict[int, OnOutcome] = {}
@@ -206,6 +208,8 @@ class Runners:
                 if message.headers:
                     context.run(join_trace, message.headers)
                 result = await in_context(context, handler(message))
+                if type(result) is not bytes and is_generator(result):
+                    result = await in_context(context, self._generate(assignment, message, result))
             except NotStartedError:
                 queue.appendleft(message)
                 continue
@@ -235,7 +239,8 @@ class Runners:
                 if message.headers:
                     context.run(join_trace, message.headers)
                 work: Coroutine[Any, Any, object] = self._handler(message)
-                await in_context(context, work)
+                if is_generator(result := await in_context(context, work)):
+                    await in_context(context, self._generate(assignment, message, result))
         except NotStartedError:
             lane.queue.appendleft(message)
             return
@@ -254,6 +259,11 @@ class Runners:
         self.offered.pop(message.id)(message, outcome)
         assignment.open_count -= 1
         assignment.check_idle()
+
+    async def _generate(self, assignment: Assignment, message: Message, result: object) -> bytes:
+        """Run the generator that the handler returned; return the payload of the final result."""
+        outbox, bytes_max = assignment.outbox, self.payload_bytes_max
+        return await run_generator(result, message, outbox, self._threads, bytes_max)
 
     def _pause(self, lane: Lane, message: Message, request: GiveBack) -> bool:
         """Requeue a returned message at the front and pause its lane; False if it was refused."""
@@ -308,6 +318,9 @@ class Runners:
 
     def _failed(self, assignment: Assignment, message: Message, error: BaseException) -> None:
         """Answer a message with its handler's exception."""
+        if isinstance(error, StreamCancelledError):
+            assignment.outbox.fail(message.id, Reason.CANCELLED, Executed.UNKNOWN, "cancelled")
+            return
         self._count_failure(message, error)
         text = text_of(error)
         assignment.outbox.fail(message.id, Reason.HANDLER_FAILED, Executed.YES, text)

@@ -19,7 +19,11 @@ class Outbox:
 
     def __init__(self, wake: Callable[[], None]) -> None:
         self.results_count = 0
+        # The state of each unanswered message that asked for a streamed reply, by id.
+        self.flows: dict[int, object] = {}
         self._wake = wake
+        self._chunk_ids: list[int] = []
+        self._chunks: list[bytes] = []
         self._ids: list[int] = []
         self._payloads: list[bytes] = []
         self._errors: list[errors_pb2.ItemError] = []
@@ -36,6 +40,17 @@ class Outbox:
         self._ids.append(message_id)
         self._payloads.append(payload)
         self._size_bytes += len(payload)
+        if self._size_bytes >= limits.FRAME_BYTES_TARGET:
+            self._seal()
+        if first:
+            self._wake()
+
+    def add_chunk(self, message_id: int, payload: bytes) -> None:
+        """Queue a chunk of a streamed reply."""
+        first = not self._chunk_ids
+        self._chunk_ids.append(message_id)
+        self._chunks.append(payload)
+        self._size_bytes += len(payload) + limits.CHUNK_OVERHEAD_BYTES
         if self._size_bytes >= limits.FRAME_BYTES_TARGET:
             self._seal()
         if first:
@@ -77,7 +92,7 @@ class Outbox:
 
     def take(self) -> app_pb2.WorkerFrame | None:
         """Return the next frame, or None if there is nothing to send."""
-        if self._ids:
+        if self._ids or self._chunk_ids:
             self._seal()
         if not (self._full or self._started or self._released or self._closing):
             return None
@@ -98,6 +113,13 @@ class Outbox:
         results.payload.extend(self._payloads)
         if self._errors:
             results.errors.extend(self._errors)
+        if self._chunk_ids:
+            results.chunks.id.extend(self._chunk_ids)
+            results.chunks.payload.extend(self._chunks)
+            self._chunk_ids, self._chunks = [], []
+        if self.flows:
+            for message_id in self._ids:
+                self.flows.pop(message_id, None)
         self._full.append(frame)
         self._ids, self._payloads, self._errors = [], [], []
         self._size_bytes = 0

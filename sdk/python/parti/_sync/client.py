@@ -16,6 +16,8 @@ from parti._kv.client import Kv
 from parti._kv.item_sets import ItemSet
 from parti._kv.locks import Election, Lock
 from parti._runtime.threads import start_thread
+from parti._sending.chunks import ReplyStream
+from parti._sync.chunks import SyncReplyStream
 from parti._sync.item_sets import SyncItemSet
 from parti._sync.kv import SyncElection, SyncKv, SyncLock
 from parti._sync.loop_thread import LoopThread
@@ -101,6 +103,31 @@ class SyncClient:
                 idempotent=idempotent,
             )
         )
+
+    def stream(
+        self,
+        *,
+        key: bytes | str | None = None,
+        partition: int | None = None,
+        payload: bytes | str = b"",
+        headers: Mapping[str, str] | None = None,
+        timeout: float | timedelta = 30.0,
+        idempotent: bool = False,
+    ) -> SyncReplyStream:
+        """Send one message and read its reply in chunks: `with client.stream(...) as chunks`."""
+
+        async def create() -> ReplyStream:  # must run in the event loop's thread
+            return self._client.stream(
+                key=key,
+                partition=partition,
+                payload=payload,
+                headers=headers,
+                timeout=timeout,
+                idempotent=idempotent,
+            )
+
+        loop = self._running()
+        return SyncReplyStream(loop, loop.call(create()))
 
     def send_many(
         self, messages: Iterable[Outgoing], *, timeout: float | timedelta = 30.0

@@ -489,7 +489,7 @@ class FakeSidecar:
         """Fail the messages whose deadline has passed."""
         reason = Reason.DEADLINE_EXCEEDED
         for parked in self._parked.values():
-            for message in [one for one in parked if one.deadline <= now]:
+            for message in [one for one in parked if one.deadline <= now or one.cancelled]:
                 parked.remove(message)
                 self._fail(message, reason, Executed.NO, "parked too long")
         if self._worker is not None:

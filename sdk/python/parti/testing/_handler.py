@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+import sys
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 from parti._arguments import as_bytes, check_function, header_bytes, seconds
+from parti._serving import generators
 from parti._serving.handler import Handler, async_handler, payload_of
 from parti._values import Message, boottime_ms
 
@@ -24,7 +26,7 @@ async def run_handler(
 ) -> bytes:
     """Call a handler with one message and return its reply as the sender would get it.
 
-    As in a worker, plain functions run in a thread.
+    As in a worker, plain functions run in a thread. The chunks of a generator are joined.
     """
     check_function(handler, "handler")
     header_bytes(headers or {})  # reject headers that a client would reject
@@ -38,4 +40,11 @@ async def run_handler(
         deadline_ms=0 if timeout_s == math.inf else boottime_ms() + int(timeout_s * 1000),
     )
     with ThreadPoolExecutor(1) as threads:
-        return payload_of(await async_handler(handler, threads, lambda _: True)(message))
+        result = await async_handler(handler, threads, lambda _: True)(message)
+        if not generators.is_generator(result):
+            return payload_of(result)
+        chunks = generators.as_async(result, threads)
+        try:
+            return await generators.joined(chunks, message, sys.maxsize)
+        finally:
+            await generators.close(chunks)

@@ -10,6 +10,7 @@ import grpc.aio
 from google.protobuf import any_pb2
 from google.rpc import status_pb2
 
+from parti._limits import CHUNK_OVERHEAD_BYTES, TIMEOUT_MS_MAX
 from parti.testing._store import FakeStore
 from parti.testing._streams import ClientStream, Routed, UnaryReply, WorkerStream
 from parti_common.net.addresses import split_address
@@ -63,6 +64,49 @@ class Workers:
         return self._fake.worker_joined(checked_hello(first), wire)
 
 
+class _CallWire:
+    """The transport of a client stream that serves one `Router.Stream` call."""
+
+    def __init__(self) -> None:
+        self._woken = asyncio.Event()
+        self._finished = False
+
+    def wake(self) -> None:
+        self._woken.set()
+
+    def finish(self, _failure: object = None) -> None:
+        self._finished = True
+        self._woken.set()
+
+    def hold(self) -> None:
+        """Do nothing: the call has only one request."""
+
+    resume = hold
+
+    async def next_frame(self, client: ClientStream) -> app_pb2.ResultFrame:
+        """Wait for the stream's next frame. Raises ConnectionError if the test dropped it."""
+        while (frame := client.take()) is None:
+            if self._finished:
+                raise ConnectionError("the fake sidecar dropped its clients")
+            self._woken.clear()
+            await self._woken.wait()
+        return frame
+
+
+def _stream_frame(request: app_pb2.SendRequest, timeout_s: float | None) -> app_pb2.SendFrame:
+    """Return a frame with the request as message 1, asking for a streamed reply."""
+    return app_pb2.SendFrame(
+        id=[1],
+        partition=[request.partition],
+        key=[request.key],
+        payload=[request.payload],
+        timeout_ms=[int(min((timeout_s or 0) * 1000, TIMEOUT_MS_MAX))],
+        headers_at=[0],
+        headers=[request.headers.SerializeToString()],
+        streams=app_pb2.Streams(at=[0]),
+    )
+
+
 class Server:
     """Serves `Router`, `KV` and all streams on loopback ports; can restart after `stop`."""
 
@@ -103,6 +147,9 @@ class Server:
                     app_pb2.SendRequest.FromString,
                     app_pb2.SendReply.SerializeToString,
                 ),
+                "Stream": grpc.unary_stream_rpc_method_handler(
+                    self._stream, app_pb2.SendRequest.FromString, app_pb2.Chunk.SerializeToString
+                ),
                 "StreamAddress": grpc.unary_unary_rpc_method_handler(
                     self._stream_address,
                     app_pb2.StreamAddressRequest.FromString,
@@ -134,6 +181,24 @@ class Server:
         if key:
             partition = self._fake.partition_of(key)
         return app_pb2.SendReply(payload=payload, partition=partition, epoch=epoch)
+
+    async def _stream(self, request: app_pb2.SendRequest, context: Any) -> None:
+        wire = _CallWire()
+        client = self._fake.client_joined(wire)
+        try:
+            client.received(_stream_frame(request, context.time_remaining()))
+            frame = app_pb2.ResultFrame()
+            while not frame.id:
+                frame = await wire.next_frame(client)
+                for payload in [*frame.chunks.payload, *filter(None, frame.payload)]:
+                    await context.write(app_pb2.Chunk(payload=payload))
+                    size_bytes = len(payload) + CHUNK_OVERHEAD_BYTES
+                    window = app_pb2.Streams(window_id=[1], window_bytes=[size_bytes])
+                    client.received(app_pb2.SendFrame(streams=window))
+        finally:
+            client.close()
+        for error in frame.errors:
+            await abort_with(context, error.detail)
 
     async def _stream_address(
         self, _: app_pb2.StreamAddressRequest, _context: Any

@@ -14,9 +14,30 @@ from parti_sidecar.embedding import Wire
 
 Frame = TypeVar("Frame")
 
+STREAMS_MAX = 2_048  # as a real sidecar reports it; not enforced
+
+
+@dataclass(slots=True)
+class StreamedReply:
+    """The route of one streamed reply, from its message's arrival until its outcome."""
+
+    client: ClientStream
+    cancelled: bool = False
+    worker: WorkerStream | None = None  # None until the message is delivered
+    delivery_id: int = 0
+
+    def pass_window(self, size_bytes: int) -> None:
+        """Pass a window update to the worker; 0 bytes cancel the stream."""
+        self.cancelled |= not size_bytes
+        if self.worker is not None and self.delivery_id in self.worker.outstanding:
+            self.worker.windows.append((self.delivery_id, size_bytes))
+            self.worker.touch()
+
 
 class Sink(Protocol):
     """The receiver of a message's outcome: a client's stream, or one unary call."""
+
+    streamed: dict[int, StreamedReply]  # by the sender's message id
 
     def settle(
         self, message_id: int, epoch: int, payload: bytes, detail: errors_pb2.ErrorDetail | None
@@ -36,6 +57,15 @@ class Routed:
     deadline: float  # the deadline on the event loop's clock
     epoch: int = 0  # the epoch in which it was delivered; 0 until then
     seq: int = 0  # arrival order
+
+    @property
+    def streamed(self) -> StreamedReply | None:
+        """The route of the message's streamed reply; None for a plain or answered message."""
+        return self.sink.streamed.get(self.sender_id)
+
+    @property
+    def cancelled(self) -> bool:
+        return self.streamed is not None and self.streamed.cancelled
 
     def fail(self, detail: errors_pb2.ErrorDetail) -> None:
         """Answer with an error."""
@@ -95,24 +125,46 @@ class ClientStream(Stream[app_pb2.ResultFrame]):
     def __init__(self, fake: FrameRouter, wire: Wire, welcome: app_pb2.Welcome) -> None:
         super().__init__(wire)
         self._fake = fake
+        welcome.streams_max = STREAMS_MAX
         self._welcome: app_pb2.Welcome | None = welcome
+        self.streamed: dict[int, StreamedReply] = {}
+        self._chunks = app_pb2.Chunks()
         self._ids: list[int] = []
         self._epochs: list[int] = []
         self._payloads: list[bytes] = []
         self._errors: list[errors_pb2.ItemError] = []
 
     def received(self, frame: app_pb2.SendFrame) -> None:
-        """Route the messages of a frame."""
+        """Route the messages and window updates of a frame."""
+        streams = frame.streams
+        self.streamed.update({frame.id[at]: StreamedReply(self) for at in streams.at})
         self._fake.take(self, frame)
+        for message_id, size_bytes in zip(streams.window_id, streams.window_bytes, strict=True):
+            if message_id in self.streamed:
+                self.streamed[message_id].pass_window(size_bytes)
+
+    def add_chunk(self, message_id: int, payload: bytes) -> None:
+        """Pass on a chunk of a streamed reply."""
+        self._chunks.id.append(message_id)
+        self._chunks.payload.append(payload)
+        self.touch()
 
     def close(self) -> None:
         """Unregister the stream after it has ended."""
+        for reply in self.streamed.values():
+            reply.pass_window(0)
         self._fake.client_left(self)
 
     def settle(
         self, message_id: int, epoch: int, payload: bytes, detail: errors_pb2.ErrorDetail | None
     ) -> None:
-        """Answer one message."""
+        """Answer one message, and cancel its streamed reply if the handler still runs."""
+        reply = self.streamed.pop(message_id, None)
+        if reply is not None:
+            if reply.cancelled:
+                executed = Executed.NO if reply.worker is None else Executed.UNKNOWN
+                payload, detail = b"", error_detail(Reason.CANCELLED, executed, "cancelled")
+            reply.pass_window(0)
         if detail is not None:
             self._errors.append(errors_pb2.ItemError(position=len(self._ids), detail=detail))
         self._ids.append(message_id)
@@ -121,7 +173,7 @@ class ClientStream(Stream[app_pb2.ResultFrame]):
         self.touch()
 
     def take(self) -> app_pb2.ResultFrame | None:
-        if self._welcome is None and not self._ids:
+        if self._welcome is None and not self._ids and not self._chunks.id:
             return None
         frame = app_pb2.ResultFrame(
             id=self._ids,
@@ -129,8 +181,9 @@ class ClientStream(Stream[app_pb2.ResultFrame]):
             payload=self._payloads,
             errors=self._errors,
             welcome=self._welcome,
+            chunks=self._chunks if self._chunks.id else None,
         )
-        self._welcome = None
+        self._welcome, self._chunks = None, app_pb2.Chunks()
         self._ids, self._epochs, self._payloads, self._errors = [], [], [], []
         return frame
 
@@ -139,6 +192,7 @@ class UnaryReply:
     """The outcome of one unary `Send`."""
 
     def __init__(self) -> None:
+        self.streamed: dict[int, StreamedReply] = {}
         self.outcome: asyncio.Future[tuple[int, bytes, errors_pb2.ErrorDetail | None]] = (
             asyncio.get_running_loop().create_future()
         )
@@ -170,6 +224,7 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         self.memory: deque[app_pb2.MemoryPiece] = deque()  # pieces to send, one per frame
         self.preparing: set[int] = set()  # the partitions whose Prepare is unanswered
         self.closing = False
+        self.windows: list[tuple[int, int]] = []  # (delivery id, bytes) for the next frame
         self._next_id = 1
         self._frame = app_pb2.SidecarFrame()
         self._deliver: list[tuple[int, Routed]] = []
@@ -177,6 +232,11 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
     def received(self, frame: app_pb2.WorkerFrame) -> None:
         """Process a frame from the worker."""
         self.preparing.difference_update(frame.prepared)
+        chunks = frame.results.chunks
+        for message_id, payload in zip(chunks.id, chunks.payload, strict=True):
+            message = self.outstanding.get(message_id)
+            if message is not None and message.streamed is not None:
+                message.streamed.client.add_chunk(message.sender_id, payload)
         self._fake.worker_said(self, frame)
 
     def close(self) -> None:
@@ -208,7 +268,12 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         )
 
     def deliver(self, message: Routed) -> None:
-        """Hand a message to the worker."""
+        """Hand a message to the worker, unless it was cancelled while it was parked."""
+        if message.cancelled:
+            message.fail(error_detail(Reason.CANCELLED))
+            return
+        if message.streamed is not None:
+            message.streamed.worker, message.streamed.delivery_id = self, self._next_id
         partition = message.partition
         message.epoch = self.started[partition]
         self.outstanding[self._next_id] = message
@@ -228,6 +293,10 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         frame, self._frame = self._frame, app_pb2.SidecarFrame()
         if self._deliver:
             frame.deliver.CopyFrom(self._take_deliver())
+        elif self.windows:  # in a later frame than their messages
+            frame.deliver.streams.window_id.extend([each for each, _ in self.windows])
+            frame.deliver.streams.window_bytes.extend([size for _, size in self.windows])
+            self.windows.clear()
         if self.memory:
             frame.memory.CopyFrom(self.memory.popleft())
         return frame if frame.ByteSize() else None
@@ -237,6 +306,7 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         now = asyncio.get_running_loop().time()
         messages = [message for _, message in items]
         with_headers = [at for at, message in enumerate(messages) if message.headers]
+        streamed = [at for at, message in enumerate(messages) if message.streamed]
         return app_pb2.Deliver(
             id=[message_id for message_id, _ in items],
             partition=[message.partition for message in messages],
@@ -246,4 +316,5 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
             timeout_ms=[max(1, int((message.deadline - now) * 1000)) for message in messages],
             headers_at=with_headers,
             headers=[messages[at].headers for at in with_headers],
+            streams=app_pb2.Streams(at=streamed) if streamed else None,
         )

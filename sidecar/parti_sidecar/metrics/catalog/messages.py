@@ -81,6 +81,26 @@ MESSAGES = (
         "Messages refused because the parking was full.",
         of_member(lambda member: member.router.failed.get(Reason.PARKING_FULL, 0)),
     ),
+    gauge(
+        "parti_streams_open",
+        "Streamed replies that are open now.",
+        of_member(lambda member: member.router.streams_open),
+    ),
+    counter(
+        "parti_streams_opened_total",
+        "Messages that asked for a streamed reply.",
+        of_member(lambda member: member.router.streams_opened),
+    ),
+    counter(
+        "parti_streams_cancelled_total",
+        "Streamed replies that were cancelled or timed out.",
+        of_member(lambda member: member.router.streams_cancelled),
+    ),
+    counter(
+        "parti_stream_chunks_total",
+        "Chunks passed to applications.",
+        of_member(lambda member: member.router.chunks),
+    ),
     counter(
         "parti_limits_hit_total",
         "Times a limit of the message path was reached.",
