@@ -40,7 +40,12 @@ class EpochRequests:
         return b"%b%bParti-Timeout-Ms: %d\r\nContent-Length: %d\r\n\r\n%b" % parts
 
     def notice(
-        self, method: str, partitions_path: str, timeout_ms: int, header_lines: bytes, body: bytes
+        self,
+        method: str,
+        partitions_path: str,
+        timeout_ms: int,
+        header_lines: bytes = b"",
+        body: bytes = b"",
     ) -> bytes:
         """Encode the PUT or DELETE request that assigns or revokes the partition."""
         head = (
