@@ -30,6 +30,7 @@ _HERE = "manual/test_examples.py"
 # Other blocks must be shell commands or YAML that can be compared with the project.
 RUN: dict[str, dict[str, str]] = {
     "README.md": {"python": _HERE, "console": _HERE},
+    "docs/any-language.md": {"json": "parti_host/test_versions.py"},
     "docs/configuration.md": {"console": _HERE},
     "docs/entities.md": {"python": "examples/test_tutorial.py"},
     "docs/fencing.md": {
