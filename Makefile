@@ -34,7 +34,8 @@ demo: $(STAMP) ## A real cluster on this machine: grows, drains, survives a cras
 	$(BIN)/python -m examples.demo
 
 docs: $(STAMP) ## Build the manual as a site with search, which needs no network
-	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
+	rm -rf build/site
+	$(BIN)/python -m tools.build_site build/site
 	@echo "To read it: $(BIN)/python -m http.server --bind 127.0.0.1 --directory build/site"
 
 test: verify ## All checks, and the tests that need only the virtual environment

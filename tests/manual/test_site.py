@@ -32,7 +32,7 @@ FIRST_RESULTS = {
 
 @pytest.fixture
 def site(tmp_path: Path) -> Path:
-    type_in(ROOT, f"mkdocs build --site-dir '{tmp_path}'")
+    type_in(ROOT, f"python -m tools.build_site '{tmp_path}'")
     pages = [path.read_text(encoding="utf-8") for path in tmp_path.rglob("*.html")]
     assert len(pages) == len(PAGES) + 1  # and the one for 404
     foreign = re.compile(r'<(?:script|link|img)[^>]*"(?:https?:)?//[^"]*')
@@ -54,17 +54,6 @@ async def page(site: Path) -> AsyncIterator[Page]:
         await browser.close()
 
 
-async def search(page: Page, word: str) -> None:
-    """Clear the search, wait until its results are gone, and type a word."""
-    box = page.get_by_placeholder("Search")
-    await box.click()
-    await box.clear()
-    await page.keyboard.press("End")
-    await expect(page.locator(".md-search-result__meta")).to_have_text("Type to start searching")
-    await page.keyboard.insert_text(word)
-    await page.keyboard.press("End")  # the search begins when a key is released
-
-
 @pytest.mark.external
 async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
     requests: list[str] = []
@@ -74,12 +63,14 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
 
     await page.goto("index.html")
     assert await page.locator("article img").first.evaluate("image => image.naturalWidth")
+    await page.get_by_role("button", name="Search").first.click()
+    search = page.get_by_placeholder("Search")
     for word, name in FIRST_RESULTS.items():
-        await search(page, word)
-        first = page.locator(".md-search-result__link").first
-        await expect(first).to_have_attribute("href", re.compile(rf"/{name}\.html"))
-    await search(page, "unschedulable")
-    await page.locator('.md-search-result a[href$="#a-pod-is-not-ready"]').click()
+        await search.fill(word)
+        first = page.locator(f'a[href*="?h={word}"]').first
+        await expect(first).to_have_attribute("href", re.compile(rf"\b{name}\.html"))
+    await search.fill("unschedulable")
+    await page.locator('a[href$="=unschedulable#a-pod-is-not-ready"]').click()
     await expect(page.locator("article h1")).to_contain_text("Troubleshooting")
 
     await page.locator(".md-nav--primary").get_by_role("link", name="Python API").click()

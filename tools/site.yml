@@ -1,15 +1,8 @@
-# The manual as a site: `make docs`. Its navigation is the README's table of pages.
+# Zensical's configuration for `make docs`. `build_site.py` adds the navigation.
 # A browser must load nothing from elsewhere, which rules out web fonts, `repo_url` and Mermaid.
 site_name: parti
-site_dir: build/site
-strict: true
 use_directory_urls: false
-hooks: [tools/site_pages.py]
-validation:
-  anchors: warn
-  omitted_files: warn
 theme:
-  name: material
   font: false
   features: [navigation.sections, navigation.footer, content.code.copy, search.highlight]
   palette:
@@ -25,7 +18,7 @@ plugins:
   - mkdocstrings:
       handlers:
         python:
-          paths: [sdk/python]
+          paths: [$ROOT/sdk/python, $ROOT/common]
           options:
             preload_modules: [parti_common]
             heading_level: 3

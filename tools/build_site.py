@@ -1,0 +1,89 @@
+"""Build the manual as a site: `python -m tools.build_site FOLDER`.
+
+The pages are written to be read as files, so they are first copied into a project for Zensical. The
+README becomes the front page and its table the navigation. Pages outside `docs/` join the site, and
+links to source files lead to the repository.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+from pathlib import Path
+
+import yaml
+
+ROOT = Path(__file__).resolve().parent.parent
+BUILD_S = 300
+_SOURCES = ("*.md", "docs/**/*.*", "charts/*/README.md", "examples/*/README.md", "sdk/*/README.md")
+_CODE_OR_LINK = re.compile(r"^```.*?^```$|\]\((?![a-z]+:)([^)#\s]+)", re.MULTILINE | re.DOTALL)
+_ENTRY = re.compile(r"\[([^]]+)\]\(([^)]+)\)")
+
+
+def address(path: str) -> str:
+    """Return the site's path for a file of the repository."""
+    return "index.md" if path == "README.md" else path.removeprefix("docs/")
+
+
+def navigation(readme: str) -> list[dict[str, list[dict[str, str]]]]:
+    """Return the navigation: a section for each row of the README's table of pages."""
+    rows = re.findall(
+        r"^\|([^|]+)\|( *\[.*)\|$", readme.partition("\n## Manual\n")[2], re.MULTILINE
+    )
+    return [
+        {topic.strip(): [{title: address(path)} for title, path in _ENTRY.findall(pages)]}
+        for topic, pages in rows
+    ]
+
+
+def site_page(path: str, on_site: set[str], repository: str) -> str:
+    """Return a page whose links lead to the site, or else to the repository."""
+
+    def moved(found: re.Match[str]) -> str:
+        if found[1] is None:
+            return found[0]
+        target = posixpath.normpath(posixpath.join(posixpath.dirname(path), found[1]))
+        if target not in on_site:
+            return f"]({repository}/blob/main/{target}"
+        return f"]({posixpath.relpath(address(target), posixpath.dirname(address(path)) or '.')}"
+
+    return _CODE_OR_LINK.sub(moved, _read(path))
+
+
+def write_project(folder: Path) -> Path:
+    """Write the pages and the configuration into `folder`; return the configuration's path."""
+    paths = {p.relative_to(ROOT).as_posix() for pattern in _SOURCES for p in ROOT.glob(pattern)}
+    repository = tomllib.loads(_read("pyproject.toml"))["project"]["urls"]["Repository"]
+    for path in paths:
+        target = folder / "docs" / address(path)
+        target.parent.mkdir(parents=True, exist_ok=True)
+        if path.endswith(".md"):
+            target.write_text(site_page(path, paths, repository), encoding="utf-8")
+        else:
+            shutil.copyfile(ROOT / path, target)
+    config = yaml.safe_load(_read("tools/site.yml").replace("$ROOT", str(ROOT)))
+    config["nav"] = [{"Home": "index.md"}, *navigation(_read("README.md"))]
+    (folder / "mkdocs.yml").write_text(yaml.safe_dump(config), encoding="utf-8")
+    return folder / "mkdocs.yml"
+
+
+def build(site: Path) -> None:
+    """Build the site into the folder `site`. Any warning fails the build."""
+    with tempfile.TemporaryDirectory() as scratch:
+        config = write_project(Path(scratch))
+        command = [sys.executable, "-m", "zensical", "build", "--strict", "--config-file", config]
+        subprocess.run(list(map(str, command)), check=True, timeout=BUILD_S)
+        shutil.copytree(config.with_name("site"), site, dirs_exist_ok=True)
+
+
+def _read(name: str) -> str:
+    return (ROOT / name).read_text(encoding="utf-8")
+
+
+if __name__ == "__main__":
+    build(Path(sys.argv[1]))
