@@ -89,6 +89,7 @@ def apiserver_arguments(pki: Path) -> list[str]:
         f"--proxy-client-cert-file={pki}/front-proxy.crt",
         f"--proxy-client-key-file={pki}/front-proxy.key",
         "--authorization-mode=Node,RBAC",
+        # As in production, so that missing rights are found.
         "--enable-admission-plugins=NodeRestriction",
         "--allow-privileged=true",
         # The hub has no kube-proxy: reach webhooks at the pods, not at the Service's address.

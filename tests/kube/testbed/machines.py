@@ -2,7 +2,8 @@
 
 Compared with running the daemons on the host, no traffic can leave the host. Stopping is exact:
 killing process 1 makes the kernel remove every process, mount, rule and link inside. And several
-real kubelets can run side by side, so node loss can be tested.
+real kubelets can run side by side, so node loss can be tested. `ip netns exec` would not do: each
+call creates a mount namespace, so kubelet and containerd would not share mounts.
 """
 
 from __future__ import annotations

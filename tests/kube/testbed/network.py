@@ -1,4 +1,8 @@
-"""The machines' network: a bridge in the hub, a veth pair per node, and static routes to pods."""
+"""The machines' network: a bridge in the hub, a veth pair per node, and static routes to pods.
+
+MAC addresses derive from the IP addresses. Otherwise the bridge's address would change as nodes are
+added, and leave stale caches.
+"""
 
 from __future__ import annotations
 

@@ -63,6 +63,7 @@ def cni_config(node: Machine) -> dict[str, Any]:
     ranges = [[{"subnet": pod_network(node.number)}]]
     ipam = {"type": "host-local", "ranges": ranges, "routes": [{"dst": "0.0.0.0/0"}]}
     plugins = [
+        # With `bridge`, an answer from behind a Service bypasses NAT without br_netfilter.
         {"type": "ptp", "ipMasq": False, "mtu": 1500, "ipam": ipam},
         {"type": "portmap", "capabilities": {"portMappings": True}},
     ]
@@ -112,6 +113,7 @@ def kubelet_config(state: ClusterState, node: Machine) -> dict[str, Any]:
         # There is no systemd here, and both sides must name the same driver.
         "cgroupDriver": "cgroupfs",
         # Keeps the pods of this node under one group, apart from other kubelets.
+        # It must exist in every v1 hierarchy, and a new cpuset needs its parent's processors.
         "cgroupRoot": f"/{state.group(node)}",
         # False is the default up to 1.34; stated because 1.35 changes it.
         "failCgroupV1": False,
@@ -139,6 +141,7 @@ def _disk_limits() -> dict[str, Any]:
     """
     disk = ("nodefs.available", "nodefs.inodesFree", "imagefs.available", "imagefs.inodesFree")
     return {
+        # All nodes share the host's disk, and a collected image cannot be pulled again.
         "evictionHard": {"memory.available": "100Mi", **dict.fromkeys(disk, "0%")},
         "imageGCHighThresholdPercent": 100,
         "imageGCLowThresholdPercent": 99,

@@ -2,6 +2,10 @@
 
 They are cached under a hash of all build inputs, so later builds are free, and a machine without Go
 only needs a copy of the cache folder.
+
+`kube/go.mod` replaces each staging module of Kubernetes, which Go would otherwise want as v0.0.0.
+Its `tool` block keeps Go from pruning them. Linker flags stamp the version; without them, every
+component reports v0.0.0 to clients, feature gates and the version skew check.
 """
 
 from __future__ import annotations

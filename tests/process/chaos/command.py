@@ -50,8 +50,12 @@ def _parser() -> argparse.ArgumentParser:
     )
     defaults = Settings(seed=1, seconds=120.0)
     parser.add_argument("--minutes", type=float, default=defaults.seconds / 60, metavar="M")
-    parser.add_argument("--seed", type=int, default=defaults.seed, metavar="S")
-    parser.add_argument("--members", type=int, default=defaults.members, metavar="N")
+    parser.add_argument(
+        "--seed", type=int, default=defaults.seed, metavar="S", help="of the faults"
+    )
+    parser.add_argument(
+        "--members", type=int, default=defaults.members, metavar="N", help="at the start"
+    )
     parser.add_argument(
         "--rate", type=float, default=defaults.per_s, metavar="N", help="messages per second"
     )
@@ -64,7 +68,9 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--folder", type=Path, metavar="DIR", help="keep logs and notes here")
     parser.add_argument("--verbose", action="store_true", help="log every injected fault")
     parser.add_argument(
-        "--rolling", action="store_true", help="instead: a rolling restart under load"
+        "--rolling",
+        action="store_true",
+        help="instead: a rolling restart; use --rate 3000, or gaps in the load count as pauses",
     )
     parser.add_argument(
         "--exactly-once",
