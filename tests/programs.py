@@ -120,6 +120,23 @@ def go_folder(source: Path, package: str = ".", name: str = "") -> Built:
     return Built(hashlib.sha256(files).hexdigest()[:12], build)
 
 
+def docs_example() -> Built:
+    """examples/docs with its packages and its bundle, and the load of its tests."""
+    root = Path(__file__).parents[1]
+    files = sorted(path for path in (root / "examples/docs").glob("*.*") if path.suffix != ".md")
+    files.append(root / "tests/examples/docs/editors.mjs")
+
+    def build(home: Path) -> None:
+        (folder := home / "example-docs").mkdir()
+        for path in files:
+            shutil.copy(path, folder)
+        npm = Packaged("npm").get("npm")
+        run([npm, "ci", "--ignore-scripts", "--no-audit"], folder=folder, deadline_s=BUILD_S)
+        run([npm, "run", "build"], folder=folder, deadline_s=BUILD_S)
+
+    return Built(hashlib.sha256(b"".join(map(Path.read_bytes, files))).hexdigest()[:12], build)
+
+
 def kafka_jars(home: Path) -> None:
     """Download Apache Kafka as a folder of jars for the class path of `java`."""
     shutil.copy(Path(__file__).with_name("feeds") / "kafka-pom.xml", home / "pom.xml")
@@ -136,6 +153,8 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "pyright": npm_package("pyright", "1.1.414"),
     "schemathesis": python_package("schemathesis", "4.32.5"),
     "curl": Packaged("curl"),
+    "example-docs": docs_example(),
+    "nginx": Packaged("nginx-light", "usr/sbin/nginx"),
     "socat": Packaged("socat"),
     "nats_go": go_folder(BENCH / "nats_go"),
     **{name: Built(version, build) for name, version, build in http_programs.recipes()},

@@ -39,6 +39,7 @@ RUN: dict[str, dict[str, str]] = {
         "postgresql": "parti/entities/test_frozen.py",
     },
     "docs/from-arloliu-parti.md": {"console": "feeds/test_pages.py"},
+    "docs/gateway.md": {"yaml": "examples/docs/test_manifests.py"},
     "docs/getting-started.md": {
         "python": _HERE,
         "console": _HERE,
@@ -73,6 +74,7 @@ RUN: dict[str, dict[str, str]] = {
         "python": "examples/test_tutorial.py",
         "console": "examples/test_tutorial.py",
     },
+    "examples/docs/README.md": {"sh": "examples/docs/test_browser.py"},
 }
 
 

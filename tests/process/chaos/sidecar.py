@@ -17,7 +17,7 @@ from parti_sidecar.storage.base import Storage, StoredState
 from tests.process.chaos.network import HOST, VIA
 from tests.process.chaos.slow_disk import SWITCH, SlowStorage
 
-STREAM_PORT_OFFSET = 4  # from the peer port; the local cluster uses three in between
+STREAM_PORT_OFFSET = 7  # from the peer port; the local cluster uses those in between
 
 
 def flags_through_network(flags: list[str]) -> list[str]:
