@@ -24,8 +24,12 @@ from tests.programs import program
 
 @pytest.mark.process
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("page", ["README.md", "docs/getting-started.md"])
+@pytest.mark.parametrize(
+    "page", [pytest.param("README.md", marks=pytest.mark.external), "docs/getting-started.md"]
+)
 def test_a_first_session_prints_what_it_shows(page: str, tmp_path: Path) -> None:
+    if page == "README.md":
+        program("curl")
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
         follow(ROOT / page, tmp_path)
 
