@@ -96,7 +96,7 @@ class TableWatcher:
 
     def _note(self, location: parti.Location) -> None:
         partition = location.partition
-        if location.phase is Phase.REVOKING:
+        if location.phase is Phase.REVOKING or location.target:  # revoked or announced
             self._asked_at.setdefault(partition, time.monotonic())
             self._free.discard(partition)
         elif location.phase is Phase.OWNED:

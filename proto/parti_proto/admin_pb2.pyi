@@ -20,7 +20,7 @@ INTENT_DRAIN: Intent
 INTENT_REMOVE: Intent
 
 class Policy(_message.Message):
-    __slots__ = ("strategy", "rebalance", "moves_in_flight_max", "partition_cooldown_ms", "coalesce_quiet_ms", "coalesce_max_ms", "voters_max", "voter_replace_after_ms", "move_deadline_ms", "load_aware")
+    __slots__ = ("strategy", "rebalance", "moves_in_flight_max", "partition_cooldown_ms", "coalesce_quiet_ms", "coalesce_max_ms", "voters_max", "voter_replace_after_ms", "move_deadline_ms", "load_aware", "move_patience_ms", "load_by")
     STRATEGY_FIELD_NUMBER: _ClassVar[int]
     REBALANCE_FIELD_NUMBER: _ClassVar[int]
     MOVES_IN_FLIGHT_MAX_FIELD_NUMBER: _ClassVar[int]
@@ -31,6 +31,8 @@ class Policy(_message.Message):
     VOTER_REPLACE_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
     MOVE_DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
     LOAD_AWARE_FIELD_NUMBER: _ClassVar[int]
+    MOVE_PATIENCE_MS_FIELD_NUMBER: _ClassVar[int]
+    LOAD_BY_FIELD_NUMBER: _ClassVar[int]
     strategy: str
     rebalance: bool
     moves_in_flight_max: int
@@ -41,14 +43,18 @@ class Policy(_message.Message):
     voter_replace_after_ms: int
     move_deadline_ms: int
     load_aware: bool
-    def __init__(self, strategy: _Optional[str] = ..., rebalance: _Optional[bool] = ..., moves_in_flight_max: _Optional[int] = ..., partition_cooldown_ms: _Optional[int] = ..., coalesce_quiet_ms: _Optional[int] = ..., coalesce_max_ms: _Optional[int] = ..., voters_max: _Optional[int] = ..., voter_replace_after_ms: _Optional[int] = ..., move_deadline_ms: _Optional[int] = ..., load_aware: _Optional[bool] = ...) -> None: ...
+    move_patience_ms: int
+    load_by: str
+    def __init__(self, strategy: _Optional[str] = ..., rebalance: _Optional[bool] = ..., moves_in_flight_max: _Optional[int] = ..., partition_cooldown_ms: _Optional[int] = ..., coalesce_quiet_ms: _Optional[int] = ..., coalesce_max_ms: _Optional[int] = ..., voters_max: _Optional[int] = ..., voter_replace_after_ms: _Optional[int] = ..., move_deadline_ms: _Optional[int] = ..., load_aware: _Optional[bool] = ..., move_patience_ms: _Optional[int] = ..., load_by: _Optional[str] = ...) -> None: ...
 
 class GetStatusRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("explain_partition",)
+    EXPLAIN_PARTITION_FIELD_NUMBER: _ClassVar[int]
+    explain_partition: int
+    def __init__(self, explain_partition: _Optional[int] = ...) -> None: ...
 
 class Status(_message.Message):
-    __slots__ = ("cluster_id", "member_id", "name", "version", "state", "raft_role", "term", "leader", "commit_index", "applied_index", "session", "lease_remaining_ms", "worker_attached", "partitions", "partitions_owned", "partitions_free", "partitions_revoking", "parked_messages", "in_flight_messages", "policy", "mode", "lease_ttl_ms", "drained", "apply_lag", "protocol_version", "config_index", "incarnation", "tls", "level", "newest_level", "partitions_unsplit", "former_partitions", "worker_ignores_splits", "worker_item_sets", "troubles")
+    __slots__ = ("cluster_id", "member_id", "name", "version", "state", "raft_role", "term", "leader", "commit_index", "applied_index", "session", "lease_remaining_ms", "worker_attached", "partitions", "partitions_owned", "partitions_free", "partitions_revoking", "parked_messages", "in_flight_messages", "policy", "mode", "lease_ttl_ms", "drained", "apply_lag", "protocol_version", "config_index", "incarnation", "tls", "level", "newest_level", "partitions_unsplit", "former_partitions", "worker_ignores_splits", "move_waits_for", "worker_item_sets", "troubles")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -82,6 +88,7 @@ class Status(_message.Message):
     PARTITIONS_UNSPLIT_FIELD_NUMBER: _ClassVar[int]
     FORMER_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     WORKER_IGNORES_SPLITS_FIELD_NUMBER: _ClassVar[int]
+    MOVE_WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
     WORKER_ITEM_SETS_FIELD_NUMBER: _ClassVar[int]
     TROUBLES_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
@@ -117,9 +124,10 @@ class Status(_message.Message):
     partitions_unsplit: int
     former_partitions: _containers.RepeatedScalarFieldContainer[int]
     worker_ignores_splits: bool
+    move_waits_for: str
     worker_item_sets: _app_pb2.ItemSets
     troubles: _containers.RepeatedCompositeFieldContainer[Trouble]
-    def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., worker_item_sets: _Optional[_Union[_app_pb2.ItemSets, _Mapping]] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., move_waits_for: _Optional[str] = ..., worker_item_sets: _Optional[_Union[_app_pb2.ItemSets, _Mapping]] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ...) -> None: ...
 
 class TlsState(_message.Message):
     __slots__ = ("mode", "certificate_sha256", "trusted_sha256", "expires_unix_ms", "plain_connections", "complaint", "outdated_streams")

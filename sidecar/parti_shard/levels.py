@@ -49,6 +49,7 @@ LEVELS: Final = {
     ),
 }
 NEWEST_LEVEL: Final = max(LEVELS)
+ANNOUNCED_MOVES_LEVEL: Final = 3  # also of the policy's `move_patience_ms` and `load_by`
 
 
 def program_for(level: int) -> str:

@@ -12,6 +12,7 @@ PARTITIONS_MAX = 65_536
 LEASE_TTL_MS_MIN = 200
 LEASE_TTL_MS_MAX = 3_600_000
 LEVEL_AFTER_MS = 3_600_000  # how long all members must support the next level before it is used
+MOVE_MARGIN_MS = 5_000  # time after a handover for the release and the next grant
 STREAMS_LEVEL = 3  # the level from which replies may be streamed
 # Flow control of a streamed reply, fixed by the protocol: see `Streams` in app.proto.
 STREAM_WINDOW_BYTES = 64 << 10
@@ -79,6 +80,7 @@ class RouterLimits(msgspec.Struct, frozen=True):
     worker_silence_ms: int = 5_000
     handover_ms: int = 10_000  # the epoch is cancelled if the worker takes longer to release it
     memory_bytes_max: int = 64 << 20  # memory of moving partitions, incoming and outgoing together
+    drain_ms: int = 20_000  # a member that shuts down exits after this time at the latest
     # Backoff before reassigning a partition that the worker failed to start; doubles each time.
     backoff_ms_first: int = 100
     backoff_ms_max: int = 10_000
@@ -95,6 +97,7 @@ class CoordinatorTimes(msgspec.Struct, frozen=True):
     partition_cooldown_ms: int = 10_000
     # If a move takes longer than this, the old owner's session is ended. Exceeds `handover_ms`.
     move_deadline_ms: int = 15_000
+    move_patience_ms: int = 5_000  # how long an announced move may wait for a quiet moment
     moves_in_flight_max: int = 16
     voter_replace_after_ms: int = 30_000
     commands_per_entry_max: int = 4_096

@@ -125,6 +125,11 @@ class Bench:
         self.table.revoke(partition, target)
         self.changed(partition)
 
+    def announce(self, partition: int, target: MemberId) -> None:
+        self.table.applied_index = LogIndex(self.table.applied_index + 1)
+        self.table.target[partition] = target
+        self.changed(partition)
+
     def check(self) -> None:
         self.router.check_invariants(self.now_ms)
 

@@ -234,14 +234,14 @@ class FakeHost:
         return self.on_propose(command)
 
     async def bootstrap(
-        self, cluster_id: str, partitions: int, policy: Policy, lease_ttl_ms: int
+        self, cluster_id: str, partitions: int, policy: Policy | None, lease_ttl_ms: int
     ) -> str:
         if self.table is not None:
             if self.table.cluster_id != cluster_id:
                 raise PartiError(Failure(Reason.CONFLICT, Executed.NO, "another cluster"))
             return cluster_id
         new = NewMember(self.me, "first", "")
-        self.become_member(Table.initial(cluster_id, partitions, policy, new))
+        self.become_member(Table.initial(cluster_id, partitions, policy or Policy(), new))
         return cluster_id
 
     async def admit(self, applicant: Applicant) -> Admission:

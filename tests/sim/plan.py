@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from parti_raft.replica.values import ReplicaLimits
+from parti_shard.levels import FIRST_LEVEL, NEWEST_LEVEL
 from parti_shard.limits import RouterLimits
 from parti_shard.state_machine.policy import STRATEGIES, Policy, Strategy
 from tests.sim.clocks import RATE_ERROR_PPM
@@ -60,6 +61,7 @@ DISTURBING: Final = (*FAULTS, "full restart")
 AVAILABLE_SHARE: Final = 0.1  # of the seeds run in mode available, which gives up G1 for a time
 UPGRADED_SHARE: Final = 0.25  # of the seeds mix old and new programs
 QUIET_SHARE: Final = 0.08  # of the seeds: operations only, and then nothing may fail
+MOVE_SEEDS_FROM: Final = 5_000_000  # from here on: the newest level, slow handlers, many moves
 WARM_SEEDS_FROM: Final = 50_000_000  # from here on workers pass memory on and prepare
 SPLIT_SEEDS_FROM: Final = 10_000_000  # from here on each cluster multiplies its partitions twice
 # Most runs are short, because many short runs find more than a few long ones.
@@ -93,6 +95,9 @@ class Plan(msgspec.Struct, frozen=True):
     level_after_ms: int | None = None
     splits: tuple[int, ...] = ()  # the numbers that the partitions grow to
     warm: bool = False  # workers pass memory on and prepare
+    initial_level: int = FIRST_LEVEL
+    # If set, handlers take up to this long, and partitions are moved all the time.
+    slow_handlers_us: int = 0
 
     @property
     def slots(self) -> int:
@@ -127,13 +132,31 @@ def _warm_plan(seed: int) -> Plan:
 
 def _cold_plan(seed: int) -> Plan:
     plan = _drawn_plan(seed)
-    if seed < SPLIT_SEEDS_FROM:
+    if seed < MOVE_SEEDS_FROM:
         return plan
+    if seed < SPLIT_SEEDS_FROM:
+        return _with_announced_moves(plan)
     first, *splits = Random(f"splits {seed}").choice(
         ((1, 2, 6), (2, 6, 12), (3, 6, 12), (4, 8, 16))
     )
     return replace(
         plan, partitions=first, splits=tuple(splits), disruption_for_us=3 * S, level_after_ms=None
+    )
+
+
+def _with_announced_moves(plan: Plan) -> Plan:
+    rng = Random(f"moves {plan.seed}")
+    return replace(
+        plan,
+        partitions=4,
+        policy=replace(plan.policy, move_patience_ms=rng.choice((50, 150, 400))),
+        disruption_for_us=2 * S,
+        level_after_ms=None,
+        initial_level=NEWEST_LEVEL,
+        # Where nothing may fail, a worker's backlog must fit into the shortest handover.
+        slow_handlers_us=80 * MS if plan.quiet else rng.choice((100 * MS, 200 * MS, 400 * MS)),
+        send_every_us=(30 * MS, 200 * MS),
+        store_users=0,
     )
 
 

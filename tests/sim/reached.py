@@ -14,13 +14,21 @@ from parti_raft.core import Core
 from parti_raft.roles import stepping
 from parti_raft.types import Message, MessageType, Role
 from parti_shard.state_machine import table as table_module
-from parti_shard.state_machine.commands import Command, Grant, Outcome, Pin, Release, Revoke
+from parti_shard.state_machine.commands import (
+    Announce,
+    Command,
+    Grant,
+    Outcome,
+    Pin,
+    Release,
+    Revoke,
+)
 from parti_shard.state_machine.table import Phase, Table
 
 Cell: TypeAlias = tuple[str, str]  # row, column
 Cells: TypeAlias = Counter[Cell]
 
-_OF_PARTITION: Final = (Grant, Revoke, Release, Pin)
+_OF_PARTITION: Final = (Grant, Announce, Revoke, Release, Pin)
 _DONE, _REFUSED = "done", "refused"
 
 

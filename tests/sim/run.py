@@ -24,6 +24,7 @@ from parti_shard.state_machine.table import Phase
 from parti_sidecar.membership import join
 from parti_sidecar.peer_api import member_calls, move_calls, snapshot_transfer
 from tests.sim.coverage import gather
+from tests.sim.moving import Moving
 from tests.sim.nemesis import Nemesis
 from tests.sim.plan import Plan, make_plan
 from tests.sim.reached import Cells, recording
@@ -162,7 +163,7 @@ def _placement_problem(leader: Member, partitions: int) -> str:
         return f"there are {leader.table.partitions} partitions"
     if not leader.coordinator.leading:
         return "the leader has not applied an entry of its term"
-    moves = leader.coordinator.plan()
+    moves = [*leader.coordinator.plan(), *leader.table.announced]
     return f"{len(moves)} partitions are not where they belong" if moves else ""
 
 
@@ -177,6 +178,8 @@ class _Run:
         nemesis = Nemesis(sim)
         if sim.plan.splits:
             Splitting(sim, nemesis)
+        if sim.plan.slow_handlers_us:
+            Moving(sim, nemesis)
         timeline = sim.timeline
         timeline.run_until(sim.plan.disruption_for_us)
         self._heal()

@@ -118,6 +118,7 @@ class Simulation:
             for me, machine in zip(ids, self.machines, strict=True)
         ]
         table = Table.initial(CLUSTER, plan.partitions, plan.policy, records[0], plan.lease_ttl_ms)
+        table.level = plan.initial_level
         for record in records[1:]:
             table.member_added(LogIndex(0), record)
         table.advance(LogIndex(1))
@@ -129,8 +130,8 @@ class Simulation:
             storage = MemoryStorage(machine.disk, me)
             storage.load()
             state = HardState(Term(1), NO_MEMBER, snapshot.index)
-            storage.write(WriteBatch(hard_state=state, snapshot=snapshot))
-            storage.set_identity(Identity(CLUSTER, me))
+            storage.write(WriteBatch(hard_state=state, snapshot=snapshot, level=table.level))
+            storage.set_identity(Identity(CLUSTER, me, level=table.level))
             storage.close()
         return Canon(snapshot.index, snapshot.data)
 
@@ -145,6 +146,8 @@ class Simulation:
     def new_worker(self, machine: Machine, behaviour: WorkerBehaviour | None = None) -> None:
         self._workers += 1
         name = f"w{self._workers}@{machine.name}"
+        if behaviour is None and self.plan.slow_handlers_us and not self.healthy:
+            behaviour = WorkerBehaviour(handle_us=(0, self.plan.slow_handlers_us))
         kind = WarmWorker if self.plan.warm else Worker
         machine.worker = kind(machine, self.fork_rng(name), name, behaviour or WorkerBehaviour())
 

@@ -151,6 +151,9 @@ def _print_owners(event: app_pb2.TableEvent) -> None:
 
 def _change_text(item: app_pb2.PartitionState, event: app_pb2.TableEvent) -> str:
     owner = named(item.owner, event.member_names)
+    if item.phase == app_pb2.PHASE_OWNED and item.target:
+        target = named(item.target, event.member_names)
+        return f"partition {item.partition} will move from {owner} to {target}"
     if item.phase == app_pb2.PHASE_OWNED:
         return f"partition {item.partition} is owned by {owner} (epoch {item.epoch})"
     if item.phase == app_pb2.PHASE_REVOKING:

@@ -30,7 +30,8 @@ def get_policy(settings: Settings) -> None:
     """Show the policy.
 
     JSON: {strategy, rebalance, moves_in_flight_max, partition_cooldown_ms, coalesce_quiet_ms,
-    coalesce_max_ms, voters_max, voter_replace_after_ms, move_deadline_ms, load_aware}.
+    coalesce_max_ms, voters_max, voter_replace_after_ms, move_deadline_ms, load_aware,
+    move_patience_ms, load_by}.
     """
     with settings.admin() as admin:
         _show(settings, _current(admin))
@@ -79,6 +80,7 @@ def _current(admin: AdminConnection) -> admin_pb2.Policy:
 
 def _show(settings: Settings, shown: admin_pb2.Policy) -> None:
     values = {name: getattr(shown, name) for name in _FIELDS}
+    values["load_by"] = shown.load_by or "messages"  # absent below level 3
     if settings.as_json:
         output.document(values)
     else:

@@ -3,7 +3,7 @@
 The coordinator runs only on a leader that has applied an entry of its own term. It only proposes;
 the table validates each command when it is applied. `turn` returns batches, one log entry each, in
 this order: expiries with the grants that follow from them; grants of unowned and released
-partitions; revokes.
+partitions; announcements and revokes.
 
 Failover never waits. Drains and manual moves wait only for the limit on moves in flight.
 Rebalancing also waits for coalescing and cooldowns, and until no partition is unowned. A move that
@@ -20,31 +20,27 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from itertools import takewhile
-
-from msgspec.structs import replace
+from itertools import chain, takewhile
 
 from parti_kv.store import KvStore
-from parti_shard.ids import NO_MEMBER, Epoch, LogIndex, MemberId, PartitionId, SessionId
+from parti_shard.ids import NO_MEMBER, Epoch, MemberId, PartitionId, SessionId
+from parti_shard.leader.announcements import Announcements
 from parti_shard.leader.debounce import Coalescing
 from parti_shard.leader.load_meter import LoadMeter
 from parti_shard.leader.proposals import GRANTS_AT_ONCE, Proposals, cost, entries, moves_at_once
+from parti_shard.leader.standings import Standings
 from parti_shard.leader.stats import CoordinatorStats
 from parti_shard.leases.lease import LeaseKeeper
-from parti_shard.placement.eligibility import Report, Standing, judge, may_be_urgent, receivers
-from parti_shard.placement.failing_workers import (
-    FailingEverywhere,
-    cordon_failing,
-    failed_everywhere,
-)
+from parti_shard.placement.eligibility import Report, Standing, may_be_urgent
 from parti_shard.placement.item_weights import ItemWeights
 from parti_shard.placement.planning import Plan, PlanInputs, PlannedMove, make_plan, may_split
 from parti_shard.protocol.member_frames import Renew, RenewRefusal
-from parti_shard.state_machine.commands import Cause, Command, ExpireSession, Grant, Release, Revoke
+from parti_shard.state_machine.commands import Cause, Command, ExpireSession, Grant, Release
 from parti_shard.state_machine.table import Phase, Table
 
 EVENT_LOG_LINES_MAX = 256
 QUICK_MOVE_MS = 250
+_PAUSED_MS_MAX = (1 << 32) - 1  # the largest value that a grant can hold
 
 
 class Coordinator:
@@ -54,15 +50,13 @@ class Coordinator:
         self._table = table
         self._keeper = keeper
         self._leading = False
-        self._reports: dict[MemberId, Report] = {}
-        self._standings: dict[MemberId, Standing] = {}
-        self._receivers: frozenset[MemberId] = frozenset()
-        self._reasons: dict[MemberId, str] = {}
+        self._members = Standings(table, keeper)
         self._roster_revision = -1
         self._free: set[PartitionId] = set()
         self._planned_owners: dict[PartitionId, MemberId] = {}  # planned owners of queued orphans
         self._revoking: dict[PartitionId, int] = {}  # partition -> when this leader saw the revoke
         self._released: dict[PartitionId, tuple[SessionId, Epoch]] = {}
+        self._paused_ms: dict[PartitionId, int] = {}  # as reported with each release
         # partition -> start of its cooldown; oldest first
         self._cooling: dict[PartitionId, int] = {}
         self._urgent: deque[PlannedMove] = deque()
@@ -70,9 +64,11 @@ class Coordinator:
         self._improving: deque[PlannedMove] = deque()
         self._window = Coalescing()
         self._proposals = Proposals()
+        self.announcements = Announcements(table, self._proposals)
         self._load = LoadMeter()
+        self._load_by = table.policy.load_by
         self._items = ItemWeights(KvStore() if store is None else store)
-        self.failing_everywhere = FailingEverywhere()
+        self.failing_everywhere = self._members.failing_everywhere
         self._event_log: deque[str] = deque(maxlen=EVENT_LOG_LINES_MAX)
         self.stats = CoordinatorStats()
 
@@ -96,17 +92,15 @@ class Coordinator:
         self._proposals.clear()
         self._window.clear()
         self._urgent_stale = False
-        self._receivers = frozenset()
-        self.failing_everywhere.clear()
+        self._members.clear()
+        self.announcements.clear()
         self._items.clear()
         for kept in (
-            self._reports,
-            self._standings,
-            self._reasons,
             self._free,
             self._planned_owners,
             self._revoking,
             self._released,
+            self._paused_ms,
             self._cooling,
             self._urgent,
             self._improving,
@@ -122,22 +116,13 @@ class Coordinator:
         )
         if refusal is not None:
             return refusal
-        report = Report(
-            renew.session,
-            renew.worker_ready,
-            renew.draining,
-            renew.applied_index,
-            now_ms,
-            self._keeper.is_deaf(renew.member),
-            frozenset(partition for partition, count in renew.load if not count),
-        )
-        before = self._reports.get(renew.member)
-        self._reports[renew.member] = report
-        if before is None or _standing_fields(before) != _standing_fields(report):
+        if self._members.record(renew, now_ms):
             self._standings_changed(now_ms)
+        paused = dict(renew.paused)
         for partition, epoch in renew.released:
             if partition < self._table.partitions:
                 self._released[partition] = (renew.session, epoch)
+                self._paused_ms[partition] = min(paused.get(partition, 0), _PAUSED_MS_MAX)
         self._load.add(renew.load)
         return None
 
@@ -145,7 +130,8 @@ class Coordinator:
         """Update the coordinator's state from the table. Call it after entries are applied."""
         if not self._leading:
             return
-        if len(self._load.loads) != self._table.partitions:
+        load_by, self._load_by = self._load_by, self._table.policy.load_by
+        if len(self._load.loads) != self._table.partitions or load_by is not self._load_by:
             self._load.begin(self._table.partitions, now_ms)
         for partition in partitions:
             self._proposals.settle(partition)
@@ -182,6 +168,9 @@ class Coordinator:
         for commands in (self._expire(now_ms), self._place(now_ms), self._move(now_ms)):
             self._proposals.add(commands, now_ms)
             batches.extend(entries(commands))
+        commands = self.announcements.due(self._members.of, now_ms)
+        self._proposals.add(commands, now_ms)
+        batches.extend(entries(commands))
         return batches
 
     def plan(self) -> list[PlannedMove]:
@@ -200,16 +189,20 @@ class Coordinator:
 
     def standing(self, member: MemberId) -> tuple[Standing, str] | None:
         """Return a member's placement standing and the reason; None on a follower."""
-        if member not in self._standings:
+        if member not in self._members.of:
             return None
-        return self._standings[member], self._reasons[member]
+        return self._members.of[member], self._members.reasons[member]
 
     def report(self, member: MemberId) -> Report | None:
-        return self._reports.get(member)
+        return self._members.reports.get(member)
 
     def not_taken_by(self, partition: PartitionId) -> list[MemberId]:
         """Return the members whose workers repeatedly failed to start this partition."""
-        return [m for m, report in sorted(self._reports.items()) if partition in report.not_taken]
+        return [
+            m
+            for m, report in sorted(self._members.reports.items())
+            if partition in report.not_taken
+        ]
 
     def under_way(self, partition: PartitionId) -> Command | None:
         return self._proposals.of(partition)
@@ -224,14 +217,14 @@ class Coordinator:
     @property
     def moves_in_flight(self) -> int:
         targets = self._table.target
-        return sum(1 for p in self._revoking if targets[p]) + self._proposals.moving
+        revoking = sum(1 for p in self._revoking if targets[p])
+        return revoking + len(self.announcements.since_ms) + self._proposals.moving
 
     def _quick_moves(self, now_ms: int) -> int:
         """Count the moves in flight, except those that have taken longer than QUICK_MOVE_MS."""
         targets, begun_ms = self._table.target, now_ms - QUICK_MOVE_MS
-        quick = sum(
-            1 for p, since_ms in self._revoking.items() if targets[p] and since_ms > begun_ms
-        )
+        begun = chain(self._revoking.items(), self.announcements.since_ms.items())
+        quick = sum(1 for p, since_ms in begun if targets[p] and since_ms > begun_ms)
         return quick + self._proposals.moving
 
     def check_invariants(self) -> None:
@@ -246,6 +239,7 @@ class Coordinator:
         assert self._free == free - self._table.splits.unborn.keys()
         revoking = {p for p, phase in enumerate(phases) if phase == Phase.REVOKING}
         assert self._revoking.keys() == revoking, (self._revoking, revoking)
+        assert self.announcements.since_ms.keys() == self._table.announced.keys()
 
     # -- following the table
 
@@ -256,13 +250,18 @@ class Coordinator:
         phase = table.phase[partition]
         self._free.discard(partition)
         self._revoking.pop(partition, None)
+        self._follow_announcement(partition, now_ms)
         if phase == Phase.FREE:
             self._free.add(partition)
             self._window.note(now_ms)
         elif phase == Phase.REVOKING:
             self._revoking[partition] = now_ms
-        else:
+        elif partition not in table.announced:
             self._follow_owned(partition, now_ms)
+
+    def _follow_announcement(self, partition: PartitionId, now_ms: int) -> None:
+        self.announcements.follow(partition, self._members.of, self._members.receivers, now_ms)
+        self._urgent_stale |= partition in self.announcements.obsolete
 
     def _follow_owned(self, partition: PartitionId, now_ms: int) -> None:
         table, owner = self._table, self._table.owner[partition]
@@ -272,31 +271,16 @@ class Coordinator:
         else:
             self._window.note(now_ms)  # replan: a move planned for it may be obsolete
         pinned = table.pins.get(partition, owner)
-        if pinned != owner or owner not in self._receivers:
+        if pinned != owner or owner not in self._members.receivers:
             self._urgent_stale = True
 
     def _standings_changed(self, now_ms: int) -> None:
         """Reevaluate every member and replan: urgent moves at once, rebalancing after a delay."""
         self._roster_revision = self._table.roster_revision
-        self._reports = {m: r for m, r in self._reports.items() if m in self._table.members}
-        judged = {
-            member: judge(
-                record,
-                self._reports.get(member),
-                stopped=self._keeper.is_stopped(record.session),
-            )
-            for member, record in self._table.members.items()
-        }
-        failed_by_member = {member: report.not_taken for member, report in self._reports.items()}
-        self.failing_everywhere.follow(failed_everywhere(judged, failed_by_member), now_ms)
-        judged = cordon_failing(judged, failed_by_member, self.failing_everywhere.partitions)
-        self._standings = {member: standing for member, (standing, _) in judged.items()}
-        self._receivers = receivers(self._standings)
-        reasons = {member: reason for member, (_, reason) in judged.items()}
-        for member, reason in reasons.items():
-            if self._reasons.get(member) != reason:
-                self._log_event(now_ms, f"member {member:#x} {reason}")
-        self._reasons = reasons
+        for member, reason in self._members.reevaluate(now_ms).items():
+            self._log_event(now_ms, f"member {member:#x} {reason}")
+        for partition in list(self.announcements.since_ms):
+            self._follow_announcement(partition, now_ms)
         self._urgent_stale = True
         self._improving.clear()
         self._planned_owners.clear()
@@ -311,10 +295,11 @@ class Coordinator:
     ) -> Plan:
         self.stats.plans += 1
         given = PlanInputs(
-            standings=self._standings,
+            standings=self._members.of,
             ended=ended,
             released=released,
             cooling=frozenset(self._cooling) if respect_cooldown else frozenset(),
+            announced=self._table.announced.keys() - self.announcements.obsolete,
             load=self._load.loads if self._table.policy.load_aware else None,
             weights=self._items.sums,
         )
@@ -375,7 +360,7 @@ class Coordinator:
         unplaced = {p: cause for p, cause in answers.items() if isinstance(cause, Cause)}
         if unplaced or not self._free:
             self._planned_owners.clear()
-        if self._receivers and self._free:
+        if self._members.receivers and self._free:
             free = self._proposals.portion(self._table, self._free)
             unplaced.update(dict.fromkeys(free, Cause.ORPHAN))
         if unplaced:
@@ -397,14 +382,15 @@ class Coordinator:
         if self._proposals.of(partition) is not None:
             return None  # wait for the pending command; the owner may already have applied it
         self.stats.releases_answered += 1
-        revoking = table.phase[partition] == Phase.REVOKING
+        revoking = table.phase[partition] == Phase.REVOKING or partition in table.announced
         successor = table.target[partition] if revoking else table.owner[partition]
         cause = table.history[partition][-1].cause if revoking else Cause.WORKER_REPLACED
-        if cause is Cause.SPLIT and may_split(self._standings.get(successor)):
+        cause = table.announced.get(partition, cause)
+        if cause is Cause.SPLIT and may_split(self._members.of.get(successor)):
             return self._grant(partition, successor, cause)
-        if successor in self._receivers:
+        if successor in self._members.receivers:
             next_successor = self.failing_everywhere.successor(
-                partition, successor, self._receivers, now_ms
+                partition, successor, self._members.receivers, now_ms
             )
             if revoking or next_successor == successor:
                 return self._grant(partition, successor, cause)
@@ -420,7 +406,7 @@ class Coordinator:
         commands: list[Command] = []
         for partition, cause in unplaced.items():
             target = targets.get(partition, NO_MEMBER)
-            if target in self._receivers:
+            if target in self._members.receivers:
                 commands.append(self._grant(partition, target, cause))
             elif table.phase[partition] != Phase.FREE:
                 epoch, session = table.epoch[partition], table.session[partition]
@@ -429,14 +415,15 @@ class Coordinator:
 
     def _grant(self, partition: PartitionId, member: MemberId, cause: Cause) -> Grant:
         session = self._table.members[member].session
-        return Grant(partition, self._table.epoch[partition], member, session, cause)
+        paused_ms = self._paused_ms.get(partition, 0) if partition in self._table.announced else 0
+        return Grant(partition, self._table.epoch[partition], member, session, cause, paused_ms)
 
     # -- moves
 
     def _move(self, now_ms: int) -> list[Command]:
         if self._urgent_stale:
             self._urgent_stale = False
-            needed = may_be_urgent(self._table, self._standings)
+            needed = may_be_urgent(self._table, self._members.of)
             self._urgent = deque(self._make_plan().urgent if needed else ())
         self._plan_improvements(now_ms)
         if not (self._urgent or self._improving):
@@ -447,7 +434,7 @@ class Coordinator:
             while moves and (budget > 0 or moves[0].target == NO_MEMBER):
                 move = moves.popleft()
                 if self._is_still_valid(move):
-                    commands.append(self._revoke(move))
+                    commands.append(self.announcements.begin(move))
                     budget -= move.target != NO_MEMBER
         self.stats.revokes += len(commands)
         return commands
@@ -472,10 +459,6 @@ class Coordinator:
         if self._improving:
             self._log_event(now_ms, f"rebalances {len(self._improving)} partitions")
 
-    def _revoke(self, move: PlannedMove) -> Revoke:
-        epoch = self._table.epoch[move.partition]
-        return Revoke(move.partition, epoch, move.target, move.cause)
-
     def _is_still_valid(self, move: PlannedMove) -> bool:
         """Return whether a queued move is still valid for the current table."""
         table, partition = self._table, move.partition
@@ -483,14 +466,11 @@ class Coordinator:
             return False
         if partition in self._released or self._proposals.of(partition) is not None:
             return False
+        if partition in table.announced and partition not in self.announcements.obsolete:
+            return False
         if move.cause is Cause.SPLIT:
             return partition in table.splits.pending
-        return not move.target or move.target in self._receivers
+        return not move.target or move.target in self._members.receivers
 
     def _log_event(self, now_ms: int, line: str) -> None:
         self._event_log.append(f"{now_ms} ms: {line}")
-
-
-def _standing_fields(report: Report) -> Report:
-    """Return a member's report without the fields that do not affect placement."""
-    return replace(report, applied_index=LogIndex(0), at_ms=0)

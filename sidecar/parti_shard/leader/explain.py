@@ -8,7 +8,15 @@ from types import MappingProxyType
 from parti_shard.ids import NO_MEMBER, MemberId, PartitionId
 from parti_shard.leader.coordinator import Coordinator
 from parti_shard.placement.eligibility import Standing
+from parti_shard.state_machine.commands import Announce, Grant, Release, Revoke
 from parti_shard.state_machine.table import Phase, Table
+
+_COMMANDS: dict[type, str] = {
+    Grant: "A grant",
+    Revoke: "A revoke",
+    Release: "A release",
+    Announce: "An announcement",
+}
 
 
 def explain(
@@ -26,6 +34,9 @@ def explain(
         waits = f"Partition {partition} begins when partition {parent} is split."
         return f"{waits} {explain(table, coordinator, parent)}"
     sentences = [_state(table, partition)]
+    if partition in table.announced:
+        target, cause = _name(table, table.target[partition]), table.announced[partition]
+        sentences.append(f"Its move to {target} is announced ({cause.label}).")
     if table.phase[partition] == Phase.FREE:
         sentences.extend(_why_unowned(table, coordinator))
     pinned = table.pins.get(partition, NO_MEMBER)
@@ -37,8 +48,14 @@ def explain(
     sentences.extend(_worker_failures(table, coordinator, partition, errors))
     command = coordinator.under_way(partition)
     if command is not None:
-        sentences.append(f"A {type(command).__name__.lower()} is on its way through the log.")
+        sentences.append(f"{_COMMANDS[type(command)]} is on its way through the log.")
     return " ".join(sentences)
+
+
+def explain_wait(coordinator: Coordinator, partition: PartitionId, reason: str, now_ms: int) -> str:
+    """Return the sentence on what an announced move waits for; `reason` comes from its owner."""
+    left_s = coordinator.announcements.patience_left_ms(partition, now_ms) / 1000
+    return f"It waits for {reason or 'a quiet moment'}; the patience ends in {left_s:.1f} s."
 
 
 def _state(table: Table, partition: PartitionId) -> str:

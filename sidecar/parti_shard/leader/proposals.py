@@ -12,7 +12,14 @@ from itertools import takewhile
 
 from parti_shard.ids import NO_MEMBER, PartitionId, SessionId
 from parti_shard.state_machine.command_codec import COMMANDS_MAX
-from parti_shard.state_machine.commands import Command, ExpireSession, Grant, Release, Revoke
+from parti_shard.state_machine.commands import (
+    Announce,
+    Command,
+    ExpireSession,
+    Grant,
+    Release,
+    Revoke,
+)
 from parti_shard.state_machine.table_state import TableState
 
 PROPOSAL_DEADLINE_MS = 5_000
@@ -29,7 +36,7 @@ class Proposals:
     def __init__(self) -> None:
         self._partitions: dict[PartitionId, tuple[Command, int]] = {}
         self._sessions: dict[SessionId, int] = {}
-        self._moving = 0  # The number of pending revokes that name a next owner.
+        self._moving = 0  # The number of pending revokes and announcements that name a next owner.
         self.timeouts = 0
 
     def clear(self) -> None:
@@ -67,7 +74,7 @@ class Proposals:
         for command in commands:
             if isinstance(command, ExpireSession):
                 self._sessions[command.session] = until_ms
-            elif isinstance(command, Grant | Revoke | Release):
+            elif isinstance(command, Grant | Revoke | Release | Announce):
                 self.settle(command.partition)
                 self._partitions[command.partition] = (command, until_ms)
                 self._moving += _is_move(command)
@@ -85,7 +92,7 @@ class Proposals:
         """Note that a command was rejected by the table, or never reached the log."""
         if isinstance(command, ExpireSession):
             self.settle_session(command.session)
-        elif isinstance(command, Grant | Revoke | Release):
+        elif isinstance(command, Grant | Revoke | Release | Announce):
             found = self._partitions.get(command.partition)
             if found is not None and found[0] == command:
                 self.settle(command.partition)
@@ -136,4 +143,4 @@ def moves_at_once(table: TableState) -> int:
 
 
 def _is_move(command: Command) -> bool:
-    return isinstance(command, Revoke) and command.target != NO_MEMBER
+    return isinstance(command, Revoke | Announce) and command.target != NO_MEMBER

@@ -12,7 +12,7 @@ class CoordinatorStats:
     expired: int = 0
     orphans_placed: int = 0
     releases_answered: int = 0
-    revokes: int = 0
+    revokes: int = 0  # moves begun, by a revoke or an announcement
     moves_overdue: int = 0
     rejected: int = 0
     plans: int = 0

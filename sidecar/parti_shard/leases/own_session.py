@@ -130,6 +130,7 @@ class OwnSession:
         *,
         worker_ready: bool,
         load: Mapping[PartitionId, int],
+        paused: tuple[tuple[PartitionId, int], ...] = (),
     ) -> Renew | Propose | None:
         """Return the frame to send to the leader now, if any."""
         record = table.members.get(self.me)
@@ -140,7 +141,7 @@ class OwnSession:
                 request = self._ask(CloseSession(self.session), now_ms, wall_unix_ms, table)
                 if request is not None:
                     return request
-            return self._renew(now_ms, table, worker_ready=worker_ready, load=load)
+            return self._renew(now_ms, table, worker_ready=worker_ready, load=load, paused=paused)
         if self._closing:
             return None
         if record.intent is Intent.REMOVE:
@@ -179,6 +180,7 @@ class OwnSession:
         *,
         worker_ready: bool,
         load: Mapping[PartitionId, int],
+        paused: tuple[tuple[PartitionId, int], ...],
     ) -> Renew | None:
         if not self.renewal_due(now_ms, worker_ready=worker_ready):
             return None
@@ -194,6 +196,7 @@ class OwnSession:
             draining=self.draining,
             released=tuple(self._released.items()),
             load=tuple(load.items()),
+            paused=paused,
         )
 
     def _open_command(self, last_session: SessionId) -> OpenSession:

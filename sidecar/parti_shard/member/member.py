@@ -192,6 +192,8 @@ class Member:
     def tick(self, now_ms: int) -> None:
         """Advance all components by one tick."""
         self.replica.tick()
+        if self.session.draining:
+            self.router.moves.sidecar_draining(now_ms)
         self.router.tick(now_ms)
         self.leadership.tick()
         self.kv.tick(now_ms)
@@ -294,6 +296,7 @@ class Member:
             self.table,
             worker_ready=ready,
             load=self.router.report(load_aware=self.table.policy.load_aware) if due else {},
+            paused=self.router.moves.paused_for_ms(now_ms) if due else (),
         )
         if frame is not None:
             self._frames_sent += 1

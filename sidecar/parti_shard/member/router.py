@@ -37,6 +37,7 @@ from parti_shard.owner.intake import Intake
 from parti_shard.owner.outgoing_memory import Transfer
 from parti_shard.owner.owner import Owner
 from parti_shard.owner.preparations import PrepareCall
+from parti_shard.owner.quiet_moves import QuietMoves
 from parti_shard.owner.streams import OwnerStreams
 
 __all__ = ["Destination", "Router", "RouterStats"]
@@ -298,8 +299,17 @@ class Router:
         return dict.fromkeys(self.assignment_failures(), 0) | (self.load() if load_aware else {})
 
     def load(self) -> dict[PartitionId, int]:
-        """Return the number of messages admitted per partition since the last call."""
-        return self._owner.take_load()
+        """Return each partition's load since the last call, measured as the policy asks."""
+        return self._owner.load.take()
+
+    def load_per_second(self) -> float:
+        """Return this member's recent load per second, measured as the policy asks."""
+        return self._owner.load.per_second()
+
+    @property
+    def moves(self) -> QuietMoves:
+        """The announced moves of this member's partitions."""
+        return self._owner.moves
 
     @property
     def stats(self) -> RouterStats:

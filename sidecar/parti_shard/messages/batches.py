@@ -93,6 +93,15 @@ class MemoryPiece:
 
 
 @dataclass(slots=True)
+class WorkerLoad:
+    """A worker's load per partition since its last report. An empty list means all zeros."""
+
+    partitions: list[int]
+    seconds: list[float] = field(default_factory=list)  # time in handlers
+    charges: list[float] = field(default_factory=list)
+
+
+@dataclass(slots=True)
 class WorkerInput:
     """One frame from a worker. Its fields are processed in declaration order."""
 
@@ -104,6 +113,9 @@ class WorkerInput:
     errors: dict[int, str] = field(default_factory=dict)
     memory: Sequence[MemoryPiece] = ()  # processed before `released`
     prepared: Sequence[int] = ()
+    closing_within_ms: int = 0  # with `closing`: the time until the worker exits; 0 if unknown
+    busy: frozenset[int] | None = None  # replaces the set of busy partitions; None: unchanged
+    load: WorkerLoad | None = None
 
 
 @dataclass(slots=True)

@@ -104,6 +104,9 @@ class RouterStats:
     workers_attached: int = 0
     workers_lost: int = 0
     handovers_cut_off: int = 0
+    moves_quiet: int = 0  # announced moves that began in a quiet moment
+    moves_impatient: int = 0  # announced moves that began because the patience was over
+    pauses_abandoned: int = 0  # pauses for a quiet moment in which the running calls did not end
     given_back: int = 0  # assignments that the worker released without a revoke
     intake_messages: int = 0  # gauge: messages waiting for delivery to the worker
     intake_bytes: int = 0  # gauge: the size of the messages waiting for delivery to the worker

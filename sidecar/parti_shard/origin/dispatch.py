@@ -20,7 +20,7 @@ from parti_shard.origin.lanes import DONE, QUEUED, SENT, Lane, Outgoing, OwnerLi
 from parti_shard.origin.outcomes import Outcomes
 from parti_shard.origin.parking import Parking
 from parti_shard.origin.validation import Ingress
-from parti_shard.state_machine.table_state import OWNED, REVOKING
+from parti_shard.state_machine.table_state import OWNED
 
 NOT_SENT_IN_TIME: Final = Failure(
     Reason.DEADLINE_EXCEEDED,
@@ -225,11 +225,9 @@ class Dispatch:
         table = self._core.table
         members = {link.member for link in self.links.values() if link.unanswered or link.queue}
         for lane in self.parking.lanes:
-            phase = table.phase[lane.partition]
-            if phase == OWNED:
+            if table.phase[lane.partition] == OWNED:
                 members.add(table.owner[lane.partition])
-            elif phase == REVOKING:
-                members.add(table.target[lane.partition])
+            members.add(table.target[lane.partition])
         return members - {NO_MEMBER, self._core.me}
 
     def awaits_answers(self, member: MemberId) -> bool:

@@ -63,7 +63,7 @@ class Delivery:
                 break
             holding = ring.popleft()
             holding.ready = False
-            if holding.stage is not Stage.STARTED:
+            if holding.stage is not Stage.STARTED or holding.paused:
                 continue
             if not gate.admits(holding.partition, holding.epoch, now_ms):
                 continue  # Skip the partition; `Owner._review` will refuse its waiting messages.

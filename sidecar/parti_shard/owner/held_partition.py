@@ -61,6 +61,7 @@ class Holding:
         "in_worker",
         "load",
         "partition",
+        "paused",
         "queue",
         "ready",
         "revoke_by_ms",
@@ -75,6 +76,7 @@ class Holding:
         self.queue: deque[Arrival] = deque()
         # True while the partition is queued among those with messages to deliver.
         self.ready = False
+        self.paused = False  # True while an announced move waits for the running calls to end.
         self.in_worker = 0  # The number of messages delivered in this epoch and not yet answered.
         self.revoke_by_ms = 0
         self.backoff_ms = 0  # the last backoff after a failed start; 0 after a successful one

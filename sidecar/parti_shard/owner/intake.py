@@ -216,6 +216,7 @@ class Intake:
         if (
             holding.queue
             and not holding.ready
+            and not holding.paused
             and holding.stage is Stage.STARTED
             and holding.in_worker < self.partition_credits
             and holding.queue[0].epoch == holding.epoch

@@ -21,6 +21,8 @@ from parti_shard.owner.delivery import Delivery
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.held_partition import WITH_WORKER, Holding, Stage
 from parti_shard.owner.intake import Intake
+from parti_shard.owner.quiet_moves import QuietMoves
+from parti_shard.owner.reported_load import ReportedLoad
 from parti_shard.owner.warm_moves import WarmMoves
 from parti_shard.state_machine.table_state import OWNED, REVOKING
 
@@ -33,6 +35,8 @@ class Owner:
         self._gate = gate
         self._intake = intake
         self._delivery = Delivery(core, gate, intake)
+        self.moves = QuietMoves(core, intake, self._revoke)
+        self.load = ReportedLoad(core, intake)
         # The current worker, and former workers whose streams have not closed yet.
         self.workers: dict[WorkerId, Worker] = {}
         self.current: Worker | None = None
@@ -58,6 +62,11 @@ class Owner:
         for partition in partitions:
             self._review(partition, now_ms)
         self.warm.review(now_ms)
+        self.advance_moves(now_ms)
+
+    def advance_moves(self, now_ms: int) -> None:
+        """Begin the announced moves that can begin now."""
+        self.moves.advance(now_ms)
         self._wake_worker()
 
     def _review(self, partition: PartitionId, now_ms: int) -> None:
@@ -75,6 +84,7 @@ class Owner:
             self._owned(holding, now_ms)
         elif mine and table.phase[partition] == REVOKING:
             self._revoke(holding, now_ms)
+        self.moves.follow(holding, now_ms, mine=mine)
         self._intake.recheck(holding, now_ms)
 
     def _owned(self, holding: Holding, now_ms: int) -> None:
@@ -173,6 +183,7 @@ class Owner:
         self.current = self.workers[worker_id] = Worker(
             worker_id, name, credits_, partition_credits
         )
+        self.moves.worker_attached(self.current)
         self._intake.partition_credits = partition_credits
         self.warm.worker_changed(self.current)
         self._core.stats.workers_attached += 1
@@ -232,8 +243,11 @@ class Owner:
             return
         for partition, epoch in frame.started:
             self._started(worker, PartitionId(partition), epoch)
+        self._take_reports(frame, now_ms)
         if frame.results is not None:
+            answered = self.moves.partitions_of(frame.results.ids)
             self._delivery.results(worker, frame.results)
+            self.moves.hand_over_idle(answered, now_ms)
         if frame.memory or frame.prepared:
             self.warm.worker_input(worker, frame, now_ms)
         for partition, epoch in frame.released:
@@ -243,6 +257,14 @@ class Owner:
             worker.closing = True
             self._close_if_drained(worker)
         self._wake_worker()
+
+    def _take_reports(self, frame: WorkerInput, now_ms: int) -> None:
+        if frame.load is not None:
+            self.load.add(frame.load)
+        if frame.busy is not None:
+            self.moves.busy = frame.busy
+        if frame.closing:
+            self.moves.worker_closing(frame.closing_within_ms, now_ms)
 
     def _started(self, worker: Worker, partition: PartitionId, epoch: int) -> None:
         holding = worker.held.get(partition)
@@ -350,6 +372,8 @@ class Owner:
             self._end_handovers(worker, now_ms)
             self._end_backoffs(worker, now_ms)
         self.warm.review(now_ms)
+        self.moves.tick(now_ms)
+        self.load.tick(now_ms)
         self._wake_worker()
 
     def _end_backoffs(self, worker: Worker, now_ms: int) -> None:
@@ -367,10 +391,3 @@ class Owner:
                 self._cancel(holding, now_ms, f"handover cut off, {lost} messages unknown")
                 self._release(holding, now_ms)
                 self._intake.recheck(holding, now_ms)
-
-    def take_load(self) -> dict[PartitionId, int]:
-        load = {}
-        for holding in self._intake.holdings.values():
-            if holding.load:
-                load[holding.partition], holding.load = holding.load, 0
-        return load

@@ -41,6 +41,8 @@ class PlanInputs(msgspec.Struct, frozen=True):
     # Partitions released by owners that cannot own them again.
     released: AbstractSet[PartitionId] = frozenset()
     cooling: frozenset[PartitionId] = frozenset()  # Partitions that moved recently.
+    # Partitions with a valid announced move; like revoked ones, they count for their targets.
+    announced: AbstractSet[PartitionId] = frozenset()
     load: list[int] | None = None
     weights: list[int] | None = None  # The total weight of the named items in each partition.
 
@@ -68,7 +70,7 @@ def _splits(table: Table, given: PlanInputs, moving: set[PartitionId]) -> list[P
     """Return a move of each unsplit parent to its current owner: any grant splits a parent."""
     return [
         PlannedMove(parent, table.owner[parent], table.owner[parent], Cause.SPLIT)
-        for parent in sorted(table.splits.pending - moving)
+        for parent in sorted(table.splits.pending - moving - given.announced)
         if table.phase[parent] == Phase.OWNED and may_split(given.standings[table.owner[parent]])
     ]
 
@@ -91,7 +93,7 @@ def _problem(table: Table, given: PlanInputs) -> Problem:
         owner = table.owner[partition]
         if table.session[partition] in ended or partition in released:
             owner = NO_MEMBER
-        elif table.phase[partition] == REVOKING:
+        elif table.phase[partition] == REVOKING or partition in given.announced:
             owner = table.target[partition]
         elif owner in keep and owner in receives:
             pins[partition] = owner
@@ -135,7 +137,11 @@ def _classify(
         plan.orphans.append(PlannedMove(partition, NO_MEMBER, target, Cause.ORPHAN))
     elif table.session[partition] in given.ended:
         plan.orphans.append(PlannedMove(partition, owner, target, Cause.EXPIRED))
-    elif table.phase[partition] == Phase.OWNED and owner != target:
+    elif (
+        table.phase[partition] == Phase.OWNED
+        and owner != target
+        and partition not in given.announced
+    ):
         cause = _cause(table, given, partition, target)
         move = PlannedMove(partition, owner, target, cause)
         if cause is not Cause.REBALANCE:

@@ -14,7 +14,7 @@ import msgspec
 
 from parti_shard.errors import MalformedFrameError, Reason, refuse_above
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
-from parti_shard.levels import LeveledEnum
+from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, LeveledEnum
 from parti_shard.limits import PARTITIONS_MAX
 from parti_shard.packing import Reader, known_at, read_enum, read_flag
 from parti_shard.protocol.kv_frames import (
@@ -48,9 +48,11 @@ class Renew(msgspec.Struct, frozen=True):
     draining: bool
     # The (partition, epoch) pairs for which the member admits no more messages.
     released: tuple[tuple[PartitionId, Epoch], ...] = ()
-    # Messages per partition since the last report. A count of 0 marks a partition that the worker
+    # The load per partition since the last report. A load of 0 marks a partition that the worker
     # failed to start: the format of version 0.1 has no other field for that.
     load: tuple[tuple[PartitionId, int], ...] = ()
+    # For released epochs that the member revoked itself: how long ago, in ms (level 3).
+    paused: tuple[tuple[PartitionId, int], ...] = ()
 
 
 class RenewRefusal(LeveledEnum):
@@ -109,6 +111,7 @@ Frame: TypeAlias = Renew | RenewAck | RenewRefused | Propose | Proposed | KvFram
 _RENEW, _ACK, _REFUSED, _PROPOSE, _PROPOSED = range(1, 6)
 _KV_PROPOSE, _KV_REFUSED, _KV_KEEP, _KV_KEPT = range(6, 10)
 _HEAD = Struct("<BB")
+_COUNT = Struct("<I")
 _RENEW_FIELDS = Struct("<QQQQQBBII")
 _ACK_FIELDS = Struct("<QQQ")
 _REFUSED_FIELDS = Struct("<QQB")
@@ -137,7 +140,7 @@ def decode_frame(data: bytes) -> Frame:
     return frame
 
 
-def _encode_renew(renew: Renew, _level: int) -> bytes:
+def _encode_renew(renew: Renew, level: int) -> bytes:
     assert max(len(renew.released), len(renew.load)) <= PARTITIONS_MAX, "a report too long"
     fields = _RENEW_FIELDS.pack(
         renew.session,
@@ -150,7 +153,10 @@ def _encode_renew(renew: Renew, _level: int) -> bytes:
         len(renew.released),
         len(renew.load),
     )
-    return fields + _pack_pairs(renew.released) + _pack_pairs(renew.load)
+    fields += _pack_pairs(renew.released) + _pack_pairs(renew.load)
+    if level >= ANNOUNCED_MOVES_LEVEL:
+        fields += _COUNT.pack(len(renew.paused)) + _pack_pairs(renew.paused)
+    return fields
 
 
 def _decode_renew(reader: Reader) -> Renew:
@@ -159,6 +165,8 @@ def _decode_renew(reader: Reader) -> Renew:
     )
     partitions, epochs = _read_pairs(reader, released)
     loaded, counts = _read_pairs(reader, load)
+    has_pauses = reader.level >= ANNOUNCED_MOVES_LEVEL
+    paused, paused_ms = _read_pairs(reader, reader.int32() if has_pauses else 0)
     return Renew(
         SessionId(session),
         MemberId(member),
@@ -169,6 +177,7 @@ def _decode_renew(reader: Reader) -> Renew:
         read_flag(draining),
         tuple(zip(partitions, map(Epoch, epochs), strict=True)),
         tuple(zip(loaded, counts, strict=True)),
+        tuple(zip(paused, paused_ms, strict=True)),
     )
 
 

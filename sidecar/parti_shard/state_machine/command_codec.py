@@ -2,7 +2,7 @@
 
 A batch is a header (its level, the proposer's wall clock in Unix ms, the number of commands)
 followed by the commands, each a kind byte and fixed-width fields. Most are grants and revokes, of
-30 and 22 bytes. Decoding rejects anything that it does not fully understand: a member must never
+34 and 22 bytes. Decoding rejects anything that it does not fully understand: a member must never
 apply part of an entry that other members apply whole.
 """
 
@@ -12,12 +12,15 @@ from collections.abc import Callable, Sequence
 from struct import Struct
 from typing import Any
 
+from msgspec.structs import replace
+
 from parti_shard.errors import MalformedFrameError, refuse_above
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
-from parti_shard.levels import FIRST_LEVEL
+from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, FIRST_LEVEL
 from parti_shard.limits import PARTITIONS_MAX, CoordinatorTimes
 from parti_shard.packing import Reader, known_at, pack_text, read_enum, read_flag
 from parti_shard.state_machine.commands import (
+    Announce,
     Cause,
     CloseSession,
     Command,
@@ -36,12 +39,12 @@ from parti_shard.state_machine.commands import (
     SetPolicy,
     Split,
 )
-from parti_shard.state_machine.policy import STRATEGIES, Policy
+from parti_shard.state_machine.policy import LOAD_MEASURES, STRATEGIES, Policy
 
 COMMANDS_MAX = CoordinatorTimes().commands_per_entry_max
 
 _OPEN, _CLOSE, _EXPIRE, _GRANT, _REVOKE, _RELEASE, _INTENT, _PIN, _POLICY = range(1, 10)
-_DESCRIBE, _REQUIRE, _RAISE, _SPLIT = range(10, 14)
+_DESCRIBE, _REQUIRE, _RAISE, _SPLIT, _ANNOUNCE = range(10, 15)
 
 _HEADER = Struct("<BQI")  # level, at_unix_ms, count
 _OPEN_FIELDS = Struct("<QQQIB")  # member, previous session, nonce, capacity, router only
@@ -56,6 +59,8 @@ _PIN_FIELDS = Struct("<BIQ")
 _RAISE_FIELDS = Struct("<BB")
 _SPLIT_FIELDS = Struct("<BI")
 _POLICY_FIELDS = Struct("<BBIIIIBIIB")
+_NEWER_POLICY_FIELDS = Struct("<IB")  # from level 3: patience, load measure
+_PAUSED = Struct("<I")  # follows a grant from level 3
 _MEMBER_FIELDS = Struct("<BQ")  # level, member
 
 
@@ -111,8 +116,9 @@ def decode_member(data: bytes) -> NewMember:
     return record
 
 
-def encode_policy(policy: Policy) -> bytes:
-    return _POLICY_FIELDS.pack(
+def encode_policy(policy: Policy, level: int) -> bytes:
+    """Encode the fields of a policy that exist at this level."""
+    fields = _POLICY_FIELDS.pack(
         STRATEGIES.index(policy.strategy),
         policy.rebalance,
         policy.moves_in_flight_max,
@@ -124,16 +130,20 @@ def encode_policy(policy: Policy) -> bytes:
         policy.move_deadline_ms,
         policy.load_aware,
     )
+    if level < ANNOUNCED_MOVES_LEVEL:
+        return fields
+    measure = LOAD_MEASURES.index(policy.load_by)
+    return fields + _NEWER_POLICY_FIELDS.pack(policy.move_patience_ms, measure)
 
 
 def read_policy(reader: Reader) -> Policy:
     """Decode a policy without validating it; the table does that."""
-    strategy, rebalance, moves, cooldown, quiet, longest, voters, replace, deadline, load = (
+    strategy, rebalance, moves, cooldown, quiet, longest, voters, after, deadline, load = (
         reader.fields(_POLICY_FIELDS)
     )
     if strategy >= len(STRATEGIES):
         raise MalformedFrameError(f"unknown strategy {strategy}")
-    return Policy(
+    policy = Policy(
         strategy=STRATEGIES[strategy],
         rebalance=read_flag(rebalance),
         moves_in_flight_max=moves,
@@ -141,10 +151,22 @@ def read_policy(reader: Reader) -> Policy:
         coalesce_quiet_ms=quiet,
         coalesce_max_ms=longest,
         voters_max=voters,
-        voter_replace_after_ms=replace,
+        voter_replace_after_ms=after,
         move_deadline_ms=deadline,
         load_aware=read_flag(load),
     )
+    if reader.level < ANNOUNCED_MOVES_LEVEL:
+        return policy
+    patience_ms, measure = reader.fields(_NEWER_POLICY_FIELDS)
+    if measure >= len(LOAD_MEASURES):
+        raise MalformedFrameError(f"unknown load_by {measure}")
+    return replace(policy, move_patience_ms=patience_ms, load_by=LOAD_MEASURES[measure])
+
+
+def _encode_set_policy(command: SetPolicy, level: int) -> bytes:
+    if level < ANNOUNCED_MOVES_LEVEL and (newer := command.policy.newer_values()):
+        refuse_above(level, ANNOUNCED_MOVES_LEVEL, f"setting {' and '.join(newer)}")
+    return bytes((_POLICY,)) + encode_policy(command.policy, level)
 
 
 def _encode_open(command: OpenSession, level: int) -> bytes:
@@ -178,7 +200,7 @@ def _decode_open(reader: Reader) -> OpenSession:
 
 
 def _encode_grant(command: Grant, level: int) -> bytes:
-    return _GRANT_FIELDS.pack(
+    fields = _GRANT_FIELDS.pack(
         _GRANT,
         command.partition,
         command.expect_epoch,
@@ -186,6 +208,7 @@ def _encode_grant(command: Grant, level: int) -> bytes:
         command.session,
         known_at(level, command.cause),
     )
+    return fields + _PAUSED.pack(command.paused_ms) if level >= ANNOUNCED_MOVES_LEVEL else fields
 
 
 def _decode_grant(reader: Reader) -> Grant:
@@ -196,12 +219,13 @@ def _decode_grant(reader: Reader) -> Grant:
         MemberId(member),
         SessionId(session),
         read_enum(Cause, cause),
+        reader.int32() if reader.level >= ANNOUNCED_MOVES_LEVEL else 0,
     )
 
 
-def _encode_revoke(command: Revoke, level: int) -> bytes:
+def _encode_revoke(command: Revoke | Announce, level: int) -> bytes:
     return _REVOKE_FIELDS.pack(
-        _REVOKE,
+        _REVOKE if isinstance(command, Revoke) else _ANNOUNCE,
         command.partition,
         command.expect_epoch,
         command.target,
@@ -209,9 +233,10 @@ def _encode_revoke(command: Revoke, level: int) -> bytes:
     )
 
 
-def _decode_revoke(reader: Reader) -> Revoke:
-    _, partition, epoch, target, cause = reader.fields(_REVOKE_FIELDS)
-    return Revoke(_partition(partition), Epoch(epoch), MemberId(target), read_enum(Cause, cause))
+def _decode_revoke(reader: Reader) -> Revoke | Announce:
+    kind, partition, epoch, target, cause = reader.fields(_REVOKE_FIELDS)
+    command = Revoke if kind == _REVOKE else Announce
+    return command(_partition(partition), Epoch(epoch), MemberId(target), read_enum(Cause, cause))
 
 
 def _encode_release(command: Release, _level: int) -> bytes:
@@ -287,10 +312,11 @@ _ENCODERS: dict[type[Command], tuple[int, Callable[[Any, int], bytes]]] = {
     DescribeMember: (1, _encode_describe),
     Require: (1, lambda command, _: _REQUIRE_FIELDS.pack(_REQUIRE, command.config_index)),
     Pin: (1, lambda command, _: _PIN_FIELDS.pack(_PIN, command.partition, command.member)),
-    SetPolicy: (1, lambda command, _: bytes((_POLICY,)) + encode_policy(command.policy)),
+    SetPolicy: (1, _encode_set_policy),
     # The command that raises the format level is itself encoded in the old format.
     Raise: (1, _encode_raise),
     Split: (2, lambda command, _: _SPLIT_FIELDS.pack(_SPLIT, command.partitions)),
+    Announce: (ANNOUNCED_MOVES_LEVEL, _encode_revoke),
 }
 
 _DECODERS: dict[int, Callable[[Reader], Command]] = {
@@ -299,6 +325,7 @@ _DECODERS: dict[int, Callable[[Reader], Command]] = {
     _EXPIRE: _decode_expire,
     _GRANT: _decode_grant,
     _REVOKE: _decode_revoke,
+    _ANNOUNCE: _decode_revoke,
     _RELEASE: _decode_release,
     _INTENT: _decode_intent,
     _DESCRIBE: _decode_describe,

@@ -91,6 +91,20 @@ class Grant(msgspec.Struct, frozen=True):
     member: MemberId
     session: SessionId
     cause: Cause
+    # For the history: how long ago the owner stopped serving an announced partition (level 3).
+    paused_ms: int = 0
+
+
+class Announce(msgspec.Struct, frozen=True):
+    """Name the next owner of a partition that stays OWNED; target 0 withdraws the announcement.
+
+    The owner may then release the partition at a moment of its choice.
+    """
+
+    partition: PartitionId
+    expect_epoch: Epoch
+    target: MemberId
+    cause: Cause
 
 
 class Revoke(msgspec.Struct, frozen=True):
@@ -180,6 +194,7 @@ Command: TypeAlias = (
     | Require
     | Raise
     | Split
+    | Announce
 )
 
 FORWARDABLE = (OpenSession, CloseSession, SetIntent, DescribeMember, Pin, SetPolicy, Require)

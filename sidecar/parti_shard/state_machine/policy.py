@@ -29,6 +29,17 @@ class Strategy(StrEnum):
 STRATEGIES = tuple(Strategy)
 
 
+class LoadBy(StrEnum):
+    """What counts as a partition's load; the order of this list is part of the stored format."""
+
+    MESSAGES = "messages"
+    TIME = "time"  # time in handlers, as workers report it
+    CHARGES = "charges"  # amounts that the application reports
+
+
+LOAD_MEASURES = tuple(LoadBy)
+
+
 class Policy(msgspec.Struct, frozen=True):
     """Tunables of placement, moves and the voter controller."""
 
@@ -43,6 +54,9 @@ class Policy(msgspec.Struct, frozen=True):
     voter_replace_after_ms: int = _TIMES.voter_replace_after_ms
     move_deadline_ms: int = _TIMES.move_deadline_ms
     load_aware: bool = False
+    # These two are stored from level 3 on. Below it they have their defaults and no effect.
+    move_patience_ms: int = _TIMES.move_patience_ms  # 0: moves are not announced
+    load_by: LoadBy = LoadBy.MESSAGES
 
     def validate(self) -> list[str]:
         """Return a message for every invalid or contradictory value."""
@@ -58,6 +72,12 @@ class Policy(msgspec.Struct, frozen=True):
             found.append(f"load_aware needs the strategy balanced, not {self.strategy.value}")
         return found
 
+    def newer_values(self) -> dict[str, object]:
+        """Return the fields that need level 3 and do not have their default, with their values."""
+        default = Policy()
+        values = {name: getattr(self, name) for name in ("move_patience_ms", "load_by")}
+        return {name: value for name, value in values.items() if value != getattr(default, name)}
+
     def _out_of_range(self) -> list[str]:
         ranges = (
             ("moves_in_flight_max", self.moves_in_flight_max, 1, MOVES_IN_FLIGHT_LIMIT),
@@ -66,6 +86,7 @@ class Policy(msgspec.Struct, frozen=True):
             ("coalesce_max_ms", self.coalesce_max_ms, 0, _MS_MAX),
             ("voter_replace_after_ms", self.voter_replace_after_ms, 1_000, _MS_MAX),
             ("move_deadline_ms", self.move_deadline_ms, 100, _MS_MAX),
+            ("move_patience_ms", self.move_patience_ms, 0, _MS_MAX),
         )
         return [
             f"{name} is {value}, it must lie between {low} and {high}"

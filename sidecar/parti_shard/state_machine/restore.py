@@ -50,7 +50,9 @@ def restore_into(table: Table, saved: memoryview, now_unix_us: int) -> bytes:
 
 
 def _merged_policy(saved: Policy, given: Policy) -> Policy:
-    """Return the saved policy, with a non-default `voters_max` and a longer move deadline given."""
+    """Return the saved policy, with the non-default settings and a longer move deadline given."""
     voters_max = saved.voters_max if given.voters_max == Policy().voters_max else given.voters_max
     deadline_ms = max(saved.move_deadline_ms, given.move_deadline_ms)
-    return replace(saved, voters_max=voters_max, move_deadline_ms=deadline_ms)
+    return replace(
+        saved, voters_max=voters_max, move_deadline_ms=deadline_ms, **given.newer_values()
+    )

@@ -7,7 +7,7 @@ whose expected epoch, phase or session does not match changes nothing and is cou
   forced quorum skips the epochs that it cannot know about.
 - A child of a split begins above every epoch under which its parent held its keys.
 - FREE has no owner, session or target. OWNED and REVOKING belong to the open session of exactly one
-  member. Only REVOKING has a target.
+  member. An OWNED partition has a target only while its move is announced.
 - A member has at most one open session, and session ids are never reused.
 - The level never falls. Rules that were added with a level check the cluster's level, never the
   program's version, so that all members decide alike.
@@ -37,6 +37,7 @@ from parti_shard.ids import (
 )
 from parti_shard.limits import LeaseTimes
 from parti_shard.state_machine.commands import (
+    Announce,
     Cause,
     CloseSession,
     Command,
@@ -157,7 +158,7 @@ class Table(TableState):
         self.pins = {p: pinned for p, pinned in self.pins.items() if pinned != member}
         for partition in range(self.partitions):
             if self.target[partition] == member:
-                self.target[partition] = NO_MEMBER
+                self._set_target(PartitionId(partition), NO_MEMBER)
                 self._changed.add(PartitionId(partition))
         return _OK
 
@@ -183,7 +184,7 @@ class Table(TableState):
         other = decode_state(data)
         refuse_rollback(self, other)
         self.cluster_id, self.partitions = other.cluster_id, other.partitions
-        self.splits = other.splits
+        self.splits, self.announced = other.splits, other.announced
         self.lease_ttl_ms, self.level = other.lease_ttl_ms, other.level
         self.owner[:], self.session[:] = other.owner, other.session
         self.epoch[:], self.phase[:] = other.epoch, other.phase
@@ -215,10 +216,15 @@ class Table(TableState):
     def _config_changed(self) -> None:
         self.config_index = max(self.config_index, self.applied_index)
 
-    def _note(self, partition: PartitionId, change: Change, cause: Cause) -> None:
+    def _set_target(self, partition: PartitionId, target: MemberId) -> None:
+        """Set the partition's target, ending any announced move."""
+        self.target[partition] = target
+        self.announced.pop(partition, None)
+
+    def _note(self, partition: PartitionId, change: Change, cause: Cause, ago_ms: int = 0) -> None:
         entry = PartitionChange(
             self.applied_index,
-            self._at_unix_ms,
+            max(0, self._at_unix_ms - ago_ms),
             change,
             self.owner[partition],
             self.epoch[partition],
@@ -234,7 +240,7 @@ class Table(TableState):
         self.owner[partition] = NO_MEMBER
         self.session[partition] = NO_SESSION
         self.phase[partition] = Phase.FREE
-        self.target[partition] = NO_MEMBER
+        self._set_target(partition, NO_MEMBER)
 
     def _end_session(self, session: SessionId, change: Change, cause: Cause) -> Outcome:
         member = self.sessions.pop(session, NO_MEMBER)
@@ -299,6 +305,9 @@ class Table(TableState):
             return Outcome(Rejection.WRONG_EPOCH, self.epoch[partition])
         if self.sessions.get(command.session) != command.member:
             return Outcome(Rejection.UNKNOWN_SESSION)
+        if partition in self.announced:
+            # The owner revoked the epoch itself; record that like any other revoke.
+            self._note(partition, Change.REVOKED, self.announced[partition], command.paused_ms)
         self._give(partition, command, command.cause)
         if partition in self.splits.pending:
             self._divide(partition, command)
@@ -309,7 +318,7 @@ class Table(TableState):
         self.owner[partition] = command.member
         self.session[partition] = command.session
         self.phase[partition] = Phase.OWNED
-        self.target[partition] = NO_MEMBER
+        self._set_target(partition, NO_MEMBER)
         self._note(partition, Change.GRANTED, cause)
 
     def _divide(self, parent: PartitionId, command: Grant) -> None:
@@ -340,7 +349,7 @@ class Table(TableState):
         self._config_changed()
         return _OK
 
-    def _revoke(self, command: Revoke) -> Outcome:
+    def _check_move(self, command: Revoke | Announce) -> Outcome:
         partition = command.partition
         if partition >= self.partitions:
             return Outcome(Rejection.BAD_PARTITION)
@@ -350,10 +359,24 @@ class Table(TableState):
             return Outcome(Rejection.WRONG_PHASE)
         if command.target and command.target not in self.members:
             return Outcome(Rejection.UNKNOWN_MEMBER)
-        self.phase[partition] = Phase.REVOKING
-        self.target[partition] = command.target
-        self._note(partition, Change.REVOKED, command.cause)
         return _OK
+
+    def _revoke(self, command: Revoke) -> Outcome:
+        outcome = self._check_move(command)
+        if outcome.ok:
+            self.phase[command.partition] = Phase.REVOKING
+            self._set_target(command.partition, command.target)
+            self._note(command.partition, Change.REVOKED, command.cause)
+        return outcome
+
+    def _announce(self, command: Announce) -> Outcome:
+        outcome = self._check_move(command)
+        if outcome.ok:
+            self._set_target(command.partition, command.target)
+            if command.target:
+                self.announced[command.partition] = command.cause
+            self._changed.add(command.partition)
+        return outcome
 
     def _release(self, command: Release) -> Outcome:
         partition = command.partition
@@ -365,7 +388,8 @@ class Table(TableState):
             return Outcome(Rejection.WRONG_PHASE)
         if self.session[partition] != command.session:
             return Outcome(Rejection.WRONG_SESSION, self.session[partition])
-        self._free(partition, Change.RELEASED, self.history[partition][-1].cause)
+        cause = self.announced.get(partition, self.history[partition][-1].cause)
+        self._free(partition, Change.RELEASED, cause)
         return _OK
 
     def _set_intent(self, command: SetIntent) -> Outcome:
@@ -425,6 +449,7 @@ _HANDLERS: dict[type[Command], Callable[[Table, Any], Outcome]] = {
     ExpireSession: Table._expire_session,  # noqa: SLF001
     Grant: Table._grant,  # noqa: SLF001
     Revoke: Table._revoke,  # noqa: SLF001
+    Announce: Table._announce,  # noqa: SLF001
     Release: Table._release,  # noqa: SLF001
     SetIntent: Table._set_intent,  # noqa: SLF001
     DescribeMember: Table._describe_member,  # noqa: SLF001

@@ -12,7 +12,7 @@ from struct import Struct
 
 from parti_shard.errors import Failure, MalformedFrameError, PartiError, Reason
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
-from parti_shard.levels import FIRST_LEVEL
+from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, FIRST_LEVEL
 from parti_shard.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, PARTITIONS_MAX
 from parti_shard.packing import Reader, pack_text, read_enum, read_flag
 from parti_shard.state_machine.command_codec import encode_policy, read_policy
@@ -52,7 +52,7 @@ def encode_state(state: TableState) -> bytes:
             state.lease_ttl_ms,
         ),
         pack_text(state.cluster_id),
-        encode_policy(state.policy),
+        encode_policy(state.policy, state.level),
     ]
     parts.extend(_encode_member(m, record) for m, record in sorted(state.members.items()))
     parts.append(Struct("<I").pack(len(state.pins)))
@@ -73,6 +73,8 @@ def encode_state(state: TableState) -> bytes:
         parts.extend(_pack(c, column) for c, column in zip(_CHANGE_COLUMNS, fields, strict=True))
     if state.level >= 2:
         parts.append(_encode_splits(state.splits))
+    if state.level >= ANNOUNCED_MOVES_LEVEL:
+        parts.append(_pack("B", (cause for _, cause in sorted(state.announced.items()))))
     return b"".join(parts)
 
 
@@ -100,6 +102,8 @@ def decode_state(data: bytes) -> TableState:
     _read_columns(reader, state)
     if reader.level >= 2:
         state.splits = _read_splits(reader, partitions)
+    if reader.level >= ANNOUNCED_MOVES_LEVEL:
+        _read_announced(reader, state)
     reader.end()
     _check_decoded(state, members)
     return state
@@ -192,6 +196,13 @@ def _read_splits(reader: Reader, partitions: int) -> Splits:
             if epoch:
                 splits.divide(PartitionId(parent), Epoch(epoch))
     return splits
+
+
+def _read_announced(reader: Reader, state: TableState) -> None:
+    """Read the cause of each announced move; the columns show which partitions have one."""
+    for partition, target in enumerate(state.target):
+        if target and state.phase[partition] is Phase.OWNED:
+            state.announced[PartitionId(partition)] = read_enum(Cause, reader.byte())
 
 
 def _read_pins(reader: Reader, state: TableState) -> None:

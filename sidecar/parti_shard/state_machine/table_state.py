@@ -18,7 +18,7 @@ from parti_shard.ids import (
 from parti_shard.keys import partition_of
 from parti_shard.levels import FIRST_LEVEL
 from parti_shard.limits import PARTITIONS_MAX
-from parti_shard.state_machine.commands import MemberRecord
+from parti_shard.state_machine.commands import Cause, MemberRecord
 from parti_shard.state_machine.history import CHANGES_KEPT, PartitionChange
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.splits import Splits
@@ -41,6 +41,7 @@ class TableState:
     """Parallel lists indexed by partition, and the members; all of it replicated."""
 
     __slots__ = (
+        "announced",
         "applied_index",
         "cluster_id",
         "config_index",
@@ -78,6 +79,8 @@ class TableState:
         self.epoch: list[Epoch] = [NO_EPOCH] * partitions
         self.phase: list[Phase] = [Phase.FREE] * partitions
         self.target: list[MemberId] = [NO_MEMBER] * partitions
+        # The cause of each announced move, whose partition is OWNED and has a target.
+        self.announced: dict[PartitionId, Cause] = {}
         self.history: list[tuple[PartitionChange, ...]] = [()] * partitions
         self.pins: dict[PartitionId, MemberId] = {}
         self.members: dict[MemberId, MemberRecord] = {}
@@ -140,7 +143,7 @@ class TableState:
             assert owner != NO_MEMBER, context()
             assert self.sessions.get(session) == owner, context()
             assert self.epoch[partition] > NO_EPOCH, context()
-        assert target == NO_MEMBER or (phase == Phase.REVOKING and target in self.members), (
-            context()
-        )
+        assert target == NO_MEMBER or (phase != Phase.FREE and target in self.members), context()
+        announced = phase == Phase.OWNED and target != NO_MEMBER
+        assert announced == (partition in self.announced), context()
         assert len(self.history[partition]) <= CHANGES_KEPT, context()

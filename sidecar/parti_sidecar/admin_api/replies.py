@@ -69,7 +69,7 @@ def _fill_identity(status: admin_pb2.Status, member: Member) -> None:
     record = table.members.get(member.me)
     status.name = record.name if record is not None else ""
     status.session = record.session if record is not None else 0
-    status.policy.CopyFrom(policy_message(table.policy))
+    status.policy.CopyFrom(policy_message(table.policy, table.level))
     status.lease_ttl_ms = table.lease_ttl_ms
     status.mode = "available" if member.available_mode else "strict"
     status.config_index = table.config_index
@@ -97,7 +97,7 @@ def _fill_partitions(status: admin_pb2.Status, member: Member) -> None:
     status.worker_ignores_splits = not member.router.worker_follows_splits
     if member.router.worker_attached and (sets := member.router.worker_item_sets) is not None:
         status.worker_item_sets.CopyFrom(app_pb2.ItemSets(names=sorted(sets)))
-    status.partitions_revoking = table.phase.count(Phase.REVOKING)
+    status.partitions_revoking = table.phase.count(Phase.REVOKING) + len(table.announced)
 
 
 def _fill_traffic(status: admin_pb2.Status, member: Member, now_ms: int) -> None:

@@ -8,9 +8,10 @@ import secrets
 from parti_proto import admin_pb2
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import MemberId
+from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, NEWEST_LEVEL
 from parti_shard.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, PARTITIONS_MAX, LeaseTimes
 from parti_shard.state_machine.commands import Intent
-from parti_shard.state_machine.policy import STRATEGIES, Policy, Strategy
+from parti_shard.state_machine.policy import LOAD_MEASURES, STRATEGIES, LoadBy, Policy, Strategy
 from parti_shard.state_machine.table import Table
 from parti_sidecar.config.kinds import CAPACITY, LABEL, BadValueError, Kind
 
@@ -71,8 +72,17 @@ def lease_ttl_from(given: int) -> int:
     return ttl_ms
 
 
-def policy_from(given: admin_pb2.Policy) -> Policy:
-    """Convert and validate a policy. The error lists all contradictions at once."""
+def policy_from(given: admin_pb2.Policy, current: Policy | None = None) -> Policy:
+    """Convert and validate a policy. The error lists all contradictions at once.
+
+    Older callers omit the optional fields, which then keep their `current` values.
+    """
+    kept = current or Policy()
+    load_by = given.load_by if given.HasField("load_by") else kept.load_by
+    has_patience = given.HasField("move_patience_ms")
+    if load_by not in list(LOAD_MEASURES):
+        names = ", ".join(LOAD_MEASURES)
+        refuse(Reason.INVALID_ARGUMENT, f"load_by {load_by!r} is not one of {names}")
     if given.strategy not in list(STRATEGIES):
         names = ", ".join(STRATEGIES)
         refuse(Reason.INVALID_ARGUMENT, f"strategy {given.strategy!r} is not one of {names}")
@@ -87,6 +97,8 @@ def policy_from(given: admin_pb2.Policy) -> Policy:
         voter_replace_after_ms=given.voter_replace_after_ms,
         move_deadline_ms=given.move_deadline_ms,
         load_aware=given.load_aware,
+        move_patience_ms=given.move_patience_ms if has_patience else kept.move_patience_ms,
+        load_by=LoadBy(load_by),
     )
     contradictions = policy.validate()
     if contradictions:
@@ -94,9 +106,9 @@ def policy_from(given: admin_pb2.Policy) -> Policy:
     return policy
 
 
-def policy_message(policy: Policy) -> admin_pb2.Policy:
-    """Convert a policy to its protobuf message."""
-    return admin_pb2.Policy(
+def policy_message(policy: Policy, level: int = NEWEST_LEVEL) -> admin_pb2.Policy:
+    """Convert a policy to its protobuf message, without the fields that the level lacks."""
+    message = admin_pb2.Policy(
         strategy=policy.strategy.value,
         rebalance=policy.rebalance,
         moves_in_flight_max=policy.moves_in_flight_max,
@@ -108,3 +120,6 @@ def policy_message(policy: Policy) -> admin_pb2.Policy:
         move_deadline_ms=policy.move_deadline_ms,
         load_aware=policy.load_aware,
     )
+    if level >= ANNOUNCED_MOVES_LEVEL:
+        message.move_patience_ms, message.load_by = policy.move_patience_ms, policy.load_by.value
+    return message

@@ -26,8 +26,8 @@ from parti_shard.state_machine.commands import (
     SetPolicy,
     Split,
 )
-from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
+from parti_sidecar.admin_api.announced_moves import explain_move, local_wait
 from parti_sidecar.admin_api.assign_failures import errors_at
 from parti_sidecar.admin_api.backups import Backups
 from parti_sidecar.admin_api.declared_items import declare_items
@@ -96,9 +96,11 @@ class AdminService:
         self._backups = Backups(host)
 
     async def get_status(
-        self, _request: admin_pb2.GetStatusRequest, _context: grpc.aio.ServicerContext
+        self, request: admin_pb2.GetStatusRequest, _context: grpc.aio.ServicerContext
     ) -> admin_pb2.Status:
         status = status_of(self._host, self._version)
+        if request.HasField("explain_partition"):
+            status.move_waits_for = local_wait(self._host, request.explain_partition)
         if self._tls_listeners is not None:
             status.tls.CopyFrom(tls_state(self._tls_listeners, self._host.outdated_streams()))
         return status
@@ -141,6 +143,7 @@ class AdminService:
             reported = await errors_at(self._host, member.coordinator.not_taken_by(partition))
             errors = {each: by[partition] for each, by in reported.items() if partition in by}
             text = explain(member.table, member.coordinator, partition, errors)
+            text = " ".join([text, *await explain_move(self._host, member, partition)])
             return partition_view(member.table, partition, text)
         try:
             reply = admin_pb2.ExplainPartitionReply
@@ -167,7 +170,7 @@ class AdminService:
         self, request: admin_pb2.BootstrapRequest, _context: grpc.aio.ServicerContext
     ) -> admin_pb2.BootstrapReply:
         partitions = partitions_from(request.partitions)
-        policy = policy_from(request.policy) if request.HasField("policy") else Policy()
+        policy = policy_from(request.policy) if request.HasField("policy") else None
         member = self._host.member
         wanted = request.cluster_id
         if not wanted and member is not None:
@@ -222,8 +225,7 @@ class AdminService:
     async def set_policy(
         self, request: admin_pb2.SetPolicyRequest, context: grpc.aio.ServicerContext
     ) -> admin_pb2.SetPolicyReply:
-        self._member()
-        policy = policy_from(request.policy)
+        policy = policy_from(request.policy, self._member().table.policy)
         if not self._calls.leads_here(context):
             reply = admin_pb2.SetPolicyReply
             return await self._calls.carry(PREFIX + "SetPolicy", request, reply, context)

@@ -228,4 +228,5 @@ def make_welcome(host: Host, limits: RouterLimits) -> app_pb2.Welcome:
         headers_bytes_max=limits.headers_bytes_max,
         streams_max=limits.streamed_replies_max,
         boottime_ms=host.now_ms(),
+        drain_ms=limits.drain_ms,
     )

@@ -22,6 +22,7 @@ import msgspec
 
 from parti_common.logs import LogFormat, LogLevel
 from parti_common.net.addresses import join_address, split_address
+from parti_common.timeouts import derive_timeouts
 from parti_kv.limits import STORE_BYTES_MAX, STORE_BYTES_MAX_MAX
 from parti_shard.levels import FIRST_LEVEL, NEWEST_LEVEL
 from parti_shard.limits import (
@@ -33,6 +34,7 @@ from parti_shard.limits import (
     RouterLimits,
 )
 from parti_shard.senders import sender_name
+from parti_shard.state_machine.policy import LoadBy, Policy
 from parti_sidecar.config.collector_url import CollectorUrl
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.config.gateway_settings import GatewaySettings
@@ -62,8 +64,6 @@ _COUNT_MAX = 1 << 20
 _BYTES_MAX = 1 << 32
 # A message of this size still fits into one gRPC frame.
 PAYLOAD_BYTES_LIMIT = 2 << 20
-# Extra time after a handover for the partition's release to reach the leader.
-MOVE_DEADLINE_MARGIN_MS = 5_000
 # The lowest allowed silence timeout, because a worker's silence is checked once per second.
 WORKER_SILENCE_MS_MIN = 2_000
 
@@ -241,7 +241,7 @@ class SidecarConfig(GatewaySettings):
         "election timeout; each wait is random, up to twice this, and shorter if the leader has "
         "exited",
     )
-    drain_ms: int = _ms(20_000, "longest time to hand everything over at shutdown")
+    drain_ms: int = _ms(_ROUTER.drain_ms, "longest time to hand everything over at shutdown")
     termination_grace_ms: int = _ms(
         30_000, "time from the first signal until the supervisor kills the process"
     )
@@ -250,6 +250,16 @@ class SidecarConfig(GatewaySettings):
     )
     memory_bytes_max: int = _size(
         _ROUTER.memory_bytes_max, "limit of the memory of moving partitions that is held at once"
+    )
+    move_patience_ms: int = _ms(
+        CoordinatorTimes().move_patience_ms,
+        "policy of a new cluster: how long a move waits for a quiet moment (bootstrap only)",
+        minimum=0,
+    )
+    load_by: LoadBy = _setting(
+        Choice(LoadBy),
+        "policy of a new cluster: what counts as load (bootstrap only)",
+        default=LoadBy.MESSAGES,
     )
     worker_grace_ms: int = _ms(
         _ROUTER.worker_grace_ms, "how long partitions wait for a lost worker to return"
@@ -394,6 +404,7 @@ class SidecarConfig(GatewaySettings):
             worker_grace_ms=self.worker_grace_ms,
             handover_ms=self.handover_ms,
             memory_bytes_max=self.memory_bytes_max,
+            drain_ms=self.drain_ms,
             worker_silence_ms=self.worker_silence_ms,
         )
 
@@ -420,8 +431,17 @@ class SidecarConfig(GatewaySettings):
     @property
     def move_deadline_ms(self) -> int:
         """The move deadline of a cluster that this member bootstraps; it outlasts a handover."""
-        wanted_ms = self.handover_ms + MOVE_DEADLINE_MARGIN_MS
-        return max(CoordinatorTimes().move_deadline_ms, wanted_ms)
+        return derive_timeouts(handover_ms=self.handover_ms).move_deadline_ms
+
+    @property
+    def initial_policy(self) -> Policy:
+        """The policy of a cluster that this member bootstraps."""
+        return Policy(
+            voters_max=self.voters_max,
+            move_deadline_ms=self.move_deadline_ms,
+            move_patience_ms=self.move_patience_ms,
+            load_by=self.load_by,
+        )
 
     @property
     def heartbeat_ticks(self) -> int:

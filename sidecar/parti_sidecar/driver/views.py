@@ -28,7 +28,7 @@ def cluster_page(member: Member | None, name: str, state: str) -> ClusterPage:
         table_index=table.applied_index,
         partitions=table.partitions,
         partitions_free=table.count_free(),
-        partitions_revoking=table.phase.count(Phase.REVOKING),
+        partitions_revoking=table.phase.count(Phase.REVOKING) + len(table.announced),
         members=tuple(_row(member, each, record) for each, record in table.members.items()),
     )
 
@@ -76,6 +76,8 @@ def reading(member: Member, table_meter: TableMeter, watchers: int, now_ms: int)
         partitions_owned=table.owner.count(member.me),
         partitions_free=table.count_free(),
         partitions_revoking=table.phase.count(Phase.REVOKING),
+        partitions_announced=len(table.announced),
+        load_per_second=member.router.load_per_second(),
         members=len(table.members),
         level=table.level,
         newest_level=member.leadership.level_upgrade.newest_level,

@@ -81,9 +81,12 @@ class Membership(Protocol):
         """The term and the commit index that the disk held at start-up."""
 
     async def bootstrap(
-        self, cluster_id: str, partitions: int, policy: Policy, lease_ttl_ms: int
+        self, cluster_id: str, partitions: int, policy: Policy | None, lease_ttl_ms: int
     ) -> str:
-        """Become the first member of a new cluster; idempotent for the same cluster id."""
+        """Become the first member of a new cluster; idempotent for the same cluster id.
+
+        Without a `policy`, the settings define it.
+        """
 
     async def admit(self, applicant: Applicant) -> Admission:
         """Add a new member as a learner (leader only)."""

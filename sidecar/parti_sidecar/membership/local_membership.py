@@ -19,6 +19,7 @@ from parti_common.net.credentials import Credentials
 from parti_raft.replica.values import RestoredState
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import MemberId
+from parti_shard.levels import ANNOUNCED_MOVES_LEVEL
 from parti_shard.member.member import Member
 from parti_shard.state_machine.commands import NewMember
 from parti_shard.state_machine.policy import Policy
@@ -158,9 +159,8 @@ class LocalMembership:
         elif self.cluster_id:
             self._begin(initial_state.resumed(self._storage, self._stored))
         elif config.bootstrap:
-            policy = Policy(voters_max=config.voters_max, move_deadline_ms=config.move_deadline_ms)
             cluster_id = config.cluster_id or secrets.token_hex(8)
-            await self.bootstrap(cluster_id, config.partitions, policy, config.lease_ttl_ms)
+            await self.bootstrap(cluster_id, config.partitions, None, config.lease_ttl_ms)
         elif config.join:
             joiner = self._joiner = self._new_joiner()
             self._host.spawn(self._begin_when_admitted(joiner), "joining the cluster")
@@ -168,7 +168,7 @@ class LocalMembership:
             event(_log, "waiting to be told to bootstrap or to join a cluster")
 
     async def bootstrap(
-        self, cluster_id: str, partitions: int, policy: Policy, lease_ttl_ms: int
+        self, cluster_id: str, partitions: int, policy: Policy | None, lease_ttl_ms: int
     ) -> str:
         """Become the first member of a new cluster; idempotent for the same arguments."""
         config = self._config
@@ -197,7 +197,9 @@ class LocalMembership:
             initial_state.check_same(self.cluster_id, known, cluster_id, partitions)
             return cluster_id
         founder = NewMember(self.me, config.name, self._advertised, config.zone)
-        table = Table.initial(cluster_id, partitions, policy, founder, lease_ttl_ms)
+        table = Table.initial(
+            cluster_id, partitions, policy or config.initial_policy, founder, lease_ttl_ms
+        )
         table.level = config.initial_level
         self._found(table, founder, backup)
         return cluster_id
@@ -205,6 +207,9 @@ class LocalMembership:
     def _found(self, table: Table, founder: NewMember, backup: Backup | None) -> None:
         cluster_id = table.cluster_id
         data = b"" if backup is None else restored_snapshot(table, backup)
+        if table.level < ANNOUNCED_MOVES_LEVEL and (lost := table.policy.newer_values()):
+            text = "policy values need level 3: set them when the cluster has reached it"
+            event(_log, text, level=logging.WARNING, ignored=", ".join(lost))
         try:
             restored = initial_state.founded(self._storage, self._stored, table, founder, data)
             member = self._belong(Identity(cluster_id, self.me, level=table.level), restored)

@@ -93,6 +93,8 @@ class MemberReading(msgspec.Struct, frozen=True):
     level: int  # the cluster's format level
     newest_level: int  # the newest format level that this version supports
     partitions_unsplit: int = 0
+    partitions_announced: int = 0
+    load_per_second: float = 0.0
     member_loads: Sequence[float] = ()  # partitions per eligible owner; leader only
     # The checkpoints of the feed slots that this member owns, by feed.
     feeds: Mapping[str, Sequence[Checkpoint]] = msgspec.field(default_factory=dict)

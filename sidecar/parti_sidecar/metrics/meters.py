@@ -126,6 +126,7 @@ class TableMeter:
         # The latest epoch of each partition that this member has received since it started.
         self._seen: dict[PartitionId, Epoch] = {}
         self._unowned: set[PartitionId] = set()
+        self._announced: dict[PartitionId, Epoch] = {}
         self._unowned_ms = 0
         self._counted_to_ms = 0
 
@@ -154,6 +155,7 @@ class TableMeter:
             else:
                 self._unowned.add(partition)
             changes = table.history[partition]
+            self._count_quiet_move(table, partition)
             if changes and session and table.session[partition] == session:
                 newest_unix_ms = max(newest_unix_ms, self._received(partition, changes))
         if newest_unix_ms:
@@ -167,6 +169,15 @@ class TableMeter:
     def _count_unowned(self, now_ms: int) -> None:
         self._unowned_ms += len(self._unowned) * max(0, now_ms - self._counted_to_ms)
         self._counted_to_ms = now_ms
+
+    def _count_quiet_move(self, table: Table, partition: PartitionId) -> None:
+        """Add the pause of a move in a quiet moment, during which the table showed an owner."""
+        announced = self._announced.pop(partition, None)
+        if partition in table.announced:
+            self._announced[partition] = table.epoch[partition]
+        if announced is not None and table.epoch[partition] == announced + 1:
+            move = handover(table.history[partition], self._lease_ms)
+            self._unowned_ms += round(1000 * move.seconds) if move is not None else 0
 
     def _received(self, partition: PartitionId, changes: Sequence[PartitionChange]) -> int:
         """Count the latest grant if it is new and for this member; return its Unix time in ms, or

@@ -48,9 +48,11 @@ async def call_member(
     return answer
 
 
-async def status_at(host: Host, member: MemberId) -> admin_pb2.Status | None:
+async def status_at(
+    host: Host, member: MemberId, explain_partition: int | None = None
+) -> admin_pb2.Status | None:
     """Ask another member for its status; None if it does not answer."""
-    request = admin_pb2.GetStatusRequest()
+    request = admin_pb2.GetStatusRequest(explain_partition=explain_partition)
     try:
         status = await call_member(
             host, member, _STATUS_METHOD, request, admin_pb2.Status, ASK_TIMEOUT_S

@@ -26,6 +26,7 @@ from parti_shard.messages.batches import (
     ResultBatch,
     SendBatch,
     WorkerInput,
+    WorkerLoad,
     WorkerOutput,
     WorkerResults,
 )
@@ -115,6 +116,9 @@ def worker_input(frame: app_pb2.WorkerFrame) -> WorkerInput:
         released=[(item.partition, item.epoch) for item in released],
         closing=frame.closing,
         errors={item.partition: item.error for item in released if item.error},
+        closing_within_ms=frame.closing_within_ms,
+        busy=frozenset(frame.busy.partition) if frame.HasField("busy") else None,
+        load=_worker_load(frame.load) if frame.HasField("load") else None,
         memory=(_memory_piece(frame.memory),) if frame.HasField("memory") else (),
         prepared=frame.prepared[:],
     )
@@ -122,6 +126,10 @@ def worker_input(frame: app_pb2.WorkerFrame) -> WorkerInput:
 
 def _memory_piece(piece: app_pb2.MemoryPiece) -> MemoryPiece:
     return MemoryPiece(piece.partition, piece.epoch, piece.size_bytes, piece.offset, piece.data)
+
+
+def _worker_load(load: app_pb2.Load) -> WorkerLoad:
+    return WorkerLoad(load.partition[:], load.seconds[:], load.charges[:])
 
 
 def _worker_results(results: app_pb2.Results) -> WorkerResults:

@@ -7,6 +7,7 @@ from typing import Any
 
 from parti_shard.ids import MemberId
 from parti_shard.state_machine.commands import (
+    Announce,
     Cause,
     CloseSession,
     Command,
@@ -63,6 +64,8 @@ def random_command(rng: Random, table: Table) -> Command:
         DescribeMember(member, rng.choice(("", "z")), rng.choice((0, 7))),
         SetPolicy(_policy(rng)),
     ]
+    if table.level >= 3:
+        choices.append(Announce(partition, epoch, target, rng.choice(causes)))
     return rng.choice(choices)
 
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import fields
 
-from parti_shard.errors import MalformedFrameError, Reason
+from parti_shard.errors import MalformedFrameError, PartiError, Reason
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import PARTITIONS_MAX
 from parti_shard.protocol.kv_frames import KEEP_SESSIONS_MAX, KvKeep, KvKept, KvPropose, KvRefused
@@ -30,6 +30,7 @@ from parti_shard.state_machine.command_codec import (
     encode_member,
 )
 from parti_shard.state_machine.commands import (
+    Announce,
     Cause,
     CloseSession,
     Command,
@@ -49,7 +50,7 @@ from parti_shard.state_machine.commands import (
     SetPolicy,
     Split,
 )
-from parti_shard.state_machine.policy import Policy, Strategy
+from parti_shard.state_machine.policy import LoadBy, Policy, Strategy
 
 U64 = st.integers(0, 2**64 - 1)
 U32 = st.integers(0, 2**32 - 1)
@@ -68,12 +69,15 @@ POLICY = st.builds(
     U32,
     U32,
     st.booleans(),
+    U32,
+    st.sampled_from(LoadBy),
 )
 COMMAND = st.one_of(
     st.builds(OpenSession, U64, U64, U64, TEXT, TEXT, TEXT, U32, st.booleans(), TEXT),
     st.builds(CloseSession, U64),
     st.builds(ExpireSession, U64),
-    st.builds(Grant, PARTITION, U64, U64, U64, CAUSE),
+    st.builds(Grant, PARTITION, U64, U64, U64, CAUSE, U32),
+    st.builds(Announce, PARTITION, U64, U64, CAUSE),
     st.builds(Revoke, PARTITION, U64, U64, CAUSE),
     st.builds(Release, PARTITION, U64, U64),
     st.builds(SetIntent, U64, st.sampled_from(Intent)),
@@ -86,7 +90,7 @@ COMMAND = st.one_of(
 )
 PAIRS = st.lists(st.tuples(PARTITION, U64), max_size=5).map(tuple)
 FRAME = st.one_of(
-    st.builds(Renew, U64, U64, U64, U64, U64, st.booleans(), st.booleans(), PAIRS, PAIRS),
+    st.builds(Renew, U64, U64, U64, U64, U64, st.booleans(), st.booleans(), PAIRS, PAIRS, PAIRS),
     st.builds(RenewAck, U64, U64, U64),
     st.builds(RenewRefused, U64, U64, st.sampled_from(RenewRefusal)),
     st.builds(Propose, U64, st.binary(max_size=50)),
@@ -106,8 +110,9 @@ def test_a_batch_survives(at_unix_ms: int, commands: list[Command]) -> None:
 
 def test_every_command_is_in_the_round_trip() -> None:
     drawn = {OpenSession, CloseSession, ExpireSession, Grant, Revoke, Release, SetIntent, Pin}
+    drawn.add(Announce)
     assert set(get_args(Command)) == drawn | {SetPolicy, DescribeMember, Require, Raise, Split}
-    assert len(fields(Policy)) == 10
+    assert len(fields(Policy)) == 12
 
 
 @given(st.lists(COMMAND, min_size=1, max_size=4), st.data())
@@ -149,6 +154,19 @@ def test_values_out_of_range_are_refused(at: int, value: int, why: str) -> None:
     damaged[at] = value
     with pytest.raises(MalformedFrameError, match=why):
         decode_batch(bytes(damaged))
+
+
+@pytest.mark.parametrize(
+    ("command", "words"),
+    [
+        (Announce(3, 4, 5, Cause.DRAIN), "Announce"),  # type: ignore[arg-type]
+        (SetPolicy(Policy(move_patience_ms=0)), "move_patience_ms"),
+        (SetPolicy(Policy(load_by=LoadBy.TIME)), "load_by"),
+    ],
+)
+def test_announcements_and_their_policy_need_level_3(command: Command, words: str) -> None:
+    with pytest.raises(PartiError, match=f"{words} needs level 3"):
+        encode_batch(5, [command], 2)
 
 
 def test_grants_and_revokes_are_small() -> None:

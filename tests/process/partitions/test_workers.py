@@ -81,7 +81,7 @@ async def test_a_worker_back_within_the_grace_gets_its_partitions_under_new_epoc
 async def test_a_worker_that_does_not_release_a_partition_is_cut_off(
     tmp_path: Path, order: str
 ) -> None:
-    arguments = ("--handover-ms", str(HANDOVER_MS))
+    arguments = ("--handover-ms", str(HANDOVER_MS), "--move-patience-ms", "200")
     async with running_cluster(tmp_path, 2, arguments=arguments) as harness:
         sender = await harness.sender("m1")
         stuck, *others = await harness.owned("m2", "m1")

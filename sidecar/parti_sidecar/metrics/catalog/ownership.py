@@ -28,6 +28,10 @@ def _handovers(member: MemberReading) -> list[Sample]:
     ]
 
 
+def _announced_moves(member: MemberReading) -> list[Sample]:
+    return [(("quiet",), member.router.moves_quiet), (("patience",), member.router.moves_impatient)]
+
+
 def _imbalance(member: MemberReading) -> list[Sample]:
     total = sum(member.member_loads)
     if total <= 0:
@@ -94,6 +98,27 @@ OWNERSHIP = (
         "parti_partitions_revoking",
         "Partitions their owner is handing over.",
         of_member(lambda member: member.partitions_revoking),
+    ),
+    gauge(
+        "parti_partitions_announced",
+        "Partitions that keep serving while their move waits for a quiet moment.",
+        of_member(lambda member: member.partitions_announced),
+    ),
+    counter(
+        "parti_announced_moves_total",
+        "Announced moves away from this member, by what began them: quiet or patience.",
+        of_member_by(_announced_moves),
+        "began",
+    ),
+    counter(
+        "parti_move_pauses_abandoned_total",
+        "Pauses of 100 ms for a quiet moment in which the running calls did not end.",
+        of_member(lambda member: member.router.pauses_abandoned),
+    ),
+    gauge(
+        "parti_load",
+        "This member's load per second over 15 s, as the policy's `load_by` measures it.",
+        of_member(lambda member: member.load_per_second),
     ),
     gauge("parti_members", "Members of the cluster.", of_member(lambda member: member.members)),
     gauge("parti_level", "Cluster's level (`parti level`).", of_member(lambda m: m.level)),

@@ -1,0 +1,71 @@
+"""The members' latest reports, and the placement standings that the leader derives from them."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from parti_shard.ids import LogIndex, MemberId
+from parti_shard.leases.lease import LeaseKeeper
+from parti_shard.placement.eligibility import Report, Standing, judge, receivers
+from parti_shard.placement.failing_workers import (
+    FailingEverywhere,
+    cordon_failing,
+    failed_everywhere,
+)
+from parti_shard.protocol.member_frames import Renew
+from parti_shard.state_machine.table import Table
+
+
+class Standings:
+    """Which members may receive, keep or must give up partitions, and why. Empty on followers."""
+
+    def __init__(self, table: Table, keeper: LeaseKeeper) -> None:
+        self._table = table
+        self._keeper = keeper
+        self.reports: dict[MemberId, Report] = {}
+        self.of: dict[MemberId, Standing] = {}
+        self.reasons: dict[MemberId, str] = {}
+        self.receivers: frozenset[MemberId] = frozenset()
+        self.failing_everywhere = FailingEverywhere()
+
+    def clear(self) -> None:
+        self.reports, self.of, self.reasons, self.receivers = {}, {}, {}, frozenset()
+        self.failing_everywhere.clear()
+
+    def record(self, renew: Renew, now_ms: int) -> bool:
+        """Store a renewal's report; return whether it differs in a way that affects placement."""
+        report = Report(
+            renew.session,
+            renew.worker_ready,
+            renew.draining,
+            renew.applied_index,
+            now_ms,
+            self._keeper.is_deaf(renew.member),
+            frozenset(partition for partition, count in renew.load if not count),
+        )
+        before = self.reports.get(renew.member)
+        self.reports[renew.member] = report
+        return before is None or _standing_fields(before) != _standing_fields(report)
+
+    def reevaluate(self, now_ms: int) -> dict[MemberId, str]:
+        """Judge every member again, and return the reasons that have changed."""
+        members = self._table.members
+        self.reports = {m: report for m, report in self.reports.items() if m in members}
+        judged = {
+            member: judge(
+                record, self.reports.get(member), stopped=self._keeper.is_stopped(record.session)
+            )
+            for member, record in members.items()
+        }
+        failed_by_member = {member: report.not_taken for member, report in self.reports.items()}
+        self.failing_everywhere.follow(failed_everywhere(judged, failed_by_member), now_ms)
+        judged = cordon_failing(judged, failed_by_member, self.failing_everywhere.partitions)
+        self.of = {member: standing for member, (standing, _) in judged.items()}
+        self.receivers = receivers(self.of)
+        before, self.reasons = self.reasons, {m: reason for m, (_, reason) in judged.items()}
+        return {m: reason for m, reason in self.reasons.items() if before.get(m) != reason}
+
+
+def _standing_fields(report: Report) -> Report:
+    """Return a member's report without the fields that do not affect placement."""
+    return replace(report, applied_index=LogIndex(0), at_ms=0)

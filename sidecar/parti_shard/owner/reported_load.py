@@ -1,0 +1,97 @@
+"""The load of this member's partitions: for the leader's placement, and as a rate for autoscalers.
+
+The owner counts messages itself. The worker reports handler time and charges, whatever the policy,
+and the policy's `load_by` selects one of the three.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from parti_shard.errors import MalformedFrameError
+from parti_shard.ids import PartitionId
+from parti_shard.messages.batches import WorkerLoad
+from parti_shard.messages.context import Core
+from parti_shard.owner.intake import Intake
+from parti_shard.state_machine.policy import LoadBy
+
+AMOUNT_MAX: Final = 1e15  # per partition and report; keeps a renewal's counts within 64 bits
+_SAMPLE_EVERY_MS: Final = 1_000
+RATE_WINDOW_MS: Final = 15_000
+
+
+class ReportedLoad:
+    """Accumulates load per partition until it is taken, and in total for the rate."""
+
+    def __init__(self, core: Core, intake: Intake) -> None:
+        self._core = core
+        self._intake = intake
+        self._unsent: dict[PartitionId, float] = {}  # milliseconds or charges, as the policy asks
+        self._seconds = 0.0
+        self._charges = 0.0
+        # (time, totals of messages, seconds and charges), oldest first.
+        self._samples: deque[tuple[int, dict[LoadBy, float]]] = deque()
+
+    def add(self, report: WorkerLoad) -> None:
+        """Add a worker's report. Raises MalformedFrameError if it is invalid."""
+        _check(report)
+        self._seconds += sum(report.seconds)
+        self._charges += sum(report.charges)
+        policy = self._core.table.policy
+        if not policy.load_aware or policy.load_by is LoadBy.MESSAGES:
+            return
+        by_time = policy.load_by is LoadBy.TIME
+        amounts = [1_000 * each for each in report.seconds] if by_time else report.charges
+        for number, amount in zip(report.partitions, amounts, strict=False):
+            if amount and number in self._intake.holdings:
+                partition = PartitionId(number)
+                self._unsent[partition] = min(self._unsent.get(partition, 0.0) + amount, AMOUNT_MAX)
+
+    def take(self) -> dict[PartitionId, int]:
+        """Return the load per partition since the last call, and keep the fractions.
+
+        No value is 0, because in a renewal that marks a partition that the worker cannot start.
+        """
+        messages = {}
+        for holding in self._intake.holdings.values():
+            if holding.load:
+                messages[holding.partition], holding.load = holding.load, 0
+        if self._core.table.policy.load_by is LoadBy.MESSAGES:
+            self._unsent.clear()
+            return messages
+        whole = {partition: int(each) for partition, each in self._unsent.items() if each >= 1}
+        for partition, amount in whole.items():
+            self._unsent[partition] -= amount
+        return whole
+
+    def tick(self, now_ms: int) -> None:
+        samples = self._samples
+        if samples and now_ms - samples[-1][0] < _SAMPLE_EVERY_MS:
+            return
+        totals = {
+            LoadBy.MESSAGES: float(self._core.stats.admitted),
+            LoadBy.TIME: self._seconds,
+            LoadBy.CHARGES: self._charges,
+        }
+        samples.append((now_ms, totals))
+        while len(samples) > 2 and now_ms - samples[1][0] >= RATE_WINDOW_MS:
+            samples.popleft()
+
+    def per_second(self) -> float:
+        """Return this member's load per second, averaged over the last RATE_WINDOW_MS."""
+        if len(self._samples) < 2:
+            return 0.0
+        (begun_ms, before), (ended_ms, after) = self._samples[0], self._samples[-1]
+        load_by = self._core.table.policy.load_by
+        return 1_000 * (after[load_by] - before[load_by]) / (ended_ms - begun_ms)
+
+
+def _check(report: WorkerLoad) -> None:
+    count = len(report.partitions)
+    for name, amounts in (("seconds", report.seconds), ("charges", report.charges)):
+        if amounts and len(amounts) != count:
+            raise MalformedFrameError(f"load.{name} has {len(amounts)} values, not {count}")
+        for amount in amounts:
+            if not 0 <= amount <= AMOUNT_MAX:
+                raise MalformedFrameError(f"load.{name} has {amount}, must be 0..{AMOUNT_MAX:g}")
