@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 from datetime import timedelta
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Final, Self, TypeVar
 
 from parti import _limits as limits
 from parti._arguments import as_text, check_function, seconds, seconds_or_none, whole
@@ -48,6 +48,13 @@ from parti_proto import app_pb2
 logger = logging.getLogger("parti.worker")
 
 ForItems = TypeVar("ForItems", bound=ItemFunction)
+
+
+class _DefaultSeconds(float):
+    """A default that can be distinguished from the same number as an explicit argument."""
+
+
+DRAIN_TIMEOUT: Final[float] = _DefaultSeconds(30.0)
 
 
 async def _no_handler(_message: Message) -> None:
@@ -94,7 +101,7 @@ class Worker:
         prepare: Prepare | None = None,
         memory_format: str | None = None,
         name: str | None = None,
-        drain_timeout: float | timedelta = 30.0,
+        drain_timeout: float | timedelta = DRAIN_TIMEOUT,
         blocked_after: float | timedelta | None = 1.0,
     ) -> None:
         """Create a worker.
@@ -118,7 +125,8 @@ class Worker:
             memory_format: names the format of memory, which passes only between workers that name
                 the same one. A crash loses memory, so it must not be the only copy.
             name: shown in logs and status output; default host name and process id.
-            drain_timeout: seconds that `stop` waits for partitions to be handed over.
+            drain_timeout: seconds that `stop` waits for partitions to be handed over. The default
+                is 30, or the sidecar's `drain_ms` if that is longer.
             blocked_after: seconds after which a call that blocks the event loop is logged with
                 its stack; None turns this off.
         """
@@ -130,7 +138,7 @@ class Worker:
         self.address = transport.resolve_address(address)
         self.name = as_text(name or "", "name") or f"{socket.gethostname()}:{os.getpid()}"
         self.concurrency: Concurrency = concurrency
-        self._drain_timeout = seconds_or_none(drain_timeout, "drain_timeout")
+        self._drain_timeout = _checked_drain_timeout(drain_timeout)
         self._watch = LoopWatch(seconds_or_none(blocked_after, "blocked_after"))
         self._handler = handler
         self._threads = thread_pool(limits.HANDLER_THREADS, "parti-handler")
@@ -186,6 +194,14 @@ class Worker:
     def counts(self) -> WorkerCounts:
         """The worker's counters of attachments and failures."""
         return self._ownership.counts
+
+    def charge(self, partition: int, amount: float) -> None:
+        """Add to a partition's load under the policy `load_by=charges`. Any thread may call this.
+
+        Placement weighs an amount of 1 like one message. For a level, such as open connections or
+        bytes in memory, charge its value once a second.
+        """
+        self._ownership.charges.add(partition, amount)
 
     def each(self, items: str) -> Callable[[ForItems], ForItems]:
         """Decorate `async def run(item)` to run it for each item of a set that this worker owns.
@@ -265,16 +281,15 @@ class Worker:
         if running is None:
             self._changed.set()
             return
+        timeout_s = self._drain_timeout_s()
         if self._attachment is not None:
-            self._attachment.close()
+            self._attachment.close(timeout_s)
             if self._attachment.runners.callers.waiting() is not None:
                 return
         try:
-            await asyncio.wait({running}, timeout=self._drain_timeout)
+            await asyncio.wait({running}, timeout=timeout_s)
             if not running.done():
-                logger.warning(
-                    "not all partitions were handed over within %.3g s", self._drain_timeout
-                )
+                logger.warning("not all partitions were handed over within %.3g s", timeout_s)
         finally:
             cut_off(running)
         await asyncio.wait({running})
@@ -284,6 +299,11 @@ class Worker:
             threads.shutdown(wait=False, cancel_futures=True)
         if not running.cancelled():
             running.result()
+
+    def _drain_timeout_s(self) -> float | None:
+        if self._drain_timeout is DRAIN_TIMEOUT:
+            return max(DRAIN_TIMEOUT, self._ownership.sidecar_drain_s)
+        return self._drain_timeout
 
     def _start(self) -> asyncio.Task[None]:
         if self._started:
@@ -341,7 +361,7 @@ class Worker:
             self.counts.attaches += 1
             self._changed.set()
             if self._stopping.is_set():
-                attachment.close()
+                attachment.close(self._drain_timeout_s())
 
         try:
             await attachment.serve(sidecar, welcomed)
@@ -396,6 +416,10 @@ def _ownership_with(
         prepare=async_prepare(prepare, threads),
         memory_format=memory_format,
     )
+
+
+def _checked_drain_timeout(given: float | timedelta) -> float | None:
+    return DRAIN_TIMEOUT if given is DRAIN_TIMEOUT else seconds_or_none(given, "drain_timeout")
 
 
 def checked_credits(given: object) -> int:

@@ -39,6 +39,7 @@ class Answer(msgspec.Struct, frozen=True):
     # Of an answer to DELETE that carries memory. `body` is empty if the size exceeds the limit.
     memory_format: str = ""
     memory_size_bytes: int = 0
+    cost: bytes = b""  # the value of the header Parti-Cost
 
     @property
     def text(self) -> str:

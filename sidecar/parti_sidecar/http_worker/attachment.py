@@ -12,10 +12,12 @@ from collections import Counter
 
 from parti_common.logs import event
 from parti_shard.member.member import Member
+from parti_shard.messages.batches import WorkerInput
 from parti_shard.messages.outboxes import WORKER, Destination
 from parti_shard.owner.memory import ANY_FORMAT
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.host.host import Host
+from parti_sidecar.http_worker.load import RequestLoad
 from parti_sidecar.http_worker.pool import Pool
 from parti_sidecar.http_worker.schedule import Call, Schedule, credits_for
 from parti_sidecar.http_worker.streamed_calls import StreamedCalls
@@ -41,6 +43,7 @@ class Attachment:
         self._member = member
         self._verdicts = verdicts
         self._schedule = Schedule(config)
+        self._load = RequestLoad()
         self._streams = StreamedCalls(
             self._schedule, self.pool, config.payload_bytes_max, self._wake
         )
@@ -97,6 +100,8 @@ class Attachment:
         now_ms = self._host.now_ms()
         self.pool.sweep(now_ms)
         self._schedule.tick(now_ms)
+        if (load := self._load.take(now_ms)) is not None:
+            self._member.router.worker_input(self._worker, WorkerInput(load=load), now_ms)
         self._wake()
 
     def _wake(self) -> None:
@@ -135,6 +140,7 @@ class Attachment:
 
     def _take_answers(self, now_ms: int) -> None:
         for call, answer in self.pool.take_ended():
+            self._load.answered(call, answer.cost, now_ms)
             if call.streamed:
                 self._streams.answered(call, answer)
             else:
@@ -158,6 +164,7 @@ class Attachment:
             if request is None:
                 break
             connection = pool.send(*request, now_ms)
+            self._load.sent(request[0], now_ms)
             if request[0].streamed:
                 self._streams.sent(request[0], connection)
         pool.provide(schedule.waiting(now_ms))

@@ -67,6 +67,7 @@ class Connection(asyncio.Protocol):
         self._parts: list[bytes] = []
         self._has_length = self._is_event_stream = False
         self._memory_format = ""
+        self._cost = b""
 
     def ask(self, request: bytes) -> None:
         self._asked, self._revokes = True, request.startswith(b"DELETE ")
@@ -154,6 +155,8 @@ class Connection(asyncio.Protocol):
             self._has_length = True
         elif name == b"retry-after":
             self._retry_after_ms = retry_after_ms(value, wall_clock_unix_ms())
+        elif name == b"parti-cost":
+            self._cost = value
         elif name == b"parti-memory-format" and self._revokes:
             self._memory_format = value.decode("latin-1").strip()
         elif name == b"content-type" and self.events is not None:
@@ -190,8 +193,9 @@ class Connection(asyncio.Protocol):
             return self._memory_answer()
         if self._size_bytes > self._bytes_max and verdict is Verdict.OK:
             text = f"result of {self._size_bytes} bytes, limit {self._bytes_max}"
-            return Answer(Verdict.TOO_LARGE, self._status, text.encode())
-        return Answer(verdict, self._status, b"".join(self._parts), self._retry_after_ms)
+            return Answer(Verdict.TOO_LARGE, self._status, text.encode(), cost=self._cost)
+        body = b"".join(self._parts)
+        return Answer(verdict, self._status, body, self._retry_after_ms, cost=self._cost)
 
     def _memory_answer(self) -> Answer:
         """Return a successful answer to DELETE. A body without a length is no memory, because a

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from parti_cli.dev.settings import SHUTDOWN_DEFAULTS_MS, extra_stop_s, sidecar_flags
+from parti_cli.dev.settings import extra_stop_s, sidecar_flags
 from parti_cli.dev.state import ClusterFiles, ClusterState
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.config.sources import ConfigError, load_config, parse_arguments
@@ -25,6 +25,8 @@ def loaded(*settings: str) -> SidecarConfig:
         (("Handover-MS=2 min",), (120, 130, 140, 125)),
         (("handover_ms=70s", "drain_ms=100s"), (70, 100, 110, 75)),
         (("handover_ms=70s", "termination_grace_ms=74s"), (70, 72, 74, 75)),
+        (("move_patience_ms=5min", "handover_ms=2min"), (120, 425, 435, 125)),
+        (("move_patience_ms=0", "handover_ms=70s"), (70, 75, 85, 75)),
         (("drain_ms=4s",), (2, 4, 30, 15)),
         (("termination_grace_ms=8s",), (2, 4, 8, 15)),
     ],
@@ -37,13 +39,10 @@ def test_dependent_timeouts_follow_the_given_ones(
     assert found == tuple(1000 * each for each in seconds)
 
 
-def test_the_copied_defaults_are_those_of_the_sidecar() -> None:
-    got = SidecarConfig(data_dir=Path())
-    assert [*SHUTDOWN_DEFAULTS_MS.values()] == [
-        got.handover_ms,
-        got.drain_ms,
-        got.termination_grace_ms,
-    ]
+def test_parked_messages_outlast_a_long_handover_unless_a_setting_says_otherwise() -> None:
+    assert loaded().parked_age_ms_max == 30_000
+    assert loaded("handover_ms=2min").parked_age_ms_max == 132_000
+    assert loaded("handover_ms=2min", "parked_age_ms_max=9s").parked_age_ms_max == 9_000
 
 
 @pytest.mark.parametrize(

@@ -129,7 +129,7 @@ class Assignment:
 class Lane:
     """A queue of messages that run one after the other."""
 
-    __slots__ = ("assignment", "message", "name", "queue", "runner", "scheduled")
+    __slots__ = ("assignment", "counted_to_s", "message", "name", "queue", "runner", "scheduled")
 
     def __init__(self, assignment: Assignment, name: bytes | int | None) -> None:
         self.assignment = assignment
@@ -139,6 +139,7 @@ class Lane:
         self.scheduled = False  # Whether the queue is being run or is waiting for a task to run it.
         self.runner: asyncio.Task[None] | None = None
         self.message: Message | None = None  # the message that is being handled
+        self.counted_to_s = 0.0  # while it runs: the time up to which it is counted as load
 
     def chain(self) -> str:
         """Return the deadlock-detection header for the running handler: everything that waits for

@@ -29,6 +29,7 @@ from parti._serving.assignment_state import SERVING, Assignment, Concurrency, La
 from parti._serving.handler import AsyncOnRevoked
 from parti._serving.lanes import Runners, text_of
 from parti._serving.lineage import AsyncOnAssigned, Lineage, lineage_of
+from parti._serving.load import Charges
 from parti._serving.memory import ArrivingMemory, MemoryOutbox, memory_from
 from parti._serving.outbox import Outbox
 from parti._serving.owned_partition import OwnedPartition
@@ -70,6 +71,8 @@ class Ownership:
         # The cluster's id and partition count, as last reported by the sidecar.
         self.cluster_id = ""
         self.partition_count = 0
+        self.sidecar_drain_s = 0.0  # the sidecar's `drain_ms`; 0 if it has not reported it
+        self.charges = Charges()
 
     def predecessor_of(self, lineage: Lineage) -> Assignment | None:
         """Return the newest unreleased epoch that held these keys; it awaits any older ones."""

@@ -20,6 +20,7 @@ from parti._serving.assignments import Assignments, Ownership
 from parti._serving.generators import control_streams
 from parti._serving.handler import Handler
 from parti._serving.lanes import Runners
+from parti._serving.load import report_load
 from parti._serving.outbox import Outbox
 from parti._serving.sidecar_clock import SidecarClock
 from parti._transport import calls as transport
@@ -63,6 +64,7 @@ class Attachment:
         tasks = {
             asyncio.ensure_future(sidecar.run_stream(self, kind, first)),
             asyncio.ensure_future(self.runners.crash.wait()),
+            asyncio.ensure_future(report_load(self.runners, self._ownership.charges, self.outbox)),
         }
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -75,10 +77,14 @@ class Attachment:
         for task in done:
             self._conclude(task)
 
-    def close(self) -> None:
-        """Ask the sidecar to revoke all partitions; `serve` returns once they are released."""
+    def close(self, within_s: float | None) -> None:
+        """Ask the sidecar to revoke all partitions; `serve` returns once they are released.
+
+        `within_s` is how long the worker will wait for that; None means without a limit.
+        """
         if self.welcomed and not self.assignments.closing:
-            self.outbox.close()
+            within_ms = limits.TIMEOUT_MS_MAX if within_s is None else within_s * 1000
+            self.outbox.close(int(min(max(within_ms, 1), limits.TIMEOUT_MS_MAX)))
             self.assignments.close()
 
     # -- stream callbacks
@@ -92,6 +98,7 @@ class Attachment:
         self.assignments.memory_outbox.bytes_max = frame.welcome.memory_bytes_max
         self._ownership.cluster_id = frame.welcome.cluster_id
         self._ownership.partition_count = frame.welcome.partitions
+        self._ownership.sidecar_drain_s = frame.welcome.drain_ms / 1000
         self.welcomed = True
         self._stream = stream
         took_s = asyncio.get_running_loop().time() - stream.connected_s

@@ -20,10 +20,11 @@ import asyncio
 import itertools
 import logging
 import time
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
 from contextvars import copy_context
+from time import perf_counter
 from typing import Any, Final
 
 from parti import _limits as limits
@@ -106,6 +107,7 @@ class Runners:
         self._log_after_ms = 0
         self._slice_until_ms = 0  # end of the current time slice; 0 if none has started
         self._closed = False
+        self._seconds: defaultdict[int, float] = defaultdict(float)  # in handlers, by partition
 
     @property
     def lease_until_ms(self) -> int:
@@ -149,6 +151,17 @@ class Runners:
             if lane in self._paused:
                 self._resume(lane)
 
+    def take_seconds(self) -> dict[int, float]:
+        """Return each partition's time in handlers since the last call, including running ones."""
+        now_s = perf_counter()
+        for runner, lane in self.callers.running.items():
+            if isinstance(lane, Lane) and lane.runner is runner:
+                self._seconds[lane.assignment.partition] += now_s - lane.counted_to_s
+                lane.counted_to_s = now_s
+        seconds = dict(self._seconds)
+        self._seconds.clear()
+        return seconds
+
     def close(self) -> None:
         """Cancel the idle runners; the others exit when their cancelled lanes are empty."""
         self._closed = True
@@ -170,7 +183,9 @@ class Runners:
                     self.wake()
                 lane.runner = runner
                 running[runner] = lane
+                lane.counted_to_s = perf_counter()
                 await self._run_lane(lane)
+                self._seconds[lane.assignment.partition] += perf_counter() - lane.counted_to_s
             if self._closed or len(self._idle) >= RUNNERS_IDLE_MAX:
                 return
             idle = self._loop.create_future()

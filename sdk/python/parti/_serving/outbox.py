@@ -32,6 +32,7 @@ class Outbox:
         self._started: list[app_pb2.Started] = []
         self._released: list[app_pb2.Released] = []
         self._closing = False
+        self._closing_within_ms = 0
 
     def succeed(self, message_id: int, payload: bytes) -> None:
         """Answer a message."""
@@ -85,9 +86,14 @@ class Outbox:
         self._full.append(app_pb2.WorkerFrame(entity_counts=counts))
         self._wake()
 
-    def close(self) -> None:
-        """Queue the request that the sidecar revoke all partitions."""
-        self._closing = True
+    def report_load(self, load: app_pb2.Load) -> None:
+        """Queue a report of handler time and charges."""
+        self._full.append(app_pb2.WorkerFrame(load=load))
+        self._wake()
+
+    def close(self, within_ms: int = 0) -> None:
+        """Queue the request that the sidecar revoke all partitions within this time."""
+        self._closing, self._closing_within_ms = True, within_ms
         self._wake()
 
     def take(self) -> app_pb2.WorkerFrame | None:
@@ -102,7 +108,7 @@ class Outbox:
             self._started = []
         if not self._full and (self._released or self._closing):
             frame.released.extend(self._released)
-            frame.closing = self._closing
+            frame.closing, frame.closing_within_ms = self._closing, self._closing_within_ms
             self._released, self._closing = [], False
         return frame
 

@@ -11,6 +11,7 @@ import asyncio
 from bisect import insort
 from collections import deque
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from operator import attrgetter
 from types import TracebackType
 from typing import Final, Self
@@ -18,21 +19,28 @@ from typing import Final, Self
 from parti._arguments import bounded, seconds, seconds_or_none, whole
 from parti._errors import Executed, Reason
 from parti._keys import PARTITIONS_MAX, partition_of
-from parti._limits import PROTOCOL_VERSION, TIMEOUT_MS_MAX, WAIT_MS_MAX
+from parti._limits import PROTOCOL_VERSION, WAIT_MS_MAX
 from parti._values import boottime_ms
+from parti.testing._lease import lease_until
+from parti.testing._load import FakeLoad
 from parti.testing._service import Server
 from parti.testing._store import FakeStore
-from parti.testing._streams import ClientStream, Routed, Sink, WorkerStream, error_detail
+from parti.testing._streams import (
+    ClientStream,
+    Routed,
+    Sink,
+    WorkerStream,
+    error_detail,
+    messages_in,
+)
 from parti.testing._warm import MEMORY_BYTES_MAX, FakeMemories
 from parti_common.formats import chains
 from parti_proto import app_pb2, errors_pb2
 from parti_sidecar.embedding import Epoch, PartitionId, Splits, Wire, add_lineage, split_problem
 
 MEMBER_ID: Final = 1
-DEFAULT_TIMEOUT_MS: Final = 30_000
 PARKED_PER_PARTITION_MAX: Final = 4_096
 SWEEP_EVERY_S: Final = 0.01
-LEASE_FOR_EVER_MS: Final = TIMEOUT_MS_MAX * 24
 
 
 class FakeSidecar:
@@ -67,6 +75,7 @@ class FakeSidecar:
         self.in_flight_most = 0  # the most unanswered messages seen from one client
         self.table_index = 1
         self.store = FakeStore(store_bytes_max)
+        self.load = FakeLoad()  # the reported `seconds` and `charges`, each by partition
         self._welcome = app_pb2.Welcome(
             protocol_version=protocol_version,
             cluster_id=cluster_id,
@@ -165,7 +174,7 @@ class FakeSidecar:
         """Send the worker a lease that ends in `remaining_ms`; a negative one has expired."""
         self._lease_until_ms = boottime_ms() + whole(remaining_ms, "number of milliseconds")
         if self._worker is not None:
-            self._worker.send(app_pb2.SidecarFrame(lease=self._lease()))
+            self._worker.send(app_pb2.SidecarFrame(lease=lease_until(self._lease_until_ms)))
 
     async def revoke(self, partition: int, timeout: float = 10.0) -> None:  # noqa: ASYNC109
         """Take a partition from the worker, gracefully; its messages are parked."""
@@ -195,13 +204,19 @@ class FakeSidecar:
             await self.wait_until(lambda: worker.started.get(partition) == epoch, timeout)
         return self._epochs[partition]
 
-    async def move(self, partition: int, timeout: float = 10.0) -> int:  # noqa: ASYNC109
-        """Let the worker prepare a partition, revoke it and assign it again; return the epoch."""
+    async def move(self, partition: int, timeout: float = 10.0, *, patience: float = 0) -> int:  # noqa: ASYNC109
+        """Let the worker prepare a partition, revoke it and assign it again; return the epoch.
+
+        For up to `patience` seconds, the partition first keeps serving until no call is running.
+        """
         self._check(partition)
         worker = self._worker
         if worker is not None and worker.hello.prepares:
             worker.prepare(partition)
             await self.wait_until(lambda: partition not in worker.preparing, timeout)
+        if worker is not None and seconds(patience, "patience") > 0:
+            with suppress(TimeoutError):
+                await self.wait_until(lambda: worker.is_quiet(partition), patience)
         await self.revoke(partition, timeout)
         return await self.assign(partition, timeout)
 
@@ -291,21 +306,10 @@ class FakeSidecar:
 
     def take(self, client: ClientStream, frame: app_pb2.SendFrame) -> None:
         """Route the messages of a frame."""
-        count = len(frame.id)
-        now = asyncio.get_running_loop().time()
-        headers = dict(zip(frame.headers_at, frame.headers, strict=True))
-        partitions = frame.partition or (0,) * count
-        keys = frame.key or (b"",) * count
-        payloads = frame.payload or (b"",) * count
-        timeouts = frame.timeout_ms or (0,) * count
-        self._in_flight[client] = self._in_flight.get(client, 0) + count
+        self._in_flight[client] = self._in_flight.get(client, 0) + len(frame.id)
         self.in_flight_most = max(self.in_flight_most, self._in_flight[client])
-        items = zip(frame.id, partitions, keys, payloads, timeouts, strict=True)
-        for at, (sender_id, partition, key, payload, timeout_ms) in enumerate(items):
-            deadline = now + (timeout_ms or DEFAULT_TIMEOUT_MS) / 1000
-            self.route(
-                Routed(client, sender_id, partition, key, payload, headers.get(at, b""), deadline)
-            )
+        for message in messages_in(frame, client):
+            self.route(message)
         self._changed.set()
 
     def route(self, message: Routed) -> None:
@@ -342,7 +346,8 @@ class FakeSidecar:
             self.worker_left(self._worker)
         worker = self._worker = WorkerStream(self, wire, hello)
         self._welcome.boottime_ms = boottime_ms()
-        worker.send(app_pb2.SidecarFrame(welcome=self._welcome, lease=self._lease()))
+        lease = lease_until(self._lease_until_ms)
+        worker.send(app_pb2.SidecarFrame(welcome=self._welcome, lease=lease))
         self._assign(worker, [one for one in range(self.partitions) if one not in self._free])
         return worker
 
@@ -367,6 +372,7 @@ class FakeSidecar:
                 self._unpark(started.partition)
         self._take_results(worker, frame.results)
         self._memories.collect(worker, frame)
+        self.load.add(frame.load)
         for released in frame.released:
             if worker.held.get(released.partition) == released.epoch:
                 del worker.held[released.partition]
@@ -394,12 +400,6 @@ class FakeSidecar:
         return self.table_index
 
     # --- internals ---
-
-    def _lease(self) -> app_pb2.Lease:
-        until_ms, now_ms = self._lease_until_ms, boottime_ms()
-        if until_ms is None:
-            until_ms = now_ms + LEASE_FOR_EVER_MS
-        return app_pb2.Lease(until_boottime_ms=max(0, until_ms), written_boottime_ms=now_ms)
 
     def _assign(self, worker: WorkerStream, partitions: list[int]) -> None:
         self.table_index += 1

@@ -14,6 +14,7 @@ from parti_sidecar.embedding import Wire
 
 Frame = TypeVar("Frame")
 
+DEFAULT_TIMEOUT_MS = 30_000
 STREAMS_MAX = 2_048  # as a real sidecar reports it; not enforced
 
 
@@ -70,6 +71,22 @@ class Routed:
     def fail(self, detail: errors_pb2.ErrorDetail) -> None:
         """Answer with an error."""
         self.sink.settle(self.sender_id, self.epoch, b"", detail)
+
+
+def messages_in(frame: app_pb2.SendFrame, sink: Sink) -> list[Routed]:
+    """Return the messages of a client's frame."""
+    count, now = len(frame.id), asyncio.get_running_loop().time()
+    headers = dict(zip(frame.headers_at, frame.headers, strict=True))
+    partitions = frame.partition or (0,) * count
+    keys = frame.key or (b"",) * count
+    payloads = frame.payload or (b"",) * count
+    timeouts_ms = frame.timeout_ms or (0,) * count
+    deadlines = (now + (each or DEFAULT_TIMEOUT_MS) / 1000 for each in timeouts_ms)
+    items = zip(frame.id, partitions, keys, payloads, deadlines, strict=True)
+    return [
+        Routed(sink, sender_id, partition, key, payload, headers.get(at, b""), deadline)
+        for at, (sender_id, partition, key, payload, deadline) in enumerate(items)
+    ]
 
 
 def error_detail(
@@ -224,6 +241,7 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         self.memory: deque[app_pb2.MemoryPiece] = deque()  # pieces to send, one per frame
         self.preparing: set[int] = set()  # the partitions whose Prepare is unanswered
         self.closing = False
+        self._busy: set[int] = set()
         self.windows: list[tuple[int, int]] = []  # (delivery id, bytes) for the next frame
         self._next_id = 1
         self._frame = app_pb2.SidecarFrame()
@@ -232,6 +250,8 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
     def received(self, frame: app_pb2.WorkerFrame) -> None:
         """Process a frame from the worker."""
         self.preparing.difference_update(frame.prepared)
+        if frame.HasField("busy"):
+            self._busy = set(frame.busy.partition)
         chunks = frame.results.chunks
         for message_id, payload in zip(chunks.id, chunks.payload, strict=True):
             message = self.outstanding.get(message_id)
@@ -259,6 +279,10 @@ class WorkerStream(Stream[app_pb2.SidecarFrame]):
         self.revoking.update(self.held)
         revokes = [app_pb2.Revoke(partition=one, epoch=epoch) for one, epoch in self.held.items()]
         self.send(app_pb2.SidecarFrame(revoke=revokes))
+
+    def is_quiet(self, partition: int) -> bool:
+        """Return whether the partition has no unanswered message and is not reported as busy."""
+        return not self.outstanding_of.get(partition) and partition not in self._busy
 
     def has_credit(self, partition: int) -> bool:
         """Return whether the worker has credit for another message of a partition."""

@@ -15,7 +15,7 @@ from parti._client import Client
 from parti._limits import CLOSE_MS_MAX
 from parti._serving.lineage import Lineage
 from parti._values import Reply, boottime_ms
-from parti._worker import Worker, cut_off
+from parti._worker import DRAIN_TIMEOUT, Worker, cut_off
 from parti.entities import _limits as limits
 from parti.entities._model import activity
 from parti.entities._model.entity import Entity, Surroundings
@@ -48,7 +48,7 @@ class EntityWorker(Worker):
         turn_timeout: float | timedelta = 60.0,
         clock: Callable[[], float] = time.time,
         name: str | None = None,
-        drain_timeout: float | timedelta = 30.0,
+        drain_timeout: float | timedelta = DRAIN_TIMEOUT,
         blocked_after: float | timedelta | None = 1.0,
     ) -> None:
         """Prepare a worker.
