@@ -24,6 +24,7 @@ from parti_cli.plugin import plugin
 from parti_operator.metrics import Metrics
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.state_machine.commands import (
+    Announce,
     Cause,
     CloseSession,
     Command,
@@ -231,6 +232,7 @@ def _table_in(phase: Phase) -> Table:
 
 _COMMANDS: tuple[Command, ...] = (
     Grant(_PARTITION, _EPOCH, _OTHER, SessionId(2), Cause.REBALANCE),
+    Announce(_PARTITION, _EPOCH, _OTHER, Cause.REBALANCE),
     Revoke(_PARTITION, _EPOCH, _OTHER, Cause.REBALANCE),
     Release(_PARTITION, _EPOCH, SessionId(1)),
     CloseSession(SessionId(1)),
@@ -247,7 +249,9 @@ def _transitions() -> Iterator[tuple[Phase, str, str]]:
             after = made.phase[_PARTITION].name
             if made.epoch[_PARTITION] != _EPOCH:
                 after += ", epoch + 1"
-            unchanged = not outcome.ok or made.history == _table_in(phase).history
+            if made.announced:
+                after += ", with a target"
+            unchanged = not made.announced and made.history == _table_in(phase).history
             result = f"refused: {outcome.rejection.name}" if not outcome.ok else after
             yield phase, type(command).__name__, "" if outcome.ok and unchanged else result
 
