@@ -130,7 +130,8 @@ spec:
                 once
               fieldPath: .availableFor
               reason: FieldValueForbidden
-            - rule: duration(self.timeouts.handover) < duration(self.timeouts.drain)
+            - rule: duration(self.timeouts.handover) < duration(self.timeouts.drain) || (has(self.timeouts.patience)
+                && duration(self.timeouts.drain) == duration('20s'))
               message: timeouts.handover must be shorter than timeouts.drain, because draining hands every
                 partition over
               fieldPath: .timeouts.handover
@@ -678,7 +679,8 @@ spec:
                     type: string
                     maxLength: 16
                     pattern: ^([0-9]+(ms|s|m|h))+$
-                    description: How long the server may take to answer; not set means 30s.
+                    description: 'How long the server may take to answer. Not set: 30s, or a longer timeouts.handover
+                      if timeouts.patience is set.'
                     x-kubernetes-validations:
                     - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
                       message: http.timeout must lie between 1ms and 1h
@@ -693,6 +695,10 @@ spec:
                     pattern: ^/[!-"$-~]*$
                     description: A path such as /partitions, below which PUT and DELETE tell the server
                       of the partitions that it gains and loses.
+                  prepares:
+                    type: boolean
+                    description: POST to partitionsPath/7/prepare before partition 7 moves to this pod.
+                      Needs a sidecar of 0.3 or later.
               gateway:
                 type: object
                 required:
@@ -911,6 +917,15 @@ spec:
                     type: boolean
                     default: false
                     description: Weigh partitions by their measured load instead of counting them.
+                  loadBy:
+                    type: string
+                    enum:
+                    - messages
+                    - time
+                    - charges
+                    description: 'What counts as load, for loadAware and the gauge parti_load: messages,
+                      time in handlers, or charges that the application reports. Not set means messages.
+                      Needs level 3.'
                   weights:
                     type: array
                     maxItems: 32
@@ -1025,7 +1040,9 @@ spec:
                     maxLength: 16
                     pattern: ^([0-9]+(ms|s|m|h))+$
                     default: 20s
-                    description: How long a pod that ends may take to hand over all its partitions.
+                    description: How long a pod that ends may take to hand over all its partitions. If
+                      patience is set, the value 20s stands for patience plus handover plus 5s, and at
+                      least 20s.
                     x-kubernetes-validations:
                     - rule: duration(self) >= duration('1s') && duration(self) <= duration('30m')
                       message: timeouts.drain must lie between 1s and 30m
@@ -1039,6 +1056,15 @@ spec:
                     x-kubernetes-validations:
                     - rule: duration(self) >= duration('100ms')
                       message: timeouts.handover must be at least 100ms
+                  patience:
+                    type: string
+                    maxLength: 16
+                    pattern: ^([0-9]+(ms|s|m|h))+$
+                    description: How long the owner of a moving partition keeps serving while it waits
+                      for long calls to end; not set means 5s. Needs level 3.
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('30m')
+                      message: timeouts.patience must be at most 30m
                   workerGrace:
                     type: string
                     maxLength: 16

@@ -22,6 +22,7 @@ spec:
   placement:
     strategy: weighted-consistent-hash
     loadAware: false
+    loadBy: time
     weightLabel: example/size
     coalescing:
       quiet: 500ms
@@ -33,6 +34,7 @@ spec:
   timeouts:
     drain: 45s
     handover: 15s
+    patience: 20s
     workerGrace: 10s
     failure: 10m
   sidecar:
@@ -86,6 +88,7 @@ spec:
     timeout: 10s
     healthPath: /healthz
     partitionsPath: /partitions
+    prepares: true
   tracing:
     endpoint: http://127.0.0.1:4318
     serviceName: orders-sidecar

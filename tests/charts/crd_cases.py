@@ -71,6 +71,8 @@ def _claim(name: str, size: str = "1Gi") -> dict[str, Any]:
 
 
 TAKEN = (
+    Creation("a derived drain", {"timeouts": {"patience": "5m", "handover": "2m"}}),
+    Creation("load by time", {"placement.loadBy": "time"}),
     Creation("a gateway", _GATEWAY),
     Creation("a gateway that just fits", {**_GATEWAY, "gateway.finishTime": "9499ms"}),
     Creation("entities", {**_ENTITIES, "http.port": 8080}),
@@ -299,6 +301,13 @@ REFUSED_BY_RULES = (
     ),
     Creation("a short lease", {"lease.ttl": "100ms"}, "lie between 200ms and 1h", by_rule=True),
     Creation("a long drain", {"timeouts.drain": "31m"}, "between 1s and 30m", by_rule=True),
+    Creation("long patience", {"timeouts.patience": "31m"}, "must be at most 30m", by_rule=True),
+    Creation(
+        "patience with a short drain",
+        {"timeouts": {"patience": "5m", "handover": "2m", "drain": "1m"}},
+        "timeouts.handover must be shorter than timeouts.drain",
+        by_rule=True,
+    ),
     Creation("no handover", {"timeouts.handover": "0s"}, "be at least 100ms", by_rule=True),
     Creation(
         "no grace",

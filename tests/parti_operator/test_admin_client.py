@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from typing import Any
 
 import grpc.aio
@@ -18,7 +19,13 @@ from parti_operator.actions import (
     SetPolicy,
     TransferLeader,
 )
-from parti_operator.admin_client import GrpcSidecars, SidecarAction, SidecarError
+from parti_operator.admin_client import (
+    GrpcSidecars,
+    SidecarAction,
+    SidecarError,
+    policy_message,
+    policy_seen,
+)
 from parti_operator.observed import Intent, MoveSeen, Role, SidecarState
 from parti_operator.spec.values import Policy
 from parti_proto import admin_pb2
@@ -235,7 +242,7 @@ async def test_an_unknown_sidecar_state_becomes_other() -> None:
 
 
 def _policy() -> Policy:
-    return cluster_spec().policy(3)
+    return replace(cluster_spec().policy(3), move_patience_ms=0, load_by="time")
 
 
 @pytest.mark.parametrize(
@@ -278,6 +285,11 @@ async def test_a_policy_arrives_field_by_field() -> None:
         assert getattr(policy.policy, name) == getattr(_policy(), name)
     assert (bootstrapped.cluster_id, bootstrapped.partitions) == ("abc", 64)
     assert bootstrapped.lease_ttl_ms == 2_000
+
+
+@pytest.mark.parametrize("policy", [_policy(), cluster_spec().policy(3)])
+def test_optional_fields_of_the_policy_stay_present_or_absent(policy: Policy) -> None:
+    assert policy_seen(policy_message(policy)) == policy
 
 
 async def test_a_refusal_names_its_reason() -> None:

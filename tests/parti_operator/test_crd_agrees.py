@@ -166,7 +166,7 @@ def durations() -> list[tuple[str, Mapping[str, Any]]]:
 
 
 def test_the_schema_has_duration_fields() -> None:
-    assert len(durations()) == 16
+    assert len(durations()) == 17
 
 
 @pytest.mark.parametrize(

@@ -121,7 +121,9 @@ spec:
                   reason: FieldValueForbidden
                 # Rules over several fields stand here and not at the objects that hold the fields:
                 # those have a default of {}, which the apiserver checks before it fills it.
-                - rule: duration(self.timeouts.handover) < duration(self.timeouts.drain)
+                - rule: >-
+                    duration(self.timeouts.handover) < duration(self.timeouts.drain) ||
+                    (has(self.timeouts.patience) && duration(self.timeouts.drain) == duration('20s'))
                   message: timeouts.handover must be shorter than timeouts.drain, because draining hands every partition over
                   fieldPath: .timeouts.handover
                 - rule: '!self.placement.loadAware || self.placement.strategy == ''balanced'''
@@ -547,7 +549,9 @@ spec:
                       type: string
                       maxLength: 16
                       pattern: ^([0-9]+(ms|s|m|h))+$
-                      description: How long the server may take to answer; not set means 30s.
+                      description: >-
+                        How long the server may take to answer. Not set: 30s, or a longer
+                        timeouts.handover if timeouts.patience is set.
                       x-kubernetes-validations:
                         - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
                           message: http.timeout must lie between 1ms and 1h
@@ -563,6 +567,11 @@ spec:
                       description: >-
                         A path such as /partitions, below which PUT and DELETE tell the server of the
                         partitions that it gains and loses.
+                    prepares:
+                      type: boolean
+                      description: >-
+                        POST to partitionsPath/7/prepare before partition 7 moves to this pod. Needs a
+                        sidecar of 0.3 or later.
                 gateway:
                   type: object
                   required: [port, routes]
@@ -777,6 +786,13 @@ spec:
                       type: boolean
                       default: false
                       description: Weigh partitions by their measured load instead of counting them.
+                    loadBy:
+                      type: string
+                      enum: [messages, time, charges]
+                      description: >-
+                        What counts as load, for loadAware and the gauge parti_load: messages, time in
+                        handlers, or charges that the application reports. Not set means messages. Needs
+                        level 3.
                     weights:
                       type: array
                       maxItems: 32
@@ -888,7 +904,9 @@ spec:
                       maxLength: 16
                       pattern: ^([0-9]+(ms|s|m|h))+$
                       default: 20s
-                      description: How long a pod that ends may take to hand over all its partitions.
+                      description: >-
+                        How long a pod that ends may take to hand over all its partitions. If patience is
+                        set, the value 20s stands for patience plus handover plus 5s, and at least 20s.
                       x-kubernetes-validations:
                         - rule: duration(self) >= duration('1s') && duration(self) <= duration('30m')
                           message: timeouts.drain must lie between 1s and 30m
@@ -902,6 +920,16 @@ spec:
                       x-kubernetes-validations:
                         - rule: duration(self) >= duration('100ms')
                           message: timeouts.handover must be at least 100ms
+                    patience:
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+(ms|s|m|h))+$
+                      description: >-
+                        How long the owner of a moving partition keeps serving while it waits for long
+                        calls to end; not set means 5s. Needs level 3.
+                      x-kubernetes-validations:
+                        - rule: duration(self) <= duration('30m')
+                          message: timeouts.patience must be at most 30m
                     workerGrace:
                       type: string
                       maxLength: 16

@@ -32,7 +32,6 @@ _JOIN_ORDINALS = 5
 _REMOVAL_GRACE_MS = 60_000
 # Cache size for rendered YAML, which is slow to produce and needed in every pass.
 _TEXTS_MAX = 2_048
-_GRACE_MARGIN_S = 10  # time for the application and the sidecar to exit after the handover
 
 
 def config_map(cluster: ClusterSpec, name: str = "") -> dict[str, Any]:
@@ -57,8 +56,7 @@ def config_hash(cluster: ClusterSpec) -> str:
 
 def grace_period_s(cluster: ClusterSpec) -> int:
     """Return the pod's termination grace period: the drain, one last handover and a margin."""
-    times = cluster.timeouts
-    return -(-(times.drain_ms + times.handover_ms) // 1_000) + _GRACE_MARGIN_S
+    return cluster.derived.pod_grace_s
 
 
 def config_text(cluster: ClusterSpec) -> str:

@@ -14,6 +14,7 @@ from typing import Any
 from parti_operator import names
 from parti_operator.children.common import digest
 from parti_operator.spec import ClusterSpec
+from parti_operator.spec.settings import derived_settings
 
 
 def pod_spec_hash(cluster: ClusterSpec) -> str:
@@ -26,6 +27,8 @@ def pod_spec_hash(cluster: ClusterSpec) -> str:
     later: list[object] = [[tls.enabled, tls.secret]] if tls.is_asked_for else []
     if cluster.settings:
         later.append(dict(cluster.settings))
+    if times.patience_ms is not None and (derived := derived_settings(cluster)):
+        later.append(derived)
     if cluster.server is not None:
         later.append(cluster.server.container)
     if (entities := cluster.entities) is not None and cluster.http is not None:

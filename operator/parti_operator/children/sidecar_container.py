@@ -15,6 +15,7 @@ from typing import Any
 
 from parti_operator import names
 from parti_operator.spec import ClusterSpec
+from parti_operator.spec.settings import derived_settings
 
 USER_ID = 65_532  # the image's user, also used as the volume's group
 _STARTUP_PERIOD_S = 1
@@ -31,13 +32,14 @@ _PROBE_TIMEOUT_S = 5
 def sidecar_container(cluster: ClusterSpec) -> dict[str, Any]:
     """Build the sidecar's container spec, which is independent of the user's containers."""
     sidecar = cluster.sidecar
+    settings = plain_variables((*cluster.settings, *derived_settings(cluster).items()))
     return {
         "name": names.SIDECAR_CONTAINER,
         "image": sidecar.image,
         "imagePullPolicy": sidecar.image_pull_policy,
         "command": ["parti-sidecar"],
         "restartPolicy": "Always",
-        "env": [*_own_variables(cluster), *plain_variables(cluster.settings), *sidecar.env],
+        "env": [*_own_variables(cluster), *settings, *sidecar.env],
         "ports": _ports(cluster),
         **probes(names.HTTP_PORT, startup_path="/startupz"),
         "lifecycle": {"preStop": {"exec": {"command": _drain_command(cluster)}}},

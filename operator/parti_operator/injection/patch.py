@@ -20,6 +20,7 @@ from parti_operator.children.sidecar_container import plain_variables, sidecar_c
 from parti_operator.children.tls_files import tls_volume, with_tls
 from parti_operator.spec import ClusterSpec
 from parti_operator.spec.gateway import sender_settings
+from parti_operator.spec.settings import derived_settings
 from parti_operator.spec.sidecar_resources import filled
 from parti_operator.spec.template_rules import clashes_with_sidecar, port_clashes
 
@@ -185,9 +186,10 @@ def _variables(target: Target) -> list[Document]:
 
 def _settings(cluster: ClusterSpec) -> dict[str, str]:
     """Return the variables derived from the spec, with the gateway's adapted to a sender."""
+    settings = (*cluster.settings, *derived_settings(cluster).items())
     if cluster.gateway is None:
-        return dict(cluster.settings)
-    others = dict(row for row in cluster.settings if row not in cluster.gateway.settings)
+        return dict(settings)
+    others = dict(row for row in settings if row not in cluster.gateway.settings)
     return {**others, **sender_settings(cluster.gateway)}
 
 

@@ -17,7 +17,10 @@ _TIMES: Final = {
     "rememberCalls": ("PARTI_HOST_REMEMBER_CALLS_MS", 60_000, 720 * _HOUR_MS),
 }
 # Fields of `spec.http` that configure the delivery of messages, which the host replaces.
-_OF_MESSAGES: Final = ("path", "concurrency", "order", "timeout", "healthPath", "partitionsPath")
+_OF_MESSAGES: Final = (
+    *("path", "concurrency", "order", "timeout"),
+    *("healthPath", "partitionsPath", "prepares"),
+)
 
 
 def read_entities(spec: Section) -> Entities | None:

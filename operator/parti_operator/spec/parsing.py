@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from parti_common.timeouts import DRAIN_MS, derive_timeouts
 from parti_operator import names
 from parti_operator.spec.backups import read_backup, read_restore
 from parti_operator.spec.entities import read_entities
@@ -26,6 +27,7 @@ from parti_operator.spec.values import (
     ChildNames,
     ClusterRef,
     ClusterSpec,
+    LoadBy,
     Mode,
     OrdinalWeight,
     Placement,
@@ -157,6 +159,7 @@ def _placement(section: Section) -> Placement:
         coalesce_quiet_ms=coalescing.duration_ms("quiet", 0, DAY_MS),
         coalesce_max_ms=coalescing.duration_ms("max", 0, DAY_MS),
         cooldown_ms=section.duration_ms("cooldown", 0, DAY_MS),
+        load_by=section.choice("loadBy", LoadBy) if section.has("loadBy") else None,
     )
 
 
@@ -182,9 +185,20 @@ def _rebalance(section: Section) -> Rebalance:
 
 
 def _timeouts(section: Section) -> Timeouts:
+    """Return the timeouts. With a patience, a drain of the default length is extended to fit it.
+
+    The API server fills in the default, so it cannot be distinguished from an omitted drain.
+    """
+    drain_ms = section.duration_ms("drain", SECOND_MS, HOUR_MS // 2)
+    handover_ms, patience_ms = section.duration_ms("handover", 1, HOUR_MS // 2), None
+    if section.has("patience"):
+        patience_ms = section.duration_ms("patience", 0, HOUR_MS // 2)
+        if drain_ms == DRAIN_MS:
+            drain_ms = derive_timeouts(handover_ms=handover_ms, patience_ms=patience_ms).drain_ms
     return Timeouts(
-        drain_ms=section.duration_ms("drain", SECOND_MS, HOUR_MS // 2),
-        handover_ms=section.duration_ms("handover", 1, HOUR_MS // 2),
+        drain_ms=drain_ms,
+        handover_ms=handover_ms,
+        patience_ms=patience_ms,
         worker_grace_ms=section.duration_ms("workerGrace", 1, HOUR_MS),
         failure_ms=section.duration_ms("failure", SECOND_MS, DAY_MS),
     )

@@ -1,4 +1,4 @@
-"""Translate `spec.http` and `spec.tracing` into environment variables of the sidecar. Pure.
+"""Translate `spec.http`, `spec.tracing` and long timeouts into variables of the sidecar. Pure.
 
 They are not ConfigMap keys, because an older sidecar exits on an unknown key. An omitted field
 produces no variable, so the sidecar's default applies and existing pods stay unchanged.
@@ -10,9 +10,10 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit
 
+from parti_common.timeouts import derive_timeouts
 from parti_operator import names
 from parti_operator.spec.reading import Section
-from parti_operator.spec.values import Http, HttpOrder
+from parti_operator.spec.values import ClusterSpec, Http, HttpOrder
 
 _PORT_MAX: Final = 65_535
 _CONCURRENCY_MAX: Final = 4_096
@@ -47,6 +48,25 @@ def read_settings(spec: Section) -> Iterator[tuple[str, str]]:
         yield from _of_tracing(spec.section("tracing"))
 
 
+def derived_settings(cluster: ClusterSpec) -> dict[str, str]:
+    """Return the variables that a long handover raises above their defaults, unless they are set.
+
+    Specs from before `timeouts.patience` keep their HTTP timeout, and with a pinned image also
+    their pods.
+    """
+    derived, defaults = cluster.derived, derive_timeouts()
+    has_patience = cluster.timeouts.patience_ms is not None
+    given = {row.get("name") for row in cluster.sidecar.env} | dict(cluster.settings).keys()
+    raised = {}
+    may_change_pods = has_patience or not cluster.sidecar.names_image
+    if may_change_pods and derived.parked_age_ms_max > defaults.parked_age_ms_max:
+        raised["PARTI_PARKED_AGE_MS_MAX"] = derived.parked_age_ms_max
+    has_http_worker = has_patience and "PARTI_WORKER_URL" in given
+    if has_http_worker and derived.worker_timeout_ms > defaults.worker_timeout_ms:
+        raised["PARTI_WORKER_TIMEOUT_MS"] = derived.worker_timeout_ms
+    return {name: str(value) for name, value in raised.items() if name not in given}
+
+
 def _of_tracing(tracing: Section) -> Iterator[tuple[str, str]]:
     if tracing.has("endpoint") and not _is_plain_url(tracing.text("endpoint")):
         text = "must be a URL such as http://localhost:4318, without user, password or query"
@@ -76,6 +96,10 @@ def _of_http(http: Section) -> Iterator[tuple[str, str]]:
         yield "PARTI_WORKER_ORDER", http.choice("order", HttpOrder).value
     if http.has("timeout"):
         yield "PARTI_WORKER_TIMEOUT_MS", str(http.duration_ms("timeout", 1, _TIMEOUT_MS_MAX))
+    if http.has("prepares") and http.flag("prepares"):
+        if not http.has("partitionsPath"):
+            raise http.refusal("prepares", "needs partitionsPath, below which the server is called")
+        yield "PARTI_WORKER_PREPARES", "true"
     yield from text_variables(http, _HTTP_TEXTS)
 
 

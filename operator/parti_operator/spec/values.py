@@ -12,14 +12,11 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from parti_common.formats.gateway_routes import Route
+from parti_common.timeouts import PATIENCE_MS, DerivedTimeouts, derive_timeouts
 
 VOTERS_ALLOWED = (1, 3, 5, 7)
 CAPACITY_DEFAULT = 100
 VOTER_REPLACE_AFTER_MS = 30_000
-# After this deadline, the leader ends the session of an owner that has not released a partition. It
-# must be later than the owner's own handover timeout.
-MOVE_DEADLINE_MS_MIN = 15_000
-MOVE_DEADLINE_MARGIN_MS = 5_000
 
 
 class Mode(StrEnum):
@@ -36,6 +33,14 @@ class Strategy(StrEnum):
     CONSISTENT_HASH = "consistent-hash"
     WEIGHTED_CONSISTENT_HASH = "weighted-consistent-hash"
     ROUND_ROBIN = "round-robin"
+
+
+class LoadBy(StrEnum):
+    """What counts as the load of a partition."""
+
+    MESSAGES = "messages"
+    TIME = "time"
+    CHARGES = "charges"
 
 
 class RebalanceMode(StrEnum):
@@ -104,6 +109,7 @@ class Placement:
     coalesce_quiet_ms: int
     coalesce_max_ms: int
     cooldown_ms: int
+    load_by: LoadBy | None = None  # None if the spec does not set it
 
     def weight_of(self, ordinal: int) -> int:
         """Return the configured weight of the member with this ordinal, or the default."""
@@ -129,6 +135,11 @@ class Timeouts:
     handover_ms: int
     worker_grace_ms: int
     failure_ms: int  # a member that is silent for this long may be replaced
+    patience_ms: int | None = None  # None if the spec does not set it
+
+    @property
+    def effective_patience_ms(self) -> int:
+        return PATIENCE_MS if self.patience_ms is None else self.patience_ms
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -247,6 +258,9 @@ class Policy:
     voter_replace_after_ms: int
     move_deadline_ms: int
     load_aware: bool
+    # Below level 3 the leader reports None. A request with None leaves the field unchanged.
+    move_patience_ms: int | None = None
+    load_by: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -298,6 +312,16 @@ class ClusterSpec:
         """The application's HTTP server, from `spec.http` or `spec.gateway`."""
         return self.http if self.gateway is None else self.gateway.server
 
+    @property
+    def derived(self) -> DerivedTimeouts:
+        """The timeouts that depend on those of the spec."""
+        return derive_timeouts(
+            lease_ms=self.lease_ttl_ms,
+            handover_ms=self.timeouts.handover_ms,
+            patience_ms=self.timeouts.effective_patience_ms,
+            drain_ms=self.timeouts.drain_ms,
+        )
+
     def voters_for(self, replicas: int) -> int:
         """Return the voter count: as specified, or the largest odd number that `replicas`
         allows.
@@ -306,8 +330,7 @@ class ClusterSpec:
         return max(count for count in VOTERS_ALLOWED if count <= min(self.voters, replicas))
 
     def policy(self, replicas: int) -> Policy:
-        """Return the replicated policy for a cluster with this many members."""
-        deadline_ms = self.timeouts.handover_ms + MOVE_DEADLINE_MARGIN_MS
+        """Return the replicated policy for a cluster with this many members, at any level."""
         return Policy(
             strategy=self.placement.strategy,
             rebalance=self.rebalance.mode is RebalanceMode.AUTO,
@@ -317,6 +340,6 @@ class ClusterSpec:
             coalesce_max_ms=self.placement.coalesce_max_ms,
             voters_max=self.voters_for(replicas),
             voter_replace_after_ms=VOTER_REPLACE_AFTER_MS,
-            move_deadline_ms=max(MOVE_DEADLINE_MS_MIN, deadline_ms),
+            move_deadline_ms=self.derived.move_deadline_ms,
             load_aware=self.placement.load_aware,
         )

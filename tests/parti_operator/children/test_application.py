@@ -49,6 +49,13 @@ def test_the_sidecar_understands_every_field() -> None:
     validate(stateful_set(cluster, 3))
 
 
+@pytest.mark.parametrize(("prepares", "value"), [(True, "true"), (False, None)])
+def test_the_sidecar_calls_prepare_only_if_asked_to(*, prepares: bool, value: str | None) -> None:
+    http = {**HTTP, "partitionsPath": "/parts", "prepares": prepares}
+    sidecar = pod_template(cluster_spec(http=http))["spec"]["initContainers"][0]
+    assert variables(sidecar).get("PARTI_WORKER_PREPARES") == value
+
+
 def test_the_kubelet_expands_nothing_in_a_path() -> None:
     pod = pod_template(cluster_spec(http={**HTTP, "path": "/$(PARTI_NAME)"}))["spec"]
     assert variables(pod["initContainers"][0])["PARTI_WORKER_URL"].endswith("/$$(PARTI_NAME)")
@@ -109,6 +116,7 @@ def test_the_sidecar_is_never_exposed_outside(kind: str, numbers: list[int]) -> 
     [
         ({"http": {"port": 5103}}, "http.port"),
         ({"http": HTTP, "template": two()}, "http.container"),
+        ({"http": {**HTTP, "prepares": True}}, "http.prepares"),
         ({"http": {**HTTP, "container": "other"}}, "http.container"),
         ({"http": HTTP, "sidecar": {"env": [{"name": "PARTI_WORKER_URL"}]}}, "sidecar.env[0].name"),
         ({"service": {"type": "NodePort", "ports": []}}, "service.ports"),

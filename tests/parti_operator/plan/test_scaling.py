@@ -184,6 +184,12 @@ def test_a_drain_is_stalled_when_nothing_moved_for_a_while() -> None:
     assert made.replicas == 2
 
 
+@pytest.mark.parametrize(("minutes", "stalled"), [(10, False), (11, True)])
+def test_a_drain_is_not_stalled_during_its_patience(*, minutes: int, stalled: bool) -> None:
+    members, spec = [member(0), member(1, intent=DRAIN)], {"timeouts": {"patience": "10m"}}
+    assert bool(down(members, 1, status=stalled_status(minutes), spec=spec).stalled) == stalled
+
+
 def test_progress_resets_the_stall_timer() -> None:
     members = [member(0), member(1, intent=DRAIN, partitions_owned=19)]
     made = down(members, 1, status=stalled_status(10))

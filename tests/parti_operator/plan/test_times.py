@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from parti_operator.plan.model.progress import STALL_MS_MIN, progress, stall_after_ms
+from parti_operator.plan.model.progress import progress
 from parti_operator.plan.model.timestamps import as_text, elapsed_ms, read_ms
 from tests.parti_operator.plan.observations import NOW_MS, ago
 
@@ -25,11 +25,6 @@ def test_an_invalid_timestamp_counts_as_now(text: object) -> None:
 def test_a_future_timestamp_has_no_elapsed_time() -> None:
     assert elapsed_ms(as_text(NOW_MS + 60_000), NOW_MS) == 0
     assert elapsed_ms(ago(60_000), NOW_MS) == 60_000
-
-
-def test_a_step_stalls_after_three_handover_timeouts_and_at_least_a_minute() -> None:
-    assert stall_after_ms(1_000) == STALL_MS_MIN
-    assert stall_after_ms(60_000) == 180_000
 
 
 def test_last_progress_advances_only_when_a_tracked_field_changes() -> None:

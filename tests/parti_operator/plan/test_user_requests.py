@@ -12,7 +12,7 @@ from parti_operator import names
 from parti_operator.names import ConditionType
 from parti_operator.observed import ChildKey, Intent, NodeState
 from parti_operator.plan import plan
-from parti_operator.plan.model.progress import stall_after_ms
+from parti_operator.plan.model.progress import STALL_MS_MIN
 from tests.parti_operator.plan.model_cluster import TICK_MS, RefusedError
 from tests.parti_operator.plan.model_harness import UID, Harness
 from tests.parti_operator.plan.model_operator import run, settle
@@ -141,7 +141,7 @@ def test_a_drain_without_a_target_waits_and_is_reported(harness: Harness) -> Non
     assert harness.cluster is not None
     owned = harness.cluster.owned(harness.pods[2].disk.member_id)
     assert owned == 8
-    work(harness, 2 * stall_after_ms(2_000) // TICK_MS)
+    work(harness, 2 * STALL_MS_MIN // TICK_MS)
     assert harness.cluster.owned(harness.pods[2].disk.member_id) == owned
     assert condition(harness, ConditionType.DEGRADED)["reason"] == "DrainStalled"
     assert "no remaining member" in condition(harness, ConditionType.DEGRADED)["message"]
@@ -150,7 +150,7 @@ def test_a_drain_without_a_target_waits_and_is_reported(harness: Harness) -> Non
 
 def test_skip_drain_check_unblocks_a_stalled_drain_and_is_then_removed(harness: Harness) -> None:
     stuck(harness)
-    work(harness, 2 * stall_after_ms(2_000) // TICK_MS)
+    work(harness, 2 * STALL_MS_MIN // TICK_MS)
     harness.annotate(SKIP, "true")
     work(harness, 60)
     assert harness.replicas == 2

@@ -29,7 +29,7 @@ from parti_operator.names import EventReason
 from parti_operator.observed import Intent, MemberSeen, Role
 from parti_operator.plan.membership.quorum import is_leaderless_for_long
 from parti_operator.plan.model.cluster_state import ClusterState
-from parti_operator.plan.model.progress import progress, stall_after_ms
+from parti_operator.plan.model.progress import progress
 from parti_operator.plan.model.values import Event
 
 JOINING = "Joining"
@@ -186,7 +186,7 @@ def _phase(state: ClusterState, remaining: int, blocked: str) -> tuple[str, str]
 
 
 def _stalled(state: ClusterState, status: Mapping[str, Any]) -> str:
-    limit_ms = stall_after_ms(state.spec.timeouts.handover_ms)
+    limit_ms = state.spec.derived.stall_after_ms
     if state.since_ms(status["lastProgress"]) < limit_ms:
         return ""
     return f"no progress since {status['lastProgress']}: {status['reason']}"

@@ -13,14 +13,7 @@ from typing import Any
 from parti_operator.plan.model.timestamps import as_text
 
 STALL_MS_MIN = 60_000
-# A drain counts as stalled after this many handover timeouts in which no partition has moved.
-_STALL_FACTOR = 3
 _HELD = "nothing is changed now: see the conditions Paused and Degraded"
-
-
-def stall_after_ms(handover_ms: int) -> int:
-    """Return the time without progress after which a drain counts as stalled."""
-    return max(STALL_MS_MIN, _STALL_FACTOR * handover_ms)
 
 
 @dataclass(frozen=True, slots=True)

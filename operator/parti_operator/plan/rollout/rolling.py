@@ -30,7 +30,7 @@ from parti_operator.observed import Intent, MemberSeen, PodSeen, Role
 from parti_operator.plan.membership.quorum import sidecar_cannot_start
 from parti_operator.plan.membership.restoring import has_other_backup
 from parti_operator.plan.model.cluster_state import ClusterState
-from parti_operator.plan.model.progress import progress, stall_after_ms
+from parti_operator.plan.model.progress import progress
 from parti_operator.plan.model.values import Event
 from parti_operator.plan.rollout.batches import (
     batch_size_max,
@@ -464,9 +464,8 @@ def _status(
 
 
 def _stalled(state: ClusterState, status: Mapping[str, Any]) -> str:
-    times = state.spec.timeouts
     moving = status["phase"] in (DRAINING, TRANSFERRING)
-    limit_ms = stall_after_ms(times.handover_ms) if moving else times.failure_ms
+    limit_ms = state.spec.derived.stall_after_ms if moving else state.spec.timeouts.failure_ms
     if state.since_ms(status["lastProgress"]) < limit_ms:
         return ""
     text = f"no progress since {status['lastProgress']}: {status['reason']}"

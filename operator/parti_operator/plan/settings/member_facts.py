@@ -12,7 +12,7 @@ from parti_operator.actions import DescribeMember, SetPolicy
 from parti_operator.observed import MemberSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.rollout.batches import recorded_ordinals
-from parti_operator.spec import CAPACITY_DEFAULT
+from parti_operator.spec import CAPACITY_DEFAULT, LoadBy
 
 _CAPACITY_MAX = 1_000
 
@@ -22,6 +22,7 @@ def plan_policy(state: ClusterState) -> SetPolicy | None:
 
     During a scale-down, the voter count drops only as members actually leave. While a batch of
     learners is being replaced, it does not rise, because pods that are down could get the votes.
+    Patience and the kind of load are set only if the leader reports them, which needs level 3.
     """
     if state.view is None:
         return None
@@ -30,6 +31,10 @@ def plan_policy(state: ClusterState) -> SetPolicy | None:
     if len(recorded_ordinals(state.status)) > 1:
         now = state.view.policy.voters_max
         wanted = replace(wanted, voters_max=min(wanted.voters_max, now))
+    if state.view.policy.move_patience_ms is not None:
+        wanted = replace(wanted, move_patience_ms=state.spec.timeouts.effective_patience_ms)
+    if state.view.policy.load_by is not None:
+        wanted = replace(wanted, load_by=state.spec.placement.load_by or LoadBy.MESSAGES)
     return SetPolicy(wanted) if state.view.policy != wanted else None
 
 

@@ -25,7 +25,7 @@ from parti_operator.plan.model.values import Event
 from parti_operator.plan.rollout.route_changes import key_change_warning
 from parti_operator.plan.status.conditions import message_of, was_paused
 from parti_operator.plan.status.findings import Findings
-from parti_operator.spec import warnings
+from parti_operator.plan.status.spec_warnings import spec_warnings
 
 
 def events_of(
@@ -51,7 +51,7 @@ def events_of(
 def warning_events(state: ClusterState) -> Iterator[Event]:
     """Yield Events for spec warnings and failing pods that the status does not report yet."""
     known = state.status.get("warnings", ())
-    for text in warnings(state.spec):
+    for text in spec_warnings(state):
         if text not in known:
             yield Event(EventReason.SPEC_WARNING, text, warning=True)
     reported = message_of(state.status, ConditionType.DEGRADED)

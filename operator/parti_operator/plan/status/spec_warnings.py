@@ -1,0 +1,23 @@
+"""Collect the warnings for `status.warnings`: the spec's own, and fields without effect. Pure."""
+
+from __future__ import annotations
+
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.spec import warnings
+
+
+def spec_warnings(state: ClusterState) -> list[str]:
+    """Return the spec's warnings, and one for each field that needs a higher cluster level."""
+    spec, view = state.spec, state.view
+    if view is None or view.policy.move_patience_ms is not None:
+        return list(warnings(spec))
+    fields = {
+        "timeouts.patience": spec.timeouts.patience_ms,
+        "placement.loadBy": spec.placement.load_by,
+    }
+    unused = (
+        f"{field} has no effect until the cluster has level 3: see kubectl parti level"
+        for field, value in fields.items()
+        if value is not None
+    )
+    return [*warnings(spec), *unused]
