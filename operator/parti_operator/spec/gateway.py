@@ -8,6 +8,7 @@ from typing import Any, Final
 from parti_common.formats.gateway_routes import (
     Route,
     check_evict_path,
+    check_hook_path,
     routes_from_objects,
     routes_to_json,
 )
@@ -45,12 +46,8 @@ def read_gateway(spec: Section) -> Gateway | None:
         raise spec.refusal("gateway", "cannot be used with http: remove one of them")
     given = spec.section("gateway")
     times = _times(given)
-    if given.has("evictPath"):
-        try:
-            check_evict_path(given.text("evictPath"))
-        except ValueError as error:
-            raise given.refusal("evictPath", str(error)) from None
     server, routes = read_server(spec, "gateway"), _routes(given)
+    _check_hooks(given, routes)
     return Gateway(
         server=server,
         routes=routes,
@@ -90,6 +87,16 @@ def _routes(given: Section) -> tuple[Route, ...]:
     if not routes:
         raise given.refusal("routes", "must contain a route, such as {path: '/docs/{key}'}")
     return routes
+
+
+def _check_hooks(given: Section, routes: tuple[Route, ...]) -> None:
+    """Reject hook paths with which the sidecar would not start."""
+    for field in filter(given.has, ("evictPath", "partitionsPath")):
+        path = given.text(field)
+        try:
+            check_hook_path(check_evict_path(path) if field == "evictPath" else path, routes)
+        except ValueError as error:
+            raise given.refusal(field, str(error)) from None
 
 
 def gateway_problems(cluster: ClusterSpec) -> list[Problem]:

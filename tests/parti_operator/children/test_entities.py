@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from parti_host.connection import Endpoint
+from parti_host.settings import read_settings
 from parti_operator import names
 from parti_operator.children import (
     network_policy,
@@ -48,17 +50,16 @@ def test_the_host_is_the_last_native_sidecar_and_alone_gets_the_secret() -> None
     assert variables(app)["PARTI_URL"] == "http://127.0.0.1:5103"
 
 
-def test_the_host_gets_every_field() -> None:
+def test_the_host_understands_every_field() -> None:
     times = {"turnTimeout": "5s", "sleepAfter": "1m", "rememberCalls": "1h"}
     host = host_of(shop({**times, "awakeMax": 7, "resources": {"requests": {"cpu": 0.5}}}))
-    assert variables(host) == {
-        "PARTI_ADDRESS": "127.0.0.1:5100",
-        "PARTI_HOST_APP_URL": "http://127.0.0.1:8080",
-        "PARTI_HOST_HTTP_ADDRESS": "0.0.0.0:5107",
-        "PARTI_HOST_TURN_TIMEOUT_MS": "5000",
-        "PARTI_HOST_SLEEP_AFTER_MS": "60000",
-        "PARTI_HOST_REMEMBER_CALLS_MS": "3600000",
-        "PARTI_HOST_AWAKE_MAX": "7",
+    read = read_settings({**variables(host), "PARTI_HOST_STORE": "postgresql://db.invalid/shop"})
+    assert (read.endpoint, read.http_address) == (Endpoint("127.0.0.1", 8080), "0.0.0.0:5107")
+    assert read.options == {
+        "turn_timeout": 5,
+        "sleep_after": 60,
+        "remember_calls": 3_600,
+        "awake_max": 7,
     }
     assert host["resources"] == {
         "requests": {"cpu": "0.5", "memory": "128Mi"},

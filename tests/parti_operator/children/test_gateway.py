@@ -19,9 +19,12 @@ from parti_operator.children import (
 from parti_operator.kube.api import EVENT, POD
 from parti_operator.plan.rollout.route_changes import key_change_warning
 from parti_operator.spec import InvalidSpecError, warnings
+from parti_sidecar.config.gateway_settings import GatewaySettings
+from parti_sidecar.config.settings import shown
+from parti_sidecar.config.sources import load_config, parse_arguments
 from tests.parti_operator.children.test_application import two, variables
 from tests.parti_operator.defaults import cluster_spec
-from tests.parti_operator.injection.test_review import answer, injected, pod, running
+from tests.parti_operator.injection.test_review import answer, injected, pod, running, settings
 from tests.parti_operator.kubernetes_schemas import validate
 from tests.parti_operator.network_policies import admits
 from tests.parti_operator.rig import Rig
@@ -34,25 +37,34 @@ WEB = {"name": "web", "port": 443, "targetPort": 5106}
 MEMBER, SENDER = names.selector_labels("orders"), {names.SENDER_LABEL: "orders"}
 
 
-def test_the_sidecar_gets_every_field_as_a_variable() -> None:
+def test_the_sidecar_understands_every_field() -> None:
     times = {"finishTime": "2s", "saveTime": "0s", "waitTime": "1m"}
     cluster = cluster_spec(gateway={**GATEWAY, **PATHS, **times})
     given = variables(pod_template(cluster)["spec"]["initContainers"][0])
-    own = {name.removeprefix("PARTI_GATEWAY_"): given[name] for name in given if "GATEWAY" in name}
-    assert json.loads(own.pop("ROUTES")) == [DOCS]
-    assert own == {
-        "SERVER_URL": "http://127.0.0.1:8080",
-        "ADDRESS": "0.0.0.0:5106",
-        "LINK_ADDRESS": "0.0.0.0:5105",
-        "FINISH_MS": "2000",
-        "SAVE_MS": "0",
-        "WAIT_MS": "60000",
-        "EVICT_PATH": "/cache/{key}",
-        "HEALTH_PATH": "/up",
-        "PARTITIONS_PATH": "/parts",
+    del given["PARTI_CONFIG"]
+    config = shown(load_config(parse_arguments(["--data-dir=data"], ""), given))
+    own = {name.removeprefix("gateway_"): config[name] for name in config if "gateway" in name}
+    assert json.loads(str(own.pop("routes"))) == [DOCS]
+    expected = {
+        "server_url": "http://127.0.0.1:8080",
+        "address": "0.0.0.0:5106",
+        "link_address": "0.0.0.0:5105",
+        "finish_ms": 2_000,
+        "save_ms": 0,
+        "wait_ms": 60_000,
+        "evict_path": "/cache/{key}",
+        "health_path": "/up",
+        "partitions_path": "/parts",
     }
+    assert {name: own[name] for name in expected} == expected
     assert config_text(cluster) == config_text(cluster_spec()), "released sidecars read this file"
     validate(stateful_set(cluster, 3))
+
+
+def test_the_defaults_that_the_operator_checks_are_the_sidecars() -> None:
+    gateway, defaults = cluster_spec(gateway=GATEWAY).gateway, GatewaySettings()
+    assert gateway is not None
+    assert gateway.closing_ms == defaults.gateway_finish_ms + defaults.gateway_save_ms
 
 
 def test_only_the_server_gets_the_port_and_a_hook_that_outlasts_the_endpoint() -> None:
@@ -122,12 +134,10 @@ def test_links_bypass_a_mesh_and_clients_do_not() -> None:
 def test_a_sender_gets_a_gateway_on_loopback_without_a_server() -> None:
     made = injected(running(gateway={**GATEWAY, **PATHS, "waitTime": "3s"}), pod())
     validate(made)
-    given = variables(made["spec"]["initContainers"][0])
-    assert {name: given[name] for name in given if "GATEWAY" in name} == {
-        "PARTI_GATEWAY_ROUTES": '[{"path":"/docs/{key}"}]',
-        "PARTI_GATEWAY_ADDRESS": "127.0.0.1:5106",
-        "PARTI_GATEWAY_WAIT_MS": "3000",
-    }
+    config = settings(made)
+    assert json.loads(config.gateway_routes) == [DOCS]
+    assert (config.gateway_address, config.gateway_server_url) == ("127.0.0.1:5106", "")
+    assert config.gateway_wait_ms == 3_000
     assert variables(made["spec"]["containers"][0])["PARTI_GATEWAY_URL"] == "http://127.0.0.1:5106"
 
 
@@ -151,6 +161,8 @@ def ported(*numbers: int) -> dict[str, Any]:
         ({"routes": [{"path": "/api"}]}, {}, "gateway.routes", "/api"),
         ({"routes": [{**DOCS, "pattern": "("}]}, {}, "gateway.routes", "'('"),
         ({"evictPath": "/cache"}, {}, "gateway.evictPath", "/cache"),
+        ({"evictPath": "/docs/{key}"}, {}, "gateway.evictPath", "/docs/{key}"),
+        ({"partitionsPath": "/docs"}, {}, "gateway.partitionsPath", "/docs"),
         ({"finishTime": "9500ms"}, {}, "gateway.finishTime", "10000 ms"),
         ({}, {"timeouts": {"handover": "5s"}}, "gateway.finishTime", "5500 ms"),
         ({}, {"template": ported(80)}, "service.ports", "80"),
