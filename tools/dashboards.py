@@ -49,7 +49,7 @@ def cluster() -> dict[str, Any]:
             "cluster", 'label_values(parti_members{namespace="$namespace"}, parti_dev_cluster)'
         ),
     )
-    panels = (*_OWNERSHIP, *_MESSAGES, *_CONSENSUS, *_PROCESSES)
+    panels = (*_OWNERSHIP, *_MESSAGES, *_CONSENSUS, *_PROCESSES, *_GATEWAY, *_ENTITIES)
     return _dashboard("parti-cluster", "parti: a cluster", choices, panels)
 
 
@@ -194,6 +194,60 @@ _PROCESSES: Final = (
         "Resident.",
         "bytes",
         ((f"parti_process_resident_memory_bytes{_OF}", "{{pod}}"),),
+    ),
+)
+
+_GATEWAY: Final = (
+    Panel(
+        "Gateway requests",
+        "By outcome; lost is 502 and unavailable is 503. Empty without a gateway.",
+        "reqps",
+        ((_rate("parti_gateway_requests_total", "outcome"), "{{outcome}}"),),
+    ),
+    Panel(
+        "Gateway connections",
+        "Open connections by kind, and requests that wait for an owner.",
+        "short",
+        (
+            (f"sum by (kind) (parti_gateway_connections{_OF})", "{{kind}}"),
+            (f"sum(parti_gateway_waiting{_OF})", "waiting"),
+        ),
+    ),
+    Panel(
+        "Connections that the gateway reset",
+        "By reason.",
+        "ops",
+        ((_rate("parti_gateway_cut_total", "reason"), "{{reason}}"),),
+    ),
+)
+
+
+def _entity_rates(*counters: str) -> tuple[tuple[str, str], ...]:
+    """Return one series with the whole cluster's rate for each of these entity counters."""
+    return tuple(
+        (_rate(f"parti_entity_{name}_total", "namespace"), name.replace("_", " "))
+        for name in counters
+    )
+
+
+_ENTITIES: Final = (
+    Panel(
+        "Entity turns",
+        "Turns, the commits that save them, and repeated calls. Empty without entities.",
+        "ops",
+        _entity_rates("turns", "commits", "repeats"),
+    ),
+    Panel(
+        "Entity failures",
+        "Refused calls, failed reminders and tells, failed and fenced writes to the database.",
+        "ops",
+        _entity_rates("busy", "due_failures", "store_failures", "fenced"),
+    ),
+    Panel(
+        "Entities in memory",
+        "By pod.",
+        "short",
+        ((f"parti_entity_awake{_OF}", "{{pod}}"),),
     ),
 )
 
