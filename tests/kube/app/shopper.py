@@ -1,6 +1,6 @@
 """Add to carts over HTTP without retries, and print one line for each request's outcome.
 
-`python -m tests.kube.app.shopper IP:PORT`. Every request opens a connection, so it follows the
+`python -m tests.kube.app.shopper URL`. Every request opens a connection, so it follows the
 Service's current endpoints.
 """
 
@@ -34,5 +34,5 @@ def add_apple(url: str) -> str:
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # process 1 has no default action
     for number in itertools.count():
-        sys.stdout.write(add_apple(f"http://{sys.argv[1]}/carts/user-{number % CARTS}") + "\n")
+        sys.stdout.write(add_apple(f"{sys.argv[1]}/carts/user-{number % CARTS}") + "\n")
         time.sleep(PAUSE_S)

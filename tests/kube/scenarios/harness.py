@@ -62,6 +62,11 @@ class Harness:
         cluster = parti_cluster(image or self.images.app, spec)
         self.kubectl.apply(notes_claim(), cluster)
 
+    def change(self, **spec: Any) -> None:
+        """Merge these fields into the PartiCluster's spec."""
+        patch = json.dumps({"spec": spec})
+        self.kubectl("patch", "particluster", NAME, "--type=merge", f"--patch={patch}")
+
     def scale(self, replicas: int) -> None:
         """Scale the cluster through the scale subresource."""
         self.kubectl("scale", f"particluster/{NAME}", f"--replicas={replicas}")

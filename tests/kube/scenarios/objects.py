@@ -54,11 +54,16 @@ def parti_cluster(image: str, spec: Mapping[str, Any]) -> Document:
 
 
 def _container(name: str, image: str, arguments: list[str]) -> Document:
+    mounts = [{"name": _CLAIM, "mountPath": FOLDER}]
+    return {**container(name, image, *arguments), "volumeMounts": mounts}
+
+
+def container(name: str, image: str, *arguments: str) -> Document:
+    """Return a container that the restricted Pod Security profile admits."""
     return {
         "name": name,
         "image": image,
-        "args": arguments,
-        "volumeMounts": [{"name": _CLAIM, "mountPath": FOLDER}],
+        "args": list(arguments),
         "securityContext": {
             "allowPrivilegeEscalation": False,
             "capabilities": {"drop": ["ALL"]},

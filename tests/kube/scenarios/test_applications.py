@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from typing import Any
 
 import pytest
 from click.testing import CliRunner
@@ -33,10 +32,6 @@ def sending_pod(image: str, cluster: str) -> Document:
     }
     metadata = {"labels": {"app": "web"}, "annotations": {names.SEND_TO_ANNOTATION: cluster}}
     return {"metadata": metadata, "spec": pod}
-
-
-def change(harness: Harness, **spec: Any) -> None:
-    harness.kubectl("patch", "particluster", NAME, "--type=merge", "-p", json.dumps({"spec": spec}))
 
 
 def asked(harness: Harness, *command: str) -> str:
@@ -100,7 +95,7 @@ def test_a_split_and_other_items_replace_no_pod(
 ) -> None:
     before = harness.processes()
     with harness.scenario("split 64 to 128 by the spec, other items", graceful=True):
-        change(harness, partitions=128, items=regions(eu=2, asia=1))
+        harness.change(partitions=128, items=regions(eu=2, asia=1))
     assert weights_of_regions(harness) == {"eu": 2, "asia": 1}
     monkeypatch.setenv("PATH", str(programs.programs_folder()), prepend=":")
     where = [
@@ -118,7 +113,7 @@ def test_a_split_and_other_items_replace_no_pod(
 
 def test_a_server_that_exits_at_sigterm_fails_no_message(harness: Harness) -> None:
     with harness.scenario("rolling update of an HTTP server", graceful=True):
-        change(harness, template=template(harness.images.app_next))
+        harness.change(template=template(harness.images.app_next))
     assert {pod["spec"]["containers"][0]["image"] for pod in harness.pods()} == {
         harness.images.app_next
     }

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 import pytest
 import yaml
 from click.testing import CliRunner
 
 from parti_cli.plugin import plugin
-from tests.kube.scenarios.objects import FOLDER, notes_claim, parti_cluster
+from tests.kube.scenarios.clients import outcomes, plain_pod, start_client
+from tests.kube.scenarios.objects import FOLDER, notes_claim
 from tests.kube.testbed import buildah, layout, programs
-from tests.kube.testbed.commands import wait_for
 
 pytestmark = pytest.mark.slow_on_kube
 IMAGE = "localhost/parti/cart:test"
@@ -39,14 +37,6 @@ def cart_cluster(image):
     return resource
 
 
-def shopper(image, service_ip):
-    [container, _] = parti_cluster(image, {})["spec"]["template"]["spec"]["containers"]
-    container |= {"args": ["tests.kube.app.shopper", f"{service_ip}:8000"], "volumeMounts": []}
-    security = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
-    spec = {"containers": [container], "securityContext": security}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "shopper"}, "spec": spec}
-
-
 @pytest.mark.timeout(600)
 @pytest.mark.usefixtures("installation")
 def test_the_cart_rolls_without_a_failed_request(namespace, cart_image, monkeypatch):
@@ -60,23 +50,19 @@ def test_the_cart_rolls_without_a_failed_request(namespace, cart_image, monkeypa
         pods = namespace.items("pods", "--selector=parti.dev/cluster=cart")
         return {pod["metadata"]["uid"] for pod in pods}
 
-    def outcomes():
-        return Counter(namespace("logs", "shopper").splitlines())
-
     resource = cart_cluster(cart_image)
     namespace.apply(notes_claim())
     before = roll_out(resource)
-    namespace.apply(shopper(cart_image, namespace.json("service", "cart")["spec"]["clusterIP"]))
-    namespace("wait", "pod/shopper", "--for=condition=Ready", "--timeout=50s")
-    wait_for(lambda: outcomes()["ok"] > 20, 60.0, "the first requests")
-    first = outcomes()["ok"]
+    url = f"http://{namespace.json('service', 'cart')['spec']['clusterIP']}:8000"
+    start_client(namespace, plain_pod("shopper", cart_image, "tests.kube.app.shopper", url))
+    first = outcomes(namespace, "shopper")["ok"]
 
     resource["spec"]["sidecar"] = {"resources": {"requests": {"cpu": 0.05}}}
     resource["spec"]["service"] = {"labels": {"team": "shop"}, "ipFamilyPolicy": "PreferDualStack"}
     after = roll_out(resource)
 
     assert (len(after), after & before) == (3, set()), "the wait ended before the roll"
-    assert set(counted := outcomes()) == {"ok"}, counted
+    assert set(counted := outcomes(namespace, "shopper")) == {"ok"}, counted
     assert counted["ok"] > first + 100
     sidecar = namespace.json("pod", "cart-0")["spec"]["initContainers"][0]
     assert sidecar["resources"]["requests"]["cpu"] == "50m"

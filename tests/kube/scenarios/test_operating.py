@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import time
-from typing import Any
 
 import pytest
 
@@ -22,11 +21,6 @@ def _applied(harness: Harness) -> None:
     harness.wait_whole()
 
 
-def patch(harness: Harness, **spec: Any) -> None:
-    text = json.dumps({"spec": spec})
-    harness.kubectl("patch", "particluster", NAME, "--type=merge", f"--patch={text}")
-
-
 def condition_of(harness: Harness, kind: str) -> tuple[str, str, str]:
     """Return the status, reason and message of a condition."""
     [row] = [each for each in harness.status()["conditions"] if each["type"] == kind]
@@ -37,7 +31,7 @@ def test_a_pause_in_the_middle_of_a_roll_leaves_all_members_serving(harness: Har
     with harness.scenario("pause in the middle of a roll", graceful=True):
         harness.apply(image=harness.images.app_next)
         harness.wait("a drain", lambda: harness.status().get("intents"))
-        patch(harness, paused=True)
+        harness.change(paused=True)
 
         def all_serve() -> bool:
             members = harness.status().get("members", [])
@@ -49,7 +43,7 @@ def test_a_pause_in_the_middle_of_a_roll_leaves_all_members_serving(harness: Har
             "the reason", lambda: "have an older revision" in condition_of(harness, "Paused")[2]
         )
         harness.wait("the end of the drain", lambda: "intents" not in harness.status())
-        patch(harness, paused=False)
+        harness.change(paused=False)
 
 
 def test_a_quota_that_refuses_a_pod_is_in_the_condition(harness: Harness) -> None:

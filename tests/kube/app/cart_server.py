@@ -1,0 +1,30 @@
+"""A plain HTTP server that exits at SIGTERM, for the gateway's scenario.
+
+`python -m tests.kube.app.cart_server` answers `POST /carts/KEY`. It fails a request unless the
+gateway has added the key and an epoch.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+
+class Carts(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        routed = self.path == f"/carts/{self.headers['Parti-Key']}" and self.headers["Parti-Epoch"]
+        self.send_response(200 if routed else 421)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    def log_message(self, *_arguments):
+        pass
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # process 1 has no default action
+    ThreadingHTTPServer(("", int(os.environ["PORT"])), Carts).serve_forever()

@@ -1,0 +1,6 @@
+# The TypeScript entity, on the image of the tests. Context: a folder with node and the compiled app.
+ARG APP=localhost/parti/app:test
+FROM ${APP}
+COPY node /usr/local/bin/node
+COPY package /package
+ENTRYPOINT ["node", "/package/build/src/counter.js"]

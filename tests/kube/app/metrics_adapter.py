@@ -1,0 +1,87 @@
+"""Serve the sidecars' gauge `parti_load` as the custom metrics API of Kubernetes.
+
+`python -m tests.kube.app.metrics_adapter CLUSTER TLS_FOLDER`, in the cluster's namespace. It stands
+in for Prometheus with prometheus-adapter: it scrapes every pod at each request, and authenticates
+no caller.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import os
+import re
+import signal
+import ssl
+import sys
+import time
+import urllib.request
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+PORT = 8443
+VERSION = "custom.metrics.k8s.io/v1beta2"
+METRIC = "parti_load"
+_OF_PODS = re.compile(rf"/apis/{VERSION}/namespaces/([^/]+)/pods/(?:\*|%2A)/{METRIC}")
+_RESOURCE = {"name": f"pods/{METRIC}", "namespaced": True, "kind": "MetricValueList"}
+_DISCOVERY = {
+    "apiVersion": "v1",
+    "kind": "APIResourceList",
+    "groupVersion": VERSION,
+    "resources": [{**_RESOURCE, "singularName": "", "verbs": ["get"]}],
+}
+
+
+def loads(cluster):
+    """Yield the name and the load of each pod, until one does not answer."""
+    for pod in (f"{cluster}-{ordinal}" for ordinal in itertools.count()):
+        try:
+            url = f"http://{pod}.{cluster}-peers:5103/metrics"
+            with urllib.request.urlopen(url, timeout=10) as response:
+                text = response.read().decode()
+        except OSError:
+            return
+        if found := re.search(rf"^{METRIC} (\S+)", text, re.MULTILINE):
+            yield pod, float(found[1])
+
+
+def metric_values(cluster, namespace):
+    items = [
+        {
+            "describedObject": {"kind": "Pod", "namespace": namespace, "name": pod},
+            "metric": {"name": METRIC},
+            "timestamp": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
+            "value": f"{round(load * 1000)}m",
+        }
+        for pod, load in loads(cluster)
+    ]
+    return {"apiVersion": VERSION, "kind": "MetricValueList", "metadata": {}, "items": items}
+
+
+class Adapter(BaseHTTPRequestHandler):
+    def do_GET(self):
+        path = self.path.partition("?")[0]
+        if found := _OF_PODS.fullmatch(path):
+            self._answer(metric_values(sys.argv[1], found[1]))
+        elif path == f"/apis/{VERSION}":
+            self._answer(_DISCOVERY)
+        else:
+            self.send_error(404)
+
+    def _answer(self, document):
+        body = json.dumps(document).encode()
+        self.send_response(200)
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # process 1 has no default action
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(f"{sys.argv[2]}/tls.crt", f"{sys.argv[2]}/tls.key")
+    server = ThreadingHTTPServer(("", PORT), Adapter)
+    server.socket = context.wrap_socket(
+        server.socket, server_side=True, do_handshake_on_connect=False
+    )
+    server.serve_forever()
