@@ -22,7 +22,7 @@ parti-clusters:
     labels: {severity: warning}
     annotations:
       summary: "Partitions of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} have been on their way for minutes"
-      description: Handovers do not come to an end, or a long rebalance is going on.
+      description: Handovers do not end, moves wait for a long timeouts.patience, or a long rebalance is running.
   - alert: PartiHandoversCutOff
     expr: increase(parti_handovers_cut_off_total[10m]) > 0
     labels: {severity: warning}
