@@ -7,7 +7,7 @@ import dataclasses
 import msgspec.structs
 import pytest
 
-from parti_operator.spec import CAPACITY_DEFAULT, Policy, Strategy
+from parti_operator.spec import CAPACITY_DEFAULT, LoadBy, Policy, Strategy
 from parti_shard.limits import CoordinatorTimes
 from parti_shard.state_machine import policy as replicated
 from tests.parti_operator.defaults import cluster_spec
@@ -28,7 +28,11 @@ def test_a_cluster_without_members_has_no_voters() -> None:
 
 
 def test_the_default_policy_is_that_of_the_sidecar() -> None:
-    ours = dataclasses.asdict(minimal().policy(3))
+    of_level_3 = {
+        "move_patience_ms": minimal().timeouts.effective_patience_ms,
+        "load_by": "messages",
+    }
+    ours = dataclasses.asdict(minimal().policy(3)) | of_level_3
     assert ours == msgspec.structs.asdict(replicated.Policy())
 
 
@@ -36,6 +40,7 @@ def test_the_policy_has_every_field_of_the_replicated_one() -> None:
     theirs = [row.name for row in msgspec.structs.fields(replicated.Policy)]
     assert sorted(row.name for row in dataclasses.fields(Policy)) == sorted(theirs)
     assert [row.value for row in Strategy] == [row.value for row in replicated.Strategy]
+    assert [row.value for row in LoadBy] == [row.value for row in replicated.LoadBy]
 
 
 def test_policy_follows_the_spec() -> None:
